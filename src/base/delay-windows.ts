@@ -4,8 +4,7 @@ import { assert } from './assert.ts'
 /** With up to 6,000 samples, `p999` returns the sixth-longest, so that a few outliers do not count. */
 const rankMin = 6
 /**
- * The number of samples that a window keeps. The event loop's delay has 12,000 samples a minute, so `p999`
- * needs the 12th-longest.
+ * The number of samples that a window keeps. That is enough for `p999` of 16,000 samples.
  */
 export const longestMax = 16
 

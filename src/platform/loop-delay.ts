@@ -11,10 +11,14 @@ export interface LoopDelay {
   readonly stop: () => void
 }
 
-const resolutionMs = 5
 /**
- * A window of one second has at most two hundred samples, so its 99.9th percentile would be the longest
- * sample: a single garbage collection. In a minute, the twelve longest samples count.
+ * Each sample wakes the process, so a shorter interval makes an idle node more expensive. A measured delay is too
+ * short by at most this interval, which is a seventh of the shortest election timeout.
+ */
+const resolutionMs = 20
+/**
+ * A window of one second has at most fifty samples, so its 99.9th percentile would be the longest
+ * sample: a single garbage collection. In a minute, the six longest samples count.
  */
 const windowsMax = 60
 

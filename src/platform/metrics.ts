@@ -1,4 +1,5 @@
 /** Implements `ports/Metrics` with prom-client. `GET /metrics` reads the metrics. */
+import type * as Prometheus from 'prom-client'
 import { assert } from '../base/assert.ts'
 import { metricHelp } from '../ports/metrics.ts'
 import type { MetricLabels, MetricName, Metrics } from '../ports/metrics.ts'
@@ -27,7 +28,7 @@ const droppedName = 'jangada_metric_updates_dropped_total' satisfies MetricName
 export async function openMetrics(): Promise<MetricsRegistry> {
   const prometheus = await import('prom-client')
   const registry = new prometheus.Registry()
-  prometheus.collectDefaultMetrics({ register: registry })
+  collectProcessMetrics(prometheus, registry)
   const series = new LabelSetLimit()
   const dropped = new prometheus.Counter({
     name: droppedName,
@@ -78,6 +79,18 @@ export async function openMetrics(): Promise<MetricsRegistry> {
     contentType: registry.contentType,
     render: () => registry.metrics(),
     close: () => registry.clear(),
+  }
+}
+
+/**
+ * Collects prom-client's default metrics, except the statistics of the event loop's lag. Their sampler would wake
+ * the process 100 times a second, and `jangada_event_loop_delay_seconds` measures the same. prom-client cannot
+ * switch the sampler off, so it runs once an hour.
+ */
+function collectProcessMetrics(prometheus: typeof Prometheus, registry: Prometheus.Registry): void {
+  prometheus.collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: 3_600_000 })
+  for (const { name } of registry.getMetricsAsArray()) {
+    if (name.startsWith('nodejs_eventloop_lag_')) registry.removeSingleMetric(name)
   }
 }
 

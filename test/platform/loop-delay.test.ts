@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import t from 'tap'
 import { watchLoopDelay } from '../../src/platform/loop-delay.ts'
 
-const blockMs = 100
+const blockMs = 200
 /**
  * `endWindow` returns the sixth-longest delay, so six blocks are enough. On a busy machine two blocks may
  * count as one, so each window has some more.
@@ -14,7 +14,7 @@ async function blockLoop(): Promise<void> {
   for (let count = 0; count < blocksInWindow; count += 1) {
     const untilMs = performance.now() + blockMs
     while (performance.now() < untilMs);
-    await pause(20)
+    await pause(30)
   }
 }
 
