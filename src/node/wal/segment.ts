@@ -139,8 +139,7 @@ export function scanSegment(
  * not a torn write.
  */
 function tornEnd(bytes: Uint8Array, path: string, sequence: number, offset: number): number {
-  let end = bytes.length
-  while (end > offset && bytes[end - 1] === 0) end -= 1
+  const end = endOfData(bytes, offset)
   if (end === offset) return 0
   const next = findFrame(bytes, sequence, offset)
   if (next !== undefined) {
@@ -153,6 +152,18 @@ function tornEnd(bytes: Uint8Array, path: string, sequence: number, offset: numb
   if (!looksTorn(bytes, sequence, offset)) {
     throw damagedLogError(path, offset, 'its content has changed since it was written')
   }
+  return end
+}
+
+/**
+ * Returns the position after the last byte that is not zero, but at least `start`. Most of a preallocated segment is
+ * zeros, so this skips four bytes at a time where it can.
+ */
+function endOfData(bytes: Uint8Array, start: number): number {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  let end = bytes.length
+  while (end - 4 >= start && view.getInt32(end - 4) === 0) end -= 4
+  while (end > start && bytes[end - 1] === 0) end -= 1
   return end
 }
 
