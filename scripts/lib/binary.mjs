@@ -30,15 +30,12 @@ const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
  *   young generation grows for seconds, and V8 copies all survivors in one pause (docs/bench/schedule.md).
  * - `--external-memory-accounted-in-global-limit`, the default from V8 14.8 on: otherwise each new array buffer
  *   may have to wait for a step of marking, and a transaction creates hundreds of them.
- * - The others make V8 optimize frequently called functions sooner than by default. Otherwise a node that
- *   serves a few hundred requests a second would run unoptimized code for minutes (docs/bench/consensus.md).
+ *
+ * A node sets more flags when it gets busy (`src/platform/early-optimization.ts`).
  */
 export const v8Flags = [
   ...['--max-semi-space-size=8', '--no-concurrent-marking', '--no-separate-gc-phases'],
   '--external-memory-accounted-in-global-limit',
-  '--invocation-count-for-maglev=50',
-  '--minimum-invocations-after-ic-update=50',
-  '--invocation-count-for-turbofan=600',
 ]
 
 const output = inRoot('dist/jangada')

@@ -41,6 +41,7 @@ import {
   type OpenListener,
   openListener,
 } from '../platform/http-server.ts'
+import { EarlyOptimization } from '../platform/early-optimization.ts'
 import { watchLoopDelay } from '../platform/loop-delay.ts'
 import { openMetrics, type MetricsRegistry } from '../platform/metrics.ts'
 import { type TlsStreams, tlsStreams } from '../platform/streams.ts'
@@ -215,6 +216,7 @@ export class RunningNode {
     void upgrade?.confirm()
     void this.#openBoot(service, assets, images)
     void this.#watchLoopDelay(core, metricsRegistry)
+    void this.#optimizeWhenBusy(core)
     void reportDisk({ ...context, signal: this.#stopController.signal })
     this.#keepCertificate(core, key, disk, streams, nodeForwarder)
   }
@@ -320,6 +322,17 @@ export class RunningNode {
       core.setLoopDelay(delayMs)
     }
     loopDelay.stop()
+  }
+
+  /** Operations are API requests and applied log entries. */
+  async #optimizeWhenBusy(core: ClusterCore): Promise<void> {
+    const { signal } = this.#stopController
+    const optimization = new EarlyOptimization()
+    while (!signal.aborted) {
+      const requests = this.#listeners.reduce((sum, each) => sum + each.requestCount(), 0)
+      optimization.update(requests + (core.memberStore?.member.store.appliedIndex ?? 0))
+      await sleep(this.#clock, 1000, signal)
+    }
   }
 
   #keepCertificate(

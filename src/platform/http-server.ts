@@ -39,6 +39,8 @@ export interface OpenListener {
   readonly kind: ApiListener
   /** Undefined for the socket. */
   readonly port: number | undefined
+  /** The number of requests that have arrived so far. */
+  requestCount(): number
   /** Uses a renewed certificate for new connections. Only for the TLS listener. */
   replaceIdentity(files: IdentityFiles): void
   /** Accepts no new requests, ends open streams, and cuts every connection after `graceMs`. Never rejects. */
@@ -164,6 +166,8 @@ export async function openListener(
     sockets.add(socket)
     socket.once('close', () => sockets.delete(socket))
   })
+  let requestCount = 0
+  server.on('request', () => (requestCount += 1))
   try {
     await listen(app, address)
   } catch (error) {
@@ -176,6 +180,7 @@ export async function openListener(
   return {
     kind: address.kind,
     port,
+    requestCount: () => requestCount,
     replaceIdentity: (files) => {
       assert(address.kind === 'tls', 'only the TLS listener has an identity')
       identity = new TlsIdentity(files)
