@@ -7,10 +7,10 @@ import { pathToFileURL } from 'node:url'
 import { inRoot } from './project.mjs'
 
 /**
- * The default time limit of a file and of each of its tests. It is long enough for a machine that is busy
- * with other work.
+ * A file fails after this time without an assertion. Its total time has no limit, because it depends on the
+ * computer. The longest step is the boot of an emulated machine.
  */
-const timeoutMs = 600_000
+const stallMs = 600_000
 /** The time in which a file must have closed its sockets and timers after its last test. */
 const closingMsMax = 20_000
 const pollMs = 5
@@ -53,9 +53,18 @@ const openResources = () => process.getActiveResourcesInfo()
 /** What is open after the first file: the channel to the parent, and what tap keeps open. */
 let baseline
 
+function failOnStall(test) {
+  const restartLimit = test.setTimeout.bind(test, stallMs)
+  // The limit that a file sets is a total time, for runs of this file alone.
+  test.setTimeout = restartLimit
+  test.on('assert', restartLimit)
+  restartLimit()
+}
+
 async function runFile(file) {
-  await root.test(file, { timeout: timeoutMs }, async (test) => {
+  await root.test(file, { timeout: 0 }, async (test) => {
     testOfFile = test
+    failOnStall(test)
     await import(pathToFileURL(inRoot(file)).href)
   })
   // tap lets the process end although the channel to the parent is open. So keep the process running.

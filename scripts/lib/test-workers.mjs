@@ -6,10 +6,10 @@ import { inRoot, pinnedNode, run } from './project.mjs'
 import { TapReader } from './tap-reader.mjs'
 
 /**
- * A process that prints nothing for this time is killed, because it is in an endless loop. tap has shorter
- * time limits for everything else.
+ * A process that prints nothing for this time is killed, because it is in an endless loop. The process itself has a
+ * shorter limit for a file that makes no progress (test-worker.mjs).
  */
-const silenceMsMax = 600_000
+const silenceMsMax = 900_000
 
 export const compileCache = inRoot('.cache/compiled')
 
@@ -22,19 +22,23 @@ const env = {
 // often.
 const args = ['--max-semi-space-size=32', inRoot('scripts/lib/test-worker.mjs')]
 
-/** The exit codes after SIGHUP, SIGINT and SIGTERM, which `run` forwards. */
-const interruptedCodes = new Set([129, 130, 143])
+/** True for the exit codes after SIGHUP, SIGINT and SIGTERM, which `run` forwards. */
+export const isInterrupted = (code) => [129, 130, 143].includes(code)
 
-/** Calls `onFile` with the result of each file, and resolves to the exit codes of the processes. */
-export async function runInWorkers(files, processes, onFile) {
+/**
+ * Calls `onFile` with the result of each file, and resolves to the exit codes of the processes. `processes` run at the
+ * same time. With `isolate`, each file gets a new process.
+ */
+export async function runInWorkers(files, { processes, isolate = false }, onFile) {
   const remainingFiles = [...files]
   const codes = []
   const work = async () => {
     // A test file that ends its process has failed. Another process runs the remaining files.
     while (remainingFiles.length > 0) {
-      const code = await runWorker(() => remainingFiles.shift(), onFile)
+      const queue = isolate ? remainingFiles.splice(0, 1) : remainingFiles
+      const code = await runWorker(() => queue.shift(), onFile)
       codes.push(code)
-      if (interruptedCodes.has(code)) remainingFiles.length = 0
+      if (isInterrupted(code)) remainingFiles.length = 0
     }
   }
   await Promise.all(Array.from({ length: processes }, work))
