@@ -37,6 +37,7 @@ const lostCount = 6
 /** The interval between writes. */
 const writeEveryMs = 20
 const writesMax = 500
+const commitTimeoutMs = 30_000
 /** The pause before each cut, so that the work after the previous one has ended. */
 const settleMs = 2000
 /**
@@ -325,13 +326,16 @@ class Writes {
     this.#cutAtMs = cutAtMs
   }
 
-  /** Resolves with the time of the first acknowledgement of a write that began after the cut. */
-  async firstCommitted(): Promise<number> {
-    for (;;) {
+  /**
+   * Resolves with the time of the first acknowledgement of a write that began after the cut. Rejects if there
+   * is none within `commitTimeoutMs`.
+   */
+  firstCommitted(): Promise<number> {
+    const what = `a write is committed after the power cut (at most ${writesMax} are sent)`
+    return until(this.#rack.clock, { what, timeoutMs: commitTimeoutMs }, async () => {
       const after = this.#committed.filter(({ beganMs }) => beganMs >= this.#cutAtMs)
-      if (after.length > 0) return Math.min(...after.map(({ endedMs }) => endedMs))
-      await sleep(this.#rack.clock, writeEveryMs)
-    }
+      return after.length === 0 ? undefined : Math.min(...after.map(({ endedMs }) => endedMs))
+    })
   }
 
   async #run(host: string, cut: number): Promise<void> {
