@@ -60,6 +60,10 @@ export const profiles = defineRecords<typeof schemas.profileSchema, [name: strin
   'profiles',
   schemas.profileSchema,
 )
+export const profileChanges = defineRecords<typeof schemas.profileChangeSchema, [name: 'last']>(
+  'profile-changes',
+  schemas.profileChangeSchema,
+)
 export const systemImages = defineRecords<typeof schemas.systemImageSchema, [name: string]>(
   'images',
   schemas.systemImageSchema,

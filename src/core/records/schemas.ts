@@ -444,6 +444,12 @@ export const profileSchema = Type.Object({
 })
 export type ProfileRecord = Type.Static<typeof profileSchema>
 
+/**
+ * `/jangada/profile-changes/last`: names the profile that changed last. Every change of a profile compares and
+ * rewrites this record, so that concurrent changes are validated one after the other.
+ */
+export const profileChangeSchema = Type.Object({ v: version, profile: text })
+
 /** `/jangada/trust/cloud-configs/PROFILE`: the cloud-config of a profile, encrypted for the CA's key, in base64. */
 export const cloudConfigSchema = Type.Object({
   v: version,

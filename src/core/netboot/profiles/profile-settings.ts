@@ -210,6 +210,23 @@ export const profileSettings: readonly ProfileSetting[] = [
 ]
 
 /**
+ * Why `default` cannot change from `before` to `after`: another profile needs a setting that it inherits.
+ * `others` are the records of all other profiles.
+ */
+export function findInheritanceFault(
+  before: ProfileRecord | undefined,
+  after: ProfileRecord,
+  others: readonly ProfileRecord[],
+): string | undefined {
+  if (before?.name !== defaultProfileName || before.disk !== true || after.disk === true) {
+    return undefined
+  }
+  const heir = others.find(({ voter, disk }) => voter === true && disk === undefined)
+  if (heir === undefined) return undefined
+  return `the profile ${heir.name} inherits disk=yes from ${defaultProfileName} and needs it for voter=yes. First run "jangada profiles set ${heir.name} disk=yes"`
+}
+
+/**
  * Why the profile cannot be stored, although each setting is valid by itself. `others` are the records of all other
  * profiles.
  */

@@ -6,11 +6,18 @@ import { nearestWord } from '../../../base/nearest.ts'
 import { parseMac, parseUuid } from '../../../core/netboot/hardware.ts'
 import { defaultProfileName, type ProfileChoice } from '../../../core/netboot/profiles/profile.ts'
 import {
+  findInheritanceFault,
   findProfileFault,
   type ProfileSetting,
   profileSettings,
 } from '../../../core/netboot/profiles/profile-settings.ts'
-import { admissions, cloudConfigs, profiles, systemImages } from '../../../core/records/keyspace.ts'
+import {
+  admissions,
+  cloudConfigs,
+  profileChanges,
+  profiles,
+  systemImages,
+} from '../../../core/records/keyspace.ts'
 import type { ProfileRecord } from '../../../core/records/schemas.ts'
 import {
   hardwareOf,
@@ -25,6 +32,7 @@ import {
   commitAndAwaitLocal,
   type Decision,
   readLocalRecord,
+  readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { putCloudConfig } from '../../enrol/cloud-configs.ts'
@@ -37,7 +45,10 @@ import { findByIdOrName } from './find-machine.ts'
 
 /** Each boot of a machine reads all profiles. */
 const profilesMax = 200
-/** The answer with which a machine is admitted contains the text, and has at most 64 KiB. */
+/**
+ * Limits the cloud-config as a JSON string, with its escapes. It is sent in that form in the response that
+ * admits a machine, which may have at most 64 KiB.
+ */
 const cloudConfigBytesMax = 32_768
 
 const changesSchema = Type.Object({
@@ -83,9 +94,10 @@ export const profileRoutes = (context: ApiContext): Route[] => [
 ]
 
 async function checkCloudConfig(text: string): Promise<void> {
-  if (utf8(JSON.stringify(text)).length > cloudConfigBytesMax) {
+  const escapedBytes = utf8(JSON.stringify(text)).length
+  if (escapedBytes > cloudConfigBytesMax) {
     throw badRequest(
-      `the cloud-config has more than ${cloudConfigBytesMax} bytes`,
+      `the cloud-config has ${utf8(text).length} bytes, or ${escapedBytes} as a JSON string; the limit for the JSON string is ${cloudConfigBytesMax}`,
       'put large files into a container image',
     )
   }
@@ -112,6 +124,8 @@ async function decide(
       'use lower-case letters, digits, dots and hyphens',
     )
   }
+  // Read before the list, so that any change after the list makes the transaction fail.
+  const lastChange = await readRecord(context.store, profileChanges, 'last')
   const all = await listRecords(context.store, profiles, 'linearizable')
   const stored = all.find(({ value }) => value.name === name)
   let record: ProfileRecord = stored?.value ?? { v: 1, name }
@@ -124,27 +138,18 @@ async function decide(
   if (cloudConfig !== undefined) record = { ...record, cloudConfigMs: context.clock.wallMs() }
   const isEmpty = profileSettings.every((setting) => setting.read(record) === undefined)
   const others = all.flatMap(({ value }) => (value.name === name ? [] : [value]))
-  const fault = isEmpty
-    ? undefined
-    : (findProfileFault(record, others) ??
-      Object.entries(record.labels ?? {})
-        .map(([label, text]) => findCapacityProblem(label, text))
-        .find((problem) => problem !== undefined))
+  const fault =
+    (isEmpty ? undefined : (findProfileFault(record, others) ?? findLabelFault(record))) ??
+    findInheritanceFault(stored?.value, record, others)
   if (fault !== undefined) throw badRequest(fault)
   await requireImage(context, record, stored?.value)
   if (stored === undefined && others.length >= profilesMax) {
     throw badRequest(`the cluster already has ${profilesMax} profiles`)
   }
   const key = profiles.key(name)
-  const changeTexts = [
-    ...changes.map(([setting, text]) =>
-      text === '' ? `${setting} has its default again` : `${setting} is ${text}`,
-    ),
-    ...(cloudConfig === undefined ? [] : ['another cloud-config']),
-  ]
   const message = isEmpty
     ? `boot profile ${name} deleted`
-    : `boot profile ${name} changed: ${changeTexts.join(', ')}`
+    : `boot profile ${name} changed: ${describeChanges(changes, cloudConfig !== undefined)}`
   if (isEmpty && stored === undefined) return { value: undefined, compare: [], then: [] }
   const write = isEmpty ? ({ kind: 'delete', key } as const) : profiles.put(record, name)
   const event = putEvent(context, { kind: 'profile.changed', severity: 'info', message })
@@ -152,9 +157,14 @@ async function decide(
   const removal = { kind: 'delete', key: cloudConfigs.key(name) } as const
   return {
     value: undefined,
-    compare: [unchanged(key, stored), ...(secret ? [secret.compare] : [])],
+    compare: [
+      unchanged(key, stored),
+      unchanged(profileChanges.key('last'), lastChange),
+      ...(secret ? [secret.compare] : []),
+    ],
     then: [
       write,
+      profileChanges.put({ v: 1, profile: name }, 'last'),
       event,
       ...(secret ? [secret.put] : []),
       ...(record.cloudConfigMs === undefined ? [removal] : []),
@@ -162,7 +172,23 @@ async function decide(
   }
 }
 
-/** A machine whose profile names an unknown image would not boot. */
+const describeChanges = (
+  changes: readonly (readonly [string, string])[],
+  hasNewCloudConfig: boolean,
+): string =>
+  [
+    ...changes.map(([setting, text]) =>
+      text === '' ? `${setting} has its default again` : `${setting} is ${text}`,
+    ),
+    ...(hasNewCloudConfig ? ['a new cloud-config'] : []),
+  ].join(', ')
+
+const findLabelFault = ({ labels = {} }: ProfileRecord): string | undefined =>
+  Object.entries(labels)
+    .map(([label, text]) => findCapacityProblem(label, text))
+    .find((problem) => problem !== undefined)
+
+/** Rejects an unknown image, because machines with this profile could not boot. */
 async function requireImage(
   { store }: ApiContext,
   { image }: ProfileRecord,

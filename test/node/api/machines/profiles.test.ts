@@ -101,3 +101,49 @@ t.test('invalid profiles are refused with the reason, and change nothing', async
   t.equal((await set('one', { 'match-mac': '', image: '' })).status, 200)
   t.same((await node.ask('GET', '/v1/profiles')).value, { profiles: [] })
 })
+
+t.test('of two concurrent requests that select the same MAC address, one is refused', async (t) => {
+  const node = await makeNode()
+  // Holds each write back until both requests have passed validation.
+  const { transact } = node.store
+  const bothValidated = Promise.withResolvers<void>()
+  let writes = 0
+  node.store.transact = async (transaction) => {
+    writes += 1
+    if (writes === 2) bothValidated.resolve()
+    await bothValidated.promise
+    return transact(transaction)
+  }
+  const responses = await Promise.all(
+    ['one', 'two'].map((name) =>
+      node.ask('PATCH', '/v1/profiles', { name, settings: { 'match-mac': mac } }),
+    ),
+  )
+  t.same(new Set(responses.map(({ status }) => status)), new Set([200, 400]))
+  t.equal((await node.ask('GET', '/v1/profiles')).value.profiles.length, 1)
+})
+
+t.test('default keeps disk=yes while a profile with voter=yes inherits it', async (t) => {
+  const node = await makeNode()
+  const set = (name: string, settings: Record<string, string>) =>
+    node.ask('PATCH', '/v1/profiles', { name, settings })
+  t.equal((await set('default', { disk: 'yes' })).status, 200)
+  t.equal((await set('voters', { 'match-mac': mac, voter: 'yes' })).status, 200)
+  const refused = { status: 400, value: { error: { message: /profile voters inherits disk=yes/ } } }
+  t.match(await set('default', { disk: 'no' }), refused)
+  t.match(await set('default', { disk: '' }), refused, 'deleting the profile is refused too')
+  t.equal((await set('default', { console: 'tty0' })).status, 200)
+  t.equal((await set('voters', { disk: 'yes' })).status, 200)
+  t.equal((await set('default', { disk: 'no' })).status, 200)
+})
+
+t.test(
+  'a cloud-config that is too large only after escaping is refused with both sizes',
+  async (t) => {
+    const node = await makeNode()
+    const cloudConfig = `#cloud-config\n${'#\n'.repeat(12_000)}`
+    const body = { name: 'default', settings: {}, cloudConfig }
+    const { error } = (await node.ask('PATCH', '/v1/profiles', body)).value
+    t.match(error.message, /24014 bytes, or 36017 as a JSON string.* 32768/)
+  },
+)
