@@ -106,6 +106,10 @@ export class Cluster implements Watcher {
     if (effect.kind === 'append') this.safety.logChanged(member)
   }
 
+  recordStep(member: TestMember): void {
+    this.safety.recordCommitIndex(member)
+  }
+
   // ---- network, disks and time
 
   /** Takes packet `at` off the wire and delivers it, unless its link is cut. */

@@ -220,3 +220,25 @@ t.test('a voter can vote for another member before its own election timeout ends
     t.ok(afterMs <= 300 + 30 + 10, `seed ${seed}: ${afterMs} ms`)
   }
 })
+
+t.test('a candidate that wins an old term by delayed votes commits nothing', async (t) => {
+  const cluster = new Cluster(new SeededRandom(1), 3, { preVote: false, checkQuorum: false })
+  const late = cluster.member(1)
+  late.step({ kind: 'campaign' })
+  late.syncAll()
+  for (const packet of cluster.wire.splice(0)) cluster.deliverPacket(packet)
+  for (const voter of [2, 3]) cluster.member(voter).syncAll()
+  const votes = cluster.wire.splice(0)
+  cluster.partition(1)
+  const leader = cluster.campaign(2)
+  cluster.propose(leader, 'committed in the newer term')
+  cluster.settle()
+
+  cluster.heal()
+  for (const packet of votes) cluster.deliverPacket(packet)
+  t.match(late.raft.status(), { role: 'leader', term: leader.raft.status().term - 1 })
+  cluster.propose(late, 'proposed in the old term')
+  cluster.runFor(1000)
+  t.ok(late.appliedTexts.includes('committed in the newer term'))
+  t.notOk(late.appliedTexts.includes('proposed in the old term'))
+})

@@ -34,6 +34,8 @@ export interface Watcher {
   recordSent(from: TestMember, message: Message, appliedTexts?: readonly string[]): void
   recordApplied(member: TestMember, entry: Entry): void
   recordEffect(member: TestMember, effect: Effect): void
+  /** Called when the member has carried out all effects of a step. */
+  recordStep?(member: TestMember): void
 }
 
 /** The text that an entry adds to the state machine. */
@@ -86,6 +88,7 @@ export class TestMember {
       for (const effect of effects) this.#carryOut(effect)
       effects = this.raft.takeEffects()
     }
+    this.#watcher.recordStep?.(this)
   }
 
   #carryOut(effect: Effect): void {

@@ -27,6 +27,8 @@ export class Safety {
    * index.
    */
   readonly #reads = new Map<ReadId, Index>()
+  /** The term in which each entry was committed, by index - 1. It can be later than the entry's own term. */
+  readonly #commitTerms: Term[] = []
   lastCommitted = 0 as Index
   readsAnswered = 0
 
@@ -34,15 +36,23 @@ export class Safety {
     if (role !== 'leader') return
     const other = this.#leaders.get(term)
     assert(other === undefined || other === member.id, `one leader in term ${term}`)
-    if (other === undefined) this.#leaderIsComplete(member)
+    if (other === undefined) this.#assertLeaderIsComplete(member, term)
     this.#leaders.set(term, member.id)
   }
 
-  #leaderIsComplete(member: TestMember): void {
+  /** The first member to reach a commit index is the leader that committed it. */
+  recordCommitIndex(member: TestMember): void {
+    const { commit, term } = member.raft.status()
+    while (this.#commitTerms.length < commit) this.#commitTerms.push(term)
+  }
+
+  #assertLeaderIsComplete(member: TestMember, term: Term): void {
     const entries = new Map(member.memory.map((entry) => [entry.index, entry] as const))
     const { snapshot } = member.disk
     for (const [index, committedEntry] of this.committed) {
       if (index <= snapshot.index) continue
+      // Delayed votes can elect a leader of an old term, which may lack what later terms have committed.
+      if ((this.#commitTerms[index - 1] ?? 0) > term) continue
       const entry = entries.get(index)
       assert(entry?.term === committedEntry.term, `the leader holds committed entry ${index}`)
     }
