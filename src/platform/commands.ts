@@ -1,5 +1,5 @@
 /** Runs other programs and waits until they exit. */
-import { spawn } from 'node:child_process'
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { createWriteStream } from 'node:fs'
 import { access, constants } from 'node:fs/promises'
 import path from 'node:path'
@@ -10,13 +10,16 @@ import { JangadaError } from '../base/errors.ts'
 /** The characters to keep from the end of the output, for the result and for the error message. */
 const outputCharactersMax = 1024 * 1024
 const tailLines = 12
+const killAfterMsDefault = 5000
 
 export interface CommandOptions {
   readonly cwd?: string
   /** Added to this process's own environment. */
   readonly env?: Readonly<Record<string, string>>
-  /** The program is killed after this time. */
+  /** After this time the program gets SIGTERM, and the call fails whatever the exit code is. */
   readonly timeoutMs: number
+  /** How long to wait after SIGTERM before sending SIGKILL. */
+  readonly killAfterMs?: number
   /** Standard output goes into this new file instead of into the result. */
   readonly stdoutFile?: string
   readonly input?: string
@@ -41,22 +44,15 @@ export async function runCommand(
     ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
     ...(options.signal === undefined ? {} : { signal: options.signal }),
   })
-  // `timeout` of `spawn` is not used: its timer keeps running when the program could not be started.
-  const timeout = setTimeout(() => child.kill(), options.timeoutMs)
-  const ended = new Promise<string>((resolve, reject) => {
-    child.once('error', (error) => {
-      clearTimeout(timeout)
-      reject(failureError(program, 'could not run', '', error))
-    })
-    child.once('close', (code, signal) => {
-      clearTimeout(timeout)
-      if (code === 0) resolve(stdout)
-      else
-        reject(
-          failureError(program, `ended with ${code ?? signal ?? 'no exit code'}`, stderr || stdout),
-        )
-    })
-  })
+  const ended = waitForEnd(child, options).then(
+    (failure) => {
+      if (failure !== undefined) throw failureError(program, failure, stderr || stdout)
+      return stdout
+    },
+    (error: unknown) => {
+      throw failureError(program, 'could not run', '', error)
+    },
+  )
   let stdout = ''
   let stderr = ''
   child.stderr.setEncoding('utf8').on('data', (text: string) => (stderr = appendTail(stderr, text)))
@@ -76,6 +72,34 @@ export async function runCommand(
   const written = pipeline(child.stdout, createWriteStream(options.stdoutFile))
   const [outcome] = await Promise.all([ended, written])
   return outcome
+}
+
+/** Resolves with the reason why the program failed, or undefined. Rejects when it cannot run or is aborted. */
+function waitForEnd(
+  child: ChildProcessWithoutNullStreams,
+  { timeoutMs, killAfterMs = killAfterMsDefault }: CommandOptions,
+): Promise<string | undefined> {
+  const { promise, resolve, reject } = Promise.withResolvers<string | undefined>()
+  let timeoutText: string | undefined
+  const kill = (): void => {
+    child.kill('SIGKILL')
+    // Do not wait for `close`: the program's own children may keep the pipes open.
+    resolve(timeoutText)
+    child.stdout.destroy()
+    child.stderr.destroy()
+  }
+  // `timeout` of `spawn` is not used: its timer keeps running when the program could not be started.
+  let timer = setTimeout(() => {
+    timeoutText = `timed out after ${timeoutMs} ms`
+    timer = setTimeout(kill, killAfterMs)
+    child.kill('SIGTERM')
+  }, timeoutMs)
+  child.once('error', reject)
+  child.once('close', (code, signal) => {
+    const failure = code === 0 ? undefined : `ended with ${code ?? signal ?? 'no exit code'}`
+    resolve(timeoutText ?? failure)
+  })
+  return promise.finally(() => clearTimeout(timer))
 }
 
 /**

@@ -18,7 +18,7 @@ t.test('a failure shows the last output of the program', async (t) => {
   const run = runCommand('sh', ['-c', script], { timeoutMs })
   await t.rejects(run, failed(/^sh ended with 3:\nno room left$/))
   await t.rejects(runCommand('no-such-program', [], { timeoutMs }), failed(/could not run/))
-  await t.rejects(runCommand('sleep', ['60'], { timeoutMs: 20 }), failed(/SIGTERM/))
+  await t.rejects(runCommand('sleep', ['60'], { timeoutMs: 20 }), failed(/timed out/))
 })
 
 t.test('lines of standard error are passed on', async (t) => {
@@ -26,4 +26,22 @@ t.test('lines of standard error are passed on', async (t) => {
   const script = 'echo one >&2; echo two >&2'
   await runCommand('sh', ['-c', script], { timeoutMs, onStderrLine: (line) => lines.push(line) })
   t.same(lines, ['one', 'two'])
+})
+
+t.test('a program that exits with 0 when it is stopped at the timeout has failed', async (t) => {
+  const script = 'trap "exit 0" TERM; while :; do sleep 0.02; done'
+  const run = runCommand('sh', ['-c', script], { timeoutMs: 300 })
+  await t.rejects(run, failed(/^sh timed out after 300 ms/))
+})
+
+t.test('a program that ignores SIGTERM is killed', async (t) => {
+  const script = 'trap "" TERM; exec sleep 600'
+  const run = runCommand('sh', ['-c', script], { timeoutMs: 300, killAfterMs: 20 })
+  await t.rejects(run, failed(/^sh timed out after 300 ms/))
+})
+
+t.test('the timeout holds when a child of the program keeps the output open', async (t) => {
+  const script = '(while echo waiting; do sleep 0.02; done) & wait'
+  const run = runCommand('sh', ['-c', script], { timeoutMs: 300, killAfterMs: 20 })
+  await t.rejects(run, failed(/^sh timed out after 300 ms/))
 })
