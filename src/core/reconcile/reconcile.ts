@@ -2,11 +2,13 @@
  * Compares the desired units of a machine with its containers. Returns the actions to take and the state of
  * each unit. The functions here are pure: the agent carries the actions out and then reconciles again.
  *
- * A healthy container is stopped for four reasons only:
+ * A healthy container is stopped only for one of these reasons:
  * - Its unit is not placed on this machine.
  * - The desired state of its unit is `loaded`.
  * - Its unit file has changed.
  * - Its unit is bound to a unit that has ended.
+ * - It is a duplicate: another running container of the same unit is the current one.
+ * - It was fenced, or the agent has already tried to stop it, and it is still running.
  *
  * The caller makes sure that the placements are at least as new as any that it has seen.
  */
