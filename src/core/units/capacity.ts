@@ -32,10 +32,10 @@ export function capacityOf({ cpus, memoryBytes, metadata }: MachineSize): Capaci
 /** The reason why a capacity label is invalid. Undefined for a valid one, and for any other label. */
 export function findCapacityProblem(label: string, value: string): string | undefined {
   if (label === memoryLabel && amountOf(value, 1, parseBytes) === undefined) {
-    return `${label}=${value}: write a size, such as 48g, or a share, such as 150%`
+    return `${label}=${value}: expected a size, such as 48g, or a share, such as 150%`
   }
   if (label === cpusLabel && amountOf(value, 1, parseNanoCpus) === undefined) {
-    return `${label}=${value}: write a number of processors, such as 12.5, or a share, such as 150%`
+    return `${label}=${value}: expected a number of processors, such as 12.5, or a share, such as 150%`
   }
   return undefined
 }

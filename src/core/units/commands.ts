@@ -131,7 +131,7 @@ export function readContainerCommand({ commands, ignoreFailure }: CommandLine): 
         ok: false,
         reason:
           adviceForSubcommand[subcommand ?? ''] ??
-          `write docker run …, not docker ${subcommand ?? ''}`,
+          `expected docker run …, not docker ${subcommand ?? ''}`,
       }
   }
   if (found === undefined) {
@@ -335,7 +335,7 @@ function readPull(
   if (flag >= 0) return `docker pull ${rest[flag]}: this flag is not supported`
   const images = templates.filter((_, at) => !(rest[at] as string).startsWith('-'))
   const image = images[0]
-  if (image === undefined || images.length > 1) return 'docker pull: write one image'
+  if (image === undefined || images.length > 1) return 'docker pull: expected one image'
   const text = rest[templates.indexOf(image)] as string
   if (!text.includes(unknownValue) && !isImageReference(text)) {
     return `docker pull: ${JSON.stringify(text)} is not a valid image name`

@@ -195,7 +195,7 @@ export const storage: Apply = (draft, value) => {
 
 export const tmpfs: Apply = (draft, value) => {
   const [path, options] = cut(value, ':')
-  if (!path.startsWith('/')) return `${value}: write an absolute path in the container`
+  if (!path.startsWith('/')) return `${value}: expected an absolute path in the container`
   draft.tmpfs.push([path, options ?? ''])
   return undefined
 }

@@ -38,7 +38,7 @@ export function addFile(
   context: RunContext,
   lookup: (name: string) => string | undefined,
 ): Refusal {
-  if (!isAbsolute(path)) return `${path}: write the absolute path of the file`
+  if (!isAbsolute(path)) return `${path}: expected the absolute path of the file`
   const file = context.read(path)
   // The machine of the container reads the file later. Then it parses all flags again.
   if (file.kind === 'later') return undefined
@@ -72,7 +72,7 @@ export function setVolume(draft: Draft, value: string): Refusal {
   }
   if (more.length > 0) return `${value}: at most two colons, source:target:options`
   if (target === undefined) {
-    if (!isAbsolute(source)) return `${value}: write an absolute path in the container`
+    if (!isAbsolute(source)) return `${value}: expected an absolute path in the container`
     draft.anonymousVolumes.push(source)
     return undefined
   }
@@ -90,7 +90,7 @@ export function setVolume(draft: Draft, value: string): Refusal {
 export function setPublish(draft: Draft, value: string): Refusal {
   const ports = parsePublish(toShortPublish(value))
   if (ports === undefined) {
-    return `${value}: write [[ip:]host-port:]container-port[/protocol] with addresses and numbers`
+    return `${value}: expected [[ip:]host-port:]container-port[/protocol] with addresses and numbers`
   }
   const { container, host, hostIp } = ports
   const tooMany = countPorts(draft, container)
@@ -126,7 +126,7 @@ function toShortPublish(value: string): string {
 
 export function setExpose(draft: Draft, value: string): Refusal {
   const ports = parseContainerPorts(value)
-  if (ports === undefined) return `${value}: write port[-port][/protocol]`
+  if (ports === undefined) return `${value}: expected port[-port][/protocol]`
   const tooMany = countPorts(draft, ports)
   if (tooMany !== undefined) return tooMany
   for (let port = ports.range[0]; port <= ports.range[1]; port += 1) {
@@ -151,7 +151,7 @@ export function setUlimit(draft: Draft, value: string): Refusal {
   const soft = parseInteger(softText, -1, Number.MAX_SAFE_INTEGER)
   const hard = hardText === undefined ? soft : parseInteger(hardText, -1, Number.MAX_SAFE_INTEGER)
   if (!ulimitNames.test(name)) return `${value}: the limit ${name} does not exist`
-  if (soft === undefined || hard === undefined) return `${value}: write name=soft[:hard]`
+  if (soft === undefined || hard === undefined) return `${value}: expected name=soft[:hard]`
   if (hard !== -1 && (soft === -1 || soft > hard)) {
     return `${value}: the soft limit is above the hard limit`
   }
@@ -167,7 +167,7 @@ export function setDevice(draft: Draft, value: string): Refusal {
   const parts = value.split(':')
   const [source, second, third] = parts
   if (source === undefined || source === '' || parts.length > 3) {
-    return `${value}: write path[:path-in-container][:rwm]`
+    return `${value}: expected path[:path-in-container][:rwm]`
   }
   if (source.endsWith('*'))
     return `${value}: write each device, because machines have different devices`
@@ -228,10 +228,10 @@ export function setSecurityOption(draft: Draft, value: string, context: RunConte
     draft.host.ReadonlyPaths = []
     return undefined
   }
-  if (setting === undefined && key !== 'no-new-privileges') return `${value}: write key=value`
+  if (setting === undefined && key !== 'no-new-privileges') return `${value}: expected key=value`
   let option = value
   if (key === 'seccomp' && setting !== undefined && setting !== 'unconfined') {
-    if (!isAbsolute(setting)) return `${value}: write the absolute path of the profile`
+    if (!isAbsolute(setting)) return `${value}: expected the absolute path of the profile`
     const file = context.read(setting)
     if (file.kind === 'later') return undefined
     if (file.kind === 'absent') return `${setting}: the file does not exist on this machine`
@@ -253,7 +253,7 @@ export function setNetwork(draft: Draft, value: string): Refusal {
   const driverOptions: Record<string, string> = {}
   for (const field of parseCsv(value) ?? []) {
     const [key, given] = cut(field, '=')
-    if (given === undefined) return `${value}: write key=value fields`
+    if (given === undefined) return `${value}: expected key=value fields`
     if (key === 'name') name = given
     else if (key === 'alias') aliases.push(given)
     else if (key === 'driver-opt' && given.includes('=')) {
@@ -290,7 +290,7 @@ interface MountDraft extends Omit<Mutable<Mount>, 'Type' | 'Target'> {
 
 export function setMount(draft: Draft, value: string): Refusal {
   const fields = parseCsv(value)
-  if (fields === undefined) return `${value}: write comma-separated key=value fields`
+  if (fields === undefined) return `${value}: expected comma-separated key=value fields`
   const mount: MountDraft = {
     type: 'volume',
     target: '',

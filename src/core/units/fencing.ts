@@ -25,7 +25,7 @@ export function readFencing(
   const fencing = last('Fencing')
   const isStop = fencing?.value === 'stop'
   if (fencing !== undefined && !isStop && fencing.value !== 'keep') {
-    report(fencing.line, `Fencing=${fencing.value}: write keep or stop`)
+    report(fencing.line, `Fencing=${fencing.value}: expected keep or stop`)
   }
   if (fencing !== undefined && isStop && global) {
     report(fencing.line, 'Fencing=stop cannot be used with Global: that unit runs on every machine')
@@ -35,7 +35,7 @@ export function readFencing(
   if (grace !== undefined && (graceMs === undefined || graceMs > graceMsMax)) {
     report(
       grace.line,
-      `FencingGrace=${grace.value}: write a time of at most ${graceMsMax / 1000} s`,
+      `FencingGrace=${grace.value}: expected a time of at most ${graceMsMax / 1000} s`,
     )
   }
   return { fencing: isStop ? 'stop' : 'keep', fencingGraceMs: graceMs ?? 0 }

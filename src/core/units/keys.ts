@@ -107,7 +107,7 @@ export function keyRefusal(section: string, key: string): string | undefined {
     const sections = Object.keys(acceptedKeys)
     const suggestion = nearestWord(section, sections)
     if (suggestion !== undefined)
-      return `the section [${section}] does not exist: write [${suggestion}]`
+      return `the section [${section}] does not exist: did you mean [${suggestion}]?`
     return `the section [${section}] does not exist: the sections are ${sections.map((name) => `[${name}]`).join(', ')}`
   }
   if (keys.includes(key) || isOldKeyName(section, key)) return undefined
@@ -115,6 +115,6 @@ export function keyRefusal(section: string, key: string): string | undefined {
   const suggestion = nearestWord(key, keys)
   const hint =
     adviceForKey[`${section}.${key}`] ??
-    (suggestion === undefined ? undefined : `write ${suggestion}=`)
+    (suggestion === undefined ? undefined : `did you mean ${suggestion}=?`)
   return `${key}= in [${section}] is not supported${hint === undefined ? '' : `: ${hint}`}`
 }

@@ -71,7 +71,7 @@ export function expandNames(text: string): NamesResult {
   if (!/[{}]/.test(text)) return { ok: true, names: [text] }
   const match = /^([^{}]*)\{(\d{1,9})\.\.(\d{1,9})\}([^{}]*)$/.exec(text)
   if (match === null) {
-    return { ok: false, reason: `${text}: write one range of whole numbers, such as {1..6}` }
+    return { ok: false, reason: `${text}: expected one range of whole numbers, such as {1..6}` }
   }
   const [, before, fromText, toText, after] = match as unknown as string[] as [
     string,

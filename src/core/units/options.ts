@@ -56,7 +56,7 @@ export function parseOptions(text: string): OptionsResult {
       problems.push({ line, reason })
     } else {
       const equals = content.indexOf('=')
-      if (equals <= 0) problems.push({ line, reason: `${content}: write name=value` })
+      if (equals <= 0) problems.push({ line, reason: `${content}: expected name=value` })
       else {
         const name = content.slice(0, equals).trimEnd()
         const option = { section, name, value: content.slice(equals + 1).trimStart(), line }

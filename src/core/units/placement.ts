@@ -181,19 +181,19 @@ function readValue(
     case 'MachineID':
       collected.machineIds.push({ value, line })
       if (!isPending && !isMachineId(value) && !isShortMachineId(value)) {
-        report(line, `MachineID=${value}: write the id, 32 lower-case hex digits, or its first 8`)
+        report(line, `MachineID=${value}: expected 32 lower-case hex digits, or the first 8`)
       }
       return
     case 'Global': {
       const global = readBoolean(value)
-      if (global === undefined) report(line, `Global=${value}: write true or false`)
+      if (global === undefined) report(line, `Global=${value}: expected true or false`)
       else collected.global = global
       return
     }
     case 'MachineMetadata': {
       const [metadataKey, wanted] = cut(value, '=')
       if (metadataKey === '' || wanted === undefined || wanted === '' || wanted.includes('=')) {
-        report(line, `MachineMetadata=${value}: write key=value`)
+        report(line, `MachineMetadata=${value}: expected key=value`)
         return
       }
       const values = collected.metadata.get(metadataKey) ?? []

@@ -47,7 +47,7 @@ export function readPreferences(
       (valuesOf(option, name, report) ?? []).map((value) => ({ value, line: option.line })),
     )
   const spread = read('Spread').map(({ value, line }) => {
-    if (/[=\s]/.test(value)) report(line, `Spread=${value}: write the name of a label`)
+    if (/[=\s]/.test(value)) report(line, `Spread=${value}: expected the name of a label`)
     return value
   })
   const prefer = read('Prefer').flatMap(({ value, line }) => {
@@ -56,14 +56,14 @@ export function readPreferences(
     const range = `-${weightMax} to ${weightMax}`
     report(
       line,
-      `Prefer=${value}: write label=value:weight, with a whole number from ${range} as weight`,
+      `Prefer=${value}: expected label=value:weight, with a whole number from ${range} as weight`,
     )
     return []
   })
   const [strategy] = read('Strategy').slice(-1)
   const isPack = strategy?.value === 'pack'
   if (strategy !== undefined && !isPack && strategy.value !== 'spread') {
-    report(strategy.line, `Strategy=${strategy.value}: write spread or pack`)
+    report(strategy.line, `Strategy=${strategy.value}: expected spread or pack`)
   }
   const sectionLine = options.find(({ section }) => section === 'X-Fleet')?.line ?? 0
   if (spread.length > preferencesMax || prefer.length > preferencesMax) {
@@ -74,7 +74,7 @@ export function readPreferences(
     if (option === undefined) return undefined
     const value = parseInteger(option.value, min, max)
     if (value === undefined) {
-      report(option.line, `${key}=${option.value}: write a whole number from ${min} to ${max}`)
+      report(option.line, `${key}=${option.value}: expected a whole number from ${min} to ${max}`)
     }
     return value
   }
@@ -111,7 +111,7 @@ export function readNeeds(options: readonly LocatedOption[], needs: Needs, repor
     const option = valuesOfKey(options, 'X-Fleet', key).at(-1)
     if (option === undefined) return undefined
     const amount = parse(option.value)
-    if (amount === undefined) report(option.line, `${key}=${option.value}: write ${example}`)
+    if (amount === undefined) report(option.line, `${key}=${option.value}: expected ${example}`)
     return amount
   }
   return {

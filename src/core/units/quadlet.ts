@@ -307,7 +307,7 @@ class SectionReader {
     } catch {
       // Reported below.
     }
-    this.#refuse(option, 'write a program, or a JSON list of strings')
+    this.#refuse(option, 'expected a program, or a JSON list of strings')
     return []
   }
 
@@ -358,7 +358,7 @@ class SectionReader {
     const option = this.lastValueOf(key)
     if (option === undefined) return false
     const isOn = readBoolean(option.value)
-    if (isOn === undefined) this.#refuse(option, 'write true or false')
+    if (isOn === undefined) this.#refuse(option, 'expected true or false')
     else if (isOn) this.#flag(flag, option, given)
     return isOn === true
   }

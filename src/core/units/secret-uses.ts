@@ -85,7 +85,7 @@ function toFile(
   if (!isPlain) return `${text}: ${target} is not the path of a file in the container`
   const uid = parseInteger(given.get('uid') ?? '0', 0, idMax)
   const gid = parseInteger(given.get('gid') ?? '0', 0, idMax)
-  if (uid === undefined || gid === undefined) return `${text}: write uid and gid as numbers`
+  if (uid === undefined || gid === undefined) return `${text}: uid and gid must be numbers`
   const modeText = given.get('mode')
   if (modeText !== undefined && !/^0?[0-7]{3}$/.test(modeText)) {
     return `${text}: ${modeText} is not a mode such as 0400`

@@ -102,8 +102,8 @@ export function readEnvironmentFiles(
     const path = toTemplate(text, name, { variables: false })
     const refuse = (reason: string): void => report(line, `EnvironmentFile=${value}: ${reason}`)
     if (!path.ok) refuse(path.reason)
-    else if (!text.startsWith('/')) refuse('write an absolute path')
-    else if (/[*?[]/.test(text)) refuse('write one file, not a pattern')
+    else if (!text.startsWith('/')) refuse('expected an absolute path')
+    else if (/[*?[]/.test(text)) refuse('expected one file, not a pattern')
     else {
       const written = describeTemplate(path.template)
       if (written.includes('\\')) {
@@ -126,7 +126,7 @@ export function readTimeout(
   if (option === undefined) return defaultTimeoutMs
   const ms = parseTimeSpan(option.value)
   if (ms === undefined) {
-    report(option.line, `${key}=${option.value}: write a time, such as 30s or 5min, or infinity`)
+    report(option.line, `${key}=${option.value}: expected a time, such as 30s or 5min, or infinity`)
   }
   return ms === undefined || ms === 0 || ms === Infinity ? undefined : ms
 }
@@ -136,7 +136,7 @@ export function readRestartDelay(options: readonly LocatedOption[], report: Repo
   if (option === undefined) return defaultRestartDelayMs
   const ms = parseTimeSpan(option.value)
   if (ms !== undefined && ms !== Infinity) return ms
-  report(option.line, `RestartSec=${option.value}: write a time, such as 10s`)
+  report(option.line, `RestartSec=${option.value}: expected a time, such as 10s`)
   return defaultRestartDelayMs
 }
 
@@ -154,12 +154,12 @@ export function readStartLimit(options: readonly LocatedOption[], report: Report
   const times = burst === undefined ? defaultBurst : parseInteger(burst.value, 1, burstMax)
   if (burst !== undefined && times === undefined) {
     const range = `a whole number from 1 to ${burstMax}`
-    report(burst.line, `StartLimitBurst=${burst.value}: write ${range}`)
+    report(burst.line, `StartLimitBurst=${burst.value}: expected ${range}`)
   }
   const interval = valuesOfKey(options, 'Unit', 'StartLimitIntervalSec').at(-1)
   const resetAfterMs = interval === undefined ? defaultResetAfterMs : parseTimeSpan(interval.value)
   if (interval !== undefined && resetAfterMs === undefined) {
-    report(interval.line, `StartLimitIntervalSec=${interval.value}: write a time, such as 1min`)
+    report(interval.line, `StartLimitIntervalSec=${interval.value}: expected a time, such as 1min`)
   }
   return {
     burst: resetAfterMs === 0 ? Infinity : (times ?? defaultBurst),
@@ -220,7 +220,7 @@ export function readRemainAfterExit(options: readonly LocatedOption[], report: R
   const option = valuesOfKey(options, 'Service', 'RemainAfterExit').at(-1)
   const remains = option === undefined ? false : readBoolean(option.value)
   if (remains === undefined) {
-    report(option?.line ?? 0, `RemainAfterExit=${option?.value}: write true or false`)
+    report(option?.line ?? 0, `RemainAfterExit=${option?.value}: expected true or false`)
   }
   return remains ?? false
 }
@@ -236,7 +236,7 @@ function readChoice<T extends string>(
   if (option === undefined) return fallback
   const choice = choices.find((each) => each === option.value)
   if (choice === undefined) {
-    report(option.line, `${key}=${option.value}: write one of ${choices.join(', ')}`)
+    report(option.line, `${key}=${option.value}: expected one of ${choices.join(', ')}`)
   }
   return choice ?? fallback
 }

@@ -44,7 +44,7 @@ mounts: /data
 `
   t.match(findCloudConfigFaults(text), [
     /^line 2: packages is not supported: the system has no package manager/,
-    /^line 3: runcdm is not supported: write runcmd$/,
+    /^line 3: runcdm is not supported: did you mean runcmd\?$/,
     /^line 5: name must be up to 32 lower-case/,
     /^line 6: sudo is not supported: the system has no sudo/,
     /^line 7: users must be a list of users/,
@@ -60,8 +60,8 @@ t.test('a text that is no cloud-config is refused', (t) => {
   const faultOf = (text: string): string | undefined => findCloudConfigFaults(text)[0]
   t.match(faultOf('runcmd: [date]\n'), /^line 1: the first line must be "#cloud-config"/)
   t.match(faultOf('#!/bin/sh\ndate\n'), /^line 1: /)
-  t.match(faultOf('#cloud-config\n- date\n'), /^line 2: write keys/)
-  t.match(faultOf('#cloud-config\n'), /^line 2: write keys/)
+  t.match(faultOf('#cloud-config\n- date\n'), /^line 2: expected keys/)
+  t.match(faultOf('#cloud-config\n'), /^line 2: expected keys/)
   t.match(faultOf('#cloud-config\nruncmd: [date\n'), /^line [23]: /)
   t.match(faultOf('#cloud-config\nhostname: a\nhostname: b\n'), /^line 3: .*unique/)
   t.end()

@@ -23,10 +23,10 @@ t.test('labels set how much of a machine may be reserved', async (t) => {
 
 t.test('an unreadable capacity label is refused, and has no effect if stored', async (t) => {
   for (const value of ['', 'much', '-1g', '99999%', '1e3%', '%']) {
-    t.match(findCapacityProblem('capacity.memory', value), /write a size, such as 48g/, value)
+    t.match(findCapacityProblem('capacity.memory', value), /expected a size, such as 48g/, value)
     t.equal(capacityWith({ 'capacity.memory': value }).memoryBytes, 16 * gib)
   }
-  t.match(findCapacityProblem('capacity.cpus', 'x'), /write a number of processors/)
+  t.match(findCapacityProblem('capacity.cpus', 'x'), /expected a number of processors/)
   t.equal(findCapacityProblem('capacity.cpus', '12.5'), undefined)
   t.equal(findCapacityProblem('disk', 'much'), undefined)
 })

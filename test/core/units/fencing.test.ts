@@ -20,7 +20,7 @@ t.test('a unit keeps running unless its file says otherwise', (t) => {
 })
 
 t.test('contradictory or unreadable fencing settings are refused', (t) => {
-  t.match(read('Fencing=kill'), [/write keep or stop/])
+  t.match(read('Fencing=kill'), [/expected keep or stop/])
   t.match(read('Fencing=stop', 'FencingGrace=61s'), [/at most 60 s/])
   t.match(read('Fencing=stop', 'FencingGrace=soon'), [/at most 60 s/])
   t.match(read('Fencing=stop', 'Global=true'), [/cannot be used with Global/])

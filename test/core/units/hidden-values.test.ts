@@ -76,11 +76,11 @@ t.test('an error in a file of variables names its line', async (t) => {
 t.test('a reason still says what is wrong, and where the value is from', async (t) => {
   t.match(
     reasonsAgainst('-p ${A}:80 busybox', 'A=eighty\n'),
-    /"-p: …: write \[\[ip:\]host-port:\]container-port.* \(… is from an environment file of this machine\)"/,
+    /"-p: …: expected \[\[ip:\]host-port:\]container-port.* \(… is from an environment file of this machine\)"/,
   )
   t.match(
     reasonsAgainst('-p ${A}:80 busybox', 'A=99999\n'),
-    /-p: 99999:80: write/,
+    /-p: 99999:80: expected/,
     'ports are shown',
   )
   t.equal(hideValues('nothing of it', []), 'nothing of it')

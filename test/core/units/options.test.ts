@@ -51,8 +51,8 @@ t.test('each broken line is reported with its number', async (t) => {
   t.same(withoutLines(parseOptions('A=1\n[Unit\n[Unit]\nnonsense upon stilts\n=x\nB=\u0007')), [
     '1: a setting comes before the first section header: write [Unit] above it',
     '2: [Unit: this is not a section header',
-    '4: nonsense upon stilts: write name=value',
-    '5: =x: write name=value',
+    '4: nonsense upon stilts: expected name=value',
+    '5: =x: expected name=value',
     '6: the line contains the control character U+0007',
   ])
 })

@@ -90,7 +90,7 @@ t.test('the rest of an entry point list comes before the command', async (t) => 
   )
   t.same({ Entrypoint, Cmd }, { Entrypoint: ['/bin/sh'], Cmd: ['-c', 'echo hi'] })
   t.match(refusals(container('Entrypoint=[1]')), [
-    /^3: Entrypoint=\[1\]: write a program, or a JSON list/,
+    /^3: Entrypoint=\[1\]: expected a program, or a JSON list/,
   ])
 })
 
@@ -111,16 +111,16 @@ t.test('a template becomes a container only as an instance', async (t) => {
 
 t.test('an error names the key and its line', async (t) => {
   for (const [line, reason] of [
-    ['PublishPort=80:x', /^3: PublishPort=80:x: 80:x: write \[\[ip:\]/],
+    ['PublishPort=80:x', /^3: PublishPort=80:x: 80:x: expected \[\[ip:\]/],
     ['Memory=much', /^3: Memory=much: much is not a size/],
     ['User=\nGroup=5', /^4: Group=5: also set User=/],
-    ['ReadOnly=perhaps', /^3: ReadOnly=perhaps: write true or false/],
+    ['ReadOnly=perhaps', /^3: ReadOnly=perhaps: expected true or false/],
     ['Environment="A=1', /^3: Environment="A=1: a quote/],
     ['HostName=%q', /^3: HostName=%q: %q: the supported specifiers are/],
     ['Network=other\nIP=x', /^4: IP=x: x is not an IPv4 address/],
     ['PodmanArgs=--restart always', /^2: --restart: the agent restarts containers/],
     ['Pod=web.pod', /^3: Pod= in \[Container\] is not supported: use MachineOf=/],
-    ['PublishPorts=80', /write PublishPort=/],
+    ['PublishPorts=80', /did you mean PublishPort=\?/],
   ] as const) {
     const [first = ''] = refusals(container(line))
     t.match(first, reason, line)

@@ -30,7 +30,7 @@ t.test('wrong values are refused with a reason', async (t) => {
     ['db,target=../../etc/passwd', /not the path of a file/],
     ['db,target=/etc//x', /not the path of a file/],
     ['db,mode=rw', /not a mode/],
-    ['db,uid=postgres', /as numbers/],
+    ['db,uid=postgres', /must be numbers/],
     ['db-1,type=env', /db-1 is not the name of a variable.*target=/],
     ['db,type=env,mode=0400', /no owner and no mode/],
   ]

@@ -151,7 +151,7 @@ t.test('a unit may run only docker commands for its own container', async (t) =>
   t.match(refusals('[Service]\nExecStart=/bin/sleep 100'), [/^2: .*a unit is a container/])
   t.match(refusals('[Service]\nExecStart=/usr/bin/bash -c x'), [/x: a unit is a container/])
   t.match(refusals('[Service]\nExecStart=docker start web'), [/write the "docker run" line/])
-  t.match(refusals('[Service]\nExecStart=docker ps'), [/write docker run …, not docker ps/])
+  t.match(refusals('[Service]\nExecStart=docker ps'), [/expected docker run …, not docker ps/])
   t.match(refusals('[Service]\nExecStart=docker run'), [/the image is missing/])
   t.match(refusals('[Service]\nExecStart=@docker run b'), [/the only supported prefix is -/])
   t.match(refusals('[Service]\nExecStart=docker run b\nExecStart=docker run c'), [/^3: .*one/])
@@ -184,7 +184,7 @@ ExecStopPost=docker pull busybox
 Memory=lots`
   t.match(refusals(file), [
     /^2: Bogus= in \[Unit\]/,
-    /^3: not a setting: write name=value/,
+    /^3: not a setting: expected name=value/,
     /^5: Restart=maybe/,
     /^6: ExecStartPre=: docker frobnicate/,
     /^7: --memory: lots/,
@@ -259,8 +259,8 @@ t.test('unknown sections and keys are refused with their line and a remedy', asy
   t.match(refusals(`[Timer]\nOnCalendar=daily\n${withService()}`), [
     /^2: \[Timer\]: timers are not supported/,
   ])
-  t.match(refusals(withService('Type=dbus')), [/^3: Type=dbus: write one of simple, exec/])
-  t.match(refusals(withService('restart=always')), [/write Restart=/])
+  t.match(refusals(withService('Type=dbus')), [/^3: Type=dbus: expected one of simple, exec/])
+  t.match(refusals(withService('restart=always')), [/did you mean Restart=\?/])
   t.match(refusals(withService('constructor=1')), [/constructor= in \[Service\]/])
   t.match(refusals(`[constructor]\na=b\n${withService()}`), [
     /\[constructor\] does not exist: the sections/,

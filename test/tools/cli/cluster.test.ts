@@ -25,7 +25,7 @@ t.test('machines, labels and the leader are shown', async (t) => {
     '',
   ])
   t.match(await jangada('metadata n1 zone=a disk='), { code: 0, out: 'n1: zone=a\n' })
-  t.match(await jangada('metadata n1 zone'), { code: 2, err: /write KEY=VALUE/ })
+  t.match(await jangada('metadata n1 zone'), { code: 2, err: /use KEY=VALUE/ })
   t.match(await jangada(['metadata', 'n1', 'bad key=x']), { code: 2, err: /JGD_BAD_REQUEST/ })
   t.notMatch((await jangada('machines --full')).out, /bad key/)
   t.match(JSON.parse((await jangada('machines --json')).out), {
@@ -188,7 +188,7 @@ t.test('a token has the rights of the command line, and the list shows them', as
   t.match(await jangada('token ls'), {
     out: /deploy .* privileged; units web-\*, db\.service and machines disk=ssd\|nvme\n/,
   })
-  t.match(await jangada('token --scope read --machines ssd'), { code: 2, err: /write KEY=VALUE/ })
+  t.match(await jangada('token --scope read --machines ssd'), { code: 2, err: /use KEY=VALUE/ })
   t.match(await jangada('token --scope read --privileged'), {
     code: 2,
     err: /cannot be privileged/,

@@ -146,9 +146,9 @@ t.test('cluster settings are listed, set, and reported in events', async (t) => 
   t.match((await jangada('events')).out, /replacements-per-second changed from 25 to 100/)
   t.match(await jangada('settings replacements-per-second='), { code: 0, out: /second +25 +yes/ })
   for (const [words, err] of [
-    ['admission=perhaps', /admission=perhaps: write sticky, approve, auto/],
-    ['replacements-per-second=0', /write 0\.1 to 10000/],
-    ['admision=auto', /the setting admision does not exist[^]*write admission/],
+    ['admission=perhaps', /admission=perhaps: expected sticky, approve, auto/],
+    ['replacements-per-second=0', /expected 0\.1 to 10000/],
+    ['admision=auto', /the setting admision does not exist[^]*did you mean admission/],
   ] as const) {
     t.match(await jangada(`settings status=off ${words}`), { code: 2, err })
   }
@@ -157,7 +157,7 @@ t.test('cluster settings are listed, set, and reported in events', async (t) => 
     /status +full +yes/,
     'all settings of a command apply, or none',
   )
-  t.match(await jangada('settings admission'), { code: 2, err: /write NAME=VALUE/ })
+  t.match(await jangada('settings admission'), { code: 2, err: /use NAME=VALUE/ })
   const { status } = await node.ask('PATCH', '/v1/settings', { settings: { status: 1 } })
   t.equal(status, 400)
 })

@@ -62,6 +62,6 @@ for (const name of namesOfCommands) {
     const none = await runCommandOn(t, name, 'nothing-*')
     t.match(none, { code: 1, err: /no unit matches nothing-\*/ })
     const invalidRange = await runCommandOn(t, name, 'web-{1..')
-    t.match(invalidRange, { code: 2, err: /write one range of whole numbers/ })
+    t.match(invalidRange, { code: 2, err: /expected one range of whole numbers/ })
   })
 }

@@ -125,7 +125,7 @@ export function findCloudConfigFaults(text: string): readonly string[] {
   const [syntaxError] = document.errors
   if (syntaxError !== undefined)
     return [`line ${lineOf(syntaxError.pos[0])}: ${syntaxError.message}`]
-  if (!isMap(document.contents)) return ['line 2: write keys with their values, such as runcmd:']
+  if (!isMap(document.contents)) return ['line 2: expected keys with their values, such as runcmd:']
   const value = document.toJS() as Readonly<Record<string, unknown>>
   const faults = Object.entries(value).flatMap(([key, part]) => {
     const valueSchema = schemas[key]
@@ -162,7 +162,7 @@ function findFaultsOfKey(key: string, valueSchema: TSchema, value: unknown): rea
 
 function unsupportedText(name: string): string {
   const suggestion = nearestWord(name, Object.keys(expectedValues))
-  const reason = reasons[name] ?? (suggestion && `write ${suggestion}`)
+  const reason = reasons[name] ?? (suggestion && `did you mean ${suggestion}?`)
   return `${name} is not supported${reason === undefined ? '' : `: ${reason}`}`
 }
 

@@ -11,7 +11,7 @@ export interface ProfileSetting {
   /** Describes the allowed values. */
   readonly values: string
   /** The setting selects machines, and is not valid for `default`. */
-  readonly isMatch: boolean
+  readonly isSelector: boolean
   /** The value when no operator has set one. */
   readonly defaultText: string
   /** Undefined when the profile does not have the setting. */
@@ -43,7 +43,7 @@ const define = <Field extends SettingField>(
   name,
   values,
   defaultText,
-  isMatch: name.startsWith('match-'),
+  isSelector: name.startsWith('match-'),
   read: (record) => {
     const value = record[field]
     return value === undefined ? undefined : format(value)
@@ -243,7 +243,7 @@ export function findProfileFault(
     return 'voter=yes needs disk=yes: only machines with a disk vote'
   }
   const matches = profileSettings.filter(
-    (setting) => setting.isMatch && setting.read(record) !== undefined,
+    (setting) => setting.isSelector && setting.read(record) !== undefined,
   )
   const [first] = matches
   if (record.name === defaultProfileName) {

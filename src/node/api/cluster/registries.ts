@@ -57,7 +57,7 @@ export function registryRoutes(context: ApiContext): Route[] {
 function checkName(text: string): string {
   const registry = registryName(text)
   if (isRegistryName(registry)) return registry
-  throw badRequest(`"${registry}" is not a registry: write its host, and its port if necessary`)
+  throw badRequest(`"${registry}" is not a registry: expected a host, with a port if necessary`)
 }
 
 const rowOf = ({ registry, username, changedMs }: RegistryRecord): RegistryRow => ({

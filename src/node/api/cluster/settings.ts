@@ -75,7 +75,7 @@ async function decide(
   for (const [name, text] of changes) {
     const setting = settingOf(name)
     const newSettings = setting.withValue(value, text)
-    if (newSettings === undefined) throw badRequest(`${name}=${text}: write ${setting.values}`)
+    if (newSettings === undefined) throw badRequest(`${name}=${text}: expected ${setting.values}`)
     const [before, after] = [setting.read(value), setting.read(newSettings)]
     if (before !== after) changeTexts.push(`${name} changed from ${before} to ${after}`)
     value = newSettings
@@ -97,6 +97,8 @@ function settingOf(name: string): Setting {
   const suggestion = nearestWord(name, names)
   throw badRequest(
     `the setting ${name} does not exist`,
-    suggestion === undefined ? `the settings are ${names.join(', ')}` : `write ${suggestion}`,
+    suggestion === undefined
+      ? `the settings are ${names.join(', ')}`
+      : `did you mean ${suggestion}?`,
   )
 }

@@ -62,7 +62,7 @@ function findBoot(boots: readonly BootRow[], text: string): BootRow {
     ({ machine, name }) => ({ id: machine ?? '', name: name ?? '' }),
     {
       noMatch: `no boot node remembers a boot of ${text}`,
-      listCommand: '"jangada boots" lists the machines by MAC address until they ask to join',
+      hint: '"jangada boots" lists the machines by MAC address until they ask to join',
     },
   )
 }

@@ -12,7 +12,7 @@ export function findMachine(records: ClusterRecords, text: string): MachineRecor
     [...records.machines.values()].filter(({ status }) => status !== 'left'),
     text,
     ({ id, name }) => ({ id, name }),
-    { noMatch: `the cluster has no machine ${text}`, listCommand: 'jangada machines --full' },
+    { noMatch: `the cluster has no machine ${text}`, hint: 'jangada machines --full' },
   )
 }
 
@@ -24,7 +24,7 @@ export function findByIdOrName<T>(
   all: readonly T[],
   text: string,
   identify: (item: T) => { readonly id: string; readonly name: string },
-  { noMatch, listCommand }: { readonly noMatch: string; readonly listCommand: string },
+  { noMatch, hint }: { readonly noMatch: string; readonly hint: string },
 ): T {
   const isIdPrefix = new RegExp(`^[0-9a-f]{${idDigitsMin},32}$`).test(text)
   const matches = all.filter((item) => {
@@ -33,11 +33,11 @@ export function findByIdOrName<T>(
   })
   const [first, second] = matches
   if (first === undefined) {
-    throw new JangadaError('JGD_NOT_FOUND', noMatch, { hint: listCommand })
+    throw new JangadaError('JGD_NOT_FOUND', noMatch, { hint })
   }
   if (second !== undefined) {
     throw new JangadaError('JGD_CONFLICT', `more than one machine matches ${text}`, {
-      hint: `use its id: ${listCommand}`,
+      hint: `use its id: ${hint}`,
     })
   }
   return first

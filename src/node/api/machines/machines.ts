@@ -137,7 +137,7 @@ async function findPending(context: ApiContext, text: string): Promise<MachineId
   const pending = await pendingMachines(context.store)
   const found = findByIdOrName(pending, text, ({ machineId: id, name }) => ({ id, name }), {
     noMatch: `no machine ${text} waits for admission`,
-    listCommand: 'jangada machines --pending',
+    hint: 'jangada machines --pending',
   })
   return machineId(found.machineId)
 }

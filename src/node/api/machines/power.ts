@@ -81,7 +81,7 @@ async function findTarget(
       admitted,
       text,
       ({ machineId: id, name }) => ({ id, name: machinesById.get(id)?.name ?? name }),
-      { noMatch: `the cluster knows no machine ${text}`, listCommand: knownMachines },
+      { noMatch: `the cluster knows no machine ${text}`, hint: knownMachines },
     )
   const record = machinesById.get(machineId(found.machineId))
   const bound = await boundAddresses(context, found.macs)

@@ -43,7 +43,7 @@ import type { MachineProfileAnswer, ProfileRow, ProfilesAnswer } from '../operat
 import { type Route, route } from '../route.ts'
 import { findByIdOrName } from './find-machine.ts'
 
-/** Each boot of a machine reads all profiles. */
+/** Bounded because all profiles are read every time a machine boots. */
 const profilesMax = 200
 /**
  * Limits the cloud-config as a JSON string, with its escapes. It is sent in that form in the response that
@@ -53,7 +53,7 @@ const cloudConfigBytesMax = 32_768
 
 const changesSchema = Type.Object({
   name: Type.String({ maxLength: 64 }),
-  /** By setting name; an empty text removes the setting. */
+  /** By setting name; an empty string removes the setting. */
   settings: Type.Record(Type.String({ maxLength: 64 }), Type.String({ maxLength: 16_384 }), {
     maxProperties: 32,
   }),
@@ -101,7 +101,7 @@ async function checkCloudConfig(text: string): Promise<void> {
       'put large files into a container image',
     )
   }
-  // Only this request needs the YAML parser.
+  // Imported lazily, because no other request needs the YAML parser.
   const { findCloudConfigFaults } = await import('../../../core/netboot/profiles/cloud-config.ts')
   const faults = findCloudConfigFaults(text)
   if (faults.length === 0) return
@@ -132,7 +132,8 @@ async function decide(
   for (const [settingName, text] of changes) {
     const setting = settingOf(settingName)
     const changed = setting.withValue(record, text)
-    if (changed === undefined) throw badRequest(`${settingName}=${text}: write ${setting.values}`)
+    if (changed === undefined)
+      throw badRequest(`${settingName}=${text}: expected ${setting.values}`)
     record = changed
   }
   if (cloudConfig !== undefined) record = { ...record, cloudConfigMs: context.clock.wallMs() }
@@ -178,7 +179,7 @@ const describeChanges = (
 ): string =>
   [
     ...changes.map(([setting, text]) =>
-      text === '' ? `${setting} has its default again` : `${setting} is ${text}`,
+      text === '' ? `${setting} was reset to its default` : `${setting} is ${text}`,
     ),
     ...(hasNewCloudConfig ? ['a new cloud-config'] : []),
   ].join(', ')
@@ -206,7 +207,9 @@ function settingOf(name: string): ProfileSetting {
   const suggestion = nearestWord(name, names)
   throw badRequest(
     `profiles have no setting ${name}`,
-    suggestion === undefined ? `the settings are ${names.join(', ')}` : `write ${suggestion}`,
+    suggestion === undefined
+      ? `the settings are ${names.join(', ')}`
+      : `did you mean ${suggestion}?`,
   )
 }
 
@@ -218,12 +221,12 @@ async function readRows({ store }: ApiContext): Promise<readonly ProfileRow[]> {
       const text = setting.read(value)
       return text === undefined
         ? []
-        : [{ name: setting.name, value: text, isMatch: setting.isMatch }]
+        : [{ name: setting.name, value: text, isMatch: setting.isSelector }]
     }),
   }))
 }
 
-/** A machine that has never asked to join is known only by what the operator types. */
+/** Looks the machine up. If it has never asked to join, uses only the MAC address or UUID given in `text`. */
 async function findHardware(
   context: ApiContext,
   text: string,
@@ -245,7 +248,7 @@ async function findHardware(
     byMac ??
     findByIdOrName(all, uuid ?? text, ({ machineId: id, name }) => ({ id, name }), {
       noMatch: `the cluster does not know a machine ${text}`,
-      listCommand: 'use its MAC address, or a name from "jangada machines"',
+      hint: 'use its MAC address, or a name from "jangada machines"',
     })
   return { name: found.name, hardware: hardwareOf(found, found) }
 }
@@ -253,7 +256,7 @@ async function findHardware(
 function machineProfile(machine: string, choice: ProfileChoice): MachineProfileAnswer {
   const { name, record, defaults, matches, others, needsSerial } = choice
   const settings = profileSettings
-    .filter(({ isMatch }) => !isMatch)
+    .filter(({ isSelector }) => !isSelector)
     .map((setting) => {
       const ownValue = record && setting.read(record)
       const inherited = defaults && setting.read(defaults)

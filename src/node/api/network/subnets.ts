@@ -63,7 +63,7 @@ export const subnetRoutes = (context: ApiContext): Route[] => [
       if (subnet === undefined) {
         throw badRequest(
           `"${body.subnet}" is not a subnet for machines`,
-          'write an address and a prefix length from 8 to 29, such as 10.77.0.0/24',
+          'use an address and a prefix length from 8 to 29, such as 10.77.0.0/24',
         )
       }
       const changes = Object.entries(body.settings)
@@ -87,7 +87,8 @@ async function decide(
   for (const [settingName, text] of changes) {
     const setting = settingOf(settingName)
     const changed = setting.withValue(record, text)
-    if (changed === undefined) throw badRequest(`${settingName}=${text}: write ${setting.values}`)
+    if (changed === undefined)
+      throw badRequest(`${settingName}=${text}: expected ${setting.values}`)
     record = changed
   }
   const others = all.flatMap((other) => (other.key === key ? [] : [other.value]))
@@ -154,7 +155,9 @@ function settingOf(name: string): SubnetSetting {
   const suggestion = nearestWord(name, names)
   throw badRequest(
     `subnets have no setting ${name}`,
-    suggestion === undefined ? `the settings are ${names.join(', ')}` : `write ${suggestion}`,
+    suggestion === undefined
+      ? `the settings are ${names.join(', ')}`
+      : `did you mean ${suggestion}?`,
   )
 }
 

@@ -114,7 +114,7 @@ async function decideForget(
       ? rows[0]
       : findByIdOrName(rows, machine, identify, {
           noMatch: `volume ${name} is not on a machine ${machine}`,
-          listCommand: 'jangada volumes',
+          hint: 'jangada volumes',
         })
   if (row === undefined) throw new JangadaError('JGD_NOT_FOUND', `volume ${name} does not exist`)
   const usingUnit = records.placements.find(

@@ -10,7 +10,7 @@ export const acceptHardware = defineCommand({
       .options({ 'state-dir': stateDirectoryOption })
       .example('$0 accept-hardware', '')
       .epilogue(
-        'Use this after you moved the disk of a node to this machine, or replaced the mainboard and the ' +
+        'Use this after moving the disk of a node to this machine, or replacing the mainboard and the ' +
           'network cards. The old machine must stay off. If the disk is a copy, empty the state directory ' +
           'instead and join as a new machine.',
       ),

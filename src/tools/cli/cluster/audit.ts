@@ -110,7 +110,7 @@ function timeOf(option: string, value: string | undefined, nowMs: number): numbe
   const agoMs = /^\d+[smhd]$/.test(value) ? durationMs(value) : undefined
   const atMs = agoMs === undefined ? Date.parse(value) : nowMs - agoMs
   if (Number.isFinite(atMs)) return Math.max(0, Math.floor(atMs))
-  throw usageError(`${option} ${value} is neither a time nor a duration`, 'write 2h, or 2026-05-01')
+  throw usageError(`${option} ${value} is neither a time nor a duration`, 'use 2h, or 2026-05-01')
 }
 
 type AuditArguments = Parameters<typeof printTable>[0] & { readonly json?: boolean | undefined }

@@ -38,7 +38,7 @@ export const settings = defineCommand({
     const changes = args.changes.map((change: string): [string, string] => {
       const equals = change.indexOf('=')
       if (equals < 1) {
-        throw usageError(`"${change}" is not a change`, 'write NAME=VALUE, see jangada settings')
+        throw usageError(`"${change}" is not a change`, 'use NAME=VALUE, see jangada settings')
       }
       return [change.slice(0, equals), change.slice(equals + 1)]
     })

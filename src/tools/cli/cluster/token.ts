@@ -93,7 +93,7 @@ function valuesByLabel(labels: readonly string[]): Readonly<Record<string, reado
   const values = new Map<string, readonly string[]>()
   for (const text of labels) {
     const [, label = '', value = ''] = /^([^=]+)=([^=]+)$/.exec(text) ?? []
-    if (label === '') throw usageError(`"${text}" is not a label`, 'write KEY=VALUE')
+    if (label === '') throw usageError(`"${text}" is not a label`, 'use KEY=VALUE')
     values.set(label, [...(values.get(label) ?? []), value])
   }
   return Object.fromEntries(values)

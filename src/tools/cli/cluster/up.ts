@@ -73,7 +73,7 @@ function parseLabels(labels: readonly string[]): Record<string, string> {
     labels.map((label) => {
       const equals = label.indexOf('=')
       if (equals < 1 || hasControlCharacters(label)) {
-        throw usageError(`--metadata ${label} is not a label`, 'write KEY=VALUE in one line')
+        throw usageError(`--metadata ${label} is not a label`, 'use KEY=VALUE in one line')
       }
       if (isRestrictedLabel(label)) {
         throw usageError(

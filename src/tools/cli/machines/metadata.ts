@@ -26,7 +26,7 @@ export const metadata = defineCommand({
     const { environment, machine, labels, json } = args
     const changes = labels.map((label): [string, string | null] => {
       const equals = label.indexOf('=')
-      if (equals < 1) throw usageError(`"${label}" is not a label`, 'write KEY=VALUE')
+      if (equals < 1) throw usageError(`"${label}" is not a label`, 'use KEY=VALUE')
       const value = label.slice(equals + 1)
       return [label.slice(0, equals), value === '' ? null : value]
     })

@@ -90,7 +90,7 @@ const set = defineCommand({
     const settings = args.settings.map((setting: string): [string, string] => {
       const equals = setting.indexOf('=')
       if (equals < 1 || equals === setting.length - 1) {
-        throw usageError(`"${setting}" is not a setting`, 'write NAME=VALUE, such as console=ttyS1')
+        throw usageError(`"${setting}" is not a setting`, 'use NAME=VALUE, such as console=ttyS1')
       }
       return [setting.slice(0, equals), setting.slice(equals + 1)]
     })
@@ -99,7 +99,7 @@ const set = defineCommand({
     if (file !== undefined && cloudConfig === undefined)
       throw usageError(`there is no file ${file}`)
     if (settings.length === 0 && cloudConfig === undefined) {
-      throw usageError('nothing to change', 'write NAME=VALUE, or use --cloud-config')
+      throw usageError('nothing to change', 'use NAME=VALUE, or use --cloud-config')
     }
     print(args, await change(args, args.profile, Object.fromEntries(settings), cloudConfig))
   },

@@ -90,7 +90,7 @@ const set = defineCommand({
     const settings = args.settings.map((text: string): [string, string] => {
       const equals = text.indexOf('=')
       if (equals < 1 || equals === text.length - 1) {
-        throw usageError(`"${text}" is not a setting`, 'write NAME=VALUE, such as lease-time=12h')
+        throw usageError(`"${text}" is not a setting`, 'use NAME=VALUE, such as lease-time=12h')
       }
       return [text.slice(0, equals), text.slice(equals + 1)]
     })

@@ -91,7 +91,7 @@ t.test('invalid profiles are refused with the reason, and change nothing', async
     ['one', { 'match-mac': '' }, /selects no machines/],
     ['two', { 'match-mac': mac }, /one already selects/],
     ['one', { consoles: 'tty0' }, /no setting consoles/],
-    ['one', { console: '$x' }, /console=\$x: write up to 4 words/],
+    ['one', { console: '$x' }, /console=\$x: expected up to 4 words/],
     ['One', { image: 'none' }, /cannot be the name/],
   ] as const) {
     const refused = await set(name, settings)

@@ -53,7 +53,7 @@ t.test('subnets show the settings in force, and which of them are defaults', asy
   for (const [settings, of, message] of [
     [{ range: '10.77.0.2-10.77.0.9' }, subnet, /contains 10\.77\.0\.3/],
     [{ router: '10.78.0.1' }, subnet, /10\.78\.0\.1 is not an address/],
-    [{ router: 'x' }, subnet, /router=x: write an address of the subnet, or none/],
+    [{ router: 'x' }, subnet, /router=x: expected an address of the subnet, or none/],
     [{ routers: 'x' }, subnet, /no setting routers/],
     [{ router: '10.77.0.1' }, '10.77.0.0', /is not a subnet/],
     [{ router: '10.77.0.1' }, '10.77.0.0/25', /overlaps 10\.77\.0\.0\/24/],
