@@ -32,7 +32,7 @@ import type { PeerConnections } from '../wire/peer-connections.ts'
 import { assertStillLeading, type ControllerContext, type LeaderTerm, viewOf } from './context.ts'
 import { SilentAgentRecorder } from './silent-agent-recorder.ts'
 import { StallWatch } from './stall-watch.ts'
-import { SystemProbes } from './system-probes.ts'
+import { KernelProbes } from './kernel-probes.ts'
 
 /**
  * How long a member may take to send its heartbeat table. A table counts even if it comes after
@@ -97,7 +97,7 @@ export class LivenessController {
   readonly #acknowledgedMs = new Map<MachineId, number>()
   readonly #stallWatch: StallWatch
   readonly #silentAgentRecorder: SilentAgentRecorder
-  readonly #probes: SystemProbes
+  readonly #probes: KernelProbes
   #hasTables = false
   /**
    * No machine is declared lost before this time, because the leader had lost its quorum and has just
@@ -110,7 +110,7 @@ export class LivenessController {
     const { context, leaderTerm } = options
     this.#stallWatch = new StallWatch(context.clock, leaderTerm.signal)
     this.#silentAgentRecorder = new SilentAgentRecorder(options)
-    this.#probes = new SystemProbes(options)
+    this.#probes = new KernelProbes(options)
     this.#machines = viewOf(context, machines, leaderTerm, () => this.#machinesChanged())
     void this.#run()
   }
@@ -317,7 +317,7 @@ export class LivenessController {
   #livenessOf(id: MachineId): MachineLiveness {
     const { table } = this.#options
     const lastHeartbeatMs = table.lastHeartbeatMs(id)
-    const isProbeUnanswered = this.#probes.answers(id, lastHeartbeatMs) === false
+    const isProbeUnanswered = this.#probes.didRespond(id, lastHeartbeatMs) === false
     return {
       id,
       lastHeartbeatMs,
@@ -358,7 +358,7 @@ export class LivenessController {
         status: 'lost' as const,
         statusSinceMs: context.clock.wallMs(),
       }
-      const answers = this.#probes.answers(id, lastHeartbeatMs)
+      const answers = this.#probes.didRespond(id, lastHeartbeatMs)
       const message =
         `${name} (${id.slice(0, 8)}) is lost: no heartbeat for ${silentMs} ms` +
         (answers === undefined

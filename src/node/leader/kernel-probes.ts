@@ -1,7 +1,7 @@
 /**
- * Distinguishes a late machine from a dead one. While a machine's heartbeats are missing, this leader and
- * two more voters open TCP connections to it. A kernel answers them however busy its processors are. A
- * machine without power or network does not answer.
+ * Distinguishes a slow machine from a dead one. While a machine's heartbeats are missing, this leader and
+ * two more voters open TCP connections to it. A running kernel responds no matter how busy the machine is. A
+ * machine without power or network does not.
  */
 import { describeError } from '../../base/errors.ts'
 import { type MachineId, machineId } from '../../base/ids.ts'
@@ -14,17 +14,17 @@ import { type PeerConnections, kernelAnswerMs } from '../wire/peer-connections.t
 import type { ControllerContext, LeaderTerm } from './context.ts'
 
 /**
- * The number of voters that probe in addition to the leader. A network cut between the leader and a machine
- * must not look like a power cut.
+ * The number of voters that probe in addition to the leader. They keep a partition between the leader and a
+ * machine from being mistaken for a power failure.
  */
 const probingVotersMax = 2
-/** The time for a voter's own probe and for the round trip to the voter. */
+/** How long to wait for a voter: the duration of its probe, plus the round trip. */
 const voterAnswerMs = kernelAnswerMs + 50
 
-/** A machine that comes back after a longer time was switched off or disconnected, not paused. */
+/** A machine that is silent for longer than this counts as switched off or disconnected, not as paused. */
 const pauseMsMax = 600_000
 
-export interface SystemProbesOptions {
+export interface KernelProbesOptions {
   readonly context: ControllerContext
   readonly leaderTerm: LeaderTerm
   readonly connections: () => PeerConnections
@@ -35,10 +35,10 @@ export interface SystemProbesOptions {
 interface Probe {
   readonly beganMs: number
   /**
-   * Whether the kernel answered this leader or one of the voters that it asked. Undefined when the silence
+   * Whether the kernel responded to this leader or one of the voters that it asked. Undefined when the silence
    * proves nothing, because this leader has never reached the machine.
    */
-  readonly answers: boolean | undefined
+  readonly responded: boolean | undefined
   /**
    * The time of the machine's last heartbeat before the probe, and the boot id of its kernel at that time.
    */
@@ -47,15 +47,15 @@ interface Probe {
 }
 
 /** Invariant: only one round of probes runs at a time, with at most `maxProbedMachines` machines. */
-export class SystemProbes {
-  readonly #options: SystemProbesOptions
+export class KernelProbes {
+  readonly #options: KernelProbesOptions
   /** The last finished probe of each machine that has sent no heartbeat since. */
   readonly #probes = new Map<MachineId, Probe>()
   readonly #pauses = new PastSilences()
   readonly #agentSilences = new PastSilences()
   #isProbing = false
 
-  constructor(options: SystemProbesOptions) {
+  constructor(options: KernelProbesOptions) {
     this.#options = options
   }
 
@@ -79,35 +79,35 @@ export class SystemProbes {
       })
   }
 
-  /** Whether the last probe that began after `sinceMs` got an answer; undefined if that is not known. */
-  answers(machine: MachineId, sinceMs = -Infinity): boolean | undefined {
+  /** Whether the last probe that began after `sinceMs` got a response; undefined if that is not known. */
+  didRespond(machine: MachineId, sinceMs = -Infinity): boolean | undefined {
     const probe = this.#probes.get(machine)
-    return probe !== undefined && probe.beganMs > sinceMs ? probe.answers : undefined
+    return probe !== undefined && probe.beganMs > sinceMs ? probe.responded : undefined
   }
 
-  /** The longest pause of the machine's whole system in the last minutes, in milliseconds; 0 for none. */
+  /** The longest recent pause of the whole machine, kernel included, in milliseconds; 0 for none. */
   pauseMs(machine: MachineId): number {
     return this.#pauses.longestMs(machine, this.#options.context.clock.monotonicMs())
   }
 
-  /** The longest silence of the agent in the last minutes while its machine answered, in milliseconds; 0 for none. */
+  /** The longest recent silence of the agent while its kernel was responding, in milliseconds; 0 for none. */
   agentSilenceMs(machine: MachineId): number {
     return this.#agentSilences.longestMs(machine, this.#options.context.clock.monotonicMs())
   }
 
   /**
-   * Records the silence of a machine that sends heartbeats again without a restart. If it did not answer, its whole
-   * system was paused, or it was cut off. If it answered, only its agent was slow.
+   * Records how long a machine was silent, once its heartbeats have resumed without a reboot. If the probe
+   * got no response, the whole machine was paused or partitioned. Otherwise only its agent was slow.
    */
-  #recordSilence(machine: MachineId, { beganMs, answers, lastHeartbeatMs, bootId }: Probe): void {
+  #recordSilence(machine: MachineId, { beganMs, responded, lastHeartbeatMs, bootId }: Probe): void {
     const { context, table, bootIdentities } = this.#options
     const backAtMs = table.lastHeartbeatMs(machine) ?? -Infinity
     const isTooOld = context.clock.monotonicMs() - beganMs > pauseMsMax
     if (backAtMs > beganMs || isTooOld) this.#probes.delete(machine)
     if (backAtMs <= beganMs) return
     const isRestarted = bootIdentities.get(machine)?.bootId !== bootId
-    if (answers === undefined || isRestarted || lastHeartbeatMs === undefined) return
-    const silences = answers ? this.#agentSilences : this.#pauses
+    if (responded === undefined || isRestarted || lastHeartbeatMs === undefined) return
+    const silences = responded ? this.#agentSilences : this.#pauses
     silences.add(machine, backAtMs - lastHeartbeatMs, backAtMs)
   }
 
@@ -122,15 +122,15 @@ export class SystemProbes {
       .filter((machine) => !silent.has(machine))
       .slice(0, probingVotersMax)
       .map((voter) => this.#askVoter(voter, machines))
-    const [ownAnswers, ...results] = await Promise.all([
+    const [ownResults, ...results] = await Promise.all([
       Promise.all(machines.map((machine) => connections().kernelAnswers(machine))),
       ...voterRequests,
     ])
-    const answered = new Set(results.flat())
+    const reachedByVoters = new Set(results.flat())
     for (const [at, machine] of machines.entries()) {
       const { lastHeartbeatMs, bootId } = beforeProbe[at] ?? {}
-      const answers = answered.has(machine) ? true : ownAnswers[at]
-      this.#probes.set(machine, { beganMs, answers, lastHeartbeatMs, bootId })
+      const responded = reachedByVoters.has(machine) ? true : ownResults[at]
+      this.#probes.set(machine, { beganMs, responded, lastHeartbeatMs, bootId })
     }
   }
 
@@ -143,7 +143,10 @@ export class SystemProbes {
       .map((known) => machineId(known.machineId))
   }
 
-  /** The machines of `machines` that answer `voter`. Empty if the voter does not report in time. */
+  /**
+   * Asks `voter` to probe `machines`, and returns those that responded. Empty if the voter does not report in
+   * time.
+   */
   #askVoter(voter: MachineId, machines: readonly MachineId[]): Promise<readonly string[]> {
     const { context, leaderTerm, connections } = this.#options
     const request = async (): Promise<readonly string[]> => {
