@@ -101,7 +101,7 @@ t.test('a probe finds other DHCP servers, but no boot node of this cluster', (t)
   const probe = { mac, xid: 7 }
   const packet = parse(encodeProbe(mac, probe.xid))
   const sender = { address: ip('10.77.0.11'), port: 68 }
-  const refused = { kind: 'refused', fault: 'not-from-its-client' } as const
+  const refused = { kind: 'refused', fault: 'sender-mismatch' } as const
   t.same(findClientSubnet(packet, sender, link.subnet, []), refused, 'boot nodes drop it')
   const reply = decide(packet, { ...link, ownAddress: ip('10.77.0.1') }, bound)
   const offer = reply.kind === 'reply' ? reply.reply.bytes : new Uint8Array()

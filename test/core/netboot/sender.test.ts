@@ -7,7 +7,7 @@ import type { Subnet } from '../../../src/core/netboot/ipv4.ts'
 import { ip, parse, request, requested, server, udhcpc } from './clients.ts'
 import type { DhcpClientRequest } from './clients.ts'
 
-const own = ip('10.77.0.150')
+const clientAddress = ip('10.77.0.150')
 
 const subnetOf = (text: string): Subnet => {
   const subnet = parseSubnet(text)
@@ -33,33 +33,40 @@ const selecting = {
 const declining = { ...selecting, type: 'decline' } as const
 const rebooting = { type: 'request', more: [requested('10.77.0.150')] } as const
 const discovering = { type: 'discover' } as const
-const ownSubnet = '10.77.0.0/24'
+const linkSubnet = '10.77.0.0/24'
 
 t.test('a client without an address sends from 0.0.0.0, port 68', (t) => {
   for (const fields of [discovering, selecting, declining, rebooting]) {
-    t.equal(resultOf(fields), ownSubnet, fields.type)
-    t.equal(resultOf(fields, unspecified, 40_000), 'not-from-its-client', 'from another port')
+    t.equal(resultOf(fields), linkSubnet, fields.type)
+    t.equal(resultOf(fields, unspecified, 40_000), 'sender-mismatch', 'from another port')
   }
-  const rebinding = { type: 'request', ciaddr: own } as const
-  t.equal(resultOf(rebinding), ownSubnet, 'systemd-networkd rebinds without its address')
+  const rebinding = { type: 'request', ciaddr: clientAddress } as const
+  t.equal(resultOf(rebinding), linkSubnet, 'systemd-networkd rebinds without its address')
   t.end()
 })
 
-t.test('a client with an address renews, releases and asks only for that address', (t) => {
-  for (const type of ['request', 'release', 'inform'] as const) {
-    t.equal(resultOf({ type, ciaddr: own }, own), ownSubnet, type)
-    t.equal(resultOf({ type, ciaddr: own }, own, 1068), ownSubnet, 'NAT may change its port')
-    t.equal(resultOf({ type, ciaddr: own }, ip('10.77.0.151')), 'not-from-its-client')
-  }
-  t.end()
-})
+t.test(
+  'a client with an address may send REQUEST, RELEASE and INFORM only for that address',
+  (t) => {
+    for (const type of ['request', 'release', 'inform'] as const) {
+      t.equal(resultOf({ type, ciaddr: clientAddress }, clientAddress), linkSubnet, type)
+      t.equal(
+        resultOf({ type, ciaddr: clientAddress }, clientAddress, 1068),
+        linkSubnet,
+        'NAT may change its port',
+      )
+      t.equal(resultOf({ type, ciaddr: clientAddress }, ip('10.77.0.151')), 'sender-mismatch')
+    }
+    t.end()
+  },
+)
 
-t.test('a host with an address cannot act as a client that has none', (t) => {
+t.test('a host with an address cannot pose as a client without one', (t) => {
   for (const fields of [discovering, selecting, declining, rebooting]) {
-    t.equal(resultOf(fields, own), 'not-from-its-client', fields.type)
-    t.equal(resultOf({ ...fields, ciaddr: ip('10.77.0.151') }, own), 'not-from-its-client')
+    t.equal(resultOf(fields, clientAddress), 'sender-mismatch', fields.type)
+    t.equal(resultOf({ ...fields, ciaddr: ip('10.77.0.151') }, clientAddress), 'sender-mismatch')
   }
-  t.equal(resultOf({ ...declining, ciaddr: own }, own), 'not-from-its-client')
+  t.equal(resultOf({ ...declining, ciaddr: clientAddress }, clientAddress), 'sender-mismatch')
   t.end()
 })
 
@@ -77,7 +84,7 @@ t.test('a relay forwards packets only for the subnets that list it', (t) => {
   t.end()
 })
 
-t.test('a relay with an address on another subnet names the subnet of the client', (t) => {
+t.test('a relay on another subnet identifies the client’s subnet by link selection', (t) => {
   const ask = (relayInformation: string) => {
     const more = [[option.relayAgent, fromHex(relayInformation)]] as const
     return resultOf({ type: 'discover', giaddr: ip('10.5.0.1'), more }, ip('10.6.0.1'), 67)
@@ -89,11 +96,11 @@ t.test('a relay with an address on another subnet names the subnet of the client
   t.end()
 })
 
-t.test('a client behind a relay renews its lease without it', (t) => {
+t.test('a client behind a relay renews its lease directly, bypassing the relay', (t) => {
   const client = ip('10.6.0.150')
   t.equal(resultOf({ type: 'request', ciaddr: client }, client), '10.6.0.0/24')
-  t.equal(resultOf({ type: 'discover' }, client), 'not-from-its-client')
+  t.equal(resultOf({ type: 'discover' }, client), 'sender-mismatch')
   const stranger = ip('192.0.2.1')
-  t.equal(resultOf({ type: 'request', ciaddr: stranger }, stranger), ownSubnet)
+  t.equal(resultOf({ type: 'request', ciaddr: stranger }, stranger), linkSubnet)
   t.end()
 })

@@ -22,8 +22,11 @@ export interface SubnetWithRelays extends Subnet {
 }
 
 export type SenderFault =
-  /** The subnet that the relay names does not list the relay. */
-  'unknown-relay' | 'not-from-its-client'
+  /**
+   * `unknown-relay`: the requested subnet does not list this relay. `sender-mismatch`: the source address or
+   * port is not one that this client would use.
+   */
+  'unknown-relay' | 'sender-mismatch'
 
 /** The subnet of the client, or why `decide` must not see the packet. */
 export type ClientSubnet<S> =
@@ -48,12 +51,12 @@ export function findClientSubnet<S extends Subnet>(
   if (from.address === unspecified) {
     return from.port === clientPort
       ? { kind: 'found', subnet: linkSubnet }
-      : refused('not-from-its-client')
+      : refused('sender-mismatch')
   }
   const { messageType, ciaddr } = packet
   const mayHaveAddress =
     messageType === 'request' || messageType === 'release' || messageType === 'inform'
-  if (!mayHaveAddress || ciaddr !== from.address) return refused('not-from-its-client')
+  if (!mayHaveAddress || ciaddr !== from.address) return refused('sender-mismatch')
   // A client renews its lease without the relay.
   const relayedSubnet = isHostIn(linkSubnet, ciaddr)
     ? undefined
