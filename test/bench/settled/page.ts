@@ -30,8 +30,8 @@ export function settledPage(report: SettledReport, { commit, machine }: RunInfo)
 
 ${paragraph(`\`npm run bench -- settled --units ${units} --seconds ${seconds} --changes ${changed.length} --out FILE\`: five hosts of the
   rack, each with its own engine, run ${formatWhole(units)} idle units (\`busybox\`, two processes each, without a network). All
-  units ran ${(startedInMs / 1000).toFixed(0)} s after the request. After another half minute the bench read the kernel's counters, changed
-  nothing for ${seconds} s, and read them again. Then it stopped or started one unit after the other. After each change it
+  units were running ${(startedInMs / 1000).toFixed(0)} s after the request to start them. After another half minute the bench read the kernel's counters, changed
+  nothing for ${seconds} s, and read them again. Then it stopped or started units, one at a time. After each change it
   waited until all agents had been idle for two seconds, and read the counters of every agent
   (\`jangada_agent_reconciles_total\`, \`jangada_engine_calls_total\`).`)}
 
@@ -70,7 +70,7 @@ ${table(
   ],
 )}
 
-${paragraph(`\`jangada\` is the agent and the member, which are one process. \`rest\` is all other processes of the
+${paragraph(`The row \`jangada\` covers the agent and the Raft member, which share one process. The row \`rest\` covers all other processes of the
   host. Only the nodes send data over the network. The store had ${formatWhole(revisions)} transactions in these ${seconds} s. Agents that did
   more than their periodic work: ${activeWhileIdle.length}.`)}
 
@@ -96,7 +96,7 @@ ${table(
   ],
 )}
 
-A reconciliation compares the units that should run with the containers that run. \`test/sim/settled.test.ts\`
+A reconciliation compares the units that should run with the containers that are running. \`test/sim/settled.test.ts\`
 checks in simulated time that no other agent reconciles.
 `
 }

@@ -84,17 +84,17 @@ t.test('the comparison finds differences', async (t) => {
 
 t.test('the documented bounds are the real ones', async (t) => {
   const documented: readonly [number, RegExp][] = [
-    [bounds.maxKeyLength, /1 to (\d+) UTF-16 units/],
-    [bounds.maxValueBytes, /A value is bytes, at most (\d+)/],
-    [bodyBytesMax, /A body of JSON has at most (\d+) bytes/],
+    [bounds.maxKeyLength, /1 to (\d+) UTF-16 code units/],
+    [bounds.maxValueBytes, /A value is at most (\d+) bytes/],
+    [bodyBytesMax, /A JSON body has at most (\d+) bytes/],
     [bounds.maxOperationsPerTransaction, /At most (\d+) operations/],
     [bounds.maxTransactionBytes, /operations and (\d+) bytes/],
     [bounds.maxRowsPerRange, /A `get` returns at most (\d+) rows/],
     [bounds.maxRowsPerRange, /A list has at most (\d+) keys/],
     [bounds.maxRangeBytes, /of a transaction together return at most (\d+) bytes/],
     [bounds.maxKeysExamined, /examine at most (\d+) keys/],
-    [bounds.rowOverheadBytes, /its value and (\d+) bytes/],
-    [bounds.maxKeysDeletedTogether, /one deletes at most (\d+) keys/],
+    [bounds.rowOverheadBytes, /and value, plus (\d+) bytes/],
+    [bounds.maxKeysDeletedTogether, /may delete at most (\d+) keys/],
     [quota.maxLeases, /There are at most (\d+) leases/],
     [bounds.maxLeasesListed, /A list has at most (\d+) leases/],
     [maxBytesQueued, /keeps at most (\d+) bytes for each/],
@@ -102,7 +102,7 @@ t.test('the documented bounds are the real ones', async (t) => {
     [defaultHistoryLimits.maxBytes / 1_048_576, /revisions and (\d+) MiB/],
     [quota.keyOverheadBytes, /(\d+) bytes for each key/],
     [quota.defaultQuotaBytes / 1_048_576, /may take (\d+) MiB/],
-    [quota.reserveOf(1e12) / 1_048_576, /at most (\d+) MiB, is for the system/],
+    [quota.reserveOf(1e12) / 1_048_576, /at most (\d+) MiB, is reserved for/],
   ]
   for (const [bound, pattern] of documented) {
     t.equal(Number(pattern.exec(document.replaceAll('\n', ' '))?.[1]), bound, String(pattern))
