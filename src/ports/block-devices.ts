@@ -1,4 +1,4 @@
-/** The disks of the machine, and the one with the state of its node. */
+/** Access to the machine's disks, including the one that holds the node's state. */
 import type { BlockDevice } from '../base/block-device.ts'
 
 export interface BlockDevices {
@@ -6,7 +6,7 @@ export interface BlockDevices {
   list(): Promise<readonly BlockDevice[]>
   /**
    * Deletes everything on the disk, and creates the partitions and an empty file system. The label is
-   * `unfinished` until `finish`. Rejects when a program uses the disk, or when a write fails.
+   * `unfinished` until `finish`. Rejects when the disk is in use, or when a write fails.
    */
   prepare(
     name: string,
@@ -15,16 +15,16 @@ export interface BlockDevices {
   /** Completes the label. Everything on the file system must be durable by then. */
   finish(name: string): Promise<void>
   /**
-   * Repairs the file system as far as that loses no data, and mounts it. Rejects when it is damaged. Creates
-   * `directory`.
+   * Makes any repairs that cannot lose data, then mounts the file system. Rejects when it is still damaged.
+   * Creates `directory`.
    */
   mount(name: string, directory: string): Promise<void>
   /**
-   * Mounts the file system without any write, so that a machine which uses it now is not disturbed. The last
-   * changes before a power cut may be missing. Creates `directory`.
+   * Mounts the file system without any write, so that a machine that is currently using it is not disturbed.
+   * The last changes before a power cut may be missing. Creates `directory`.
    */
   mountReadOnly(name: string, directory: string): Promise<void>
-  /** Shows the directory `from` also at `to`. Creates both. */
+  /** Bind-mounts the directory `from` at `to`. Creates both. */
   bind(from: string, to: string): Promise<void>
   /** Writes everything to the disk first. */
   unmount(directory: string): Promise<void>

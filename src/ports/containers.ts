@@ -5,7 +5,7 @@ import type { TerminalSize } from './terminal.ts'
 
 export interface Containers extends Images {
   /**
-   * Rejects with `JGD_ENGINE_DOWN` when the engine does not answer. So do the other methods, except
+   * Rejects with `JGD_ENGINE_DOWN` when the engine does not respond. So do the other methods, except
    * `findUnansweredCommand`.
    */
   info(): Promise<EngineInfo>
@@ -16,21 +16,21 @@ export interface Containers extends Images {
   instance(): Promise<string | undefined>
   /**
    * Sends cheap requests that need the engine's runtime and its list of containers, each with a deadline. An
-   * engine that hangs may still answer a ping. Resolves with the first request without an answer, written as
-   * the command that an operator would run on the machine. Undefined when the engine answered all. Never
-   * rejects.
+   * engine that hangs may still respond to a ping. Resolves with the first request that got no response,
+   * written as the command that an operator would run on the machine. Undefined when all requests got a response.
+   * Never rejects.
    */
   findUnansweredCommand(): Promise<string | undefined>
   /**
    * All containers whose `label` has `value`, running or not. Also rejects with `JGD_ENGINE_DOWN` while the
-   * engine shuts down: containers may then have exited only because of the shutdown.
+   * engine is shutting down: containers may then have exited only because of the shutdown.
    */
   list(label: string, value: string): Promise<readonly ContainerFacts[]>
   /**
    * Changes of the containers that carry the label, as they happen. Ends without an error when the connection
    * is lost. The caller then lists all containers again, because the engine does not report containers that
-   * died while it was down. The first item is `subscribed`. A caller that lists the containers after it
-   * misses no change.
+   * died while it was down. The first item is `subscribed`. A caller that lists the containers after
+   * receiving this item cannot miss a change.
    */
   events(label: string, value: string, signal: AbortSignal): AsyncIterable<ContainerEvent>
   /**
@@ -43,13 +43,13 @@ export interface Containers extends Images {
    * taken or the program does not exist.
    */
   start(id: string): Promise<void>
-  /** Sends one signal and does not wait. Does nothing when the container is absent or does not run. */
+  /** Sends one signal and does not wait. Does nothing when the container is absent or not running. */
   sendSignal(id: string, signal: string): Promise<void>
   /**
    * Sends `signal` (undefined: the container's own stop signal), then SIGKILL after `graceMs` (undefined:
    * never). Resolves once the container is stopped, or if it is absent. Rejects when `abort` aborts: a
-   * container that still runs is then not killed, and the next agent stops it again with its whole grace
-   * period.
+   * container that is still running is then not killed, and the next agent stops it again with its whole
+   * grace period.
    */
   stop(
     id: string,
@@ -58,7 +58,7 @@ export interface Containers extends Images {
     abort?: AbortSignal,
   ): Promise<void>
   /**
-   * Removes the container and its anonymous volumes. Kills it first if it runs. Does nothing when it is
+   * Removes the container and its anonymous volumes. Kills it first if it is running. Does nothing when it is
    * absent.
    */
   remove(id: string): Promise<void>
@@ -68,11 +68,11 @@ export interface Containers extends Images {
   rename(id: string, name: string): Promise<void>
   /** A volume of the engine's `local` driver. */
   volume(name: string): Promise<VolumeFacts>
-  /** The resource usage of these containers. Containers that do not run are left out. */
+  /** The resource usage of these containers. Containers that are not running are left out. */
   usage(ids: readonly string[]): Promise<ReadonlyMap<string, ContainerUsage>>
   /**
    * Runs a command in a running container. Rejects with `JGD_NOT_FOUND` when the container is absent, and
-   * with `JGD_CONFLICT` when it does not run. When `signal` aborts before the command has ended, the command
+   * with `JGD_CONFLICT` when it is not running. When `signal` aborts before the command has ended, the command
    * gets SIGHUP, as when a terminal is closed.
    */
   exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess>
@@ -86,8 +86,8 @@ export interface Containers extends Images {
 export interface VolumeFacts {
   readonly exists: boolean
   /**
-   * Identifies the disk that the engine's volumes are on now. Another disk has other volumes. Undefined where
-   * the disk cannot be determined.
+   * Identifies the disk that the engine's volumes are on now. If the disk changes, so does the set of
+   * volumes. Undefined where the disk cannot be determined.
    */
   readonly disk: string | undefined
 }
@@ -160,12 +160,12 @@ export interface ContainerFacts {
   readonly finishedAtMs: number | undefined
   /**
    * The run of the engine that reported the exit, with the same identifier as in `instance`. An engine that
-   * shuts down reports no exits. So this run did not end the container by its shutdown, but an earlier run
-   * may have. Present once the container has exited, even with live-restore, which may have been off when the
-   * container was created.
+   * shuts down reports no exits. So the exit was not caused by a shutdown of this run, though it may have
+   * been caused by the shutdown of an earlier one. Present once the container has exited, even with
+   * live-restore, which may have been off when the container was created.
    */
   readonly reportedBy?: string
-  /** Present when the container runs and has a health check. */
+  /** Present when the container is running and has a health check. */
   readonly health?: ContainerHealth
   /** The kernel killed a process of the container for lack of memory during the run that has ended. */
   readonly isOutOfMemory?: true

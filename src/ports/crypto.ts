@@ -35,9 +35,10 @@ export interface Crypto {
    */
   issueUserCertificate(ca: CertificateAuthority, claims: UserCertificateClaims): Promise<string>
   /**
-   * The facts in the certificate of a machine. `pem` contains this certificate, and then the links. Undefined
-   * when the certificate is malformed, belongs to no machine, or is signed neither by the CA of
-   * `caCertificatePem` nor by a CA that is linked to that one. Does not check the dates.
+   * Parses and verifies the certificate of a machine. `pem` contains this certificate, followed by the link
+   * certificates (see `createCaCertificate`). Undefined when the certificate is malformed, belongs to no
+   * machine, or is signed neither by the CA of `caCertificatePem` nor by a CA that is linked to that one.
+   * Does not check the dates.
    */
   readCertificate(pem: string, caCertificatePem: string): Promise<CertificateFacts | undefined>
   /**

@@ -4,7 +4,7 @@ export interface Datagrams {
   links(): readonly Link[]
   /**
    * Receives on `port` and sends from it. Datagrams are sent from the address of `link`, so that a broadcast
-   * leaves on that link (a socket on 0.0.0.0 without a default route cannot broadcast). `port` 0 takes a free
+   * leaves on that link (a socket on 0.0.0.0 without a default route cannot broadcast). `port` 0 picks a free
    * port. Rejects with JGD_PORT_TAKEN, JGD_NEEDS_ROOT (ports below 1024) or JGD_LINK_UNKNOWN.
    */
   open(options: DatagramOptions): Promise<DatagramSocket>
@@ -35,7 +35,7 @@ export interface Endpoint {
 /** A network interface with its first IPv4 address. */
 export interface Link {
   readonly name: string
-  /** The kernel's number of the interface. An interface that was deleted and created again has another one. */
+  /** The kernel's number of the interface. An interface that was deleted and created again gets a new number. */
   readonly index: number
   readonly mac: string
   readonly address: string

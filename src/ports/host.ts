@@ -19,7 +19,7 @@ export interface Host {
   /** The kernel tables that a machine can run out of, with their usage. */
   kernelTables(): Promise<readonly KernelTable[]>
   /**
-   * Whether the container engine's firewall rules are in place. Undefined where the engine makes none, or
+   * Whether the container engine's firewall rules are in place. Undefined if the engine creates no rules, or
    * where this cannot be determined.
    */
   hasEngineFirewallRules(): Promise<boolean | undefined>
@@ -28,7 +28,7 @@ export interface Host {
    * were left out because too few would remain for outgoing connections. Rejects when the kernel refuses.
    */
   reservePorts(ports: readonly number[]): Promise<boolean>
-  /** The containers among `ids` that have a process. Asks the kernel, because the engine may not answer. */
+  /** The containers among `ids` that have a process. Asks the kernel, because the engine may be unresponsive. */
   containersWithProcesses(ids: readonly string[]): Promise<ReadonlySet<string>>
   /**
    * Reads a file that a unit names, by its absolute path. Null when the file is absent. Rejects with
@@ -54,8 +54,8 @@ export interface HostMemory {
   /** The memory that programs can get without swapping. Invariant: at most `totalBytes`. */
   readonly availableBytes: number
   /**
-   * The percentage of the last minute in which every process that had work waited for memory. Undefined where
-   * the kernel has no pressure stall information.
+   * The percentage of the last minute in which all non-idle processes were stalled waiting for memory.
+   * Undefined where the kernel has no pressure stall information.
    */
   readonly stalledPercent: number | undefined
 }

@@ -2,7 +2,7 @@
 export interface HttpClient {
   /**
    * Resolves with any status once the response headers have arrived. Rejects with JGD_UNREACHABLE, or with
-   * JGD_PIN_MISMATCH when the server belongs to another cluster: no secret was sent then.
+   * JGD_PIN_MISMATCH when the server belongs to another cluster: in that case no secret has been sent.
    */
   request(request: ClientRequest): Promise<ClientResponse>
 }

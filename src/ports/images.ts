@@ -4,7 +4,7 @@ export interface Images {
   /** The image's id. Undefined when the image is absent. */
   imageId(reference: string): Promise<string | undefined>
   /**
-   * Rejects with `JGD_IMAGE_PULL` when a limit has passed, when `signal` aborts, or as soon as the registry
+   * Rejects with `JGD_IMAGE_PULL` when a time limit is exceeded, when `signal` aborts, or as soon as the registry
    * refuses. The engine then ends the download and frees its download slots, unless another client pulls the
    * same image.
    */
@@ -13,8 +13,8 @@ export interface Images {
   images(): Promise<readonly ImageFacts[]>
   /**
    * Removes the image with all its names. Does nothing when the image is absent. `names` are all names that
-   * the caller knows. Rejects with `JGD_CONFLICT` when the image has another name, or while a container uses
-   * it, running or not.
+   * the caller knows. Rejects with `JGD_CONFLICT` when the image has a name that is not in `names`, or while
+   * a container is using it, running or not.
    */
   removeImage(id: string, names: readonly string[]): Promise<void>
   /**
@@ -37,9 +37,9 @@ export interface PullLimits {
   readonly totalMs: number
   /** Until the registry answers. */
   readonly answerMs: number
-  /** Until one of the engine's download slots is free. An engine has few slots for all of its pulls. */
+  /** How long to wait for one of the engine's download slots. An engine has few slots for all of its pulls. */
   readonly slotMs: number
-  /** Between two pieces of data while the engine downloads a layer. */
+  /** The longest gap without data while the engine is downloading a layer. */
   readonly stallMs: number
 }
 

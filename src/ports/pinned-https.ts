@@ -1,12 +1,12 @@
 /**
- * HTTPS to a machine of which only the pin of its cluster's CA is known. The client sends no byte of a
+ * HTTPS to a server that is authenticated only by the pin of its cluster's CA. The client sends no byte of a
  * request before the server has shown a certificate signed by a CA whose SubjectPublicKeyInfo has the pinned
  * hash. Certificate dates are not checked, because a blank machine has no clock to trust.
  */
 export interface PinnedHttps {
   /**
    * Resolves with any status. Rejects with JGD_PIN_MISMATCH when the server belongs to another cluster, with
-   * JGD_UNREACHABLE when it does not answer in time, or with JGD_TOO_LARGE when the response is too large.
+   * JGD_UNREACHABLE when it does not respond in time, or with JGD_TOO_LARGE when the response is too large.
    */
   request(target: PinnedTarget, request: PinnedRequest): Promise<PinnedResponse>
 }

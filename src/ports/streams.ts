@@ -10,16 +10,16 @@ export interface Streams {
   /** `onStream` gets each authenticated stream. It must set `handlers` before it returns. */
   listen(address: StreamAddress, onStream: (stream: Stream) => void): Promise<StreamListener>
   /**
-   * Whether the kernel at `to` answers a TCP connection, even if it refuses the connection. A kernel answers
-   * while its processes hang; a machine without power or network does not. Takes `timeoutMs` at most.
-   * Resolves with true when this machine cannot determine the answer.
+   * Whether the kernel at `to` responds to a TCP connection attempt, even with a refusal. A kernel responds
+   * even while its processes are hung; a machine without power or network does not. Takes `timeoutMs` at
+   * most. Resolves with true when this machine cannot tell.
    */
   answersTcp(to: StreamAddress, timeoutMs: number): Promise<boolean>
 }
 
 /** All streams between this process and its peers. */
 export interface PeerStreams extends Streams {
-  /** Closes the open streams of peers whose keys are refused now. Returns the number of closed streams. */
+  /** Closes the open streams of peers whose keys are no longer accepted. Returns the number of closed streams. */
   closeDisallowedPeers(): number
   /** This machine's addresses on its open streams, without duplicates, the most used first. */
   localAddresses(): readonly string[]
@@ -49,7 +49,10 @@ export interface ConnectOptions {
 export interface Stream {
   readonly peer: PeerIdentity
   handlers: StreamHandlers
-  /** Queues `bytes`. The caller checks `bufferedBytes` and stops above its own bound. */
+  /**
+   * Queues `bytes`. The caller checks `bufferedBytes` and stops writing when it exceeds the caller's own
+   * limit.
+   */
   write(bytes: Uint8Array): void
   readonly bufferedBytes: number
   /**
@@ -90,7 +93,7 @@ export interface StreamListener {
 
 export class StreamError extends Error {
   override readonly name = 'StreamError'
-  /** `refused`: the peer is up and refuses. `untrusted`: the peer failed to prove its identity. */
+  /** `refused`: the peer is up and refuses the connection. `untrusted`: the peer failed to prove its identity. */
   readonly reason: 'unreachable' | 'timeout' | 'refused' | 'untrusted' | 'closed'
 
   constructor(reason: StreamError['reason'], message: string, cause?: unknown) {

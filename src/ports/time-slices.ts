@@ -47,8 +47,8 @@ export class TimeSlices {
   }
 
   /**
-   * Runs one of many short pieces of work that come now and then. Once they have taken as long as a slice,
-   * the next pieces wait for a turn of the event loop. The time between pieces does not count.
+   * Runs one of many short pieces of work that arrive at irregular intervals. Once they have taken as long as
+   * a slice, the next pieces wait for a turn of the event loop. The time between pieces does not count.
    */
   async runPiece<T>(work: () => T): Promise<T> {
     while (this.#pause !== undefined) await this.#pause

@@ -1,10 +1,10 @@
 /**
- * Cuts the power of hosts in a cluster of three. Measures the time until the last of six lost containers runs
- * elsewhere and, when the host was the leader, until a write is committed again. Every second cut takes the
- * leader.
+ * Cuts the power of hosts in a cluster of three. Measures the time until the last of six lost containers is
+ * running on another host and, if the host was the leader, until a write is committed again. Every other cut
+ * hits the leader.
  *
  * Twelve units run on three hosts. After the first cut two hosts have six each, and the third, which was off,
- * has none. Each further cut takes six containers, and all six start on the empty host.
+ * has none. Each further cut kills six containers, and all six restart on the empty host.
  */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -30,24 +30,24 @@ import { type Figure, median, medianAndWorst } from './figures.ts'
 import { swarmCuts } from './failover-swarm.ts'
 import { withRack } from './rack.ts'
 
-/** The number of times that the engine alone is measured, before the first cut. */
-const aloneRounds = 5
+/** How often to measure Docker starting the containers without Jangada, before the first cut. */
+const dockerOnlyRounds = 5
 const unitCount = 12
 const lostCount = 6
 /** The interval between writes. */
 const writeEveryMs = 20
 const writesMax = 500
 const commitTimeoutMs = 30_000
-/** The pause before each cut, so that the work after the previous one has ended. */
+/** The pause before each cut, so that the cluster has settled after the previous cut. */
 const settleMs = 2000
 /**
- * The goal: this build takes at most 0.65 times as long as the baseline. That is the build at bfd8ece, which
- * declared a machine lost after 1.75 s.
+ * The goal: this build takes at most 0.65 times as long as the baseline. The baseline is the build at
+ * bfd8ece, which declared a machine lost after 1.75 s.
  */
 const baselineRatioGoal = 0.65
 
 /** The template of the units that `Writes` creates, one for each write. They are never started. */
-const probe = `[Service]
+const writeTemplate = `[Service]
 ExecStart=/usr/bin/docker run busybox:jangada true
 `
 
@@ -60,12 +60,12 @@ export function benchFailover(
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   return withRack({ hosts: 3 }, async (rack) => {
-    const engineAlone: number[] = []
-    for (let round = 0; round < aloneRounds; round += 1) {
-      engineAlone.push((await startAlone(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000)
+    const dockerOnlySeconds: number[] = []
+    for (let round = 0; round < dockerOnlyRounds; round += 1) {
+      dockerOnlySeconds.push((await startAlone(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000)
     }
     progress(
-      `the engine alone starts ${lostCount} containers in ${median(engineAlone).toFixed(2)} s`,
+      `without Jangada, Docker starts ${lostCount} containers in ${median(dockerOnlySeconds).toFixed(2)} s`,
     )
     const expected = await prepare(rack)
     const elsewhereSeconds: number[] = []
@@ -85,7 +85,7 @@ export function benchFailover(
       swarm === 0 ? [] : await measureSwarm(expected, swarm, elsewhereSeconds, progress)
     return [
       ...swarmFigures,
-      ...medianAndWorst('six containers started by an engine alone', 's', engineAlone, {
+      ...medianAndWorst('six containers started by an engine alone', 's', dockerOnlySeconds, {
         median: Infinity,
         worst: Infinity,
       }),
@@ -102,8 +102,8 @@ export function benchFailover(
 }
 
 /**
- * Compares two builds, which take turns on two racks. The time that an engine alone needs for six containers
- * is subtracted from both medians, so that the ratio compares only the cluster's own part.
+ * Compares two builds, which take turns on two racks. The time that Docker needs to start six containers
+ * without Jangada is subtracted from both medians, so that the ratio compares only Jangada's overhead.
  */
 export function benchFailoverAgainst(
   { cuts, baseline }: { readonly cuts: number; readonly baseline: string },
@@ -125,7 +125,7 @@ export function benchFailoverAgainst(
           lastStarted: [] as number[],
         },
       ]
-      const engineAlone: number[] = []
+      const dockerOnlySeconds: number[] = []
       for (let cut = 0; cut <= cuts; cut += 1) {
         for (const { name, expected, firstCreated, lastStarted } of builds) {
           const { victim, role, requestedMs, lastMs } = await cutOnce(expected, cut)
@@ -139,17 +139,22 @@ export function benchFailoverAgainst(
           firstCreated.push(first)
           lastStarted.push(last)
         }
-        engineAlone.push((await startAlone(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000)
+        dockerOnlySeconds.push((await startAlone(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000)
       }
       const none = { median: Infinity, worst: Infinity }
-      const [ownTime = NaN, baselineOwnTime = NaN] = builds.map(
-        ({ lastStarted }) => median(lastStarted) - median(engineAlone),
+      const [clusterSeconds = NaN, baselineClusterSeconds = NaN] = builds.map(
+        ({ lastStarted }) => median(lastStarted) - median(dockerOnlySeconds),
       )
       const [created = NaN, baselineCreated = NaN] = builds.map(({ firstCreated }) =>
         median(firstCreated),
       )
       return [
-        ...medianAndWorst('six containers started by an engine alone', 's', engineAlone, none),
+        ...medianAndWorst(
+          'six containers started by an engine alone',
+          's',
+          dockerOnlySeconds,
+          none,
+        ),
         ...builds.flatMap(({ name, firstCreated, lastStarted }) => [
           ...medianAndWorst(
             `power cut → first container created, ${name}`,
@@ -165,7 +170,7 @@ export function benchFailoverAgainst(
         ),
         againstBaseline(
           'last of six without the time of an engine alone: ratio to the baseline',
-          ownTime / baselineOwnTime,
+          clusterSeconds / baselineClusterSeconds,
         ),
       ]
     }),
@@ -214,7 +219,7 @@ async function prepare(rack: Rack): Promise<ExpectedUnits> {
   const names = Array.from({ length: unitCount }, (_, at) => `hello@${at + 1}.service`)
   await expectUnits(expected.units, hello, names)
   const file = path.join(rack.spec.stateDir, 'probe@.service')
-  await writeFile(file, probe)
+  await writeFile(file, writeTemplate)
   await jangada(rack, first, 'submit', hello, file)
   await jangada(rack, first, 'start', ...names)
   await waitForUnits(expected, hostNames(rack))
@@ -225,9 +230,9 @@ interface CutOutcome {
   readonly victim: string
   readonly role: 'leader' | 'follower'
   readonly lost: number
-  /** From the power cut until an engine is asked for the first replacement: only the cluster's own part. */
+  /** From the power cut until an engine is asked for the first replacement. Excludes container start-up time. */
   readonly requestedMs: number
-  /** From the power cut until the last replacement runs. */
+  /** From the power cut until the last replacement is running. */
   readonly lastMs: number
   /** From the power cut until a write is committed; undefined when a follower was cut. */
   readonly writeMs: number | undefined

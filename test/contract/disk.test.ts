@@ -6,7 +6,7 @@ import { directoryDisk } from '../../src/platform/disk.ts'
 import { SimulatedDisk } from '../sim/disk.ts'
 import { diskContract } from './disk.ts'
 
-t.test('a directory of the machine', (t) => {
+t.test('a directory on a real file system', (t) => {
   const parent = t.testdir()
   diskContract(t, async () => directoryDisk(await mkdtemp(path.join(parent, 'disk-'))))
 })

@@ -59,7 +59,7 @@ async function machine(t: Tap.Test) {
       onFatal: () => {
         exits += 1
       },
-      onStopped: () => t.fail('the process should exit, and not only its member'),
+      onStopped: () => t.fail('the whole process should exit, instead of only stopping its member'),
     })
   const put = async (replica: LocalReplica, key: string): Promise<void> => {
     const operation = { kind: 'put', key, value: utf8('x') } as const
@@ -73,11 +73,11 @@ async function machine(t: Tap.Test) {
 }
 
 /**
- * Every error while the log was written counted as a disk failure, even a bug in Jangada. The member then set
- * its log aside: it renamed the directory, so that a new member could copy the state from the others. But a
- * bug in the binary affects every member, and no member would have kept the state.
+ * Any error thrown while writing the log used to count as a disk failure, even a bug in Jangada. The member
+ * then set its log aside: it renamed the directory, so that a new member could copy the state from the
+ * others. But a bug in the binary affects every member, and no member would have kept the state.
  */
-t.test('a bug while the log is written does not set the log aside', async (t) => {
+t.test('a bug in writing the log does not set the log aside', async (t) => {
   const { time, disk, bug, untilSettled, newReplica, put, readKeys, countExits } = await machine(t)
   const replica = newReplica()
   await untilSettled(replica.open())
@@ -97,7 +97,7 @@ t.test('a bug while the log is written does not set the log aside', async (t) =>
   t.same(await readKeys(restarted), ['kept'], 'a binary without the bug can read the log')
 })
 
-t.test('a bug while the log is read does not set the log aside', async (t) => {
+t.test('a bug in reading the log does not set the log aside', async (t) => {
   const { time, disk, bug, untilSettled, newReplica, put, readKeys } = await machine(t)
   const replica = newReplica()
   await untilSettled(replica.open())

@@ -26,13 +26,14 @@ const follower = (cluster: SimulatedCluster): SimulatedMachine =>
   cluster.machines.find((machine) => machine !== cluster.leader?.machine)!
 
 /**
- * A killed agent does not announce that it stops. On a busy machine, its restart takes longer than the second
- * after which a silent machine is declared lost, so healthy units were moved. Now the voters notice that the
- * machine's kernel closes the connections of the killed process, which a machine without power does not do.
+ * A killed agent cannot announce that it is stopping. On a busy machine, its restart takes longer than the
+ * one-second timeout after which a silent machine is declared lost, so healthy units were moved. Now the
+ * voters notice that the machine's kernel closes the connections of the killed process, which a machine
+ * without power does not do.
  */
 for (const role of ['a follower', 'the leader'] as const) {
   t.test(
-    `the machine of ${role} is not declared lost while its killed agent restarts`,
+    `the machine of ${role} is not declared lost while its killed agent is restarting`,
     async (t) => {
       const cluster = await startCluster(3)
       await cluster.runFor(2000)
@@ -57,23 +58,21 @@ t.test(
   },
 )
 
-/** What happens before a machine loses power. In each case it must be declared lost without a longer wait. */
+/** Events that precede the power failure. None of them may delay declaring the machine lost. */
 const preparations = {
   'a machine without power is declared lost within three seconds': async () => undefined,
-  'a machine without power is declared lost as quickly after its killed agent has restarted':
+  'a machine without power is declared lost within three seconds, even if its agent was killed earlier':
     async (cluster, machine) => {
       machine.crash()
       await cluster.runFor(1000)
       machine.startIfStopped()
       await cluster.runFor(2000)
     },
-  'a machine without power is declared lost as quickly after its agent has reconnected': async (
-    cluster,
-    machine,
-  ) => {
-    for (const other of cluster.machines) machine.process?.breakStreamsWith(other.host)
-    await cluster.runFor(2000)
-  },
+  'a machine without power is declared lost within three seconds, even if its agent has reconnected':
+    async (cluster, machine) => {
+      for (const other of cluster.machines) machine.process?.breakStreamsWith(other.host)
+      await cluster.runFor(2000)
+    },
 } satisfies Record<
   string,
   (cluster: SimulatedCluster, machine: SimulatedMachine) => Promise<unknown>
@@ -91,7 +90,7 @@ for (const [what, prepare] of Object.entries(preparations)) {
 }
 
 t.test(
-  'the leader waits for an announced downtime, not for the ten seconds of a killed agent',
+  'an announced downtime overrides the ten-second grace period for a killed agent',
   async (t) => {
     const cluster = await startCluster(3)
     await cluster.runFor(2000)
@@ -106,7 +105,7 @@ t.test(
       lastHeartbeat: { silentForMs: number; agentStops?: true },
     ): number => {
       const unknownId = machineId(digit.repeat(32))
-      // The machine does not exist, so the answer does not matter.
+      // The machine does not exist, so the response does not matter.
       const peer = {
         machineId: unknownId,
         keyHash: '',
@@ -120,7 +119,7 @@ t.test(
       t.not(
         silentMs(unknownId),
         10_000,
-        'the end of another connection of this machine has no effect',
+        'closing a different connection from this machine has no effect',
       )
       relay.onConnectionEnd(peer)
       return silentMs(unknownId)
@@ -138,7 +137,7 @@ t.test(
     )
     t.ok(
       silenceAfter('d', { silentForMs: 0, agentStops: true }) <= 0,
-      'the agent was stopped because its machine shuts down',
+      'the agent was stopped because its machine is shutting down',
     )
   },
 )

@@ -16,10 +16,11 @@ const bootOf = (mac: string): Boot => ({
 })
 
 /**
- * `jangada boots` names a machine that has not asked to join by its MAC address, also in the command that it
- * suggests. A worker could claim to be a boot node, and answer with any text as a MAC address.
+ * `jangada boots` uses the MAC address to identify a machine that has not yet asked to join, including in the
+ * commands that it suggests. A worker could claim to be a boot node and return arbitrary text as a MAC
+ * address.
  */
-t.test('a worker cannot answer for the boot nodes', async (t) => {
+t.test('a worker cannot pose as a boot node', async (t) => {
   const { node, jangada } = await makeTestCluster(t, {
     readBoots: async (id) =>
       ({ wallMs: 1, boots: id === ids.n2 ? [bootOf(shellText)] : [] }) as BootsOfNode,
@@ -29,11 +30,11 @@ t.test('a worker cannot answer for the boot nodes', async (t) => {
   t.match(await jangada('boots'), { code: 0, out: '', err: 'no boot node remembers a boot\n' })
 })
 
-t.test('the answer of a boot node contains only valid MAC addresses', (t) => {
+t.test('a boot node’s response is rejected if it contains an invalid MAC address', (t) => {
   const answer = (mac: string): unknown => ({ wallMs: 1, boots: [bootOf(mac)] })
   t.ok(checkBootsOfNode(answer('52:54:00:00:00:04')))
   t.throws(() => checkBootsOfNode(answer(shellText)))
-  t.throws(() => checkBootsOfNode(answer('$(reboot)')), 'also if it is short')
+  t.throws(() => checkBootsOfNode(answer('$(reboot)')), 'even if the injected command is short')
   t.end()
 })
 

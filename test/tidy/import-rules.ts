@@ -3,9 +3,9 @@
 export interface Rule {
   /** Folders, matched as a path prefix: `core` includes every folder below it. */
   readonly folders: readonly string[]
-  /** `node:*` stands for all modules of Node. */
+  /** `node:*` stands for all built-in modules of Node.js. */
   readonly packages: readonly string[]
-  /** Folders of which only types may be imported. */
+  /** Folders from which only types may be imported. */
   readonly types?: readonly string[]
 }
 
@@ -54,7 +54,10 @@ export const importRules: Readonly<Record<string, Rule>> = {
   },
 }
 
-/** `src/core/raft/log.ts` → `core/raft`; the platform is one folder, and `main.ts` counts as a folder. */
+/**
+ * `src/core/raft/log.ts` → `core/raft`; all of `src/platform` counts as one folder, and `main.ts` counts as a
+ * folder.
+ */
 export function folderOf(file: string): string {
   const [first = '', second = '', third] = file.replace(/^src\//, '').split('/')
   if (second === '') return first.replace(/\.ts$/, '')

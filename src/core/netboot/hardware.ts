@@ -1,15 +1,15 @@
-/** The identifiers of a machine before it has a key: MAC address and SMBIOS UUID. */
+/** What identifies a machine until it has a key: MAC address and SMBIOS UUID. */
 import { fromHex, toHex } from '../../base/bytes.ts'
 
 declare const brand: unique symbol
 
-/** Six lower-case hex pairs with colons; never zero and never a group address. */
+/** Six lower-case hex pairs with colons; never all zeros and never a multicast address. */
 export type Mac = string & { readonly [brand]: 'Mac' }
 
 /** 32 lower-case hex digits in RFC 4122 order; never all zeros or all ones. */
 export type Uuid = string & { readonly [brand]: 'Uuid' }
 
-/** Returns undefined for a group address or zero, because no machine can have either as its own. */
+/** Returns undefined for a multicast or all-zero address, because no network card can have one. */
 export function macFromBytes(bytes: Uint8Array): Mac | undefined {
   if (bytes.length !== 6 || ((bytes[0] as number) & 1) === 1) return undefined
   if (bytes.every((byte) => byte === 0)) return undefined
@@ -59,8 +59,9 @@ export function uuidFromOption97(option: Uint8Array | undefined): Uuid | undefin
 }
 
 /**
- * Both forms in which a machine may send its UUID during one boot, 8-4-4-4-12. SMBIOS stores the first three fields
- * little-endian. Some ROMs send those bytes unchanged, while iPXE and Linux convert them to RFC 4122 order.
+ * Returns the UUID in both byte orders that a machine may use during one boot, formatted as 8-4-4-4-12.
+ * SMBIOS stores the first three fields little-endian. Some ROMs send those bytes unchanged, while iPXE and
+ * Linux convert them to RFC 4122 order.
  */
 export function uuidForms(uuid: Uuid): readonly [string, string] {
   const bytes = fromHex(uuid)

@@ -1,7 +1,7 @@
 /**
  * Counts the available instances of each template while a plan is made. `MinAvailable=` says how many must
  * stay available when the scheduler preempts a unit, or stops a unit before its replacement runs. A unit is
- * removed all the same when a rule, a lost machine or a drain deadline requires it. Kubernetes calls such a
+ * removed regardless when a rule, a lost machine or a drain deadline requires it. Kubernetes calls such a
  * minimum a pod disruption budget.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
@@ -14,7 +14,7 @@ export class Availability {
   readonly #runStates: ReadonlyMap<string, boolean>
   /** By template: the available instances and their machines. Computed on first use. */
   readonly #available = new Map<string, Map<UnitName, Set<MachineId>>>()
-  /** Units that this plan has placed. They do not run yet. */
+  /** Units that this plan has placed. They are not running yet. */
   readonly #placed: { readonly name: UnitName; readonly machine: MachineId }[] = []
 
   /** `runStates`: whether a unit runs on a machine, by `machine/unit`. A missing entry counts as running. */

@@ -10,14 +10,14 @@ export type UnplaceReason =
   /** The unit is also on another machine, and stays there. */
   | { readonly kind: 'duplicate' }
   | { readonly kind: 'obstacle'; readonly obstacle: Obstacle }
-  /** The machine drains, and the unit runs elsewhere or the drain deadline has passed. */
+  /** The machine is being drained, and the unit is running elsewhere or the drain deadline has passed. */
   | { readonly kind: 'drained' }
   /** The unit has moved, and runs elsewhere. */
   | { readonly kind: 'moved' }
   /** A unit of higher priority needs the capacity. */
   | { readonly kind: 'preempted'; readonly by: UnitName }
 
-/** Decisions must be committed in this order: every prefix of a plan keeps the rules. */
+/** Decisions must be committed in this order: every prefix of a plan satisfies the rules. */
 export type Decision =
   | { readonly kind: 'place'; readonly unit: UnitName; readonly machine: MachineId }
   /** Moves a unit off a lost machine, in one transaction. */

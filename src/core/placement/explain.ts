@@ -118,11 +118,14 @@ function reasonsFor(
 }
 
 /**
- * Returns a function that says whether an obstacle ends without an operator. A unit with `MachineOf=` also waits for
- * a peer that will be placed soon.
+ * Returns a function that says whether an obstacle clears without operator action. A unit with `MachineOf=`
+ * also waits for a peer that will be placed soon.
  */
 function temporaryObstacles(cluster: SchedulerState): (obstacle: Obstacle) => boolean {
-  /** By unit: whether it will be placed soon. A peer that is being examined is in a cycle, and will not. */
+  /**
+   * By unit: whether it will be placed soon. A peer that is reached again while it is being examined is in a
+   * cycle, and counts as false.
+   */
   const soonPlaced = new Map<string, boolean>()
   const willBePlaced = (name: string): boolean => {
     const known = soonPlaced.get(name)

@@ -1,6 +1,6 @@
 /**
  * The order in which units are placed: the highest priority first. Among units of one priority, those that
- * lose their machine come before those that have none, and then the name decides.
+ * are losing their machine come before those that have none, and ties are broken by name.
  */
 import { filterInParts, inParts, mergeInParts, sortInParts } from '../../base/parts.ts'
 import { templateOf } from './templates.ts'
@@ -32,7 +32,7 @@ const byQueueOrder = (a: QueueEntry, b: QueueEntry): number =>
  * sorted.
  *
  * Invariant: the entry of each unit is either in `#sorted`, from `#start` on, or in `#added`. Both may also
- * contain entries of units that no longer wait.
+ * contain entries of units that are no longer waiting.
  */
 export class WaitingUnits {
   readonly #entries = new Map<SchedulerUnit, QueueEntry>()

@@ -31,13 +31,17 @@ import { Retention } from './retention.ts'
 import type { Decision, ObstacleCounts, Plan, UnplaceReason } from './decisions.ts'
 import type { SchedulerUnit, Snapshot } from './types.ts'
 
-/** The most rounds in one plan. Peers and replacing units that need more rounds wait for the next plan. */
+/**
+ * The maximum number of rounds in one plan. Peers and replacing units that need more rounds wait for the next
+ * plan.
+ */
 const maxRounds = 64
 /** After this many machines have refused a unit, the scheduler checks whether all machines refuse it. */
 const refusalsBeforeFullCheck = 16
 /**
  * The share of `Snapshot.decisionsMax` for the removal of placements that are not wanted. The units of a lost
- * machine come after these removals, so they must not wait until 100,000 units have been told to stop.
+ * machine are handled after these removals, and without this cap they could have to wait until 100,000 units
+ * had been told to stop.
  */
 const unwantedShare = 1 / 16
 
@@ -163,8 +167,8 @@ class PlanBuilder {
   }
 
   /**
-   * Keeps one placement of a unit that has several. Until the unit runs there, two kinds of other placements
-   * stay too: the one that the kept one replaces, and those on lost machines.
+   * Keeps one placement of a unit that has several. Until the unit is running on that machine, it also keeps
+   * the placement that is being replaced, and any placements on lost machines.
    */
   #removeDuplicates(unit: SchedulerUnit): void {
     const machineIds = [...this.#cluster.machinesOf(unit.name)].toSorted()

@@ -28,7 +28,7 @@ export interface Preemption {
 
 /**
  * Finds the preemption among `candidates` that removes the lowest priorities, and then the fewest units.
- * Undefined: no preemption would help. `waits`: capacity becomes free without a preemption, or units that
+ * Undefined: no preemption would help. `waits`: capacity will become free without a preemption, or units that
  * cannot leave now may leave later. Global units are never preempted, because no other machine could run
  * them.
  */
@@ -57,8 +57,8 @@ export function* preemptionFor(
 }
 
 /**
- * The fewest units of the lowest priority whose removal makes room. Undefined: there is no room even without
- * them. `waits`: some units that cannot leave now may leave later.
+ * The fewest units of the lowest priority whose removal makes room. Undefined: there would be no room even if
+ * they were all removed. `waits`: some units that cannot leave now may leave later.
  */
 function victimsOn(
   unit: SchedulerUnit,
@@ -113,7 +113,8 @@ function peersOf(unit: SchedulerUnit, state: MachineState): ReadonlySet<string> 
 /**
  * The highest priority among a unit that may be preempted, the units that would have to leave with it
  * (`MachineOf=`), and the units that it keeps away (`Replaces=`). After the preemption, all of these may need
- * a machine. One with a higher priority than the preempting unit would preempt that unit, and so on forever.
+ * a machine. If one of them outranked the preempting unit, it would preempt that unit in turn, in an endless
+ * loop.
  */
 function highestRelatedPriority(unit: SchedulerUnit, cluster: SchedulerState): number {
   let highest = unit.rules.priority

@@ -12,9 +12,9 @@ import type { SchedulerMachine, SchedulerUnit } from './types.ts'
 import type { PlacementRules } from '../../base/placement-rules.ts'
 
 /**
- * Whether the unit's rules and failures do not affect the ranking. If the machines' conditions do not either,
- * only the number of units on each machine counts. `LoadOrder` has the machines in that order, so the first
- * machine that may run the unit is the best.
+ * Whether the unit's rules and failures do not affect the ranking. If machine conditions do not affect it
+ * either, machines are ranked only by their number of units. `LoadOrder` has the machines in that order, so
+ * the first machine that may run the unit is the best.
  */
 export const acceptsFirstFit = ({ rules, crashes }: SchedulerUnit): boolean =>
   rules.spread.length === 0 &&
@@ -113,8 +113,8 @@ export function describeRanking(
 
 /**
  * Negative when `a` is the better machine. A machine with a condition such as `DiskPressure` is the last
- * choice. It does not refuse units: a unit that no other machine may run is tried there, and does not wait
- * until an operator has solved the problem.
+ * choice. Such a machine still accepts a unit that no other machine may run, so the unit does not have to
+ * wait until an operator has solved the problem.
  */
 export const compareConditions = (a: SchedulerMachine, b: SchedulerMachine): number =>
   Number(a.lastChoiceConditions !== undefined) - Number(b.lastChoiceConditions !== undefined)

@@ -22,7 +22,7 @@ export interface Move {
 }
 
 /**
- * The most machines that are checked, for all units together. A caller that wants more moves calls again once
+ * The maximum number of machine checks, across all units. A caller that wants more moves calls again once
  * these are done.
  */
 const machineChecksMax = 2_000_000
@@ -47,7 +47,7 @@ export function* rebalanceInParts(snapshot: Snapshot, max: number): Generator<un
   return moves
 }
 
-/** The units that may move: those on the fullest machines first, and there the lowest priority first. */
+/** The units that may move: those on the fullest machines first, and within a machine by ascending priority. */
 function movableUnits(snapshot: Snapshot, cluster: SchedulerState): SchedulerUnit[] {
   const followedUnits = new Set(snapshot.units.flatMap(({ rules }) => rules.machineOf))
   const unitsOnMachineOf = ({ name }: SchedulerUnit): number => {

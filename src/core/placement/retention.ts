@@ -54,8 +54,8 @@ export class Retention {
   }
 
   /**
-   * Whether the unit has to leave a ready machine, because the machine drains or because only this unit
-   * moves: `replacing` once its replacement runs, `now` immediately.
+   * Whether the unit has to leave a ready machine, because the machine is being drained or the unit is being
+   * moved: `replacing` once its replacement is running, `now` immediately.
    */
   leaveMode(unit: SchedulerUnit, id: MachineId): 'none' | 'replacing' | 'now' {
     const machine = this.#cluster.machines.get(id)?.machine

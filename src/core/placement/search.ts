@@ -1,5 +1,5 @@
 /**
- * Finds the best machine for a unit without a check of every machine. Machines that are equal in the unit's
+ * Finds the best machine for a unit without checking every machine. Machines that are equal in the unit's
  * first criterion form a group. The groups are searched from the best to the worst, until a machine may run
  * the unit. The result is the same as with the order of `rankingFor`.
  */
@@ -207,8 +207,8 @@ function requestedCapacity(
 
 /**
  * Returns the lost machine from which the unit must move. While a unit moves, it may be placed on two
- * machines, and both may be lost. Then the machine from which it is not moving yet comes first, and among
- * equal machines the lowest id.
+ * machines, and both may be lost. In that case, prefers the machine that the unit is not already moving away
+ * from, and breaks ties by the lowest id.
  */
 export function lostMachineOf(
   { name }: SchedulerUnit,

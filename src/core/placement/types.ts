@@ -38,7 +38,7 @@ export interface Crashes {
   readonly failedOn: ReadonlyMap<MachineId, number>
 }
 
-/** A unit whose desired state is `loaded` or `launched`, or was so until now. */
+/** A unit whose desired state is `loaded` or `launched`, or was until the latest change. */
 export interface SchedulerUnit {
   readonly name: UnitName
   /** Whether the unit should be on a machine. */
@@ -65,13 +65,16 @@ export interface ChangedPlacement {
 export interface SchedulerPlacement {
   readonly unit: UnitName
   readonly machine: MachineId
-  /** Whether the unit runs there. Set only for the placements that `Scheduler.placementsToCheck` returns. */
+  /**
+   * Whether the unit is running on this machine. Set only for the placements that
+   * `Scheduler.placementsToCheck` returns.
+   */
   readonly isRunning?: boolean
-  /** The unit does not run there, because its image is missing or it fails again and again. */
+  /** The unit is not running on this machine, because its image is missing or it keeps failing. */
   readonly isDown?: boolean
   /**
-   * The unit moves to another machine, although its machine does not drain. It leaves once its replacement
-   * runs.
+   * The unit is being moved, although its machine is not being drained. It leaves once its replacement is
+   * running.
    */
   readonly isMoving?: boolean
   /**
@@ -115,8 +118,8 @@ export interface Snapshot {
   /** The number of units of lost machines that may move now; undefined: all. Higher priorities come first. */
   readonly movesMax?: number
   /**
-   * The plan ends after this many decisions, or a few more. The next plan makes the others. Undefined: there is
-   * no limit.
+   * The plan ends after this many decisions, or a few more. The next plan makes the remaining decisions.
+   * Undefined: there is no limit.
    */
   readonly decisionsMax?: number
   /** Units that were taken off a machine and are not placed there again. */

@@ -16,8 +16,8 @@ import type { RaftState } from './state.ts'
 import type { PreVoteRequest, PreVoteResponse, VoteRequest, VoteResponse } from './types.ts'
 
 /**
- * `transfer`: the leader asked this member to campaign. There is no pre-vote, and voters answer
- * although they hear from the leader.
+ * `transfer`: the leader asked this member to campaign. There is no pre-vote, and voters respond even if they
+ * have just heard from the leader.
  */
 export type Campaign = 'preElection' | 'election' | 'transfer'
 
@@ -75,7 +75,7 @@ function requestVotes(state: RaftState, campaign: Campaign): void {
 }
 
 /**
- * Repeats the pre-vote request to the voters that have not answered. Earlier answers stay valid.
+ * Repeats the pre-vote request to the voters that have not responded. Earlier responses stay valid.
  */
 export function repeatPreVote(state: RaftState): void {
   assert(state.role === 'preCandidate', 'only a pre-candidate keeps its term')
@@ -210,7 +210,7 @@ export function answerVoteRequest(
   })
 }
 
-/** Counts an answer to this member's current campaign. Answers to earlier campaigns are ignored. */
+/** Counts a vote response in this member's current campaign. Responses from earlier campaigns are ignored. */
 export function receiveVoteResponse(
   state: RaftState,
   message: VoteResponse | PreVoteResponse,

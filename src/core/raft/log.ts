@@ -223,7 +223,10 @@ export class RaftLog {
     return { index: 0 as Index, term: 0 as Term }
   }
 
-  /** Replaces all entries with a snapshot. It is durable once the driver reports so. */
+  /**
+   * Replaces all entries with a snapshot. The snapshot counts as durable only once the driver has reported
+   * it.
+   */
   restore(snapshot: SnapshotRef): void {
     assert(snapshot.index > this.#committed, 'a snapshot never goes back')
     this.#window.reset(snapshot.index, snapshot.term)

@@ -24,13 +24,12 @@ export class Progress {
   /** Whether the leader has heard from the member since the last check of the quorum. */
   recentlyActive = false
   /**
-   * When the leader last sent an append, last sent a heartbeat, and last received an answer to
-   * either.
+   * When the leader last sent an append, last sent a heartbeat, and last received a response to either.
    */
   appendAtMs = -Infinity
   heartbeatAtMs = -Infinity
   answeredAtMs = -Infinity
-  /** The newest round of heartbeats for linearizable reads (`reads.ts`) that this member has answered. */
+  /** The newest round of heartbeats for linearizable reads (`reads.ts`) that this member has acknowledged. */
   ackedRound = 0
 
   #state: ProgressState = 'probe'
@@ -42,7 +41,7 @@ export class Progress {
    * The last index of the snapshot that is being sent. Invariant: 0 unless the state is `snapshot`.
    */
   #pendingSnapshot = 0 as Index
-  /** Whether appends wait until the member answers an append or a heartbeat. */
+  /** Whether appends wait until the member responds to an append or a heartbeat. */
   #paused = false
   /** The highest commit index sent in an append that is not known to be lost. */
   #sentCommit = 0 as Index
@@ -191,7 +190,7 @@ export class Progress {
   }
 
   /**
-   * The member answered a heartbeat. The connection works, so the leader may try one more append.
+   * Unpauses appends after a heartbeat response: the connection works, so the leader may try one more.
    */
   resume(): void {
     this.#paused = false

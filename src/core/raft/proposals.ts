@@ -36,8 +36,7 @@ export function changeMembers(
     state.otherEffects.push({ kind: 'proposalDropped', proposalId, reason })
     return
   }
-  // `maxUncommittedBytes` does not apply here: the cluster may need this change to commit anything
-  // at all.
+  // `maxUncommittedBytes` does not apply here: without this change, the cluster may be unable to commit anything.
   const [entry] = appendProposals(state, [{ proposalId, body: { kind: 'config', change } }])
   assert(entry !== undefined, 'an accepted proposal has an index')
   state.pendingConfigIndex = entry.index

@@ -131,8 +131,8 @@ export class Raft {
   }
 
   /**
-   * Ticks before this time do nothing but fail reads that a leader has left unanswered. A change of the role
-   * may bring the time forward.
+   * The driver may skip ticks until this time: they would only expire reads that the leader has not answered.
+   * A role change may move this time earlier.
    */
   get needsNoTickUntilMs(): number {
     return needsNoTickUntilMs(this.#state)
@@ -163,7 +163,7 @@ export class Raft {
   }
 
   /**
-   * The name that a snapshot of the state machine would have if the driver took it now: the applied
+   * The reference that a snapshot of the state machine would have if the driver took it now: the applied
    * index and the configuration in force there. Undefined while a snapshot from another member is
    * being installed.
    */

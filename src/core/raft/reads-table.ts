@@ -1,7 +1,7 @@
 /**
- * Linearizable reads that wait for an answer. A leader answers a read once a quorum has answered a heartbeat
+ * Pending linearizable reads. A leader serves a read once a quorum has acknowledged a heartbeat
  * that was sent after the read arrived. Each such heartbeat has the number of a round. One round serves all
- * reads that arrived before it began. A round number is never used twice, so a late answer never confirms a
+ * reads that arrived before it began. A round number is never used twice, so a late response never confirms a
  * newer read.
  *
  * Source: Ongaro's thesis, 6.4.
@@ -31,7 +31,7 @@ export class Reads {
   #round = 0
   /** Reads that this leader has to answer and that are not in a round yet. */
   #waiting: Read[] = []
-  /** Reads that are in a round. Invariant: round numbers do not descend along the list. */
+  /** Reads that are in a round. Invariant: round numbers never decrease along the list. */
   #confirming: ConfirmingRead[] = []
   /** Reads that this follower sent to the leader, with the time of each request. */
   #forwarded = new Map<ReadId, number>()
@@ -79,8 +79,8 @@ export class Reads {
   }
 
   /**
-   * Removes and returns the reads of `round` and of all earlier rounds, because a quorum has
-   * answered `round`.
+   * Removes and returns the reads of `round` and of all earlier rounds, because a quorum has acknowledged
+   * `round`.
    */
   confirm(round: number): readonly ConfirmingRead[] {
     assert(round <= this.#round, 'an acknowledged round has begun')

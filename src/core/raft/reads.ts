@@ -1,9 +1,8 @@
 /**
  * Linearizable reads without log entries (thesis, 6.4).
  *
- * A leader answers reads only after it has committed an entry of its own term. Until then its
- * commit index may be lower than the index that earlier leaders committed and used in their
- * answers.
+ * A leader serves reads only after it has committed an entry of its own term. Until then its commit index may
+ * be lower than an index at which an earlier leader has already served reads.
  */
 import { assert } from '../../base/assert.ts'
 import { noMember, type Index, type MemberId } from '../../base/ids.ts'
@@ -13,7 +12,7 @@ import type { Read } from './reads-table.ts'
 import type { RaftState } from './state.ts'
 import type { HeartbeatResponse, ReadId, ReadRequest, ReadResponse } from './types.ts'
 
-/** How long a follower waits for the leader's answer, in election timeouts. */
+/** How long a follower waits for the leader's response, in election timeouts. */
 const forwardTimeoutFactor = 2
 
 export function readIndex(state: RaftState, readId: ReadId): void {
@@ -29,7 +28,7 @@ export function readIndex(state: RaftState, readId: ReadId): void {
 }
 
 export function receiveReadRequest(state: RaftState, message: ReadRequest): void {
-  // Without an answer the follower gives up after a timeout, and its caller may ask again.
+  // Drop the request. The follower times out, and its caller may retry.
   if (state.role !== 'leader' || state.reads.full) return
   const { readId, from, nonce } = message
   state.reads.add({ readId, from, nonce })
@@ -37,13 +36,16 @@ export function receiveReadRequest(state: RaftState, message: ReadRequest): void
 
 export function receiveReadResponse(state: RaftState, message: ReadResponse): void {
   const { reads } = state
-  // If the nonce differs, the request was sent before this process started. The index in that
-  // answer may be too old for a read that now has the same id.
+  // If the nonce differs, the request was sent before this process started. The index in the response may be
+  // too old for a read that now has the same id.
   if (message.nonce !== reads.nonce || !reads.removeForwarded(message.readId)) return
   state.otherEffects.push({ kind: 'readReady', readId: message.readId, index: message.index })
 }
 
-/** Begins a round for the reads that arrived since the last one. Runs once per batch of effects. */
+/**
+ * Starts a heartbeat round for the reads that have arrived since the previous round. Runs once per batch of
+ * effects.
+ */
 export function flushReads(state: RaftState): void {
   const { reads, log } = state
   if (state.role !== 'leader' || !reads.hasWaiting) return
@@ -59,7 +61,7 @@ export function flushReads(state: RaftState): void {
 }
 
 /**
- * Records that a member answered a heartbeat and its read round, and answers the reads that a
+ * Records the read round that a member acknowledged in its heartbeat response, and serves the reads that a
  * quorum has now confirmed.
  */
 export function acknowledgeRound(state: RaftState, message: HeartbeatResponse): void {
@@ -76,8 +78,7 @@ export function acknowledgeRound(state: RaftState, message: HeartbeatResponse): 
 }
 
 /**
- * Fails all waiting reads because the leader was lost or changed. The callers may ask again with a
- * new id.
+ * Fails all waiting reads because the leader was lost or changed. Callers may retry with a new id.
  */
 export function failReads(state: RaftState): void {
   if (state.reads.count === 0) return
@@ -87,8 +88,7 @@ export function failReads(state: RaftState): void {
 }
 
 /**
- * Fails the forwarded reads that have waited too long, because the request or the answer may be
- * lost.
+ * Fails the forwarded reads that have waited too long, because the request or the response may have been lost.
  */
 export function expireReads(state: RaftState): void {
   const timeoutMs = forwardTimeoutFactor * state.electionTimeoutMs

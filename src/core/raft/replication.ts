@@ -48,7 +48,7 @@ export function broadcastAppend(state: RaftState): void {
   for (const id of state.others) sendAppend(state, state.progressOf(id))
 }
 
-/** Sends an append even without entries: it carries the commit index and asks for an answer. */
+/** Sends an append even without entries: it carries the commit index and prompts a response. */
 export function sendAppend(state: RaftState, progress: Progress): void {
   maybeSendAppend(state, progress, true)
 }
@@ -129,9 +129,9 @@ export const nextHeartbeatMs = (state: RaftState): number =>
   Math.min(...state.others.map((id) => heartbeatDueMs(state, state.progressOf(id))))
 
 /**
- * A heartbeat is due `heartbeatMs` after the last one. If the member exchanges appends and answers with the
- * leader, it is due only `heartbeatMs` after the last append and answer, unless a read waits for the member's
- * heartbeat response.
+ * A heartbeat is due `heartbeatMs` after the last one. If the member is receiving and acknowledging appends,
+ * the heartbeat is postponed until `heartbeatMs` after the last append and response, unless a read is waiting
+ * for the member's heartbeat response.
  */
 function heartbeatDueMs({ heartbeatMs, reads }: RaftState, progress: Progress): number {
   const { heartbeatAtMs, appendAtMs, answeredAtMs, ackedRound } = progress

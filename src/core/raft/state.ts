@@ -29,7 +29,7 @@ export class RaftState {
   readonly random: RandomIntegers
   readonly log: RaftLog
 
-  /** Invariant: never descends. */
+  /** Invariant: never decreases. */
   term: Term
   /** Invariant: within one term it changes at most once, from `noMember`. */
   vote: MemberId
@@ -44,7 +44,7 @@ export class RaftState {
   config: ConfState
   /** The progress of each member in `memberIds(config)`. Only a leader keeps it up to date. */
   progress = new Map<MemberId, Progress>()
-  /** The answers to this member's current campaign: true for a granted vote. */
+  /** The vote responses in this member's current campaign: true for a granted vote. */
   votes = new Map<MemberId, boolean>()
   /** No member change enters the log until all entries up to this index are applied. */
   pendingConfigIndex = 0 as Index
@@ -55,7 +55,7 @@ export class RaftState {
   readonly reads: Reads
 
   /**
-   * The caller's clock, as of the last input that contained the time. Invariant: never descends.
+   * The caller's clock, as of the last input that contained the time. Invariant: never decreases.
    */
   nowMs = 0
   electionTimeoutMs: number

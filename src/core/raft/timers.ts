@@ -21,7 +21,7 @@ export function tick(state: RaftState, nowMs: number): void {
 
 /**
  * Returns the time until which this member needs no ticks: the election timeout of a follower, or the next
- * heartbeat or check of the quorum of a leader. Candidates need every tick, because it may repeat their
+ * heartbeat or check of the quorum of a leader. Candidates need every tick, because any tick may resend their
  * requests.
  */
 export function needsNoTickUntilMs(state: RaftState): number {

@@ -170,7 +170,7 @@ export interface HeartbeatMessage extends Envelope {
   readonly session: Session
   /** The commit index, but at most the last index that this follower has acknowledged. */
   readonly commit: Index
-  /** The newest read round, or 0 before the first one. The response returns it. */
+  /** The newest read round, or 0 before the first one. The response echoes it. */
   readonly readRound: number
 }
 
@@ -207,7 +207,8 @@ export interface VoteRequest extends Envelope, Committed {
   readonly lastIndex: Index
   readonly lastTerm: Term
   /**
-   * Whether the leader itself asked for this election. Voters then answer although they hear from the leader.
+   * Whether the leader itself asked for this election. Voters then respond even if they have just heard from
+   * the leader.
    */
   readonly transfer: boolean
 }
@@ -251,8 +252,8 @@ export interface ReadRequest extends Envelope {
   readonly kind: 'readRequest'
   readonly readId: ReadId
   /**
-   * A random number that each `Raft` object chooses. With it, a restarted member never accepts an answer to a
-   * request from before its restart.
+   * A random number that each `Raft` object chooses. With it, a restarted member never accepts a response to
+   * a request from before its restart.
    */
   readonly nonce: number
 }
@@ -466,10 +467,9 @@ export interface RaftConfig {
   /** Whether a member first asks if it could win an election, and only then starts one. */
   readonly preVote: boolean
   /**
-   * A pre-candidate repeats its request in every heartbeat interval to the voters that have not
-   * answered. Voters that have just heard from a leader do not answer, but they may answer well
-   * before the pre-candidate's next election timeout. External test scripts expect one request per
-   * campaign.
+   * A pre-candidate repeats its request in every heartbeat interval to the voters that have not responded.
+   * Voters that have just heard from a leader ignore the request, but may be willing to respond well before
+   * the pre-candidate's next election timeout. External test scripts expect one request per campaign.
    */
   readonly repeatPreVote: boolean
   /**
@@ -499,9 +499,9 @@ export interface RaftConfig {
    */
   readonly delayCommitIndex: boolean
   /**
-   * The leader sends no heartbeats to a member that receives and answers appends. The appends already
-   * show that the leader is alive, and the answers that the member is. External test scripts expect
-   * that all members get a heartbeat at the same time.
+   * The leader sends no heartbeats to a member that is receiving and acknowledging appends, because those
+   * messages already show each side that the other is alive. External test scripts expect that all members
+   * get a heartbeat at the same time.
    */
   readonly skipHeartbeatsWhileAppending: boolean
   /** The limit for the `data` of one proposal. */

@@ -1,7 +1,7 @@
 /**
  * The part of the log held in memory: consecutive entries after a boundary whose term is known.
  *
- * Invariant: entry `i` of the array has index `boundaryIndex + 1 + i`; terms do not descend.
+ * Invariant: entry `i` of the array has index `boundaryIndex + 1 + i`; terms never decrease.
  */
 import { assert } from '../../base/assert.ts'
 import type { Index, Term } from '../../base/ids.ts'

@@ -10,7 +10,7 @@
  * - It is a duplicate: another running container of the same unit is the current one.
  * - It was fenced, or the agent has already tried to stop it, and it is still running.
  *
- * The caller makes sure that the placements are at least as new as any that it has seen.
+ * The caller makes sure that the placements are at least as new as any that it has seen before.
  */
 import type { UnitName } from '../../base/ids.ts'
 import * as unitStates from './unit-states.ts'
@@ -71,17 +71,16 @@ export function reconcile(input: ReconcileInput): ReconcileResult {
 }
 
 /**
- * The result while the engine does not answer. No container is declared ended, started or stopped, and the
- * history is kept. Units that did not run get no new state, so their last reported state stays valid. So a
- * finished job stays finished, and a unit that waits to start can be distinguished from one that may still
- * run.
+ * Reconciles while the engine is not responding. No container is declared ended, started or stopped, and the
+ * history is kept. Units that were not running keep their last reported state. That way a finished job stays
+ * finished, and a unit that is waiting to start can be distinguished from one that may still be running.
  */
 function reconcileWithoutEngine(input: ReconcileInput): ReconcileResult {
   const statesByUnit = new Map<UnitName, UnitState>()
   for (const { name, fileState } of input.desired) {
     const history = input.history.get(name)
     if (fileState.kind === 'reading' || history?.running === undefined) continue
-    // With another restart policy the unit may be finished: only the engine knows the exit code.
+    // Unless `Restart=always`, the unit may have finished for good, and only the engine knows the exit code.
     const hasEnded =
       input.exitedContainers?.has(history.running.containerId) === true &&
       fileState.kind === 'ready' &&
@@ -172,7 +171,7 @@ function readLocalUnits(views: readonly UnitView[], nowMs: number): LocalUnits {
   return { states, rules: withLinks(withBefore(rules)) }
 }
 
-/** Adds `Before=` of one unit as `After=` of the other unit. */
+/** Turns `Before=B` in unit A into `After=A` in unit B. */
 function withBefore(rules: ReadonlyMap<string, UnitRules>): ReadonlyMap<string, UnitRules> {
   const merged = new Map(rules)
   for (const [name, { before = [] }] of rules) {
@@ -254,7 +253,7 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
     : decideWhileRunning(view, desired, localUnits)
 }
 
-/** Keeps the container of a changed unit running until the image of the new content is on the machine. */
+/** Keeps the container of a changed unit running until the image that its new file names has been pulled. */
 function pullNewImageFirst(
   view: UnitView,
   { fileState, hash }: DesiredUnit,
@@ -277,7 +276,10 @@ function pullNewImageFirst(
   return { unitState, action: { kind: 'pull-images', unit: name, hash } }
 }
 
-/** The agent does one thing at a time for each unit. Only a start that is no longer wanted is cancelled. */
+/**
+ * While an action for the unit is in progress, starts no other action. Cancels the action only if it is a
+ * start that is no longer wanted.
+ */
 function decideDuringWork(view: UnitView): Decision {
   const { work, desired, name } = view
   const unitState = unitStates.duringWork(view)
@@ -307,7 +309,7 @@ function decideWhileRunning(
       unitStates.stopping(view, `it is bound to ${endedUnit}, which has ended`),
     )
   }
-  // The containers of earlier runs are removed once the new container runs.
+  // The containers of earlier runs are removed once the new container is running.
   const leftovers = view.containers.filter((each) => each !== view.current && isRemovable(each))
   return leftovers.length === 0 ? { unitState } : removeContainers(view, leftovers, unitState)
 }
@@ -351,13 +353,13 @@ function decideWhileNotRunning(
 }
 
 /**
- * An exit is final only after this time. A shutdown of the machine may stop containers and the agent at the
- * same time, while the engine still runs. Such an exit must not prevent the unit from starting after the next
- * boot.
+ * Wait this long before reporting that a unit has ended for good. A shutdown of the machine may stop
+ * containers and the agent at the same time, while the engine is still running. Such an exit must not prevent the
+ * unit from starting after the next boot.
  */
 const finalAfterMs = 3000
 
-/** Only an exit that the container caused itself is final. */
+/** Reports that the unit has ended for good, but only if its container exited on its own. */
 function decideAfterEnd(
   view: UnitView,
   rules: UnitRules,

@@ -45,7 +45,7 @@ export function faultOfTransaction(transaction: Transaction): string | undefined
   )
 }
 
-/** Keys count two bytes per UTF-16 unit. UTF-8 exceeds that by half at most. */
+/** Counts two bytes per UTF-16 code unit of a key. The UTF-8 encoding is at most 50 % larger than that. */
 function bytesOfTransaction({ compare, then, otherwise }: Transaction): number {
   let bytes = 0
   for (const comparison of compare) {

@@ -31,7 +31,7 @@ export function compareHolds(compare: Compare, item: StoredItem | undefined): bo
 const noBytes = new Uint8Array(0)
 
 /**
- * Reads a range at one revision, in as many parts as the caller likes. The result has at most `maxBytes` of
+ * Reads a range at one revision, in as many steps as the caller chooses. The result has at most `maxBytes` of
  * keys, values and row overhead. `isFirst`: no earlier range of the same request has returned anything. Then
  * the first item is included even if it is larger, so that a caller that reads page by page makes progress.
  */

@@ -1,7 +1,7 @@
 /**
  * The deadlines of leases. Keep-alives are not in the log. Only the leader keeps deadlines, on its
- * own monotonic clock, and it proposes to revoke each expired lease. A new leader grants every
- * lease its full time again, because it does not know of earlier keep-alives.
+ * own monotonic clock, and it proposes to revoke each expired lease. A new leader resets every lease to its
+ * full TTL, because it does not know of earlier keep-alives.
  *
  * Pure: times are arguments, in milliseconds of one monotonic clock.
  */

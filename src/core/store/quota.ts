@@ -21,8 +21,8 @@ export const leaseOverheadBytes = 512
 export const maxLeases = 100_000
 const reserveBytesMax = 64 * 1_048_576
 /**
- * A write of the system that grows the store by at most this is admitted even when the store is
- * full. Events and unit states are that small.
+ * A write of Jangada's own records that grows the store by at most this many bytes is admitted even when the
+ * store is full. Events and unit states are that small.
  */
 const smallGrowthBytes = 8192
 

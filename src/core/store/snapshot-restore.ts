@@ -1,6 +1,6 @@
 /**
  * Builds a store from the pieces of a snapshot, which may be cut anywhere. Call `push` for each
- * piece, then `finish`. Bytes that are not a snapshot give a fault and no store.
+ * piece, then `finish`. Invalid input returns a fault instead of a store.
  */
 import { assert } from '../../base/assert.ts'
 import { ByteReader, MalformedBytesError, readUint32 } from '../../base/byte-reader.ts'
@@ -27,7 +27,7 @@ import {
 
 export interface SnapshotFault {
   readonly kind: 'fault'
-  /** `version`: made by a newer Jangada. `damaged`: not what any Jangada wrote. */
+  /** `version`: made by a newer Jangada. `damaged`: not valid in any version. */
   readonly cause: 'version' | 'damaged'
   readonly reason: string
 }

@@ -1,9 +1,9 @@
 /**
  * The replicated state machine: a multi-version key-value store with leases.
  *
- * Pure and synchronous. The same commands at the same log positions give the same state and the
- * same answers on every member. Nothing here depends on the time, on the member, or on the progress
- * of a snapshot or a sweep.
+ * Pure and synchronous. The same commands at the same log positions give the same state and the same results
+ * on every member. Nothing here depends on the time, on the member, or on the progress of a snapshot or a
+ * sweep.
  */
 import { assert, assertNever } from '../../base/assert.ts'
 import type { Index, Revision, Term } from '../../base/ids.ts'
@@ -337,7 +337,7 @@ export class Store {
   }
 }
 
-/** Limits the rows of a range in a transaction, because its answer comes whole and not in pages. */
+/** Limits the rows of a range in a transaction, because a transaction's result is not paginated. */
 function withRowsBounded(range: RangeRequest): RangeRequest {
   const { maxRowsPerRange } = bounds
   const isBounded = range.limit !== undefined && range.limit > 0 && range.limit <= maxRowsPerRange

@@ -1,7 +1,7 @@
 /**
  * The form in which the store keeps values. Short values are kept as text, one character per byte:
  * for V8, that is one object without pointers. A byte array is four objects, one of them outside
- * the V8 heap. With a million byte arrays, a garbage collection takes a good part of a second.
+ * the V8 heap. With a million byte arrays, a garbage collection takes a large fraction of a second.
  * Readers get bytes in both cases.
  */
 import { bytesEqual, fromLatin1, toLatin1 } from '../../base/bytes.ts'

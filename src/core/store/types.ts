@@ -1,5 +1,5 @@
 /**
- * The types of the replicated key-value store: its commands (the log contains no others) and its answers.
+ * The types of the replicated key-value store: its commands (the log contains no others) and their results.
  *
  * One global revision grows by one with each transaction that changes anything. Keys are
  * well-formed strings of at most `maxKeyLength` UTF-16 units, ordered by code unit. A range is
@@ -12,12 +12,12 @@ export const maxValueBytes = 1_048_576
 export const maxOperationsPerTransaction = 512
 export const maxTransactionBytes = 1_572_864
 export const maxLeaseIdLength = 64
-/** Ten years. A longer lease is a mistake in the unit of time. */
+/** Ten years. A longer TTL means that the caller used the wrong time unit. */
 export const maxLeaseTtlMs = 10 * 366 * 86_400_000
 /**
- * The most bytes of keys, values and row overhead in the answers of one request. `more` says that
- * keys were left out. Each UTF-16 unit of a key counts as one byte. It may take up to three, and even then
- * the answers fit a frame between peers.
+ * The maximum bytes of keys, values and row overhead in the results of one request. `more` says that
+ * keys were left out. Each UTF-16 unit of a key counts as one byte. It may take up to three bytes, but even
+ * then the results fit into one peer frame.
  */
 export const maxRangeBytes = 4 * 1_048_576
 /**
@@ -26,20 +26,21 @@ export const maxRangeBytes = 4 * 1_048_576
  */
 export const rowOverheadBytes = 128
 /**
- * The most rows of one range in a transaction, even if `RangeRequest.limit` is higher. `more` says that rows
- * were left out.
+ * The maximum number of rows for one range in a transaction, even if `RangeRequest.limit` is higher. `more`
+ * says that rows were left out.
  */
 export const maxRowsPerRange = 1000
 /**
- * The most keys that the ranges of one transaction examine together, returned or not. Newer versions that are
- * skipped to reach an old one count as well. `more` says that keys were left out. A read outside of a
- * transaction pauses after this many keys, so that the event loop can do other work, and then continues.
+ * The maximum number of keys that the ranges of one transaction examine together, returned or not. Newer
+ * versions that are skipped to reach an old one count as well. `more` says that keys were left out. A read
+ * outside of a transaction pauses after this many keys, so that the event loop can do other work, and then
+ * continues.
  */
 export const maxKeysExamined = 20_000
-/** The most leases in one answer. `more` says that leases were left out. */
+/** The maximum number of leases in one response. `more` says that leases were left out. */
 export const maxLeasesListed = 1000
 /**
- * The most keys that one transaction may delete. A transaction that would delete more is refused,
+ * The maximum number of keys that one transaction may delete. A transaction that would delete more is refused,
  * because it would block the event loop.
  */
 export const maxKeysDeletedTogether = 5_000
@@ -128,7 +129,7 @@ export interface Transaction {
   readonly compare: readonly Compare[]
   readonly then: readonly Operation[]
   readonly otherwise: readonly Operation[]
-  /** Apply refuses the transaction unless its log entry has this term. */
+  /** `Store.apply` refuses the transaction unless its log entry has this term. */
   readonly term?: Term
 }
 
@@ -161,7 +162,7 @@ export type Operation =
 export interface RangeRequest {
   readonly key: string
   readonly rangeEnd?: string
-  /** The most keys to return. With 0 or undefined, only the size of the answer is limited. */
+  /** The maximum number of keys to return. With 0 or undefined, only the size of the response is limited. */
   readonly limit?: number
   /**
    * The revision to read at; undefined for the latest. A compacted revision is answered with
@@ -221,7 +222,7 @@ export type RangeAnswer =
   | { readonly kind: 'compacted'; readonly floor: Revision }
   | { readonly kind: 'futureRevision'; readonly revision: Revision }
 
-/** A part of the history, for a watch that catches up. */
+/** A part of the history, for a watch that is catching up. */
 export type HistoryAnswer =
   | {
       readonly kind: 'history'

@@ -7,7 +7,7 @@
  * Later, `sweep` deletes the versions that no reader needs, a few at a time.
  *
  * A reader may need these versions of a key: those from the floor on, and the newest one below the floor,
- * unless it is a deletion. They depend on the log alone, so every member gives the same answers.
+ * unless it is a deletion. They depend on the log alone, so every member returns the same results.
  */
 import { assert } from '../../base/assert.ts'
 import { type Revision, revision as toRevision } from '../../base/ids.ts'
@@ -24,7 +24,7 @@ export interface Version {
 }
 
 /**
- * The number of keys and versions that a scan may still examine. The last key may take it below 0: the
+ * The number of keys and versions that a scan may still examine. The last key may push the budget below 0: the
  * versions of one key are always examined together, and their number has a bound of its own.
  */
 export interface ScanBudget {
@@ -192,7 +192,7 @@ export class Versions {
 
   /**
    * Visits the live keys of [key, end) at `revision`, until `visit` returns false. If `budget` is used up
-   * before that, returns the key to continue from. Compacted keys do not use the budget, so that the answer
+   * before that, returns the key to continue from. Compacted keys do not use the budget, so that the result
    * does not depend on the progress of the sweep.
    */
   scan(

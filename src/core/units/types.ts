@@ -18,8 +18,8 @@ export interface UnitOption {
 export interface LocatedOption extends UnitOption {
   readonly line: number
   /**
-   * The original text of a value that spans several lines, with its backslashes and newlines. fleet hashes
-   * and transfers this text.
+   * The original text of a value that spans several lines, with its backslashes and newlines. fleet uses this
+   * original form in unit hashes and in its API.
    */
   readonly written?: string
 }
@@ -39,9 +39,9 @@ export interface UnitProblem {
 export type UnitWarning = Omit<UnitProblem, 'code'>
 
 /**
- * A part of a value. Specifiers and variables are expanded later:
+ * A token of a value: literal text, a specifier or a variable. Specifiers and variables are expanded later:
  * - `%m` and `%H` depend on the machine.
- * - `%n`, `%N` and `%i` are parts only in a template. They depend on the instance.
+ * - `%n`, `%N` and `%i` remain unexpanded only in a template, because they depend on the instance.
  * - Variables come from `Environment=` and `EnvironmentFile=`. An unbraced variable that is a whole word is
  *   split at spaces, as in systemd.
  */
@@ -58,14 +58,14 @@ export interface ContainerPlan {
   readonly words: readonly TextTemplate[]
   /** The line starts with `-`: a container that exits with an error counts as finished, not as failed. */
   readonly ignoreFailure: boolean
-  /** The origin of the words, for problems that are found on the machine. */
+  /** The file and line of the command, for reporting problems that are only found on the machine. */
   readonly file: string
   readonly line: number
   /** For a `[Container]` section: the key from which each flag comes. */
   readonly keys?: readonly FlagOrigin[]
 }
 
-/** The key from which a flag comes. Messages about the flag name this key. */
+/** The `[Container]` key that produced a flag. Error messages about the flag refer to this key. */
 export interface FlagOrigin {
   readonly flag: string
   readonly key: string
@@ -127,8 +127,8 @@ export interface Dependencies {
   readonly wants: readonly string[]
   readonly bindsTo: readonly string[]
   /**
-   * The names of `requires` and `bindsTo` that are services of the host under fleet. A unit waits for such a
-   * service only if the cluster has a unit with this name.
+   * The entries of `requires` and `bindsTo` that were host services under fleet, such as `etcd.service`. A
+   * unit waits for such a service only if the cluster has a unit with this name.
    */
   readonly hostServices: readonly string[]
 }
@@ -144,9 +144,9 @@ export interface ParsedUnitName {
   readonly templateName: UnitName | undefined
 }
 
-/** When a unit that fails again and again moves to another machine. */
+/** Determines when a repeatedly failing unit is moved to another machine. */
 export interface StartLimit {
-  /** The number of consecutive failures after which another machine tries. Infinity: never. */
+  /** The number of consecutive failures after which the unit moves to another machine. Infinity: never. */
   readonly burst: number
   /** A run of at least this length resets the count of consecutive failures. */
   readonly resetAfterMs: number
@@ -191,11 +191,11 @@ export interface UnitSpec extends ParsedUnitName {
   readonly environmentFiles: readonly EnvironmentFile[]
   readonly placement: PlacementRules
   readonly needs: Needs
-  /** The names of the secrets that the unit uses. A template leaves out names that depend on the instance. */
+  /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]
   /**
    * Set when an earlier release accepted the file. The unit may then start even if an empty variable makes a
-   * flag allow more than its author wrote. Other units are refused in this case.
+   * flag more permissive than intended. Without this field, such a unit is refused.
    */
   readonly mayUseEmptyVariables?: true
 }
@@ -231,8 +231,8 @@ export interface MachineFacts {
 
 /**
  * `needs-files`: the caller reads these files, adds them to `files` and calls again. This can happen twice,
- * because a file may name another file through a variable. It always ends, because each round asks only for
- * files that are missing from `files`.
+ * because a variable in one file may give the path of another file. The loop always terminates, because each
+ * round asks only for files that are missing from `files`.
  */
 export type ContainerResult =
   | {
@@ -242,7 +242,7 @@ export type ContainerResult =
       readonly pullPolicy: PullPolicy
       /** The images of `docker pull` steps, in order. They are pulled before the start. */
       readonly pulls: readonly { readonly image: string; readonly ignoreFailure: boolean }[]
-      /** The secrets of the cluster that the container gets. The agent adds them. */
+      /** The secrets of the cluster that the container gets. The agent adds them to `container`. */
       readonly secrets: readonly SecretUse[]
       /**
        * Values from environment files that may be passwords. Messages must not quote them (`hideValues`).
@@ -250,8 +250,8 @@ export type ContainerResult =
        */
       readonly hiddenValues: readonly string[]
       /**
-       * Messages about empty variables that make a flag allow more than its author wrote. There are none
-       * unless the unit has `mayUseEmptyVariables`, because other units are refused.
+       * Messages about empty variables that make a flag more permissive than intended. Empty unless the unit
+       * has `mayUseEmptyVariables`, because any other unit is refused in that case.
        */
       readonly unsafeEmptyVariables: readonly string[]
     }

@@ -20,8 +20,8 @@ export interface RangeCopy {
   /** Replaces the whole copy with `items`, the complete range at revision `at`. */
   reset(items: readonly KeyValue[], at: Revision): void
   /**
-   * Like `reset`, but yields where the event loop can do other work. For ranges with many keys. The old copy
-   * stays in use until the generator has finished.
+   * Like `reset`, but works in batches and yields between them, so that a large range does not block the
+   * event loop. The old copy stays in use until the generator has finished.
    */
   resetInParts?(items: readonly KeyValue[], at: Revision): Generator<undefined>
   /** Applies the changes of one revision. */
@@ -50,7 +50,7 @@ export interface Following {
 
 /** The pause before the next attempt. The copy stays in use meanwhile. */
 const retryAfterMs = 200
-/** Keys per page. Answers are bounded in bytes as well. */
+/** Keys per page. Responses are bounded in bytes as well. */
 const pageKeys = 1000
 
 /** Like `follow`, for callers that must wait for the first list. */

@@ -17,8 +17,8 @@ export type MachineHardware = Omit<MachineToBoot, 'labels'>
 type Identifiers = NonNullable<AdmissionRecord['admittedHardware']>
 
 /**
- * The hardware by which the cluster chooses the profile of a machine that joins. What an operator has admitted is more
- * important than what the machine reports now.
+ * The hardware identifiers used to choose the profile of a joining machine. Those that an operator admitted
+ * take precedence over those that the machine reports now.
  */
 export function hardwareOf(
   admission: Pick<AdmissionRecord, 'admittedHardware'> | undefined,

@@ -54,7 +54,7 @@ export interface Decision<T> {
 }
 
 /**
- * Reads, decides and writes, and starts again when another writer came in between. `decide` throws to
+ * Reads, decides and writes, and retries if a concurrent write got in first. `decide` throws to
  * refuse. Rejects with JGD_OVERLOADED after `attemptsMax` lost races.
  */
 export const decideAndCommit = async <T>(
@@ -89,7 +89,7 @@ async function waitForLocalCopy(
   }
 }
 
-/** Without `revision` when there was nothing to write. */
+/** The result has no `revision` when there was nothing to write. */
 async function commitDecision<T>(
   store: RecordStore,
   decide: () => Promise<Decision<T>>,

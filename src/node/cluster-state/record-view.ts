@@ -64,21 +64,21 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
 export class ChangeTrackingView<T, Parts extends readonly string[]> extends RecordView<T, Parts> {
   readonly #changed = new Set<string>()
   /**
-   * After `replace` or `markAllChanged`, all keys count as changed. These are the keys that
-   * `takeChangedKeys` has not returned since then.
+   * After `replace` or `markAllChanged`, all keys count as changed. This iterator yields those that
+   * `takeChangedKeys` has not returned yet.
    */
   #remainingKeys: Iterator<string> | undefined
   /** The changes that have arrived since `pause`. Undefined while the view is not paused. */
   #pausedChanges: (() => void)[] | undefined
 
-  /** Keeps the view as it is until `resume`. */
+  /** Freezes the view, and queues incoming changes until `resume`. */
   pause(): void {
     this.#pausedChanges ??= []
   }
 
-  /** Applies the changes that have arrived since `pause`. There may be many. */
+  /** Applies the changes that have arrived since `pause`. Yields after each one, because there may be many. */
   *resume(): Generator<undefined> {
-    // Further changes may arrive meanwhile. They are applied after these.
+    // Changes that arrive during this loop are appended to the list, so the loop applies them too.
     for (const apply of this.#pausedChanges ?? []) {
       apply()
       yield undefined
@@ -94,7 +94,7 @@ export class ChangeTrackingView<T, Parts extends readonly string[]> extends Reco
   protected override replace(records: Map<string, Stored<T>>, at: Revision): void {
     this.#applyOrQueue(() => {
       for (const key of this.items.keys()) if (!records.has(key)) this.#changed.add(key)
-      // Before `super.replace`, because its `onChange` may take the keys immediately.
+      // Set this before `super.replace`, whose `onChange` may call `takeChangedKeys` immediately.
       this.#remainingKeys = records.keys()
       super.replace(records, at)
     })
@@ -109,7 +109,7 @@ export class ChangeTrackingView<T, Parts extends readonly string[]> extends Reco
     })
   }
 
-  /** Up to `max` keys that were put or deleted. */
+  /** Returns up to `max` keys that were put or deleted, and clears their changed mark. */
   takeChangedKeys(max = Infinity): readonly string[] {
     const takenKeys: string[] = []
     for (const key of this.#changed) {

@@ -49,7 +49,10 @@ export interface LeaderKnowledge {
    * stopped.
    */
   hasStopped(placement: PlacementRecord): boolean
-  /** Whether the unit waits to start on a machine that cannot start containers. The unit should then move. */
+  /**
+   * Whether the unit is waiting to start on a machine that cannot start containers. The unit should then
+   * move.
+   */
   isStuck(placement: PlacementRecord): boolean
   /** Whether the unit is left out of planning, because an earlier plan for it would have broken a rule. */
   isExcluded(unit: string): boolean

@@ -25,7 +25,7 @@ export interface PlacementContext {
   /** The unit's container on the placement's machine has certainly stopped. */
   readonly hasStopped: boolean
   /**
-   * The unit waits to start on a machine that cannot start containers. It moves if another machine may run
+   * The unit is waiting to start on a machine that cannot start containers. It moves if another machine may run
    * it.
    */
   readonly isStuck: boolean
@@ -53,7 +53,7 @@ export function toSchedulerPlacement(
   return { ...placement, fence: { isLeaving, hasStopped } }
 }
 
-/** Adds to a unit what is not in its file, but in the records: its crash loops, and where it has ended. */
+/** Adds what the records know about a unit beyond its file: its crash loops, and where it has ended. */
 export function withHistory(
   unit: SchedulerUnit,
   { hash, ended }: UnitRecord,

@@ -91,7 +91,7 @@ export async function parseUnitFiles(
 type LocalStore = Pick<StoreAccess, 'range' | 'watch'>
 
 export interface ParseAheadOptions {
-  /** Undefined while this machine has no member: it cannot become the leader then. */
+  /** Undefined while this machine is not a Raft member, and so cannot become the leader. */
   readonly store: () => LocalStore | undefined
   readonly clock: Clock
   readonly log: Log
@@ -102,9 +102,9 @@ export interface ParseAheadOptions {
 const retryMs = 1000
 
 /**
- * Parses all unit files on every member, while another member leads. A new leader needs all of them for its
- * first plan. If it parsed thousands of files only then, its event loop would be blocked for so long that its
- * followers would elect another leader. Runs until `signal` aborts. Never rejects.
+ * Parses all unit files in advance, on every member that is not the leader. A new leader needs all of them
+ * for its first plan. If it parsed thousands of files only then, its event loop would be blocked for so long
+ * that its followers would elect another leader. Runs until `signal` aborts. Never rejects.
  */
 export async function parseUnitFilesAhead(options: ParseAheadOptions): Promise<void> {
   const { store, clock, log, signal } = options

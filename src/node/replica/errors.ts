@@ -17,10 +17,10 @@ export const unknownOutcomeError = (why: string): JangadaError =>
   })
 
 /**
- * Throws JGD_OUTCOME_UNKNOWN instead of any error after which the write may have happened. `write`:
- * the answer to a write that was sent to the leader. An error without a code, or with JGD_INTERNAL,
- * may come after the write has entered a log. Errors with other codes say themselves whether the
- * write may have happened.
+ * Throws JGD_OUTCOME_UNKNOWN instead of any error after which the write may have happened. `write`: the
+ * response to a write that was sent to the leader. An error without a code, or with JGD_INTERNAL, may come
+ * after the write has entered a log. For any other error, the code already indicates whether the write may have
+ * happened.
  */
 export async function withOutcomeUnknown<T>(write: Promise<T>): Promise<T> {
   try {

@@ -2,15 +2,16 @@
  * Checks that the records that this machine reads are current. They come from the local replica or from the
  * other members.
  *
- * Heartbeats from the leader do not prove that a member's copy is current: the member gets them also while it
- * waits for a snapshot. So `isUpToDate` starts a linearizable read, at most once per `upToDateMs`.
+ * Heartbeats from the leader do not prove that a member's copy is current: the member receives them even
+ * while it is waiting for a snapshot. So `isUpToDate` starts a linearizable read, at most once per
+ * `upToDateMs`.
  */
 import { type Clock, sleep } from '../../ports/clock.ts'
 
 /** A copy that is behind by no more than this counts as current. */
 export const upToDateMs = 1000
 
-/** The source of the records: this machine's member, or the other members while it has none. */
+/** The source of the records: this machine's member, or the other members if this machine is not one. */
 export interface RecordSource {
   /** Milliseconds since the last message from a leader to this source. */
   readonly staleForMs: number

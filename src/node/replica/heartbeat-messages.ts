@@ -10,7 +10,7 @@ import { trackedMachinesMax, type HeartbeatStatus } from '../../core/liveness/he
 import type { BootIdentity } from '../../core/liveness/boot-identities.ts'
 import { checker } from './wire-schemas.ts'
 
-/** The most unit states in one heartbeat. Further states wait for the next one. */
+/** The maximum number of unit states in one heartbeat. Further states wait for the next one. */
 export const maxStatesPerHeartbeat = 256
 const maxHeartbeatsPerRelay = 4096
 /** The longest silence that an agent may announce, for example before it restarts (ARCHITECTURE 7). */
@@ -24,7 +24,7 @@ const unitReportSchema = Type.Union([
 export type UnitReport = Type.Static<typeof unitReportSchema>
 
 const positionFields = {
-  /** Identifies the agent's process: a random name that it draws when it starts. */
+  /** Identifies the agent's process: a random name chosen at start-up. */
   run: Type.String({ minLength: 1, maxLength: 64 }),
   /** Grows with each heartbeat of that process: 1 is the first. */
   sequence: Type.Integer({ minimum: 1 }),
@@ -36,9 +36,9 @@ const heartbeatSchema = Type.Object({
   bootId: Type.String({ maxLength: 128 }),
   /** The id of the member on this machine, or 0 without one. A wiped machine reports 0. */
   memberId: Type.Integer({ minimum: 0 }),
-  /** How long the agent will be silent from now on, because it restarts; 0 for no silence. */
+  /** How long the agent will be silent from now on, because it is restarting; 0 for no silence. */
   silentForMs: Type.Number({ minimum: 0, maximum: silentForMsMax }),
-  /** The agent stops now, on purpose. Older agents show this by `silentForMs` alone. */
+  /** The agent is shutting down deliberately. Older agents show this by `silentForMs` alone. */
   agentStops: Type.Optional(Type.Literal(true)),
   reports: Type.Array(unitReportSchema, { maxItems: maxStatesPerHeartbeat }),
   /** All conditions of the machine. Absent until the agent has measured them. */
@@ -103,14 +103,17 @@ const relayedSchema = Type.Object({
 })
 export type RelayedHeartbeat = Type.Static<typeof relayedSchema>
 
-/** A voter's answer to a new leader: the machines whose heartbeats it has received, and how long ago. */
+/** A voter's response to a new leader: the machines whose heartbeats it has received, and how long ago. */
 const tableSchema = Type.Object({
   ages: Type.Array(
     Type.Object({
       machine: Type.String({ pattern: '^[0-9a-f]{32}$' }),
       /** Time since the voter last heard from the machine, by a heartbeat or in another way. */
       ageMs: Type.Number({ minimum: 0 }),
-      /** The rest of a planned silence. Absent, like `last`, from older voters and for older agents. */
+      /**
+       * The remaining duration of a planned silence. Absent, like `last`, from older voters and for older
+       * agents.
+       */
       silentForMs: Type.Optional(Type.Number({ minimum: 0, maximum: silentForMsMax })),
       /** The machine's last heartbeat, and the time since the voter received it. */
       last: Type.Optional(Type.Object({ ...positionFields, ageMs: Type.Number({ minimum: 0 }) })),
@@ -120,7 +123,7 @@ const tableSchema = Type.Object({
 })
 export const checkTable = checker(tableSchema)
 
-/** The most machines in one `heartbeat.probe` request or answer. */
+/** The maximum number of machines in one `heartbeat.probe` request or response. */
 export const maxProbedMachines = 256
 export const checkProbe = checker(
   Type.Object({

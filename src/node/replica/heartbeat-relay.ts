@@ -1,5 +1,5 @@
 /**
- * The voter's part in liveness. It receives heartbeats from agents and keeps a table of them. It
+ * Relays heartbeats on a voter. The relay receives heartbeats from agents and keeps a table of them. It
  * forwards them to the leader in one frame every 50 ms, and returns the leader's verdicts to the
  * agents.
  */
@@ -45,8 +45,7 @@ const tableWindowMs = 60_000
  */
 const crashSilenceMs = 10_000
 /**
- * The most heartbeats that wait for the next frame. Further ones are refused, and the agents send
- * again.
+ * The maximum number of heartbeats queued for the next frame. Further ones are refused, and the agents retry.
  */
 const maxWaiting = 4096
 
@@ -143,7 +142,7 @@ export class HeartbeatRelay {
    * Call this when a machine closes the connection that carried its agent's heartbeats. The machine is then
    * alive, because a machine that loses power closes no connection. If the agent did not announce its stop,
    * this voter announces a planned silence for it, so that no unit is moved while the agent restarts. If the
-   * agent is still alive, its second heartbeat from now on revokes the silence. The first one may have the
+   * agent is still alive, the heartbeat after its next one revokes the silence; the next one may have the
    * same sequence number as the announcement.
    */
   onConnectionEnd(peer: PeerIdentity): void {
@@ -182,7 +181,7 @@ export class HeartbeatRelay {
     return this.table.ages(this.#options.clock.monotonicMs(), tableWindowMs)
   }
 
-  /** Returns those of `machines` whose kernels answer this machine. */
+  /** Returns those of `machines` whose kernels respond to a probe from this machine. */
   async #probe(machines: readonly string[]): Promise<{ readonly machines: readonly string[] }> {
     const connections = this.#options.connections()
     const answers = await Promise.all(machines.map((machine) => connections.kernelAnswers(machine)))

@@ -1,7 +1,7 @@
 /**
- * Before a machine takes part in the cluster, it asks the members whether another machine uses its
- * identity. A copy of its disk has the same key and the same member id. Two Raft members with one
- * id can lose acknowledged writes, so neither the member nor the agent may start.
+ * Before a machine takes part in the cluster, it asks the members whether another machine is using its
+ * identity. A copy of its disk has the same key and the same member id. Two Raft members with one id can lose
+ * acknowledged writes, so if the identity is in use, neither the member nor the agent may start.
  */
 import * as Type from 'typebox'
 import { fromUtf8, utf8 } from '../../base/bytes.ts'
@@ -10,7 +10,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import { type Disk, replaceFile } from '../../ports/disk.ts'
 import { checker } from './wire-schemas.ts'
 
-/** The longest wait for answers. Members may not answer because the whole rack is starting. */
+/** How long to wait for responses. Members may be unreachable because the whole rack is starting. */
 const answerTimeoutMs = 1000
 /**
  * The longest wait if only the process was restarted, and not the machine. The cluster may need
@@ -53,8 +53,8 @@ export type IdentityAnswer = Type.Static<typeof answerSchema>
 export const checkIdentityAnswer = checker(answerSchema)
 
 /**
- * `isRefused`: the asking machine found its identity in use and does not start. The cluster should
- * know.
+ * `isRefused`: the asking machine found its identity in use and does not start. The request reports this to
+ * the cluster.
  */
 export const checkIdentityRequest = checker(Type.Object({ isRefused: Type.Boolean() }))
 
@@ -94,7 +94,7 @@ export async function requireUnusedIdentity(options: IdentityCheckOptions): Prom
 }
 
 /**
- * Resolves when the answer of one member is sufficient, when all members have answered, or at the
+ * Resolves when one member's response is conclusive, when all members have responded, or at the
  * time limit.
  */
 function askAll({ bootId, isRestart, members, ask, clock }: IdentityCheckOptions) {

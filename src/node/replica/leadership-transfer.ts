@@ -11,7 +11,7 @@ import type { Member } from './member.ts'
 /** After this time, which is longer than a voter needs to take over, another voter is asked. */
 const attemptMs = 200
 /**
- * The time for all attempts together. A node that stops has one second from SIGTERM to its exit. Without a
+ * The time for all attempts together. A node has one second from SIGTERM to its exit. Without a
  * successor, the voters elect a leader.
  */
 export const transferMs = 400
@@ -20,7 +20,7 @@ const pollMs = 5
 const changeMs = 150
 
 /**
- * Chooses the next leader: of the voters that answer, the one that lacks the fewest entries. Voters that were
+ * Chooses the next leader: the most up-to-date of the responsive voters. Voters that were
  * asked already and did not take over come last.
  */
 export function chooseSuccessor(
@@ -45,7 +45,7 @@ export interface TransferOptions {
 
 /**
  * Resolves with the new leader, or with undefined when no voter took over within `transferMs`. Writes that
- * arrive meanwhile are refused, and their callers try them on another member.
+ * arrive meanwhile are refused, and their callers retry them on another member.
  */
 export async function transferLeadership(options: TransferOptions): Promise<MemberId | undefined> {
   const { member, clock, log } = options

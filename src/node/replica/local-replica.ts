@@ -58,7 +58,7 @@ export interface LocalReplicaOptions {
   /** Sizes for the member and its log. The defaults are those of `Member` and `Wal`. */
   readonly sizes?: MemberSizes
   readonly connections: () => PeerConnections
-  /** The members that this machine knew last, for use until the log is read. */
+  /** The last known list of members, for use until the log is read. */
   readonly knownMembers: () => readonly KnownMember[]
   readonly leaderKeepAlive: MemberStoreOptions['leaderKeepAlive']
   readonly onLeadership: (store: MemberStore, leadership: Leadership) => void
@@ -83,7 +83,7 @@ export class LocalReplica {
   readonly #options: LocalReplicaOptions
   #current: { readonly store: MemberStore; readonly transport: RaftTransport } | undefined
   /**
-   * Keeps reporting the id of this machine's member to the leader while the member does not run but its log
+   * Keeps reporting the id of this machine's member to the leader while the member is not running but its log
    * is intact. Otherwise the leader would create a new member here.
    */
   readonly #claim: StoppedMemberClaim
@@ -198,7 +198,7 @@ export class LocalReplica {
     return this.#runExclusive(() => this.#close())
   }
 
-  /** Ends the member and sets its log aside. Call this when the cluster no longer counts the member. */
+  /** Ends the member and sets its log aside. Call this when the member is no longer part of the cluster. */
   remove(): Promise<void> {
     return this.#runExclusive(async () => {
       await this.#close()
@@ -222,8 +222,9 @@ export class LocalReplica {
 
   /**
    * Starts a new member with the id that the leader gives to this machine. An existing log belonged to a
-   * member that the leader no longer counts. Ids grow with the log, so an id that is not newer than the
-   * current member's comes from a leader that has been deposed since. Obeying it would stop a healthy voter.
+   * member that is no longer part of the cluster. Member ids are log indexes and only grow, so an id that is
+   * not newer than the current member's comes from a leader that has been deposed since. Obeying it would
+   * stop a healthy voter.
    */
   async #prepare(id: MemberId, caller: string): Promise<{ readonly incarnation: string }> {
     const { disk, clusterId, entropy } = this.#options
@@ -247,7 +248,7 @@ export class LocalReplica {
   }
 
   /**
-   * Returns true when the member here follows a live leader on another machine than `caller`. Two old voters
+   * Returns true when the member here follows a live leader on a machine other than `caller`. Two old voters
    * that return together after `jangada recover` may form a cluster of their own. The recovered cluster must
    * not delete the writes that they acknowledged.
    */
@@ -318,7 +319,7 @@ export class LocalReplica {
   }
 
   /**
-   * Sets the log aside only if the log itself failed, and not for lack of room. An entry that this
+   * Sets the log aside only if the log itself failed, not when the disk is merely full. An entry that this
    * binary cannot apply, or a bug of this binary, affects every member: all of them would set their
    * logs aside, and the cluster's state would be lost.
    */

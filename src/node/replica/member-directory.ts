@@ -15,13 +15,16 @@ interface CachedMember {
 }
 
 /**
- * Caches parsed member records, because every message to a member looks up its machine. `read`
- * replaces the whole cache, so the records of members that no longer exist leave it.
+ * Caches parsed member records, because sending a message to a member requires looking up its machine. `read`
+ * replaces the whole cache, which evicts the members that no longer exist.
  */
 export class MemberDirectory {
   #cache = new Map<string, CachedMember>()
 
-  /** `items` must come from the store of one cluster: there, a key and its revision identify a value. */
+  /**
+   * `items` must always come from the same cluster, because the cache identifies a value by its key and
+   * revision.
+   */
   read(items: readonly KeyValue[]): KnownMember[] {
     const cache = new Map<string, CachedMember>()
     const all: KnownMember[] = []

@@ -29,7 +29,7 @@ export interface MemberLog {
 
 export interface SnapshotReceiver {
   write(piece: Uint8Array): Promise<void>
-  /** Resolves when whole and durable. Rejects with JGD_WAL_DAMAGED. */
+  /** Resolves when the snapshot is complete and durable. Rejects with JGD_WAL_DAMAGED. */
   finish(): Promise<void>
   /** Deletes the snapshot. This is allowed after `finish` too, until an `append` has it as its `snapshot`. */
   abort(): Promise<void>

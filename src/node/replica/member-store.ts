@@ -33,7 +33,7 @@ import type { Consistency, MemberView, WatchRequest } from './store-access.ts'
 const leaderWaitMs = 3000
 /** The pause between two attempts while no leader is known. */
 const retryMs = 25
-/** Longer than `proposalTimeoutMs` in `proposals.ts`, so that the leader's answer arrives first. */
+/** Longer than `proposalTimeoutMs` in `proposals.ts`, so that the leader's response arrives first. */
 const forwardTimeoutMs = 6000
 /** `view` reports a quorum only if the leader's last message is younger than this. */
 const freshMs = 1000
@@ -77,7 +77,7 @@ export class MemberStore extends StoreWrites {
     return this.#member
   }
 
-  /** Immediately retries the writes that wait for a leader, before the new leader has much other work. */
+  /** Immediately retries the writes that are waiting for a leader, before the new leader has much other work. */
   onLeadershipChange(): void {
     this.#leaderChange.abort()
     this.#leaderChange = new AbortController()

@@ -49,8 +49,9 @@ import type { WatchRequest } from './store-access.ts'
 import { WatchHub } from './watch-hub.ts'
 
 /**
- * When the last tick is longer ago than this, the event loop may have been blocked. The member then handles the
- * messages that wait on its sockets before a tick that may start an election or give up leadership.
+ * If more time than this has passed since the last tick, the event loop may have been blocked. The member
+ * then handles the messages waiting on its sockets before it runs a tick that may start an election or give up
+ * leadership.
  */
 const stallMs = 50
 
@@ -145,7 +146,7 @@ export class Member {
     return this.#raft
   }
 
-  /** Takes messages that arrived together, so that they cause one write to the log and one answer. */
+  /** Takes messages that arrived together, so that they cause one write to the log and one response. */
   receive(messages: readonly Message[]): void {
     const nowMs = this.#options.clock.monotonicMs()
     for (const message of messages) {
@@ -200,8 +201,8 @@ export class Member {
 
   /**
    * Sets the timeouts for the current delays. Call this every second with the 99.9th percentile of
-   * this process's event loop delay. If this process is slow, or the members whose messages it
-   * receives, then silence is weaker evidence of a failure (ARCHITECTURE 4).
+   * this process's event loop delay. If this process or its peers are slow, silence is weaker evidence of a
+   * failure (ARCHITECTURE 4).
    */
   setLoopDelay(loopDelayMs: number): void {
     const delayMs = Math.max(loopDelayMs, this.#messageDelays.endWindow())
@@ -377,7 +378,10 @@ export class Member {
     if (message.kind !== 'snapshot') this.#options.send(message)
   }
 
-  /** Writes one append. The log takes the next append meanwhile. Appends are reported in order. */
+  /**
+   * Writes one append. The log accepts the next append while this one is in progress. Appends are reported in
+   * order.
+   */
   async #append(effect: AppendEffect): Promise<void> {
     const restore = effect.snapshot && this.#snapshots.prepareRestore(effect.snapshot)
     const earlierAppends = this.#appends

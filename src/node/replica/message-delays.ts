@@ -8,7 +8,7 @@ import { DelaySamples, DelayWindows } from '../../base/delay-windows.ts'
 import type { MemberId } from '../../base/ids.ts'
 import { raftHeartbeatMs } from './raft-config.ts'
 
-/** One window is one second, so this is a minute. */
+/** Each window lasts one second, so the history covers one minute. */
 const windowsMax = 60
 /** A longer silence is not a delay: the member was gone and is back. */
 const goneMs = 1000

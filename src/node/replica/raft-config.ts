@@ -5,7 +5,7 @@ import type { RaftConfig } from '../../core/raft/types.ts'
 /** A timeout is late by at most one tick, which is less than a tenth of the shortest election timeout. */
 export const tickMs = 10
 /**
- * The longest time between two ticks. A member that has nothing to do before that needs no others, so an idle
+ * The longest time between two ticks. An idle member skips the ticks in between, so an idle
  * machine wakes up less often.
  */
 export const idleTickMs = 100
@@ -27,9 +27,9 @@ const longestTimeoutMs = 1200
 const timeoutStepMs = 30
 
 /**
- * If no append follows, the leader tells its followers after this time what is committed. Usually a client
- * that writes one value after the other has sent its next write by then, and the append of that write tells
- * them. A client that watches through a follower does not notice the delay.
+ * If no append follows, the leader tells its followers after this time what is committed. A client that
+ * writes sequentially has usually sent its next write by then, and that append carries the commit index. A
+ * client that watches through a follower does not notice the delay.
  */
 export const commitNoticeMs = 2
 

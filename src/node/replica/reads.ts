@@ -1,5 +1,5 @@
 /**
- * Linearizable reads by ReadIndex. All reads that wait when a round begins share that round. No
+ * Linearizable reads by ReadIndex. All reads that are waiting when a round begins share that round. No
  * read joins a round that began before the read was requested. A read is served when the state
  * machine has reached the index that its round confirmed.
  *
@@ -13,7 +13,7 @@ import { noQuorumError } from './errors.ts'
 
 /** A read that finds no quorum in this time fails. */
 export const readTimeoutMs = 3000
-/** A round without an answer in this time is repeated, because its messages may be lost. */
+/** A round that is not confirmed within this time is repeated, because its messages may have been lost. */
 const roundTimeoutMs = 400
 /** The pause between a failed round and the next one. */
 const retryMs = 20

@@ -1,7 +1,7 @@
 /**
- * `StoreAccess` on a worker. It asks one member at a time, and the next one when a member does not answer. It
- * never goes back in time: a member that does not have the newest revision that this machine has seen
- * declines the request.
+ * `StoreAccess` on a worker. It sends requests to one member at a time, and fails over to the next if that
+ * member does not respond. Reads are monotonic: a member rejects the request if it is behind the newest
+ * revision that this machine has seen.
  */
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
@@ -32,7 +32,7 @@ const callTimeoutMs = 6000
 const retryForMs = 4000
 const retryForMsWhenCutOff = 300
 const retryMs = 50
-/** For this long, a member that did not answer is asked after all other members. */
+/** For this long, a member that did not respond is tried last. */
 const avoidMs = 5000
 
 export interface RemoteStoreOptions {
@@ -63,7 +63,10 @@ export class RemoteStore extends StoreWrites {
     return this.#newestRevision
   }
 
-  /** Notes a revision that was seen through another store. Older answers are not accepted from now on. */
+  /**
+   * Notes a revision that was seen through another store. Responses from older revisions are not accepted
+   * from now on.
+   */
   setNewestRevision(at: Revision): void {
     this.#newestRevision = laterRevision(this.#newestRevision, at)
   }

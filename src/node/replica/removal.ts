@@ -1,11 +1,11 @@
 /**
  * Detects that this machine's member was removed. The leader stops sending to a member as soon as Raft's
- * configuration no longer names it. The member may therefore never learn of its removal, above all if it was
- * away when it was replaced. Its machine would read an old copy of the store for ever.
+ * configuration no longer names it. The member may therefore never learn of its removal, especially if it was
+ * offline when it was replaced. Its machine would read an old copy of the store for ever.
  *
  * A member that has no contact to a leader therefore asks the other members. A member's record is written before the
- * member enters the configuration and deleted only after it has left, and its id is never given again. A
- * linearizable answer without the record therefore means that the member is removed for good.
+ * member enters the configuration and deleted only after it has left, and its id is never reused. If a
+ * linearizable read does not find the record, that means that the member is removed for good.
  */
 import { describeError } from '../../base/errors.ts'
 import { members } from '../../core/records/keyspace.ts'

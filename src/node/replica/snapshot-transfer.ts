@@ -1,7 +1,7 @@
 /**
- * Sends a snapshot from the leader to a member: begin, pieces in order, end. Each call is answered.
- * The member keeps the received part when the connection breaks. It reports that part at the next
- * begin, and the leader continues there.
+ * Sends a snapshot from the leader to a member: begin, pieces in order, end. Each call is acknowledged. If
+ * the connection breaks, the member keeps what it has received and reports it at the next `snapshot.begin`,
+ * so that the leader can resume from that point.
  */
 import { crc32 } from 'node:zlib'
 import * as Type from 'typebox'
@@ -16,12 +16,15 @@ import { nothingReceived, type Sender, type ReceivedPart } from './snapshots.ts'
 import { checker } from './wire-schemas.ts'
 
 const callTimeoutMs = 10_000
-/** The number of breaks in a row without progress after which the transfer fails and Raft decides again. */
+/**
+ * The number of consecutive disconnections without progress after which the transfer fails and Raft decides
+ * again.
+ */
 const breaksInARowMax = 5
 const pauseAfterBreakMs = 200
 
 const naturalNumber = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
-/** For things that exist: no entry, and no term that had a leader, has the number 0. */
+/** Indexes and terms must be positive: no entry has index 0, and term 0 never has a leader. */
 const positive = Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER })
 const ids = Type.Array(positive, { maxItems: 64 })
 const receivedPart = Type.Object({ bytes: naturalNumber, crc: naturalNumber })
@@ -52,7 +55,7 @@ const checkPiece = checker(
   }),
 )
 const checkEnd = checker(Type.Object({ ...messageFields, whole: Type.Optional(receivedPart) }))
-/** The answer to `snapshot.begin`. Releases that cannot resume leave out `taken`. */
+/** The response to `snapshot.begin`. Releases that cannot resume leave out `taken`. */
 const checkBeginAnswer = checker(Type.Object({ taken: Type.Optional(receivedPart) }))
 
 export interface SnapshotSending {
@@ -69,7 +72,7 @@ export interface SnapshotSending {
   readonly clock: Clock
 }
 
-/** Rejects when the receiving member did not take every piece. */
+/** Rejects when the receiving member did not accept every piece. */
 export async function sendSnapshot(sending: SnapshotSending): Promise<void> {
   const { isWanted, clock } = sending
   const progress = { reached: 0 }

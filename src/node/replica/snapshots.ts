@@ -20,7 +20,7 @@ import type { MemberLog, SnapshotReceiver } from './member-log.ts'
 /** A snapshot is due only after this many entries, unless fewer take `bytesBetweenSnapshots` of memory. */
 export const entriesBetweenSnapshots = 10_000
 /**
- * The entries since the last snapshot must also have this many times the bytes of the state. Writing the
+ * The entries since the last snapshot must also add up to this multiple of the state's size. Writing the
  * state is then a small part of what the log writes anyway, and a large state is not written again and again.
  */
 const statesBetweenSnapshots = 4
@@ -31,10 +31,10 @@ const bytesBetweenSnapshots = 64 * 1024 * 1024
  * that a slow follower can get these entries instead of the snapshot.
  */
 const entriesKeptShare = 0.2
-/** The most bytes of entries that stay in memory for slow followers. */
+/** The maximum bytes of entries that stay in memory for slow followers. */
 const bytesKeptBehind = 16 * 1024 * 1024
 /**
- * The most bytes of entries that are kept for a member that is catching up. Under load, the leader writes its
+ * The maximum bytes of entries that are kept for a member that is catching up. Under load, the leader writes its
  * next snapshot before the member has received and restored the previous one. Without the entries since the
  * previous snapshot, the transfer would begin again.
  */
@@ -176,7 +176,7 @@ export class Snapshots {
 
   /**
    * `at` is the number of bytes before the piece, if the sender gives it. Rejects with JGD_CONFLICT when another
-   * snapshot is being received, or one from another machine than `machineId`, or when `at` is not the next
+   * snapshot is being received, or the sender is not `machineId`, or when `at` is not the next
    * position: a piece of an abandoned connection may arrive late.
    */
   receivePiece(
@@ -198,7 +198,7 @@ export class Snapshots {
   /**
    * Rejects like `receivePiece`, and also when the end does not match the begin, or when the
    * received bytes are not the `whole` that was sent. Resolves to a function that deletes the
-   * snapshot, for use when Raft does not take it.
+   * snapshot, for use when Raft does not accept it.
    */
   async receiveEnd(
     snapshot: SnapshotRef,
@@ -334,7 +334,7 @@ export class Snapshots {
   }
 
   /**
-   * Handles a snapshot that could not be written. The log continues without it and stays longer.
+   * Handles a snapshot that could not be written. The log is not compacted this time, and keeps growing.
    * The next snapshot is due as if this one had been written.
    */
   #postpone(error: unknown): void {

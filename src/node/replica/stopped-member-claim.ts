@@ -1,5 +1,5 @@
 /**
- * Keeps reporting the id of a member that does not run but whose log is intact. If the machine
+ * Keeps reporting the id of a member that is not running but whose log is intact. If the machine
  * reported no member, the leader would create a new one there, and the intact log would be set
  * aside. The claim expires after `claimMs`, so that another machine can then take the member's
  * place.

@@ -1,6 +1,6 @@
 /**
- * The interface through which the rest of a node uses the store. A member answers from its own Raft log and
- * store. A worker asks members over the network. Controllers, the agent, the boot service and the API use
+ * The interface through which the rest of a node uses the store. A member serves requests from its own Raft
+ * log and store. A worker forwards them to members. Controllers, the agent, the boot service and the API use
  * this interface and nothing below it.
  */
 import type { MemberId, Revision, Term } from '../../base/ids.ts'
@@ -37,7 +37,7 @@ export interface StoreAccess {
   range(request: RangeRequest, consistency: Consistency): Promise<RangeResult>
   /**
    * Yields every change in the range from `fromRevision` on, in order, without gap or duplicate, in
-   * whole revisions. A batch without events only says how far the watch has come. Changes wait for a
+   * whole revisions. A batch without events only says which revision the watch has reached. Changes wait for a
    * slow reader in a queue of limited size. When the queue is full, the reader gets the next changes
    * from the store's history. Ends when `signal` aborts. Rejects with JGD_COMPACTED when the history
    * no longer goes back far enough (the error's details have `floor`, the oldest revision that is
@@ -54,7 +54,10 @@ export interface StoreAccess {
   /** Leases with ids after `after`, which is '' at first. Linearizable. */
   leaseList(after: LeaseId): Promise<LeaseListing>
   compact(revision: Revision): Promise<void>
-  /** Which member answers here, and how current it is. Rejects with JGD_UNREACHABLE on a cut-off worker. */
+  /**
+   * Which member serves this node's requests, and how current it is. Rejects with JGD_UNREACHABLE on a
+   * cut-off worker.
+   */
   view(): Promise<MemberView>
 }
 
@@ -64,7 +67,10 @@ export interface WatchRequest {
   readonly fromRevision: Revision
 }
 
-/** How full the store is. Users may use the quota without the reserve, the system all of it. */
+/**
+ * How full the store is. User keys may fill the quota minus the reserve; Jangada's own records may fill all
+ * of it.
+ */
 export interface QuotaUsage {
   readonly usedBytes: number
   readonly quotaBytes: number

@@ -7,7 +7,7 @@ import type { MemberStore } from './member-store.ts'
 const exportEveryMs = 1000
 
 export interface StoreMetricsOptions {
-  /** Undefined while this machine is no member: then no metric is set. */
+  /** Undefined while this machine is not a member, in which case no metric is set. */
   readonly store: () => MemberStore | undefined
   readonly clock: Clock
   readonly metrics: Metrics

@@ -1,4 +1,4 @@
-/** The calls about the store that a member answers to other machines. */
+/** The store calls that a member serves for other machines. */
 import { JangadaError } from '../../base/errors.ts'
 import { isMachineId } from '../../base/ids.ts'
 import type { ApplyResult, Command, RangeRequest } from '../../core/store/types.ts'
@@ -18,7 +18,10 @@ import {
   checkWatch,
 } from './wire-schemas.ts'
 
-/** A member that is behind the revision that the caller has seen waits this long, then declines. */
+/**
+ * A member that is behind the revision that the caller has seen waits this long to catch up, then rejects the
+ * call.
+ */
 const catchUpMs = 500
 const catchUpStepMs = 10
 /** Longer than any election. A member that has no contact to a leader for this long is cut off. */

@@ -9,9 +9,9 @@ import type { Command, RangeRequest } from '../../core/store/types.ts'
 import { invalidCommandError } from './errors.ts'
 import type { Consistency, WatchRequest } from './store-access.ts'
 
-/** The value of a msgpack bin. The store's own check limits its size. */
+/** A MessagePack `bin` value. Its size is not limited here, because the store checks it. */
 const binary = Type.Unsafe<Uint8Array>(Type.Object({}))
-/** A range may begin just after the longest key, and end just after all keys. */
+/** One character longer than a key, so that a range can begin or end just after a key of maximum length. */
 const bound = Type.String({ maxLength: maxKeyLength + 1 })
 const natural = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
 
@@ -29,7 +29,10 @@ const proposeSchema = Type.Object({ command: binary })
 const rangeCallSchema = Type.Object({
   request: rangeSchema,
   consistency: Type.Union([Type.Literal('linearizable'), Type.Literal('local')]),
-  /** The highest revision that the caller has seen. A member that is behind it waits or declines. */
+  /**
+   * The highest revision that the caller has seen. A member that is behind this revision waits to catch up,
+   * or rejects the call.
+   */
   atLeast: natural,
 })
 
@@ -65,8 +68,8 @@ const rangeChecker = checker(rangeCallSchema)
 const watchChecker = checker(watchSchema)
 
 /**
- * Decodes and checks a proposal. Commands with a term guard are refused: only controllers of the
- * leader use them, and these propose on their own machine.
+ * Decodes and checks a proposal. Commands with a term guard are refused: only the leader's controllers use
+ * them, and they always propose locally.
  */
 export function checkPropose(body: unknown): Command {
   const { command: bytes } = proposeChecker(body)

@@ -15,7 +15,7 @@ interface AppliedEntry {
 export class Safety {
   readonly #leaders = new Map<Term, MemberId>()
   /**
-   * The first application of each index by any member. Every other application must be equal to it.
+   * The entry that was first applied at each index, by any member. All members must apply the same entry.
    */
   readonly committed = new Map<Index, AppliedEntry>()
   /**
@@ -23,8 +23,8 @@ export class Safety {
    */
   readonly #logged = new Map<string, { readonly text: string; readonly before: Term | undefined }>()
   /**
-   * The index that had been applied somewhere when the read began. The read must see at least that
-   * index.
+   * For each read, the highest index that any member had applied when the read began. The read must see at
+   * least that index.
    */
   readonly #reads = new Map<ReadId, Index>()
   /** The term in which each entry was committed, by index - 1. It can be later than the entry's own term. */
@@ -70,7 +70,7 @@ export class Safety {
     this.lastCommitted = Math.max(this.lastCommitted, entry.index) as Index
   }
 
-  /** Logs that have an entry with the same index and term agree on this entry and the one before it. */
+  /** Checks log matching: logs with an entry of the same index and term agree on it and on its predecessor. */
   logChanged(member: TestMember): void {
     const { memory } = member
     for (let i = Math.max(0, memory.length - 32); i < memory.length; i += 1) {
@@ -94,7 +94,7 @@ export class Safety {
 
   readReady(readId: ReadId, index: Index): void {
     const atLeast = this.#reads.get(readId)
-    assert(atLeast !== undefined, 'only reads that have begun are answered, each once')
+    assert(atLeast !== undefined, 'a read is answered only once, and only after it has begun')
     this.#reads.delete(readId)
     assert(index >= atLeast, `read ${readId} sees what was applied before it began`)
     this.readsAnswered += 1

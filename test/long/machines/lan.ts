@@ -6,11 +6,11 @@ import { spawn, spawnSync, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import path from 'node:path'
 
-/** A prefix for commands: the kernel kills them when this process ends. */
+/** Prefix a command with this to have the kernel kill it when this process exits. */
 const killWithParent = ['setpriv', '--pdeathsig', 'KILL']
 
 export interface Lan {
-  /** The prefix for commands that run on this LAN. They end with this process. */
+  /** Prefix a command with this to run it on the LAN. The command is killed when this process exits. */
   readonly commandPrefix: readonly string[]
   /** Adds the tap device `name` to the bridge, for the network card of one machine. */
   addTap(name: string): void

@@ -45,7 +45,7 @@ function bootOf(mac: string, steps: readonly (readonly [number, BootStep])[]): B
   return boot as Boot
 }
 
-/** n1 answers, and n2 is the boot node. The clock of n2 is an hour ahead. */
+/** n1 serves the API, and n2 is the boot node. The clock of n2 is an hour ahead. */
 async function bootCluster(
   test: Parameters<typeof makeTestCluster>[0],
   boots: () => readonly Boot[],
@@ -83,73 +83,83 @@ const bootOfN4 = (beganMs: number): Boot => {
   ])
 }
 
-t.test('any node shows how far each machine has come, and why one is stuck', async (t) => {
-  const beganMs = Date.now() - 45_000
-  const { node, jangada } = await bootCluster(t, () => [
-    bootOf(macs.n5, [[beganMs, { kind: 'discover', client: 'pxe' }]]),
-    bootOf(macs.n6, [[beganMs + 1, { kind: 'discover', client: 'uefi-http' }]]),
-    bootOfN4(beganMs + 2000),
-  ])
-  node.store.put(admission('pending', beganMs + 35_000))
-  const { out, code } = await jangada('boots')
-  t.equal(code, 0)
-  t.match(
-    out,
-    new RegExp(
-      [
-        'MACHINE +STAGE +FOR',
-        `${macs.n5} +firmware requests an address +\\w+`,
-        `${macs.n6} +firmware requests an address +\\w+`,
-        'n4 +waits for admission +\\w+',
-        '',
-        `${macs.n5}, ${macs.n6}`,
-        '  problem: another DHCP server answers .*',
-        '  next: leave the addresses to it: .*',
-        '',
-        'n4',
-        '  problem: an operator has to admit the machine',
-        '  next: .* "jangada admit 44444444"',
-        '',
-      ].join('\n'),
-    ),
-  )
-})
-
-t.test('the whole boot of one machine is a timeline until it is ready', async (t) => {
-  const beganMs = Date.now() - 45_000
-  const { node, jangada } = await bootCluster(t, () => [bootOfN4(beganMs)])
-  node.store.put(admission('pending', beganMs + 33_000))
-  for (const name of ['n4', '4444', macs.n4.toUpperCase()]) {
+t.test(
+  'any node shows the boot progress of each machine, and why a machine is stuck',
+  async (t) => {
+    const beganMs = Date.now() - 45_000
+    const { node, jangada } = await bootCluster(t, () => [
+      bootOf(macs.n5, [[beganMs, { kind: 'discover', client: 'pxe' }]]),
+      bootOf(macs.n6, [[beganMs + 1, { kind: 'discover', client: 'uefi-http' }]]),
+      bootOfN4(beganMs + 2000),
+    ])
+    node.store.put(admission('pending', beganMs + 35_000))
+    const { out, code } = await jangada('boots')
+    t.equal(code, 0)
     t.match(
-      (await jangada(['boots', name])).out,
-      /^n4, 52:54:.*, 10\.77\.0\.150: waits for admission, for/,
+      out,
+      new RegExp(
+        [
+          'MACHINE +STAGE +FOR',
+          `${macs.n5} +firmware requests an address +\\w+`,
+          `${macs.n6} +firmware requests an address +\\w+`,
+          'n4 +waits for admission +\\w+',
+          '',
+          `${macs.n5}, ${macs.n6}`,
+          '  problem: another DHCP server answers .*',
+          '  next: leave the addresses to it: .*',
+          '',
+          'n4',
+          '  problem: an operator has to admit the machine',
+          '  next: .* "jangada admit 44444444"',
+          '',
+        ].join('\n'),
+      ),
     )
-  }
-  node.store.put(
-    admission('joined', beganMs + 36_000),
-    machine(n4, 'n4', { statusSinceMs: beganMs + 38_000 }),
-  )
-  const { value } = await node.ask('GET', '/status', undefined, { listener: 'plain' })
-  t.match(value.boots.at(-1), { name: 'n4', isReady: true, problem: null }, 'the status has it too')
-  const timeline = await untilFresh(() => jangada('boots n4'), /is ready/)
-  t.match(
-    timeline,
-    new RegExp(
-      [
-        '^n4, 52:54:00:00:00:04, 10.77.0.4: ready for \\w+, after a boot of 38.0s',
-        '',
-        'BEGAN +TOOK +STAGE',
-        '\\+0.0s +4.0s +firmware has an address',
-        '\\+5.0s +2.0s +has loaded undionly.kpxe',
-        '\\+36.0s +0.0s +is admitted',
-        '\\+38.0s +0.0s +is ready',
-        '$',
-      ].join('\n'),
-    ),
-  )
-})
+  },
+)
 
-/** An answer is reused for a second. */
+t.test(
+  'the boot of one machine is shown as a timeline that ends when the machine is ready',
+  async (t) => {
+    const beganMs = Date.now() - 45_000
+    const { node, jangada } = await bootCluster(t, () => [bootOfN4(beganMs)])
+    node.store.put(admission('pending', beganMs + 33_000))
+    for (const name of ['n4', '4444', macs.n4.toUpperCase()]) {
+      t.match(
+        (await jangada(['boots', name])).out,
+        /^n4, 52:54:.*, 10\.77\.0\.150: waits for admission, for/,
+      )
+    }
+    node.store.put(
+      admission('joined', beganMs + 36_000),
+      machine(n4, 'n4', { statusSinceMs: beganMs + 38_000 }),
+    )
+    const { value } = await node.ask('GET', '/status', undefined, { listener: 'plain' })
+    t.match(
+      value.boots.at(-1),
+      { name: 'n4', isReady: true, problem: null },
+      'the status shows the boot too',
+    )
+    const timeline = await untilFresh(() => jangada('boots n4'), /is ready/)
+    t.match(
+      timeline,
+      new RegExp(
+        [
+          '^n4, 52:54:00:00:00:04, 10.77.0.4: ready for \\w+, after a boot of 38.0s',
+          '',
+          'BEGAN +TOOK +STAGE',
+          '\\+0.0s +4.0s +firmware has an address',
+          '\\+5.0s +2.0s +has loaded undionly.kpxe',
+          '\\+36.0s +0.0s +is admitted',
+          '\\+38.0s +0.0s +is ready',
+          '$',
+        ].join('\n'),
+      ),
+    )
+  },
+)
+
+/** Repeats `run` until its output matches, because the node caches responses for one second. */
 async function untilFresh(run: () => Promise<{ out: string }>, pattern: RegExp): Promise<string> {
   for (;;) {
     const { out } = await run()
@@ -158,7 +168,7 @@ async function untilFresh(run: () => Promise<{ out: string }>, pattern: RegExp):
   }
 }
 
-t.test('a boot node that does not answer is named', async (t) => {
+t.test('the output names a boot node that does not respond', async (t) => {
   const { jangada } = await bootCluster(t, () => [], {
     readBoots: (id) => (id === ids.n2 ? new Promise(() => undefined) : noBoots()),
   })
@@ -191,7 +201,7 @@ t.test('--follow prints a line for each new stage', async (t) => {
 })
 
 t.test(
-  'power on sends the packet from a node on the link, and sees the machine boot',
+  'power on sends the packet from a node on the link, and reports that the machine is booting',
   async (t) => {
     const requests: (readonly [MachineId, WakeRequest])[] = []
     let boots: readonly Boot[] = []

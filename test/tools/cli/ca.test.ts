@@ -10,7 +10,7 @@ import { makeTestCluster } from './fixture.ts'
 const featureLevel = features.caRotation
 
 async function withRotation(t: Parameters<typeof makeTestCluster>[0]) {
-  /** Set when the cluster exists. The API needs the node, and the node needs the API. */
+  /** Assigned once the cluster exists, because the API and the node depend on each other. */
   const created: { node?: Node } = {}
   const context = async () => {
     const { store, init } = created.node!
@@ -42,25 +42,28 @@ async function withRotation(t: Parameters<typeof makeTestCluster>[0]) {
   return { ...cluster, report, encrypt }
 }
 
-t.test('ca rotate waits for the machines that run, and names the others', async (t) => {
-  const { jangada, report, encrypt } = await withRotation(t)
-  await report(false, false)
-  let polls = 0
-  const sleep = async (): Promise<void> => {
-    polls += 1
-    if (polls === 1) await report(true, false)
-    if (polls === 2) await report(true, false, false)
-    if (polls === 3) await encrypt()
-  }
-  const { code, out, err } = await jangada('ca rotate', { sleep })
-  t.match({ code, err }, { code: 0, err: '' })
-  t.match(out, /^The cluster has a new CA, with the key hash [0-9a-f]{64}\n0 of 2 machines have/)
-  t.match(out, '1 of 2 machines have new certificates\n')
-  t.match(out, 'not in contact: n2; they get new certificates when they are back\n')
-  t.match(await jangada('ca show'), { out: /^Key hash: .*-----END CERTIFICATE-----\n$/s })
-})
+t.test(
+  'ca rotate waits for running machines, and lists those that are out of contact',
+  async (t) => {
+    const { jangada, report, encrypt } = await withRotation(t)
+    await report(false, false)
+    let polls = 0
+    const sleep = async (): Promise<void> => {
+      polls += 1
+      if (polls === 1) await report(true, false)
+      if (polls === 2) await report(true, false, false)
+      if (polls === 3) await encrypt()
+    }
+    const { code, out, err } = await jangada('ca rotate', { sleep })
+    t.match({ code, err }, { code: 0, err: '' })
+    t.match(out, /^The cluster has a new CA, with the key hash [0-9a-f]{64}\n0 of 2 machines have/)
+    t.match(out, '1 of 2 machines have new certificates\n')
+    t.match(out, 'not in contact: n2; they get new certificates when they are back\n')
+    t.match(await jangada('ca show'), { out: /^Key hash: .*-----END CERTIFICATE-----\n$/s })
+  },
+)
 
-t.test('an interrupted ca rotate continues to wait when it is run again', async (t) => {
+t.test('an interrupted ca rotate resumes waiting when it is run again', async (t) => {
   const { jangada, report, encrypt } = await withRotation(t)
   await report(false, false)
   const stop = new AbortController()

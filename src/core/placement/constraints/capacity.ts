@@ -24,7 +24,7 @@ type CapacityObstacle =
   | {
       readonly kind: Amount
       readonly wanted: number
-      /** The capacity that can still be reserved there. */
+      /** The capacity that can still be reserved on the machine. */
       readonly free: number
       /** The capacity that becomes free once the units that are being stopped there are gone. */
       readonly stopping: number
@@ -161,7 +161,7 @@ export function willHaveCapacity(unit: SchedulerUnit, state: MachineState): bool
   return leaving.length > 0 && capacityObstacle(unit, state, leaving) === undefined
 }
 
-/** Each need that is greater than before, in full; the other needs are 0. */
+/** Returns the full new amount of each resource whose reservation has grown, and 0 for the others. */
 function increasedNeeds(before: Needs, needs: Needs): Needs {
   const ifIncreased = (resource: Amount): number =>
     needs[resource] > before[resource] ? needs[resource] : 0
@@ -201,13 +201,13 @@ export class LeavingUnits {
   readonly #records = new Map<MachineId, Map<UnitName, Needs>>()
   readonly #machinesByUnit = new Map<UnitName, Set<MachineState>>()
 
-  /** The store says that the unit still holds its capacity there. */
+  /** Adds a record from the store: the unit is still holding capacity on the machine. */
   addRecord({ unit, machine, needs }: SchedulerLeavingUnit): void {
     const machineRecords = this.#records.get(machine) ?? new Map<UnitName, Needs>()
     this.#records.set(machine, machineRecords.set(unit, needs))
   }
 
-  /** The store says that the unit is gone from there. */
+  /** Removes the record, because the unit's container is gone from the machine. */
   removeRecord({ unit, machine }: Pick<SchedulerLeavingUnit, 'unit' | 'machine'>): void {
     const machineRecords = this.#records.get(machine)
     machineRecords?.delete(unit)
@@ -242,8 +242,8 @@ export class LeavingUnits {
   }
 
   /**
-   * Whether the unit still holds capacity on a machine that it has left. That capacity is missing for other
-   * units, but not for the unit itself.
+   * Whether the unit still holds capacity on a machine that it has left. That capacity is unavailable to
+   * other units, but the unit itself may reuse it.
    */
   has(name: UnitName): boolean {
     return this.#machinesByUnit.has(name)

@@ -48,7 +48,7 @@ const matching = (
 ): string | undefined => patterns[firstMatch(patterns, name)]
 
 /**
- * The conflict by the first of the unit's patterns that matches. If several units match, it returns the one
+ * Finds the conflict caused by the unit's first matching pattern. If several units match, it returns the one
  * that sorts first, because the same cluster must give the same reasons whatever its history.
  */
 function ownConflict(

@@ -28,8 +28,8 @@ export interface Constraint<O extends { readonly kind: string }> {
    * The reason why the machine may not run the unit, or undefined. A unit that is already there is no
    * obstacle to itself, and neither is a unit that this one would replace.
    *
-   * The answer may depend only on the unit and on what is on this machine: `index/obstacle-cache.ts` reuses
-   * the answer until the unit or the machine changes.
+   * The result may depend only on the unit and on what is on this machine: `index/obstacle-cache.ts` reuses
+   * the result until the unit or the machine changes.
    */
   obstacle(unit: SchedulerUnit, state: MachineState, cluster: SchedulerView): O | undefined
 
@@ -59,7 +59,7 @@ export interface Constraint<O extends { readonly kind: string }> {
    */
   remedy?(obstacle: O, context: RemedyContext): string | undefined
 
-  /** Whether the obstacle ends without an operator, usually within minutes. */
+  /** Whether the obstacle clears without operator action, usually within minutes. */
   isTemporary?(obstacle: O): boolean
 
   /** Returns how the unit violates the rule on this machine, or undefined. It must use only its arguments. */

@@ -1,7 +1,7 @@
 /**
- * Crash loops. A unit that fails again and again on one machine is tried on another machine, after a longer
- * pause each time. After too many failures it hits the start limit and waits for an operator. A unit that
- * only waits for its image never hits the start limit, because registries recover.
+ * Crash loops. A unit that keeps failing on one machine is retried on another machine, after a longer
+ * pause each time. After too many failures it hits the start limit and waits for an operator. A unit that is
+ * only waiting for its image never hits the start limit, because registries recover.
  */
 import type { MachineId } from '../../../base/ids.ts'
 import type { CrashRecord } from '../../records/schemas.ts'

@@ -1,7 +1,7 @@
 /**
- * No unit is placed on a machine whose container engine does not answer (its condition `EngineReady` is
- * false). Units that run there stay, because their containers run on without the engine. Units that wait to
- * start there are moved as in a drain: the replacement starts first.
+ * No unit is placed on a machine whose container engine is not responding (its condition `EngineReady` is
+ * false). Running units stay, because their containers keep running without the engine. Units that are
+ * waiting to start are moved as in a drain: the replacement starts first.
  */
 import type { Constraint } from './constraint.ts'
 

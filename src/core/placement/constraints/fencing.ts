@@ -1,7 +1,7 @@
 /**
- * `Fencing=stop`: the unit never runs twice. It is not placed while an old copy may still run, nor on a
+ * `Fencing=stop`: the unit never runs twice. It is not placed while an old copy may still be running, nor on a
  * machine that could not stop it in time. A copy is certainly dead in two cases:
- * - The agent there was ordered to stop it, and has reported the stop.
+ * - The agent on the copy's machine was told to stop it, and has reported that it has stopped.
  * - Its machine is lost or removed, and the fencer there has had enough time to stop the copy
  *   (`core/liveness/deadlines.ts`).
  */

@@ -1,7 +1,7 @@
 /**
- * `MaxPerMachine=`: the most instances of one template that run on a machine. The lowest limit among the
- * instances there counts, so it also holds for an instance whose file has no limit. Instances that have ended
- * are not counted.
+ * `MaxPerMachine=`: the maximum number of instances of one template on a machine. The lowest limit among the
+ * machine's instances applies, even to an instance whose file has no limit. Instances that have ended are not
+ * counted.
  */
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import { isSameTemplate, templateOf } from '../templates.ts'

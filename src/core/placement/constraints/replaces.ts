@@ -1,8 +1,8 @@
 /**
- * `Replaces=`: units of these names leave a machine when the unit is placed there, and do not come back while
- * it is there. Two units that name each other would replace each other forever, so fleet ignores `Replaces=`
- * between them. The scheduler also ignores it in longer cycles, and where a unit would replace the unit that
- * it follows (`MachineOf=`).
+ * `Replaces=`: placing the unit on a machine evicts the units with matching names, and keeps them off that
+ * machine for as long as the unit stays. Two units that name each other would replace each other forever, so
+ * fleet ignores `Replaces=` between them. The scheduler also ignores it in longer cycles, and where a unit
+ * would replace the unit that it follows (`MachineOf=`).
  */
 import type { UnitName } from '../../../base/ids.ts'
 import { inParts, runWithoutPause } from '../../../base/parts.ts'
@@ -105,9 +105,9 @@ export class Replacements {
   }
 
   /**
-   * Finds the cycles in a graph that shows which unit makes which other units leave. A unit leads to its
-   * patterns and to its followers. A pattern leads to the units that it matches. The units of one strongly
-   * connected component are in a cycle.
+   * Finds the cycles in a graph that shows which unit makes which other units leave. Each unit has edges to
+   * its patterns and to its followers. Each pattern has edges to the units that it matches. The units of one
+   * strongly connected component are in a cycle.
    */
   *#findCycles(
     units: readonly SchedulerUnit[],

@@ -1,6 +1,6 @@
 /**
- * A volume that has data on one machine is never created again, empty, on another. Its units run only on that
- * machine. Global units are exempt, because they run on all machines.
+ * Keeps a unit on the machine that holds its volume, so that an empty volume of the same name is never
+ * created on another machine. Global units are exempt, because they run on all machines.
  */
 import type { MachineId } from '../../../base/ids.ts'
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
@@ -18,7 +18,7 @@ export const volumes: Constraint<VolumeObstacle> = {
   enforced: 'atPlacement',
   labels: { volume: 'volume on another machine' },
   obstacle: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 0),
-  // The unit is placed there already, so it is itself counted as a user of the volumes in its new file.
+  // The unit is already placed on this machine, so discount its own reference to each volume in its new file.
   obstacleAfterChange: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 1),
   describe: ({ volume, where }, { nameOf }) => `its volume ${volume} is on ${nameOf(where)}`,
   violation({ needs, rules }, { isVolumeElsewhere }) {
@@ -27,17 +27,17 @@ export const volumes: Constraint<VolumeObstacle> = {
   },
 }
 
-/** `ownUse`: the number of references to a volume on this machine that come from the unit itself. */
+/** `ownReferences`: the number of references to a volume on this machine that come from the unit itself. */
 function volumeObstacle(
   { rules, needs }: SchedulerUnit,
   { machine }: MachineState,
   cluster: SchedulerView,
-  ownUse: number,
+  ownReferences: number,
 ): VolumeObstacle | undefined {
   if (rules.global) return undefined
   for (const volume of needs.volumes ?? []) {
     const holders = cluster.volumes.holdersOf(volume)
-    if ((holders.get(machine.id) ?? 0) > ownUse) continue
+    if ((holders.get(machine.id) ?? 0) > ownReferences) continue
     const [where] = [...holders.keys()].filter((id) => id !== machine.id).toSorted()
     if (where !== undefined) return { kind: 'volume', volume, where }
   }
@@ -45,8 +45,9 @@ function volumeObstacle(
 }
 
 /**
- * The machines that have each volume: those that a volume record names, and those with units that use it.
- * When a plan takes a unit off a machine, the unit's volumes still count there for the rest of that plan.
+ * Tracks which machines hold each volume. A machine holds a volume if a volume record says so, or if a unit
+ * on the machine uses it. When a plan takes a unit off a machine, that machine keeps holding the unit's
+ * volumes for the rest of the plan.
  *
  * Invariant: a count is never zero, and a volume is listed only while a record or a unit refers to it.
  */
@@ -62,32 +63,32 @@ export class Volumes {
     return this.#holders.get(volume) ?? noMachines
   }
 
-  /** A record says that the volume is there. */
+  /** Counts a volume record from the store. */
   addRecord({ name, machine }: SchedulerVolume): void {
     if (this.#records.has(`${machine}/${name}`)) return
     this.#records.add(`${machine}/${name}`)
     this.#add(name, machine, 1)
   }
 
-  /** The record was removed. */
+  /** Stops counting a volume record that was deleted. */
   removeRecord({ name, machine }: SchedulerVolume): void {
     if (this.#records.delete(`${machine}/${name}`)) this.#add(name, machine, -1)
   }
 
-  /** The unit was placed on the machine, and uses its volumes there. */
+  /** Counts the volumes of a unit that was placed on the machine. */
   use({ needs }: SchedulerUnit, machine: MachineId): void {
     for (const name of needs.volumes ?? []) this.#add(name, machine, 1)
   }
 
-  /** The unit was taken off the machine. Its volumes count there until the next plan starts. */
+  /** Releases the volumes of a unit that was taken off the machine, but only when the next plan starts. */
   leave({ needs }: SchedulerUnit, machine: MachineId): void {
     for (const name of needs.volumes ?? []) this.#releasedInPlan.push({ name, machine })
   }
 
   /**
-   * Call this after `leave` for a unit whose file changed after it was placed. The unit never ran there with
-   * the new file, so it has not created the volumes that only the new file names. Its other volumes have a
-   * record, and still count there.
+   * Call this after `leave` for a unit whose file changed after it was placed. Releases the unit's volumes
+   * immediately: it never ran on the machine with the new file, so the volumes added by that file were never
+   * created. Its other volumes have records, so the machine still holds them.
    */
   cancelUse({ needs }: SchedulerUnit, machine: MachineId): void {
     for (const name of needs.volumes ?? []) {

@@ -3,8 +3,8 @@
  * by position. The load of a machine is its number of units. Its position is its place in the list of all
  * machines, which `MachineTable` sorts by id.
  *
- * Invariants: a position is listed at one load at most; no load without a position is listed; `#loads` is
- * sorted.
+ * Invariants: each position is listed under at most one load; every listed load has at least one position;
+ * `#loads` is sorted.
  */
 import { assert, assertPresent } from '../../../base/assert.ts'
 import { BitSet } from './bit-set.ts'

@@ -276,8 +276,8 @@ export class ObstacleCache {
   }
 
   /**
-   * Whether the unit is on a ready machine and needs another one, for example because its machine drains. Its
-   * machine then refuses only this unit.
+   * Whether the unit is on a ready machine and needs another one, for example because its machine is being
+   * drained. That machine's refusal then applies to this unit only.
    */
   #isOnReadyMachine({ name }: SchedulerUnit): boolean {
     for (const id of this.#cluster.machinesOf(name)) {

@@ -68,34 +68,31 @@ t.test('a host port is reserved separately for each protocol and address', (t) =
   t.end()
 })
 
-t.test(
-  'after a change of its file a unit stays if it still fits, and moves if it does not',
-  (t) => {
-    const neighbour = unit('neighbour.service', {}, true, { memoryBytes: gib })
-    const placementsOf = (hasNewFile: boolean) => [
-      { unit: neighbour.name, machine: id(1) },
-      {
-        unit: unit('a.service').name,
-        machine: id(1),
-        ...(hasNewFile && { needsBeforeChange: noNeeds }),
-      },
-    ]
-    const machinesFor = (gibs: number, hasNewFile: boolean) =>
-      applyPlan({
-        machines: threeMachines,
-        units: [neighbour, unit('a.service', {}, true, { memoryBytes: gibs * gib })],
-        placements: placementsOf(hasNewFile),
-      }).where['a.service']
-    t.same(machinesFor(3, true), [1], 'there is room for it')
-    t.same(machinesFor(4, true), [2], 'there is no room for it')
-    t.same(machinesFor(100, true), undefined, 'no machine has room for it')
-    t.same(machinesFor(100, false), [1], 'an unchanged unit stays, even on a full machine')
-    t.end()
-  },
-)
+t.test('when its file changes, a unit stays if it still fits, and moves if it does not', (t) => {
+  const neighbour = unit('neighbour.service', {}, true, { memoryBytes: gib })
+  const placementsOf = (hasNewFile: boolean) => [
+    { unit: neighbour.name, machine: id(1) },
+    {
+      unit: unit('a.service').name,
+      machine: id(1),
+      ...(hasNewFile && { needsBeforeChange: noNeeds }),
+    },
+  ]
+  const machinesFor = (gibs: number, hasNewFile: boolean) =>
+    applyPlan({
+      machines: threeMachines,
+      units: [neighbour, unit('a.service', {}, true, { memoryBytes: gibs * gib })],
+      placements: placementsOf(hasNewFile),
+    }).where['a.service']
+  t.same(machinesFor(3, true), [1], 'there is room for it')
+  t.same(machinesFor(4, true), [2], 'there is no room for it')
+  t.same(machinesFor(100, true), undefined, 'no machine has room for it')
+  t.same(machinesFor(100, false), [1], 'an unchanged unit stays, even on a full machine')
+  t.end()
+})
 
 t.test(
-  'if several units have changed, no more of them leave than necessary, those of lowest priority first',
+  'if several changed units no longer fit, as few as possible leave, lowest priority first',
   (t) => {
     const unitWithMemory = (name: string, mib: number, priority = 50) =>
       unit(name, { priority, minAvailable: 3 }, true, { memoryBytes: mib * 2 ** 20 })
@@ -231,7 +228,7 @@ t.test('capacity that a plan frees is not used in the same plan', (t) => {
 })
 
 t.test(
-  'a preempted unit makes room in the same plan, and no unit is preempted while capacity becomes free anyway',
+  'a preempted unit makes room in the same plan, and nothing is preempted if a stopping unit will free enough capacity',
   (t) => {
     const memoryBytes = 3 * gib
     const low = unit('low.service', { priority: 10 }, true, { memoryBytes })

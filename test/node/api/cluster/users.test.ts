@@ -53,7 +53,7 @@ t.test('a user has the rights in its record until the user is removed', async (t
   t.equal(codeOf(await ask('DELETE', '/v1/users/alice')), 'JGD_NOT_FOUND')
 })
 
-t.test('a replaced certificate is invalid at once, and so is an expired one', async (t) => {
+t.test('a replaced certificate is rejected immediately, and so is an expired one', async (t) => {
   const node = await makeNode()
   const { as } = await addUser(node, 'alice')
   const { added } = await addUser(node, 'alice')
@@ -70,29 +70,26 @@ t.test('a replaced certificate is invalid at once, and so is an expired one', as
   t.equal(codeOf(await list(asAgain)), 'JGD_CERTIFICATE_EXPIRED')
 })
 
-t.test(
-  'a user with a new certificate keeps the rights that the request does not name',
-  async (t) => {
-    const node = await makeNode()
-    const rightsAfter = async (rights: Readonly<Record<string, unknown>>): Promise<unknown> => {
-      t.equal((await addUser(node, 'alice', { replace: true, ...rights })).added.status, 201)
-      const [row] = (await node.ask('GET', '/v1/users')).value.users
-      const fields = ['scope', 'privileged', 'units', 'machines']
-      return Object.fromEntries(Object.entries(row).filter(([field]) => fields.includes(field)))
-    }
-    t.same(await rightsAfter({}), { scope: 'read' }, 'a new user')
-    const limits = { units: ['web-*'], machines: { disk: ['ssd'] } }
-    const team = { scope: 'deploy', privileged: true, ...limits }
-    t.same(await rightsAfter(team), team)
-    t.same(await rightsAfter({}), team)
-    t.same(await rightsAfter({ units: ['db-*'] }), { ...team, units: ['db-*'] })
-    t.same(await rightsAfter({ ...limits, privileged: false }), { scope: 'deploy', ...limits })
-    t.same(await rightsAfter({ scope: 'read' }), { scope: 'read', ...limits })
-    t.same(await rightsAfter({ scope: 'admin' }), { scope: 'admin' }, 'an admin has no limits')
-  },
-)
+t.test('replacing a certificate keeps the rights that the request does not specify', async (t) => {
+  const node = await makeNode()
+  const rightsAfter = async (rights: Readonly<Record<string, unknown>>): Promise<unknown> => {
+    t.equal((await addUser(node, 'alice', { replace: true, ...rights })).added.status, 201)
+    const [row] = (await node.ask('GET', '/v1/users')).value.users
+    const fields = ['scope', 'privileged', 'units', 'machines']
+    return Object.fromEntries(Object.entries(row).filter(([field]) => fields.includes(field)))
+  }
+  t.same(await rightsAfter({}), { scope: 'read' }, 'a new user')
+  const limits = { units: ['web-*'], machines: { disk: ['ssd'] } }
+  const team = { scope: 'deploy', privileged: true, ...limits }
+  t.same(await rightsAfter(team), team)
+  t.same(await rightsAfter({}), team)
+  t.same(await rightsAfter({ units: ['db-*'] }), { ...team, units: ['db-*'] })
+  t.same(await rightsAfter({ ...limits, privileged: false }), { scope: 'deploy', ...limits })
+  t.same(await rightsAfter({ scope: 'read' }), { scope: 'read', ...limits })
+  t.same(await rightsAfter({ scope: 'admin' }), { scope: 'admin' }, 'an admin has no limits')
+})
 
-t.test('a certificate is not replaced by one for the same key', async (t) => {
+t.test('a replacement certificate must have a new key', async (t) => {
   const { ask } = await makeNode()
   const csrPem = await crypto.createCsr(await crypto.generateKey(), 'alice')
   const request = { name: 'alice', csrPem, replace: true }
@@ -102,7 +99,7 @@ t.test('a certificate is not replaced by one for the same key', async (t) => {
   t.match((await ask('GET', '/v1/users')).value.users, [{ scope: 'read' }])
 })
 
-t.test('a request that makes no sense adds no user', async (t) => {
+t.test('an invalid request adds no user', async (t) => {
   const node = await makeNode()
   const names = [
     '',
@@ -134,18 +131,27 @@ t.test('a request that makes no sense adds no user', async (t) => {
   t.same((await node.ask('GET', '/v1/users')).value.users, [])
 })
 
-t.test('a worker cannot check certificates of users, and names a machine that can', async (t) => {
-  const forwarder = new ApiForwarder({
-    entropy: () => entropy,
-    api: () => undefined,
-    connectToMember: () => Promise.reject(new Error('nothing is forwarded')),
-  })
-  const node = await makeNode({ apiForwarder: () => forwarder })
-  const member = { v: 1, memberId: 1, machineId: ids.n1, incarnation: 'a', addedMs: 1 } as const
-  node.store.put(machine(ids.n1, 'n1'), members.put({ ...member, address: '10.77.0.1:7382' }, '1'))
-  const as = { listener: 'tls', user: { name: 'alice', keyHash: 'a'.repeat(64) } } as const
-  const refused = await node.ask('GET', '/v1/units', undefined, as)
-  t.match(refused.value.error, { code: 'JGD_UNAUTHENTICATED', hint: /https:\/\/10\.77\.0\.1:7381/ })
-  node.store.put({ kind: 'delete', ...machines.range }, { kind: 'delete', ...members.range })
-  t.match((await node.ask('GET', '/v1/units', undefined, as)).value.error, { hint: /may vote$/ })
-})
+t.test(
+  'a worker cannot verify user certificates, and refers the client to a machine that can',
+  async (t) => {
+    const forwarder = new ApiForwarder({
+      entropy: () => entropy,
+      api: () => undefined,
+      connectToMember: () => Promise.reject(new Error('nothing is forwarded')),
+    })
+    const node = await makeNode({ apiForwarder: () => forwarder })
+    const member = { v: 1, memberId: 1, machineId: ids.n1, incarnation: 'a', addedMs: 1 } as const
+    node.store.put(
+      machine(ids.n1, 'n1'),
+      members.put({ ...member, address: '10.77.0.1:7382' }, '1'),
+    )
+    const as = { listener: 'tls', user: { name: 'alice', keyHash: 'a'.repeat(64) } } as const
+    const refused = await node.ask('GET', '/v1/units', undefined, as)
+    t.match(refused.value.error, {
+      code: 'JGD_UNAUTHENTICATED',
+      hint: /https:\/\/10\.77\.0\.1:7381/,
+    })
+    node.store.put({ kind: 'delete', ...machines.range }, { kind: 'delete', ...members.range })
+    t.match((await node.ask('GET', '/v1/units', undefined, as)).value.error, { hint: /may vote$/ })
+  },
+)
