@@ -15,7 +15,7 @@ interface AppliedEntry {
 export class Safety {
   readonly #leaders = new Map<Term, MemberId>()
   /**
-   * The first application of each index by any member. Every other application must be equal to it.
+   * The entry that was first applied at each index, by any member. All members must apply the same entry.
    */
   readonly committed = new Map<Index, AppliedEntry>()
   /**
@@ -23,10 +23,12 @@ export class Safety {
    */
   readonly #logged = new Map<string, { readonly text: string; readonly before: Term | undefined }>()
   /**
-   * The index that had been applied somewhere when the read began. The read must see at least that
-   * index.
+   * For each read, the highest index that any member had applied when the read began. The read must see at
+   * least that index.
    */
   readonly #reads = new Map<ReadId, Index>()
+  /** The term in which each entry was committed, by index - 1. It can be later than the entry's own term. */
+  readonly #commitTerms: Term[] = []
   lastCommitted = 0 as Index
   readsAnswered = 0
 
@@ -34,15 +36,23 @@ export class Safety {
     if (role !== 'leader') return
     const other = this.#leaders.get(term)
     assert(other === undefined || other === member.id, `one leader in term ${term}`)
-    if (other === undefined) this.#leaderIsComplete(member)
+    if (other === undefined) this.#assertLeaderIsComplete(member, term)
     this.#leaders.set(term, member.id)
   }
 
-  #leaderIsComplete(member: TestMember): void {
+  /** The first member to reach a commit index is the leader that committed it. */
+  recordCommitIndex(member: TestMember): void {
+    const { commit, term } = member.raft.status()
+    while (this.#commitTerms.length < commit) this.#commitTerms.push(term)
+  }
+
+  #assertLeaderIsComplete(member: TestMember, term: Term): void {
     const entries = new Map(member.memory.map((entry) => [entry.index, entry] as const))
     const { snapshot } = member.disk
     for (const [index, committedEntry] of this.committed) {
       if (index <= snapshot.index) continue
+      // Delayed votes can elect a leader of an old term, which may lack what later terms have committed.
+      if ((this.#commitTerms[index - 1] ?? 0) > term) continue
       const entry = entries.get(index)
       assert(entry?.term === committedEntry.term, `the leader holds committed entry ${index}`)
     }
@@ -60,7 +70,7 @@ export class Safety {
     this.lastCommitted = Math.max(this.lastCommitted, entry.index) as Index
   }
 
-  /** Logs that have an entry with the same index and term agree on this entry and the one before it. */
+  /** Checks log matching: logs with an entry of the same index and term agree on it and on its predecessor. */
   logChanged(member: TestMember): void {
     const { memory } = member
     for (let i = Math.max(0, memory.length - 32); i < memory.length; i += 1) {
@@ -84,7 +94,7 @@ export class Safety {
 
   readReady(readId: ReadId, index: Index): void {
     const atLeast = this.#reads.get(readId)
-    assert(atLeast !== undefined, 'only reads that have begun are answered, each once')
+    assert(atLeast !== undefined, 'a read is answered only once, and only after it has begun')
     this.#reads.delete(readId)
     assert(index >= atLeast, `read ${readId} sees what was applied before it began`)
     this.readsAnswered += 1

@@ -6,11 +6,18 @@ import { nearestWord } from '../../../base/nearest.ts'
 import { parseMac, parseUuid } from '../../../core/netboot/hardware.ts'
 import { defaultProfileName, type ProfileChoice } from '../../../core/netboot/profiles/profile.ts'
 import {
+  findInheritanceFault,
   findProfileFault,
   type ProfileSetting,
   profileSettings,
 } from '../../../core/netboot/profiles/profile-settings.ts'
-import { admissions, cloudConfigs, profiles, systemImages } from '../../../core/records/keyspace.ts'
+import {
+  admissions,
+  cloudConfigs,
+  profileChanges,
+  profiles,
+  systemImages,
+} from '../../../core/records/keyspace.ts'
 import type { ProfileRecord } from '../../../core/records/schemas.ts'
 import {
   hardwareOf,
@@ -25,6 +32,7 @@ import {
   commitAndAwaitLocal,
   type Decision,
   readLocalRecord,
+  readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { putCloudConfig } from '../../enrol/cloud-configs.ts'
@@ -35,14 +43,17 @@ import type { MachineProfileAnswer, ProfileRow, ProfilesAnswer } from '../operat
 import { type Route, route } from '../route.ts'
 import { findByIdOrName } from './find-machine.ts'
 
-/** Each boot of a machine reads all profiles. */
+/** Bounded because all profiles are read every time a machine boots. */
 const profilesMax = 200
-/** The answer with which a machine is admitted contains the text, and has at most 64 KiB. */
+/**
+ * Limits the cloud-config as a JSON string, with its escapes. It is sent in that form in the response that
+ * admits a machine, which may have at most 64 KiB.
+ */
 const cloudConfigBytesMax = 32_768
 
 const changesSchema = Type.Object({
   name: Type.String({ maxLength: 64 }),
-  /** By setting name; an empty text removes the setting. */
+  /** By setting name; an empty string removes the setting. */
   settings: Type.Record(Type.String({ maxLength: 64 }), Type.String({ maxLength: 16_384 }), {
     maxProperties: 32,
   }),
@@ -83,13 +94,14 @@ export const profileRoutes = (context: ApiContext): Route[] => [
 ]
 
 async function checkCloudConfig(text: string): Promise<void> {
-  if (utf8(JSON.stringify(text)).length > cloudConfigBytesMax) {
+  const escapedBytes = utf8(JSON.stringify(text)).length
+  if (escapedBytes > cloudConfigBytesMax) {
     throw badRequest(
-      `the cloud-config has more than ${cloudConfigBytesMax} bytes`,
+      `the cloud-config has ${utf8(text).length} bytes, or ${escapedBytes} as a JSON string; the limit for the JSON string is ${cloudConfigBytesMax}`,
       'put large files into a container image',
     )
   }
-  // Only this request needs the YAML parser.
+  // Imported lazily, because no other request needs the YAML parser.
   const { findCloudConfigFaults } = await import('../../../core/netboot/profiles/cloud-config.ts')
   const faults = findCloudConfigFaults(text)
   if (faults.length === 0) return
@@ -112,39 +124,33 @@ async function decide(
       'use lower-case letters, digits, dots and hyphens',
     )
   }
+  // Read before the list, so that any change after the list makes the transaction fail.
+  const lastChange = await readRecord(context.store, profileChanges, 'last')
   const all = await listRecords(context.store, profiles, 'linearizable')
   const stored = all.find(({ value }) => value.name === name)
   let record: ProfileRecord = stored?.value ?? { v: 1, name }
   for (const [settingName, text] of changes) {
     const setting = settingOf(settingName)
     const changed = setting.withValue(record, text)
-    if (changed === undefined) throw badRequest(`${settingName}=${text}: write ${setting.values}`)
+    if (changed === undefined)
+      throw badRequest(`${settingName}=${text}: expected ${setting.values}`)
     record = changed
   }
   if (cloudConfig !== undefined) record = { ...record, cloudConfigMs: context.clock.wallMs() }
   const isEmpty = profileSettings.every((setting) => setting.read(record) === undefined)
   const others = all.flatMap(({ value }) => (value.name === name ? [] : [value]))
-  const fault = isEmpty
-    ? undefined
-    : (findProfileFault(record, others) ??
-      Object.entries(record.labels ?? {})
-        .map(([label, text]) => findCapacityProblem(label, text))
-        .find((problem) => problem !== undefined))
+  const fault =
+    (isEmpty ? undefined : (findProfileFault(record, others) ?? findLabelFault(record))) ??
+    findInheritanceFault(stored?.value, record, others)
   if (fault !== undefined) throw badRequest(fault)
   await requireImage(context, record, stored?.value)
   if (stored === undefined && others.length >= profilesMax) {
     throw badRequest(`the cluster already has ${profilesMax} profiles`)
   }
   const key = profiles.key(name)
-  const changeTexts = [
-    ...changes.map(([setting, text]) =>
-      text === '' ? `${setting} has its default again` : `${setting} is ${text}`,
-    ),
-    ...(cloudConfig === undefined ? [] : ['another cloud-config']),
-  ]
   const message = isEmpty
     ? `boot profile ${name} deleted`
-    : `boot profile ${name} changed: ${changeTexts.join(', ')}`
+    : `boot profile ${name} changed: ${describeChanges(changes, cloudConfig !== undefined)}`
   if (isEmpty && stored === undefined) return { value: undefined, compare: [], then: [] }
   const write = isEmpty ? ({ kind: 'delete', key } as const) : profiles.put(record, name)
   const event = putEvent(context, { kind: 'profile.changed', severity: 'info', message })
@@ -152,9 +158,14 @@ async function decide(
   const removal = { kind: 'delete', key: cloudConfigs.key(name) } as const
   return {
     value: undefined,
-    compare: [unchanged(key, stored), ...(secret ? [secret.compare] : [])],
+    compare: [
+      unchanged(key, stored),
+      unchanged(profileChanges.key('last'), lastChange),
+      ...(secret ? [secret.compare] : []),
+    ],
     then: [
       write,
+      profileChanges.put({ v: 1, profile: name }, 'last'),
       event,
       ...(secret ? [secret.put] : []),
       ...(record.cloudConfigMs === undefined ? [removal] : []),
@@ -162,7 +173,23 @@ async function decide(
   }
 }
 
-/** A machine whose profile names an unknown image would not boot. */
+const describeChanges = (
+  changes: readonly (readonly [string, string])[],
+  hasNewCloudConfig: boolean,
+): string =>
+  [
+    ...changes.map(([setting, text]) =>
+      text === '' ? `${setting} was reset to its default` : `${setting} is ${text}`,
+    ),
+    ...(hasNewCloudConfig ? ['a new cloud-config'] : []),
+  ].join(', ')
+
+const findLabelFault = ({ labels = {} }: ProfileRecord): string | undefined =>
+  Object.entries(labels)
+    .map(([label, text]) => findCapacityProblem(label, text))
+    .find((problem) => problem !== undefined)
+
+/** Rejects an unknown image, because machines with this profile could not boot. */
 async function requireImage(
   { store }: ApiContext,
   { image }: ProfileRecord,
@@ -180,7 +207,9 @@ function settingOf(name: string): ProfileSetting {
   const suggestion = nearestWord(name, names)
   throw badRequest(
     `profiles have no setting ${name}`,
-    suggestion === undefined ? `the settings are ${names.join(', ')}` : `write ${suggestion}`,
+    suggestion === undefined
+      ? `the settings are ${names.join(', ')}`
+      : `did you mean ${suggestion}?`,
   )
 }
 
@@ -192,12 +221,12 @@ async function readRows({ store }: ApiContext): Promise<readonly ProfileRow[]> {
       const text = setting.read(value)
       return text === undefined
         ? []
-        : [{ name: setting.name, value: text, isMatch: setting.isMatch }]
+        : [{ name: setting.name, value: text, isMatch: setting.isSelector }]
     }),
   }))
 }
 
-/** A machine that has never asked to join is known only by what the operator types. */
+/** Looks the machine up. If it has never asked to join, uses only the MAC address or UUID given in `text`. */
 async function findHardware(
   context: ApiContext,
   text: string,
@@ -219,7 +248,7 @@ async function findHardware(
     byMac ??
     findByIdOrName(all, uuid ?? text, ({ machineId: id, name }) => ({ id, name }), {
       noMatch: `the cluster does not know a machine ${text}`,
-      listCommand: 'use its MAC address, or a name from "jangada machines"',
+      hint: 'use its MAC address, or a name from "jangada machines"',
     })
   return { name: found.name, hardware: hardwareOf(found, found) }
 }
@@ -227,7 +256,7 @@ async function findHardware(
 function machineProfile(machine: string, choice: ProfileChoice): MachineProfileAnswer {
   const { name, record, defaults, matches, others, needsSerial } = choice
   const settings = profileSettings
-    .filter(({ isMatch }) => !isMatch)
+    .filter(({ isSelector }) => !isSelector)
     .map((setting) => {
       const ownValue = record && setting.read(record)
       const inherited = defaults && setting.read(defaults)
