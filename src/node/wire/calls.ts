@@ -23,13 +23,14 @@ const shortAnswerBytes = 65_536
 const pingEveryMs = 300
 /** A peer gets no ping if each side has sent something more recently than this. */
 const quietMs = 150
-/**
- * Three or four unanswered pings. An agent on a machine without a member watches its placements through a
- * member on another machine. If that other machine dies, its units are placed elsewhere after a second,
- * perhaps on this agent's machine. By about then the agent must look for another member, or it learns of them
- * too late.
- */
-const silentAfterMs = 1200
+
+export interface CallStreamOptions {
+  readonly methods: CallMethods
+  readonly clock: Clock
+  /** The stream is closed when the peer has sent nothing for this long. Pings are sent every 300 ms. */
+  readonly silenceMsMax: number
+  readonly onClose?: (cause: Error | undefined) => void
+}
 
 export interface CallContext {
   readonly peer: PeerIdentity
@@ -73,23 +74,23 @@ export class CallStream {
   readonly #stream: Stream
   readonly #methods: CallMethods
   readonly #clock: Clock
-  readonly #onClose: (cause: Error | undefined) => void
+  readonly #silenceMsMax: number
+  readonly #onClose: CallStreamOptions['onClose']
   readonly #reader = new FrameReader()
   readonly #outgoing = new Map<number, OutgoingCall | OutgoingStreamingCall>()
   readonly #incoming = new Map<number, IncomingStreamingCall | 'call'>()
   #nextId = 1
   #receivedAtMs: number
+  /** For how long this process has stalled since `#receivedAtMs`. */
+  #stalledMs = 0
   #sentAtMs: number
   #pingTimer: Timer | undefined
   #closed = false
   #closesWhenIdle = false
 
-  constructor(
-    handshake: HandshakeResult,
-    methods: CallMethods,
-    clock: Clock,
-    onClose: (cause: Error | undefined) => void,
-  ) {
+  constructor(handshake: HandshakeResult, options: CallStreamOptions) {
+    const { methods, clock, silenceMsMax, onClose } = options
+    this.#silenceMsMax = silenceMsMax
     this.#methods = methods
     this.#clock = clock
     this.#onClose = onClose
@@ -188,6 +189,7 @@ export class CallStream {
 
   #receive(bytes: Uint8Array): void {
     this.#receivedAtMs = this.#clock.monotonicMs()
+    this.#stalledMs = 0
     const frames = this.#reader.push(bytes)
     if (frames === undefined) {
       this.#stream.close()
@@ -371,12 +373,15 @@ export class CallStream {
   }
 
   #schedulePing(): void {
+    const dueMs = this.#clock.monotonicMs() + pingEveryMs
     this.#pingTimer = this.#clock.after(pingEveryMs, () => {
       if (this.#closed) return
       const isIdle = this.#outgoing.size === 0 && this.#incoming.size === 0
       const nowMs = this.#clock.monotonicMs()
       const silentMs = nowMs - this.#receivedAtMs
-      if (silentMs > silentAfterMs || (isIdle && this.#closesWhenIdle)) {
+      // If this timer is late, the process has stalled and could not read what the peer sent meanwhile.
+      this.#stalledMs += nowMs - dueMs
+      if (silentMs - this.#stalledMs > this.#silenceMsMax || (isIdle && this.#closesWhenIdle)) {
         this.#stream.close()
         return
       }
@@ -409,7 +414,7 @@ export class CallStream {
       streamingCall.abort.abort()
       streamingCall.wake?.()
     }
-    this.#onClose(cause)
+    this.#onClose?.(cause)
   }
 }
 

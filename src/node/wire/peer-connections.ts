@@ -22,6 +22,21 @@ import { acceptHello, type HandshakeResult, offerHello } from './handshake.ts'
 import { type Hello, wireFormat } from './hello.ts'
 
 const connectTimeoutMs = 1000
+/** How long the peer of a call stream may be silent. */
+const silenceLimitsMs = {
+  /**
+   * Three or four unanswered pings. A worker watches its placements through a member on another machine. If that
+   * machine dies, its units are placed elsewhere after a second, perhaps on this worker. By then the worker must
+   * look for another member, or it learns of them too late.
+   */
+  opened: 1200,
+  /**
+   * No failover waits for the end of these streams. A short limit would disconnect slow machines, and make them even
+   * slower with new TLS handshakes.
+   */
+  accepted: 15_000,
+  transfer: 15_000,
+}
 /**
  * How long `kernelAnswers` waits for an answer. Machines of one cluster are a few milliseconds apart, and a
  * kernel answers immediately.
@@ -130,7 +145,7 @@ export class PeerConnections {
     const { methods, clock } = this.#options
     try {
       const handshake = await this.#connect(machine, 'calls', 0)
-      return new CallStream(handshake, methods, clock, () => undefined)
+      return new CallStream(handshake, { methods, clock, silenceMsMax: silenceLimitsMs.transfer })
     } catch (error) {
       throw unreachableError(this.#addressText(machine), error)
     }
@@ -202,9 +217,11 @@ export class PeerConnections {
     const forget = (): void => {
       if (this.#callStreams.get(machine) === opening) this.#callStreams.delete(machine)
     }
-    const retryAtMs = this.#options.clock.monotonicMs() + attemptEveryMs
+    const { methods, clock } = this.#options
+    const options = { methods, clock, silenceMsMax: silenceLimitsMs.opened, onClose: forget }
+    const retryAtMs = clock.monotonicMs() + attemptEveryMs
     const opening = connecting.then(
-      (handshake) => new CallStream(handshake, this.#options.methods, this.#options.clock, forget),
+      (handshake) => new CallStream(handshake, options),
       (cause: unknown) => {
         forget()
         const error = unreachableError(this.#addressText(machine), cause)
@@ -232,7 +249,7 @@ export class PeerConnections {
 
   /**
    * The machine has just connected from `remoteAddress`. If the kept call stream goes to another address,
-   * that address may be gone, and nothing would tell this side for `silentAfterMs` (`calls.ts`). So the next
+   * that address may be gone, and nothing would tell this side for `silenceLimitsMs.opened`. So the next
    * call opens a new stream. The old one closes when its last request has ended.
    */
   async #replaceOutdatedStream(machine: string, remoteAddress: string): Promise<void> {
@@ -344,9 +361,15 @@ export class PeerConnections {
       return
     }
     const { stream } = handshake
-    const calls = new CallStream(handshake, this.#options.methods, this.#options.clock, () => {
-      this.#accepted.delete(calls)
-      if (stream.endedByPeer) this.#options.onPeerEnded?.(stream.peer)
+    const { methods, clock, onPeerEnded } = this.#options
+    const calls = new CallStream(handshake, {
+      methods,
+      clock,
+      silenceMsMax: silenceLimitsMs.accepted,
+      onClose: () => {
+        this.#accepted.delete(calls)
+        if (stream.endedByPeer) onPeerEnded?.(stream.peer)
+      },
     })
     this.#accepted.add(calls)
   }

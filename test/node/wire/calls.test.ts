@@ -62,6 +62,7 @@ async function connectedPeers(methods: CallMethods) {
   const caKey = await crypto.generateKey()
   const lifetime = { notBeforeMs: 0, notAfterMs: 4e12 }
   const caCertificatePem = await crypto.createCaCertificate(caKey, { clusterId, ...lifetime })
+  const clocks = new Map<string, SimulatedClock>()
   const make = async (
     host: string,
     machineId: string,
@@ -69,6 +70,7 @@ async function connectedPeers(methods: CallMethods) {
   ): Promise<PeerConnections> => {
     const key = await crypto.generateKey()
     const clock = new SimulatedClock(time, random.fork())
+    clocks.set(host, clock)
     const certificatePem = await crypto.issueCertificate(
       { certificatePem: caCertificatePem, key: caKey },
       {
@@ -109,7 +111,21 @@ async function connectedPeers(methods: CallMethods) {
   const client = await make('10.0.0.2', 'b'.repeat(32), neverCalled)
   await time.runUntilSettled(server.listen({ host: '10.0.0.1', port: 7382 }), 100)
   const calls = await time.runUntilSettled(client.callStreamTo('a'.repeat(32)), 5000)
-  return { time, network, calls }
+  return { time, network, calls, client, clocks }
+}
+
+/** The process on `host` handles no timer and reads no socket for `ms`. */
+async function stall(
+  { time, network, clocks }: Awaited<ReturnType<typeof connectedPeers>>,
+  host: string,
+  ms: number,
+): Promise<void> {
+  clocks.get(host)?.pause()
+  network.pauseHost(host)
+  await time.runFor(ms)
+  clocks.get(host)?.resume()
+  network.resumeHost(host)
+  await time.runFor(1000)
 }
 
 t.test('a call is answered, or fails with the error code of the other side', async (t) => {
@@ -206,6 +222,24 @@ t.test('a peer that loses power is noticed without a FIN; its calls end as unkno
   t.equal(calls.closed, true)
 })
 
+t.test('a machine that stalls for seconds keeps the connection that it has opened', async (t) => {
+  const peers = await connectedPeers(neverCalled)
+  await stall(peers, '10.0.0.2', 5000)
+  t.notOk(peers.calls.closed)
+})
+
+t.test('a transfer continues after its source has stalled for seconds', async (t) => {
+  const peers = await connectedPeers(neverCalled)
+  const { time, network, calls, client } = peers
+  const transfer = await time.runUntilSettled(client.openTransferTo('a'.repeat(32)), 5000)
+  await stall(peers, '10.0.0.1', 5000)
+  t.notOk(transfer.closed)
+  t.ok(calls.closed, 'other calls fail over to the next machine')
+  network.powerOff('10.0.0.1')
+  await time.runFor(20_000)
+  t.ok(transfer.closed, 'a transfer ends too when its source is gone')
+})
+
 t.test('a machine that receives a long answer is not silent meanwhile', async (t) => {
   const random = new SeededRandom(12)
   const time = new SimulatedTime(random.fork())
@@ -224,7 +258,7 @@ t.test('a machine that receives a long answer is not silent meanwhile', async (t
   const handshake = { stream, hello: {}, attach } as unknown as ConstructorParameters<
     typeof CallStream
   >[0]
-  const calls = new CallStream(handshake, neverCalled, clock, () => undefined)
+  const calls = new CallStream(handshake, { methods: neverCalled, clock, silenceMsMax: 1200 })
   // A part of a frame every 50 ms. The peer's own pings wait behind this frame, so no pong answers them.
   const frame = encodeFrame(0, new Uint8Array(100_000))
   for (let part = 0; part < 40; part += 1) {
