@@ -38,6 +38,29 @@ const groups = [
     processes: 1,
     paths: ['test/planted/', 'test/sim/seeds'],
   },
+  // No other test may create a mount namespace meanwhile: its copy of a mount would keep the disk in use.
+  {
+    name: 'real disks',
+    isUnit: false,
+    processes: cores,
+    paths: ['test/daemon/disk-setup', 'test/platform/block-devices'],
+  },
+  {
+    name: 'network namespaces',
+    isUnit: false,
+    processes: cores + 1,
+    paths: [
+      'test/tools/image/addresses',
+      'test/tools/image/downloads',
+      'test/tools/image/initramfs-disk',
+      'test/node/boot/wake',
+      'test/platform/address-probe',
+      'test/platform/datagrams',
+      'test/regressions/laptops-of-another-network',
+      'test/regressions/port-in-use',
+      'test/regressions/rack-switched-on-together',
+    ],
+  },
   // These need root and Debian packages. They often wait for deadlines, so there are more processes than cores.
   // The longest files come first, so that none of them runs alone at the end.
   {
