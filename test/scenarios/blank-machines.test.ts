@@ -10,7 +10,7 @@ import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
 import type { PendingMachine } from '../../src/node/api/answers.ts'
-import { serialLog } from '../../src/tools/rack/blank.ts'
+import { emulationArguments, serialLog } from '../../src/tools/rack/blank.ts'
 import { importImage } from '../../src/tools/rack/demo/blank-steps.ts'
 import { runScript } from '../../src/tools/rack/demo/scripts.ts'
 import { jangada, readyMachines } from '../../src/tools/rack/demo/expected-state.ts'
@@ -53,7 +53,12 @@ await new Promise<void>((resolve) => {
 })
 
 const bootHost = 'n2'
-await bringUpCluster(rack, { bootLink: 'eth0', bootHosts: [bootHost], admission: 'sticky' })
+await bringUpCluster(rack, {
+  bootLink: 'eth0',
+  bootHosts: [bootHost],
+  admission: 'sticky',
+  kernelArguments: emulationArguments,
+})
 await importImage(rack, bootHost)
 const apiToken = (await jangada(rack, 'n1', 'token', '--scope', 'admin')).trim()
 const endpoint = `https://${nodeAddress}:7381`
@@ -85,7 +90,8 @@ await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', asy
     // From here on, the boot is the same as with BIOS, which the next test covers.
     await rack.blankDown(name)
   }
-  await Promise.all(blanksWithUefi.map(bootUntilKernelRuns))
+  // One at a time, because each takes a whole processor from the tests beside this one.
+  for (const machine of blanksWithUefi) await bootUntilKernelRuns(machine)
 })
 
 await t.test(

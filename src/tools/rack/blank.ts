@@ -29,6 +29,12 @@ const startTimeoutMs = 60_000
  */
 const processorShare = 4
 
+/**
+ * Kernel arguments that make an emulated machine faster. With random addresses, QEMU translates each library again for
+ * every process. The mitigations protect against flaws that an emulated processor does not have.
+ */
+export const emulationArguments = ['norandmaps', 'mitigations=off'] as const
+
 export const serialLog = (rack: RackSpec, blank: string): string =>
   path.join(rackPaths(rack.stateDir).blank(blank), 'serial.log')
 

@@ -3,6 +3,7 @@ import { readFile, stat, writeFile } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import path from 'node:path'
 import type { StatusReport } from '../../../node/api/answers.ts'
+import { emulationArguments } from '../blank.ts'
 import { bringUpCluster } from '../cluster.ts'
 import { containerStart } from '../engine.ts'
 import { rackDown, rackUp } from '../lifecycle.ts'
@@ -48,6 +49,7 @@ export const kernelArguments = [
   `systemd.setenv=DOCKER_OPTS=--insecure-registry=${lanPrefix}.0/${lanPrefixBits}`,
   // Each started service appears on the serial line, so that a slow boot shows progress.
   'systemd.show_status=true',
+  ...emulationArguments,
 ]
 
 export async function buildBinary(logFile: string): Promise<string> {
