@@ -53,20 +53,16 @@ const openResources = () => process.getActiveResourcesInfo()
 /** What is open after the first file: the channel to the parent, and what tap keeps open. */
 let baseline
 
-function failOnStall(test) {
-  const restartLimit = test.setTimeout.bind(test, stallMs)
-  // The limit that a file sets is a total time, for runs of this file alone.
-  test.setTimeout = restartLimit
-  test.on('assert', restartLimit)
-  restartLimit()
-}
-
 async function runFile(file) {
+  const stallTimer = setTimeout(() => testOfFile.timeout({ expired: file }), stallMs).unref()
   await root.test(file, { timeout: 0 }, async (test) => {
     testOfFile = test
-    failOnStall(test)
+    // The limit that a file sets is a total time, for running this file with node alone.
+    test.setTimeout = () => undefined
+    test.on('assert', () => stallTimer.refresh())
     await import(pathToFileURL(inRoot(file)).href)
   })
+  clearTimeout(stallTimer)
   // tap lets the process end although the channel to the parent is open. So keep the process running.
   process.channel.ref()
   baseline ??= openResources()
@@ -81,8 +77,17 @@ async function runFile(file) {
   process.exit(1)
 }
 
+/** Lets the process end. The first file of a process sets the baseline, so its leaks show only now. */
+function finish() {
+  process.disconnect()
+  setTimeout(() => {
+    process.stderr.write(`${testOfFile?.name} has left something open: ${openResources()}\n`)
+    process.exit(1)
+  }, closingMsMax).unref()
+}
+
 process.on('message', ({ file }) => {
-  if (file === undefined) process.disconnect()
+  if (file === undefined) finish()
   else void runFile(file).then(() => process.send('next'))
 })
 process.send('next')

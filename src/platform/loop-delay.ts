@@ -12,8 +12,8 @@ export interface LoopDelay {
 }
 
 /**
- * Each sample wakes the process, so a shorter interval makes an idle node more expensive. A measured delay is too
- * short by at most this interval, which is a seventh of the shortest election timeout.
+ * Each sample wakes the process, so a shorter interval makes an idle node more expensive. Stalls below this interval
+ * may be missed. They cannot cause an election, because the shortest election timeout is seven times as long.
  */
 const resolutionMs = 20
 /**
