@@ -5,7 +5,13 @@
 import path from 'node:path'
 import t from 'tap'
 import type { StatusReport } from '../../src/node/api/answers.ts'
-import { bringUpCluster, clusterStateDir, jangadaPath } from '../../src/tools/rack/cluster.ts'
+import {
+  bringUpCluster,
+  clusterStateDir,
+  jangadaPath,
+  nodeService,
+  startNode,
+} from '../../src/tools/rack/cluster.ts'
 import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
 import {
   examplesDirectory,
@@ -16,7 +22,7 @@ import {
   votersOf,
 } from '../../src/tools/rack/demo/expected-state.ts'
 import { statusOf } from '../../src/tools/rack/demo/view.ts'
-import { waitForEvent, restartNode, startRack, unitsOn } from './rack-fixture.ts'
+import { waitForEvent, startRack, unitsOn } from './rack-fixture.ts'
 
 t.setTimeout(600_000)
 
@@ -80,8 +86,11 @@ async function requireNothingMoved(
 await t.test('the machines get new addresses one after the other, and each can lead', async (t) => {
   await setAddresses('n1', '10.77.0.101')
   await waitForAddresses('n2', ['10.77.0.101', '10.77.0.2', '10.77.0.3'])
+  // The node stops before the change. After it, the node would have 750 ms to reconnect and announce its stop, which is
+  // too short on a busy computer. test/sim/addresses.test.ts covers that order.
+  await rack.stopService('n2', nodeService)
   await setAddresses('n2', '10.77.0.102')
-  await restartNode(rack, 'n2', 'TERM')
+  await startNode(rack, 'n2')
   await waitForAddresses('n3', ['10.77.0.101', '10.77.0.102', '10.77.0.3'])
   for (const host of hosts) {
     const { leader } = await statusOf(rack, 'n3')

@@ -1,4 +1,5 @@
 /** A rack with a cluster for a test, and helpers to check it. */
+import { mkdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { Test } from 'tap'
 import type { StatusReport } from '../../src/node/api/answers.ts'
@@ -7,6 +8,7 @@ import {
   bringUpCluster,
   type ClusterOptions,
   clusterStateDir,
+  nodeService,
 } from '../../src/tools/rack/cluster.ts'
 import {
   exampleFiles,
@@ -21,11 +23,12 @@ import { supervisorDir } from '../../src/tools/rack/host-init.ts'
 import { rackDown, type RackOptions, rackUp } from '../../src/tools/rack/lifecycle.ts'
 import { findLeftovers, snapshotSystem } from '../../src/tools/rack/leftovers.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { orUndefined, until } from '../../src/tools/rack/until.ts'
 import { rackDependencies } from '../tools/rack/dependencies.ts'
 
 export const deps = rackDependencies()
 const binary = path.join(import.meta.dirname, '../../dist/jangada')
+const savedLogLines = 2000
 
 export interface RackTestOptions {
   readonly hosts: number
@@ -34,20 +37,34 @@ export interface RackTestOptions {
 }
 
 /**
- * Creates a rack for this process and removes it at the end of `t`. Throws if anything of the rack remains.
+ * Creates a rack for this process and removes it at the end of `t`. Throws if anything of the rack remains. If `t`
+ * has failed, the logs are saved first.
  */
 export async function startRack(t: Test, options: RackTestOptions): Promise<Rack> {
   const name = `s${process.pid}`
   const before = await snapshotSystem({ name })
+  let rack: Rack | undefined
   t.teardown(async () => {
+    if (rack !== undefined && !t.passing()) await saveLogs(rack, path.basename(t.name))
     await rackDown(deps, { name })
     const leftovers = findLeftovers(before, await snapshotSystem({ name }))
     if (leftovers.length > 0) throw new Error(`left behind: ${JSON.stringify(leftovers)}`)
   })
   const { hosts, blanks = 0, cluster } = options
-  const rack = await rackUp(deps, { name, hosts, blanks, binary })
+  rack = await rackUp(deps, { name, hosts, blanks, binary })
   if (cluster !== undefined) await bringUpCluster(rack, cluster)
   return rack
+}
+
+/** Copies the logs of the nodes and of the blank machines to `.cache/failed-racks/TEST`. */
+async function saveLogs(rack: Rack, test: string): Promise<void> {
+  const directory = path.join(import.meta.dirname, '../../.cache/failed-racks', test)
+  await mkdir(directory, { recursive: true })
+  for (const { name } of [...rack.spec.hosts, ...rack.spec.blanks]) {
+    const log = await orUndefined(rack.logs(name, nodeService, savedLogLines))
+    if (log !== undefined) await writeFile(path.join(directory, `${name}.log`), log)
+  }
+  process.stderr.write(`${test}: the logs of its machines are in ${directory}\n`)
 }
 
 /**

@@ -84,7 +84,12 @@ async function joinToken(
   return token
 }
 
-async function startNode(rack: Rack, host: string, options: ClusterOptions): Promise<void> {
+/** Starts `jangada up` as a service on a host that has joined the cluster. Resolves when the node answers. */
+export async function startNode(
+  rack: Rack,
+  host: string,
+  options: ClusterOptions = {},
+): Promise<void> {
   const { bootLink, bootHosts, kernelArguments, metadata } = options
   const isBootHost = bootLink !== undefined && (bootHosts?.includes(host) ?? true)
   const kernelOptions = (kernelArguments ?? []).flatMap((word) => ['--kernel-argument', word])
