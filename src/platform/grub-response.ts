@@ -3,8 +3,9 @@ import { ServerResponse } from 'node:http'
 import type { IncomingMessage, OutgoingHttpHeader, OutgoingHttpHeaders } from 'node:http'
 
 /**
- * Spells `Content-Length` with capital letters. HTTP ignores the case of names, but GRUB takes an answer for empty if it
- * does not find the length in this spelling. fastify writes all names in lower case.
+ * Spells `Content-Length` with capital letters. HTTP ignores the case of names, but GRUB cannot read a response if it
+ * does not find the length in this spelling (findings/grub-ignores-lower-case-http-headers.sh). fastify writes all
+ * names in lower case.
  */
 export class GrubResponse<
   Request extends IncomingMessage = IncomingMessage,
