@@ -19,7 +19,7 @@ const cores = 2
 /**
  * The groups run one after another. A group's `paths` are the first characters of the paths of its files, and the
  * files start in this order. A file that fits several groups belongs to the last of them. `npm run test:unit` runs
- * only the groups with `isUnit`. `runInWorkers` explains `processes` and `isolate`.
+ * only the groups with `isUnit`. `runInWorkers` explains the other options.
  */
 const groups = [
   { name: 'parts', isUnit: true, processes: cores, paths: ['test/'] },
@@ -38,12 +38,19 @@ const groups = [
     processes: 1,
     paths: ['test/planted/', 'test/sim/seeds'],
   },
-  // No other test may create a mount namespace meanwhile: its copy of a mount would keep the disk in use.
+  // These mount loop devices. A mount namespace that another test creates meanwhile would get a copy of such a
+  // mount, and keep the device in use. So the mounts are private.
   {
     name: 'real disks',
     isUnit: false,
-    processes: cores,
-    paths: ['test/daemon/disk-setup', 'test/platform/block-devices'],
+    processes: cores + 1,
+    ownMounts: true,
+    paths: [
+      'test/node/replica/disk-failures',
+      'test/daemon/disk-setup',
+      'test/platform/block-devices',
+      'test/tools/offline/recover-fails',
+    ],
   },
   {
     name: 'network namespaces',
@@ -80,14 +87,19 @@ const groups = [
       'test/systemd/',
       'test/contract/containers',
       'test/contract/docker-run',
-      'test/node/replica/disk-failures',
       'test/platform/container-firewall',
       'test/scripts/set-up',
-      'test/tools/offline/recover-fails',
     ],
   },
-  // This test compares the start time of the binary with that of an empty program, so nothing runs beside it.
-  { name: 'the binary', isUnit: false, processes: 1, paths: ['test/e2e/'] },
+  // Nothing runs beside these. A machine with a new address has one second to connect again, and the start time of
+  // the binary is compared with that of an empty program.
+  {
+    name: 'tests that need idle processors',
+    isUnit: false,
+    processes: 1,
+    isolate: true,
+    paths: ['test/scenarios/addresses', 'test/e2e/'],
+  },
 ]
 
 const positionIn = ({ paths }, file) => paths.findIndex((start) => file.startsWith(start))
@@ -106,8 +118,8 @@ await runMain(async () => {
   const isUnitOnly = process.argv.includes('--unit')
   const files = testFiles(filters).filter((name) => !isUnitOnly || groupOf(name).isUnit)
   if (files.length === 0) throw new UserError('no test file has a path that contains a filter')
-  const report = new TestReport(inRoot('.cache/test.log'))
   await setUp({ machine: !isUnitOnly })
+  const report = new TestReport(inRoot('.cache/test.log'))
   if (files.some((name) => !groupOf(name).isUnit)) await buildBinary()
 
   for (const group of groups) {

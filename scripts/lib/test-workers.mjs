@@ -20,23 +20,26 @@ const env = {
 }
 // Most objects of a simulation soon become garbage. With a large young generation, V8 collects them less
 // often.
-const args = ['--max-semi-space-size=32', inRoot('scripts/lib/test-worker.mjs')]
+const command = [pinnedNode, '--max-semi-space-size=32', inRoot('scripts/lib/test-worker.mjs')]
+/** The variable tells test/support/loop-disk.ts that the namespace exists. */
+const inOwnMounts = ['unshare', '--mount', '--propagation=private', 'env', 'JANGADA_TEST_OWN_MOUNTS=1']
 
 /** True for the exit codes after SIGHUP, SIGINT and SIGTERM, which `run` forwards. */
 export const isInterrupted = (code) => [129, 130, 143].includes(code)
 
 /**
  * Calls `onFile` with the result of each file, and resolves to the exit codes of the processes. `processes` run at the
- * same time. With `isolate`, each file gets a new process.
+ * same time. With `isolate`, each file gets a new process. With `ownMounts`, each process has a private mount
+ * namespace, which needs root.
  */
-export async function runInWorkers(files, { processes, isolate = false }, onFile) {
+export async function runInWorkers(files, { processes, isolate, ownMounts }, onFile) {
   const remainingFiles = [...files]
   const codes = []
   const work = async () => {
     // A test file that ends its process has failed. Another process runs the remaining files.
     while (remainingFiles.length > 0) {
       const queue = isolate ? remainingFiles.splice(0, 1) : remainingFiles
-      const code = await runWorker(() => queue.shift(), onFile)
+      const code = await runWorker(() => queue.shift(), onFile, ownMounts)
       codes.push(code)
       if (isInterrupted(code)) remainingFiles.length = 0
     }
@@ -45,7 +48,7 @@ export async function runInWorkers(files, { processes, isolate = false }, onFile
   return codes
 }
 
-async function runWorker(next, onFile) {
+async function runWorker(next, onFile, ownMounts) {
   const unreported = new Set()
   const reader = new TapReader((file) => {
     unreported.delete(file.name)
@@ -63,7 +66,8 @@ async function runWorker(next, onFile) {
     silenceTimer?.refresh()
     reader.line(line)
   }
-  const code = await run(pinnedNode, args, {
+  const [program, ...args] = ownMounts ? [...inOwnMounts, ...command] : command
+  const code = await run(program, args, {
     signals: true,
     inheritStderr: true,
     onLine,
