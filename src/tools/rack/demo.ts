@@ -96,7 +96,7 @@ async function runBlankSteps(steps: Steps, rack: Rack, image: RunningScript): Pr
     const joined = await bootBlank(steps, rack, blankName)
     const seconds = Math.round((rack.clock.monotonicMs() - startMs) / 1000)
     steps.showResult(
-      `Booted ${blankName}, a virtual machine without a disk, over the network. ` +
+      `Booted ${blankName}, a virtual machine with UEFI and no disk, over the network. ` +
         `It joined after ${seconds} s.`,
     )
     return joined

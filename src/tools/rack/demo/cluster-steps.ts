@@ -63,7 +63,8 @@ export async function startHosts(
   deps: RackDependencies,
   { name, blank }: { readonly name: string; readonly blank: boolean },
 ): Promise<Rack> {
-  const blanks = blank ? [{ cpus: Math.min(blankCpusMax, availableParallelism()) }] : []
+  const cpus = Math.min(blankCpusMax, availableParallelism())
+  const blanks = blank ? [{ cpus, firmware: 'uefi' } as const] : []
   const rack = await rackUp(deps, { name, blanks, binary: binaryFile, hosts: hostCount })
   const { hosts } = await rack.ls()
   const engines = new Set(hosts.map(({ engineId }) => engineId))
