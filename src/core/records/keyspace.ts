@@ -2,6 +2,7 @@
 import { generation, type Generation } from '../../base/ids.ts'
 import { recordKind, type Stored } from './record.ts'
 import * as schemas from './schemas.ts'
+import { upgradedSchema, upgradeSchema } from './upgrade-schemas.ts'
 
 export const systemPrefix = '/jangada/'
 
@@ -68,13 +69,13 @@ export const bootFiles = defineRecords<typeof schemas.bootFilesSchema, [machineI
   'boot-files',
   schemas.bootFilesSchema,
 )
-export const upgrades = defineRecords<typeof schemas.upgradeSchema, [name: 'current']>(
+export const upgrades = defineRecords<typeof upgradeSchema, [name: 'current']>(
   'upgrade',
-  schemas.upgradeSchema,
+  upgradeSchema,
 )
-export const upgradedMachines = defineRecords<typeof schemas.upgradedSchema, [machineId: string]>(
+export const upgradedMachines = defineRecords<typeof upgradedSchema, [machineId: string]>(
   'upgraded',
-  schemas.upgradedSchema,
+  upgradedSchema,
 )
 export const admissions = defineRecords<typeof schemas.admissionSchema, [machineId: string]>(
   'admissions',

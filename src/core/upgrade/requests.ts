@@ -1,6 +1,6 @@
 /** Decides how the requests of operators change the record of the upgrade, or refuses them with the next step. */
 import { JangadaError } from '../../base/errors.ts'
-import type { Release, UpgradeRecord } from '../records/schemas.ts'
+import type { Release, UpgradeRecord } from '../records/upgrade-schemas.ts'
 
 export interface UpgradeConditions {
   /** The feature level of the cluster. */

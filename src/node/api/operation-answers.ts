@@ -1,5 +1,6 @@
 /** The types of answers for operators: settings, machines that leave, units that move. */
-import type { MachineRecord, UpgradeRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { UpgradeRecord } from '../../core/records/upgrade-schemas.ts'
 import type { AuditEntry } from '../audit/audit-entry.ts'
 import type { Amounts, Listing } from './answers.ts'
 

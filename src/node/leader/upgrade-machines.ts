@@ -1,10 +1,6 @@
 /** The machines as `core/upgrade` needs them. */
-import type {
-  MachineRecord,
-  MemberRecord,
-  UpgradedRecord,
-  UpgradeRecord,
-} from '../../core/records/schemas.ts'
+import type { MachineRecord, MemberRecord } from '../../core/records/schemas.ts'
+import type { UpgradedRecord, UpgradeRecord } from '../../core/records/upgrade-schemas.ts'
 import type { UpgradeMachine } from '../../core/upgrade/next-step.ts'
 import type { MemberReport, QuorumReport } from './quorum-report.ts'
 

@@ -6,13 +6,8 @@ import { assertNever } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
 import { machineId, type MachineId } from '../../base/ids.ts'
 import { cutText } from '../../base/text.ts'
-import {
-  type MachineRecord,
-  type MemberRecord,
-  textMax,
-  type UpgradedRecord,
-  type UpgradeRecord,
-} from '../../core/records/schemas.ts'
+import { type MachineRecord, type MemberRecord, textMax } from '../../core/records/schemas.ts'
+import type { UpgradedRecord, UpgradeRecord } from '../../core/records/upgrade-schemas.ts'
 import { machines, members, upgradedMachines, upgrades } from '../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'
 import type { Operation } from '../../core/store/types.ts'

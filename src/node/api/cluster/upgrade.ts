@@ -10,7 +10,7 @@ import {
   upgradedMachines,
   upgrades,
 } from '../../../core/records/keyspace.ts'
-import type { UpgradeRecord } from '../../../core/records/schemas.ts'
+import type { UpgradeRecord } from '../../../core/records/upgrade-schemas.ts'
 import { sortForUpgrade } from '../../../core/upgrade/next-step.ts'
 import {
   acceptUpgrade,

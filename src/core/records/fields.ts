@@ -1,0 +1,11 @@
+/** The types of fields that many records have. */
+import * as Type from 'typebox'
+
+export const version = Type.Literal(1)
+/** The longest text that most fields of records may hold, in characters. */
+export const textMax = 1024
+export const text = Type.String({ maxLength: textMax })
+export const timeMs = Type.Number({ minimum: 0 })
+export const count = Type.Integer({ minimum: 0 })
+export const hexId = Type.String({ pattern: '^[0-9a-f]{32}$' })
+export const digest = Type.String({ pattern: '^[0-9a-f]{64}$' })

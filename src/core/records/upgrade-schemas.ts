@@ -1,0 +1,60 @@
+/** The schemas of the records of upgrades. The rules of `schemas.ts` apply. */
+import * as Type from 'typebox'
+import { count, digest, hexId, text, timeMs, version } from './fields.ts'
+
+const releaseSchema = Type.Object({
+  /** Of the `jangada` binary. */
+  sha256: digest,
+  size: count,
+  version: text,
+  /** The highest feature level that the binary knows. */
+  featureLevel: count,
+})
+export type Release = Type.Static<typeof releaseSchema>
+
+/** `/jangada/upgrade/current`: the last upgrade. The leader carries it on. */
+export const upgradeSchema = Type.Object({
+  v: version,
+  /** The release that all machines get. */
+  to: releaseSchema,
+  /** The release from before. `jangada upgrade back` exchanges the two. */
+  from: releaseSchema,
+  /** The upgrade returns to the earlier release. */
+  isBack: Type.Optional(Type.Literal(true)),
+  state: Type.Union([
+    Type.Literal('running'),
+    /** By an operator. */
+    Type.Literal('paused'),
+    /** A machine could not be upgraded. No other machine is touched until an operator continues. */
+    Type.Literal('failed'),
+    Type.Literal('done'),
+  ]),
+  /** Why the upgrade waits or has failed; empty while it makes progress. */
+  reason: text,
+  /** The machine whose turn it is. */
+  machine: Type.Optional(hexId),
+  /** Rises when an operator continues. A machine that has failed tries again only with a higher number. */
+  attempt: count,
+  /** Machines that were lost when an operator last continued. They get the release when they come back. */
+  absent: Type.Array(hexId, { maxItems: 4096 }),
+  /** The machine that got the binary from the operator. */
+  source: hexId,
+  /** The time between two machines, in which problems of the new release can show. */
+  intervalMs: count,
+  /**
+   * Until then, the feature level does not rise after the upgrade, so that the machines can return to the earlier
+   * release. Absent while the upgrade is not complete.
+   */
+  backUntilMs: Type.Optional(timeMs),
+  startedMs: timeMs,
+})
+export type UpgradeRecord = Type.Static<typeof upgradeSchema>
+
+/** `/jangada/upgraded/MACHINE`: the release that an upgrade has brought to the machine. */
+export const upgradedSchema = Type.Object({
+  v: version,
+  machine: hexId,
+  sha256: digest,
+  atMs: timeMs,
+})
+export type UpgradedRecord = Type.Static<typeof upgradedSchema>
