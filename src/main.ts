@@ -123,6 +123,8 @@ async function environment(): Promise<CliEnvironment> {
         (await readProgramInfo(path.resolve(file))).version
       return { sha256, readVersion }
     },
+    readImageManifest: async (file) =>
+      (await import('./tools/image/read-manifest.ts')).readImageManifest(file),
     imageBuild,
     imagePack: async (options) => (await import('./tools/image/pack.ts')).packImage(options),
     offline,

@@ -85,6 +85,10 @@ export function parseImageManifest(text: string): ImageManifest {
   }
 }
 
+/** The digest of the root image, by which a machine tells which image it runs. Undefined for another system. */
+export const rootImageOf = ({ files, joins }: ImageManifest): string | undefined =>
+  joins === false ? undefined : files.find(({ name }) => name === 'root.squashfs')?.sha256
+
 /** The arguments of an image with the URL of each file in place of `{{NAME}}`. */
 export const withFileUrls = (
   bootArguments: string,

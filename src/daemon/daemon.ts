@@ -6,7 +6,6 @@ import { isJangadaError, type JangadaError } from '../base/errors.ts'
 import { checkAndRecordHardware } from '../node/enrol/hardware.ts'
 import type { IdentityFiles } from '../node/enrol/identity-files.ts'
 import { systemClock } from '../platform/clock.ts'
-import { runCommand } from '../platform/commands.ts'
 import { exitInTime } from '../platform/exit-deadline.ts'
 import { raisePriority, nameProcess, systemHost } from '../platform/host.ts'
 import { shortenCollectionsOfLargeHeap } from '../platform/large-heap.ts'
@@ -18,7 +17,13 @@ import { applyCloudConfig } from './cloud-config.ts'
 import type { UpConfig } from './config.ts'
 import { readDiskReport } from './disk-report.ts'
 import { waitForDiskRequest } from './disk-request.ts'
-import { bootArguments, isStateDurable, kernelArgument, machineFacts } from './machine.ts'
+import {
+  bootArguments,
+  isStateDurable,
+  kernelArgument,
+  machineFacts,
+  rebootMachine,
+} from './machine.ts'
 import {
   joinWithBootArguments,
   joinCluster,
@@ -35,7 +40,6 @@ const identityCheckMs = 500
 const addressRetryMs = 500
 /** Long enough for an operator to log in and read why the disk is not used. */
 const diskRetryMs = 5 * 60_000
-const restartMsMax = 60_000
 /** How long a machine with its state on a disk waits for a new cloud-config before it applies the stored one. */
 const cloudConfigMsMax = 30_000
 
@@ -126,8 +130,7 @@ async function waitForIdentity(
       next: 'the machine restarts in five minutes, to try the network and the disk again',
     })
     const found = await pollForIdentity(read, clock, signal, diskRetryMs)
-    if (found === undefined && !signal.aborted)
-      await runCommand('systemctl', ['reboot'], { timeoutMs: restartMsMax })
+    if (found === undefined && !signal.aborted) await rebootMachine()
     return found
   }
   log.info('this machine does not belong to a cluster yet', {

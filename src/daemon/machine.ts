@@ -2,6 +2,7 @@
 import { JangadaError } from '../base/errors.ts'
 import { mountPointOf } from '../core/conditions/mount-missing.ts'
 import type { MachineFacts } from '../node/enrol/messages.ts'
+import { runCommand } from '../platform/commands.ts'
 import { networkLinks, sourceAddressTo } from '../platform/datagrams.ts'
 import { readTextIfExists } from '../platform/file-tree.ts'
 import { localAddresses, systemHost } from '../platform/host.ts'
@@ -9,6 +10,8 @@ import { systemState } from '../platform/systemd.ts'
 import type { Link } from '../ports/datagrams.ts'
 import type { MachineConfig } from './config.ts'
 import { readDisks } from './disk-report.ts'
+
+const rebootRequestMsMax = 60_000
 
 export const findLink = (name: string): Link | undefined =>
   networkLinks().find((link) => link.name === name)
@@ -104,6 +107,11 @@ export function isOnDisk(mountInfo: string, directory: string): boolean {
   }
   const point = mountPointOf(directory, sources.keys()) ?? '/'
   return sources.get(point)?.startsWith('/dev/') ?? false
+}
+
+/** Resolves when systemd has begun to shut the machine down. Rejects with JGD_COMMAND_FAILED. */
+export async function rebootMachine(): Promise<void> {
+  await runCommand('systemctl', ['reboot'], { timeoutMs: rebootRequestMsMax })
 }
 
 /** True while systemd shuts the whole machine down; false without systemd. */

@@ -16,8 +16,11 @@ import { BootTimeline } from '../node/boot/boot-timeline.ts'
 import type { BootRoutes } from '../node/boot/http.ts'
 import { wakeMachine } from '../node/boot/wake.ts'
 import type { ExecPeer } from '../node/agent/exec-relay.ts'
-import { ClusterCore } from '../node/cluster-core.ts'
+import { ClusterCore, type ClusterCoreOptions } from '../node/cluster-core.ts'
 import { type IdentityFiles, readPeers } from '../node/enrol/identity-files.ts'
+import { storedImages } from '../node/disk-boot/slot-images.ts'
+import type { SlotUpdates } from '../node/disk-boot/slot-updates.ts'
+import { MachineReboot } from '../node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
 import { upgradeSilenceMs } from '../node/upgrade/trial.ts'
 import type { CallMethods } from '../node/wire/calls.ts'
@@ -53,12 +56,18 @@ import type { Log } from '../ports/log.ts'
 import { type BootServiceOptions, imageImport, openAssets, openBootService } from './boot.ts'
 import type { UpConfig } from './config.ts'
 import { maintainContainerFirewall } from './container-firewall.ts'
-import { maintainDiskBoot } from './disk-boot.ts'
+import { maintainDiskBoot, openBootSlots } from './disk-boot.ts'
 import { FencerClient } from './fencer-client.ts'
 import { NodeForwarder } from './forward.ts'
 import { readDisks } from './disk-report.ts'
 import { reportDisk } from './disk-request.ts'
-import { findLink, isShuttingDown, isStateDurable, kernelArgument } from './machine.ts'
+import {
+  findLink,
+  isShuttingDown,
+  isStateDurable,
+  kernelArgument,
+  rebootMachine,
+} from './machine.ts'
 import { dhcpSubnetsOf, followNodeNetwork } from './node-network.ts'
 import type { InstalledProgram } from './program.ts'
 import { readSavedAddress, readSavedName, openStateDirectory } from './membership.ts'
@@ -141,6 +150,11 @@ export class RunningNode {
   #stopping: string | undefined
   readonly #program: InstalledProgram | undefined
   #upgrade: MachineUpgrade | undefined
+  /** The digest of the root image; undefined on a machine with an installed system. */
+  #rootImage: string | undefined
+  #reboot: MachineReboot | undefined
+  /** Undefined while the node starts. Resolves to undefined on a machine without boot slots. */
+  #bootSlots: Promise<SlotUpdates | undefined> | undefined
 
   /** `program` is undefined in a checkout. */
   constructor(
@@ -172,6 +186,7 @@ export class RunningNode {
     const nodeForwarder = this.#createNodeForwarder(audit)
     const { bootId } = await this.#host.facts()
     const upgrade = this.#createUpgrade(disk, bootId)
+    this.#reboot = this.#createReboot(bootId)
     const core = new ClusterCore({
       clusterId: this.#files.clusterId,
       machineId: this.#files.machineId,
@@ -191,7 +206,7 @@ export class RunningNode {
       log: this.#log,
       metrics: metricsRegistry.metrics,
       methods: this.#methods(nodeForwarder),
-      ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),
+      ...this.#ownUpgrades(),
       onFatal: (reason) => this.#exitAfterFailure(reason),
     })
     this.#core = core
@@ -234,9 +249,35 @@ export class RunningNode {
     return this.#upgrade
   }
 
+  #createReboot(bootId: string): MachineReboot | undefined {
+    if (this.#rootImage === undefined) return undefined
+    const storeBootSlot = async (rootImage: string): Promise<boolean> => {
+      if (this.#bootSlots === undefined) return false
+      return (await this.#bootSlots)?.prepare(rootImage) ?? true
+    }
+    return new MachineReboot({
+      system: { storeBootSlot, reboot: rebootMachine },
+      bootId,
+      agent: () => this.#agent,
+      clock: this.#clock,
+      log: this.#log,
+      signal: this.#stopController.signal,
+    })
+  }
+
+  /** The leader upgrades its own machine without a connection. */
+  #ownUpgrades(): Pick<ClusterCoreOptions, 'upgradeOwnMachine' | 'upgradeOwnImage'> {
+    const [upgrade, reboot] = [this.#upgrade, this.#reboot]
+    return {
+      ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),
+      ...(reboot && { upgradeOwnImage: (request) => reboot.handle(request) }),
+    }
+  }
+
   async #readMachineFacts(disk: Disk): Promise<void> {
     this.#durable = await isStateDurable(this.#config.stateDirectory)
-    this.#isNetbootedWithDisk = this.#durable && (await kernelArgument('sha256')) !== undefined
+    this.#rootImage = await kernelArgument('sha256')
+    this.#isNetbootedWithDisk = this.#durable && this.#rootImage !== undefined
     this.#disks = await readDisks()
     this.#name = this.#config.name ?? (await readSavedName(disk)) ?? this.#host.hostname()
   }
@@ -432,6 +473,7 @@ export class RunningNode {
         keyHash,
         metadata: { ...this.#config.metadata },
         durable: this.#durable,
+        ...(this.#rootImage !== undefined && { rootImage: this.#rootImage }),
         ...this.#disks,
         version: version(),
         featureLevel: binaryFeatureLevel,
@@ -473,18 +515,22 @@ export class RunningNode {
     return images
   }
 
-  #maintainDiskBoot({ store }: ClusterCore, assets: Assets): void {
-    void maintainDiskBoot({
-      store,
-      assets,
-      clock: this.#clock,
-      log: this.#log,
-      signal: this.#stopController.signal,
+  #maintainDiskBoot(core: ClusterCore, assets: Assets): void {
+    if (core.isOnRestrictedWorker) {
+      this.#bootSlots = Promise.resolve(undefined)
+      return
+    }
+    const shared = { clock: this.#clock, log: this.#log, signal: this.#stopController.signal }
+    const images = storedImages(this.#files.machineId, core.store, assets)
+    this.#bootSlots = openBootSlots({
+      ...shared,
+      images: () => images,
       stateDirectory: this.#config.stateDirectory,
       clusterId: this.#files.clusterId,
       address: () => this.#address,
       networkOf: this.#networkOf,
     })
+    void maintainDiskBoot(this.#bootSlots, shared)
   }
 
   #maintainContainerFirewall({ store }: ClusterCore): void {
@@ -664,6 +710,7 @@ export class RunningNode {
       this.#agentMethods(),
       bootFileMethods(() => this.#images),
       ...(this.#upgrade === undefined ? [] : [this.#upgrade.methods()]),
+      ...(this.#reboot === undefined ? [] : [this.#reboot.methods()]),
     ]
   }
 

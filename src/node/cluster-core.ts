@@ -18,6 +18,7 @@ import type { RoleCeiling } from '../base/role-ceiling.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import { machines, members } from '../core/records/keyspace.ts'
 import type { MemberRecord } from '../core/records/schemas.ts'
+import type { MachineReport } from '../core/upgrade/image-turn.ts'
 import type { Broadcasts } from '../ports/broadcasts.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { Crypto, KeyPair } from '../ports/crypto.ts'
@@ -67,7 +68,10 @@ import { checker } from './replica/wire-schemas.ts'
 import { askForSecret, secretMethods } from './secrets/calls.ts'
 import type { SecretRequest } from './secrets/secrets.ts'
 import {
+  checkMachineReport,
   checkUpgradeAnswer,
+  type ImageRequest,
+  imageUpgradeMethod,
   type UpgradeAnswer,
   upgradeMethod,
   type UpgradeRequest,
@@ -132,6 +136,8 @@ export interface ClusterCoreOptions {
   readonly metrics: Metrics
   /** Upgrades this machine while it leads the cluster. Only some tests leave this out. */
   readonly upgradeOwnMachine?: (request: UpgradeRequest) => Promise<UpgradeAnswer>
+  /** The same for the system image. Only netbooted machines have it. */
+  readonly upgradeOwnImage?: (request: ImageRequest) => Promise<MachineReport>
   /** Further calls from other machines that this machine answers. */
   readonly methods: readonly CallMethods[]
   /**
@@ -602,6 +608,7 @@ export class ClusterCore {
       sealSecretsFor: (machine) => this.#sealSecretsFor(machine),
       encryptSecretsAgain: () => encryptSecretsAgain(this.enrol),
       upgradeMachine: (machine, request) => this.#upgradeMachine(machine, request),
+      sendImageRequest: (machine, request) => this.#sendImageRequest(machine, request),
     })
   }
 
@@ -611,6 +618,13 @@ export class ClusterCore {
       return upgradeOwnMachine(request)
     const calls = await this.connections.callStreamTo(machine)
     return checkUpgradeAnswer(await calls.call(upgradeMethod, request, upgradeTimeoutMs))
+  }
+
+  async #sendImageRequest(machine: MachineId, request: ImageRequest): Promise<MachineReport> {
+    const { machineId: ownMachineId, upgradeOwnImage } = this.#options
+    if (machine === ownMachineId && upgradeOwnImage !== undefined) return upgradeOwnImage(request)
+    const calls = await this.connections.callStreamTo(machine)
+    return checkMachineReport(await calls.call(imageUpgradeMethod, request, upgradeTimeoutMs))
   }
 
   #fail(reason: string): void {

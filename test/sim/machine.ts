@@ -33,6 +33,7 @@ import type { SimulatedNetwork } from './network.ts'
 import { simulatedHttps } from './pinned-https.ts'
 import { SimulatedProcess } from './process.ts'
 import type { SimulatedProgram } from './program.ts'
+import type { SimulatedSystem } from './running-system.ts'
 import { Counters, type LogSink } from './logs-and-metrics.ts'
 import { SimulatedSecretFiles } from './secret-files.ts'
 import type { SimulatedEndpoints } from './streams.ts'
@@ -90,6 +91,8 @@ export class SimulatedMachine {
   bootBinary: Uint8Array | undefined
   /** Only in tests of upgrades. */
   program: SimulatedProgram | undefined
+  /** Only in tests of upgrades of the system image. */
+  system: SimulatedSystem | undefined
   /** The memory that the kernel reports. */
   memory: HostMemory = {
     totalBytes: 4 * 2 ** 30,
@@ -225,6 +228,7 @@ export class SimulatedMachine {
       featureLevel: this.featureLevel,
       bootBinary: this.bootBinary,
       program: this.program,
+      system: this.system,
       loopDelayMs: () => this.loopDelayMs,
       resourceChecks: {
         memory: async () => this.memory,
@@ -316,6 +320,7 @@ export class SimulatedMachine {
     this.#hasPower = true
     this.#bootId = toHex(this.#random.bytes(8))
     this.#environment.network.powerOn(this.host)
+    this.system?.boot()
     this.engine.restart()
     this.startIfStopped()
   }

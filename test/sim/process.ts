@@ -17,6 +17,7 @@ import { ClusterCore } from '../../src/node/cluster-core.ts'
 import { type IdentityFiles, readPeers } from '../../src/node/enrol/identity-files.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
 import { newSha256 } from '../../src/platform/digest.ts'
+import { MachineReboot } from '../../src/node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../../src/node/upgrade/machine-upgrade.ts'
 import { upgradeSilenceMs } from '../../src/node/upgrade/trial.ts'
 import type { Containers } from '../../src/ports/containers.ts'
@@ -31,6 +32,7 @@ import type { Program } from '../../src/ports/program.ts'
 import type { SecretFiles } from '../../src/ports/secret-files.ts'
 import type { SimulatedClock } from './clock.ts'
 import type { MachineSpec } from './machine.ts'
+import type { SimulatedSystem } from './running-system.ts'
 import { nodeBinary, unpackPlain } from './system-images.ts'
 import type { HttpsServer } from './pinned-https.ts'
 import { type LogSink, noMetrics, logTo } from './logs-and-metrics.ts'
@@ -75,6 +77,8 @@ export interface ProcessOptions {
   readonly bootBinary: Uint8Array | undefined
   /** Present on a machine that can be upgraded. */
   readonly program: Program | undefined
+  /** Present on a machine whose system image can be upgraded. */
+  readonly system: SimulatedSystem | undefined
   readonly agentMetrics: Metrics
   readonly log: LogSink
   /** Returns this machine's identity. Joins the cluster first if necessary. */
@@ -100,6 +104,7 @@ export class SimulatedProcess {
   #server: HttpsServer | undefined
   #images: ImageCopies | undefined
   readonly #upgrade: MachineUpgrade | undefined
+  readonly #reboot: MachineReboot | undefined
 
   constructor(options: ProcessOptions) {
     this.clock = options.clock
@@ -110,6 +115,9 @@ export class SimulatedProcess {
     })
     this.#audit = new AuditLog({ disk: options.disk, clock: this.clock, log: this.#log })
     this.#upgrade = options.program && this.#createUpgrade(options.program)
+    const { system, bootId, clock } = options
+    const shared = { bootId, clock, log: this.#log, signal: new AbortController().signal }
+    this.#reboot = system && new MachineReboot({ ...shared, system, agent: () => this.#agent })
   }
 
   #createUpgrade(program: Program): MachineUpgrade {
@@ -152,10 +160,11 @@ export class SimulatedProcess {
   }
 
   /** Stops the process in the same steps as the daemon. Resolves when the process has ended. */
-  async stop(): Promise<void> {
+  async stop({ isShuttingDown = false } = {}): Promise<void> {
     await this.#core?.transferLeadership()
     const isUpgrading = this.#upgrade?.isReplacing === true
-    await this.#agent?.stop({ silentForMs: isUpgrading ? upgradeSilenceMs : plannedSilenceMs })
+    const restartSilenceMs = isUpgrading ? upgradeSilenceMs : plannedSilenceMs
+    await this.#agent?.stop({ silentForMs: isShuttingDown ? 0 : restartSilenceMs })
     await this.#core?.stop()
   }
 
@@ -262,7 +271,7 @@ export class SimulatedProcess {
     nodeForwarder: NodeForwarder,
   ): ClusterCore {
     const { machine, disk, memberSizes, clock, entropy, crypto, endpoints } = this.#options
-    const upgrade = this.#upgrade
+    const [upgrade, reboot] = [this.#upgrade, this.#reboot]
     this.#streams = new SimulatedStreams(endpoints, {
       host: machine.host,
       clock,
@@ -297,9 +306,10 @@ export class SimulatedProcess {
         nodeForwarder.methods(),
         this.#apiForwarder.methods(),
         bootFileMethods(() => this.#images),
-        ...(upgrade === undefined ? [] : [upgrade.methods()]),
+        ...[upgrade, reboot].flatMap((each) => each?.methods() ?? []),
       ],
       ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),
+      ...(reboot && { upgradeOwnImage: (request) => reboot.handle(request) }),
       onFatal: (reason) => this.#end(reason),
     })
   }
@@ -328,7 +338,7 @@ export class SimulatedProcess {
   }
 
   #makeAgent(core: ClusterCore, files: IdentityFiles, key: KeyPair): Agent {
-    const { machine, disk, clock, entropy, containers, featureLevel } = this.#options
+    const { machine, disk, clock, entropy, containers, featureLevel, system } = this.#options
     return new Agent({
       machineId: files.machineId,
       clusterId: files.clusterId,
@@ -345,12 +355,14 @@ export class SimulatedProcess {
         name: machine.name,
         keyHash: key.keyHash,
         metadata: machine.metadata,
-        durable: true,
+        durable: system?.hasDisk ?? true,
+        ...(system && { rootImage: system.rootImage }),
         version,
         // The first release did not report its feature level.
         ...(featureLevel > firstFeatureLevel ? { featureLevel } : {}),
       },
       address: () => core.address,
+      bootAddresses: () => (this.#options.bootBinary === undefined ? [] : [core.address]),
       caKeyHash: () => this.#options.crypto.issuerKeyHashes(this.#certificatePem)[0],
       heartbeats: core.heartbeatTransport(),
       openSecret: (request) => core.openSecret(request),
@@ -404,7 +416,7 @@ export class SimulatedProcess {
       readBoots: nodeForwarder.readBoots,
       wakeFrom: nodeForwarder.wakeFrom,
       ...(this.#options.program && { program: this.#options.program }),
-      ...(images && { importImage: (archive, sha256) => images.import(archive, sha256) }),
+      ...(images && { importImage: (...args) => images.import(...args) }),
     })
   }
 

@@ -23,7 +23,7 @@ export function plainImage(
   const manifest: ImageManifest = {
     format: 1,
     name,
-    version: '1',
+    version: `version-${files['root.squashfs']?.[0] ?? 0}`,
     kernel: '6.1',
     architecture: 'amd64',
     bootArguments: '',

@@ -53,6 +53,8 @@ export const features = {
   subnets: 5,
   /** `/jangada/profiles/NAME`. Earlier releases would boot all machines in the same way. */
   profiles: 5,
+  /** The field `image` of an upgrade. Earlier releases would take the image for a binary. */
+  imageUpgrades: 5,
   /** The field `disk` of a volume. */
   volumeDisks: 5,
   /**

@@ -150,7 +150,14 @@ export const machineSchema = Type.Object({
    * The machine is being drained: its units move to other machines, and no unit is placed on it. After the
    * deadline its units are stopped even if their replacements do not run yet.
    */
-  drain: Type.Optional(Type.Object({ sinceMs: timeMs, deadlineMs: Type.Optional(timeMs) })),
+  drain: Type.Optional(
+    Type.Object({
+      sinceMs: timeMs,
+      deadlineMs: Type.Optional(timeMs),
+      /** An upgrade has begun the drain, and will end it. An operator's drain replaces the field. */
+      byUpgrade: Type.Optional(Type.Literal(true)),
+    }),
+  ),
   /** Absent on a healthy machine. The leader writes the conditions, and only when they change. */
   conditions: Type.Optional(conditionsSchema),
   /** The kernel's boot id. It changes when the machine restarts. */
@@ -163,6 +170,8 @@ export const machineSchema = Type.Object({
   durable: Type.Boolean(),
   /** The disks of a machine that booted over the network. Absent when it has none. */
   disks: Type.Optional(disksSchema),
+  /** The digest of the root image that the machine runs. Absent on a machine with an installed system. */
+  rootImage: Type.Optional(digest),
   version: text,
   /** The highest feature level that the machine's binary knows. Absent: the first level. */
   featureLevel: Type.Optional(count),

@@ -3,18 +3,37 @@ import * as Type from 'typebox'
 import { count, digest, hexId, text, timeMs, version } from './fields.ts'
 
 const releaseSchema = Type.Object({
-  /** Of the `jangada` binary. */
+  /** Of the `jangada` binary, or of the root image in a system image. */
   sha256: digest,
   size: count,
   version: text,
-  /** The highest feature level that the binary knows. */
+  /** The highest feature level that the binary knows. 0 for a system image. */
   featureLevel: count,
 })
 export type Release = Type.Static<typeof releaseSchema>
 
+/** The most units for which an upgrade waits after the reboot of one machine. */
+export const awaitedUnitsMax = 256
+
+/** The progress of the machine that gets a system image (`core/upgrade/image-turn.ts`). */
+const turnSchema = Type.Union([
+  /** The machine prepares its disk, and its units move away. */
+  Type.Object({ stage: Type.Literal('drain') }),
+  Type.Object({
+    stage: Type.Literal('reboot'),
+    /** The boot id before the reboot. The machine reboots only while it has this id, so it reboots only once. */
+    bootId: text,
+    /** The units that were active on the machine, and could not move. They must be active again. */
+    units: Type.Array(text, { maxItems: awaitedUnitsMax }),
+  }),
+])
+export type ImageTurn = Type.Static<typeof turnSchema>
+
 /** `/jangada/upgrade/current`: the last upgrade. The leader carries it on. */
 export const upgradeSchema = Type.Object({
   v: version,
+  /** The name of the system image that the upgrade replaces. Absent when it replaces the binary. */
+  image: Type.Optional(text),
   /** The release that all machines get. */
   to: releaseSchema,
   /** The release from before. `jangada upgrade back` exchanges the two. */
@@ -33,17 +52,20 @@ export const upgradeSchema = Type.Object({
   reason: text,
   /** The machine whose turn it is. */
   machine: Type.Optional(hexId),
+  /** Only with `image`, until `machine` works with the new image. */
+  turn: Type.Optional(turnSchema),
   /** Rises when an operator continues. A machine that has failed tries again only with a higher number. */
   attempt: count,
   /** Machines that were lost when an operator last continued. They get the release when they come back. */
   absent: Type.Array(hexId, { maxItems: 4096 }),
-  /** The machine that got the binary from the operator. */
+  /** The machine that got the file from the operator. */
   source: hexId,
   /** The time between two machines, in which problems of the new release can show. */
   intervalMs: count,
   /**
    * Until then, the feature level does not rise after the upgrade, so that the machines can return to the earlier
-   * release. Absent while the upgrade is not complete.
+   * release. Absent while the upgrade is not complete. An upgrade of a system image keeps the time of the upgrade
+   * before it.
    */
   backUntilMs: Type.Optional(timeMs),
   startedMs: timeMs,

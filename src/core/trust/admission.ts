@@ -108,6 +108,18 @@ function decideNewKeyByNonce(
   }
 }
 
+/** Whether a netbooted machine would wait for an operator after a reboot. Without a disk, it has a new key then. */
+export function needsApprovalAfterReboot(
+  admission: AdmissionRecord | undefined,
+  machine: MachineRecord,
+  policy: AdmissionPolicy,
+): boolean {
+  if (machine.durable) return false
+  // The profile's setting `voter` has no effect on a machine that was approved before.
+  const proof = { kind: 'nonce', policy, mayVote: false } as const
+  return decideNewKeyByNonce(admission, machine, proof).kind !== 'admit'
+}
+
 function decideKnownKey(known: AdmissionRecord, proof: Proof): AdmissionDecision {
   switch (known.state) {
     case 'joined':

@@ -1,5 +1,5 @@
 /**
- * Decides which machine gets the new release next. Only one machine at a time restarts its node, and only while
+ * Decides which machine gets the new release next. Only one machine at a time restarts its node or reboots, and only while
  * all others are healthy. A machine that fails stops the upgrade (`node/leader/upgrade.ts`).
  *
  * Voters come first, because they check everything that workers write, and an older voter may refuse what a newer
@@ -18,6 +18,8 @@ export interface UpgradeMachine {
   readonly hasEngine: boolean
   /** The machine runs the release of the upgrade. */
   readonly isUpgraded: boolean
+  /** The upgrade of a system image leaves this machine as it is. */
+  readonly isSkipped?: boolean
 }
 
 export type UpgradeStep =
@@ -26,7 +28,7 @@ export type UpgradeStep =
   | { readonly kind: 'upgrade'; readonly machine: UpgradeMachine }
   | { readonly kind: 'finish' }
 
-interface Progress extends Pick<UpgradeRecord, 'state' | 'machine' | 'isBack'> {
+interface Progress extends Pick<UpgradeRecord, 'state' | 'machine' | 'isBack' | 'turn'> {
   readonly absent: readonly string[]
 }
 
@@ -53,12 +55,11 @@ export function nextUpgradeStep(
   machines: readonly UpgradeMachine[],
 ): UpgradeStep {
   if (upgrade.state !== 'running' && upgrade.state !== 'done') return { kind: 'none' }
-  const isAbsent = ({ id, status }: UpgradeMachine): boolean =>
-    status === 'lost' && upgrade.absent.includes(id)
   const waiting = machines.filter(
     (machine) =>
       !machine.isUpgraded &&
-      !isAbsent(machine) &&
+      machine.isSkipped !== true &&
+      !isAbsent(upgrade, machine) &&
       // Later, the upgrade only continues for the machines that were lost. Others may run what they like.
       (upgrade.state === 'running' || upgrade.absent.includes(machine.id)),
   )
@@ -67,15 +68,31 @@ export function nextUpgradeStep(
   if (current !== undefined) return { kind: 'upgrade', machine: current }
   const [next] = sortForUpgrade(waiting, upgrade)
   if (next === undefined && upgrade.state === 'done') return { kind: 'none' }
-  const why =
-    findSickMachine(machines.filter((machine) => !isAbsent(machine))) ??
-    (next && findLostMajority(next, machines))
+  const why = findSickMachine(upgrade, machines) ?? (next && findLostMajority(next, machines))
   if (why !== undefined) return { kind: 'wait', why }
   return next === undefined ? { kind: 'finish' } : { kind: 'upgrade', machine: next }
 }
 
-function findSickMachine(machines: readonly UpgradeMachine[]): string | undefined {
-  for (const { name, status, isBehind, isUpgraded, hasEngine } of machines) {
+/** Why `machine` must not reboot now. A drain can take long, so the leader checks this again until the reboot. */
+export function findRebootObstacle(
+  upgrade: Progress,
+  machine: UpgradeMachine,
+  machines: readonly UpgradeMachine[],
+): string | undefined {
+  const others = machines.filter((each) => each !== machine)
+  return findSickMachine(upgrade, others) ?? findLostMajority(machine, machines)
+}
+
+/** The upgrade does not wait for an absent machine. A machine that the upgrade reboots is never absent. */
+const isAbsent = ({ absent, machine, turn }: Progress, { id, status }: UpgradeMachine): boolean =>
+  status === 'lost' && absent.includes(id) && !(id === machine && turn?.stage === 'reboot')
+
+function findSickMachine(
+  upgrade: Progress,
+  machines: readonly UpgradeMachine[],
+): string | undefined {
+  const present = machines.filter((machine) => !isAbsent(upgrade, machine))
+  for (const { name, status, isBehind, isUpgraded, hasEngine } of present) {
     if (status === 'lost') return `${name} is lost`
     if (isBehind) return `${name} does not have all writes yet`
     // Where the engine was down before, the upgrade is not the cause.

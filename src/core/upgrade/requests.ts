@@ -10,8 +10,10 @@ export interface UpgradeConditions {
 }
 
 interface Start {
+  /** The name of the system image. Undefined for a binary. */
+  readonly image?: string
   readonly to: Release
-  /** The release of the node that has got the binary. */
+  /** The release of the node that has got the binary, or the image that the cluster has under this name. */
   readonly running: Release
   readonly source: string
   readonly intervalMs: number
@@ -24,23 +26,19 @@ const backMs = 24 * 3_600_000
 /** Throws JGD_CONFLICT or JGD_FEATURE_LEVEL. */
 export function startUpgrade(
   current: UpgradeRecord | undefined,
-  { to, running, source, intervalMs, nowMs }: Start,
+  { image, to, running, source, intervalMs, nowMs }: Start,
   { featureLevel, lost }: UpgradeConditions,
 ): UpgradeRecord {
-  if (current?.state === 'running') {
-    throw new JangadaError(
-      'JGD_CONFLICT',
-      `the upgrade to release ${current.to.version} is in progress`,
-      { hint: 'follow it with "jangada upgrade status", or stop it with "jangada upgrade pause"' },
-    )
-  }
-  requireLevel(to, featureLevel)
+  requireMayStart(current, image)
+  if (image === undefined) requireLevel(to, featureLevel)
   // An upgrade that has stopped in the middle can be replaced by one to a corrected release. The way back then
   // still leads to the release from before both.
   const from = current === undefined || current.state === 'done' ? running : current.from
   const attempt = (current?.attempt ?? 0) + 1
+  const { backUntilMs = 0 } = current ?? {}
   return {
     v: 1,
+    ...(image !== undefined && { image, backUntilMs }),
     to,
     from,
     state: 'running',
@@ -52,6 +50,36 @@ export function startUpgrade(
     startedMs: nowMs,
   }
 }
+
+/** Throws JGD_CONFLICT. `image`: the name of the system image; undefined for a binary. */
+export function requireMayStart(
+  current: UpgradeRecord | undefined,
+  image: string | undefined,
+): void {
+  if (current === undefined || current.state === 'done') return
+  if (current.state === 'running') {
+    throw new JangadaError(
+      'JGD_CONFLICT',
+      `the upgrade to ${describeTarget(current)} is in progress`,
+      {
+        hint: 'follow it with "jangada upgrade status", or stop it with "jangada upgrade pause"',
+      },
+    )
+  }
+  // The record is the only way back for the machines that the stopped upgrade has changed.
+  if (current.image === image) return
+  throw new JangadaError(
+    'JGD_CONFLICT',
+    `the upgrade to ${describeTarget(current)} is not complete`,
+    {
+      hint: 'complete it with "jangada upgrade resume", or undo it with "jangada upgrade back"',
+    },
+  )
+}
+
+/** For example `release 0.2.0`, or `image jangada 0.2.0+6.1.0`. */
+export const describeTarget = ({ image, to }: Pick<UpgradeRecord, 'image' | 'to'>): string =>
+  image === undefined ? `release ${to.version}` : `image ${image} ${to.version}`
 
 export function pauseUpgrade(current: UpgradeRecord | undefined): UpgradeRecord {
   const upgrade = requireUpgrade(current)
@@ -72,7 +100,9 @@ export function resumeUpgrade(
     throw new JangadaError('JGD_CONFLICT', `the last upgrade ${describeEnd(upgrade)}`)
   }
   const attempt = upgrade.attempt + 1
-  return { ...upgrade, state: 'running', reason: '', attempt, absent: [...lost] }
+  // A machine that has come back with the earlier image may reboot once more.
+  const turn = upgrade.turn && { turn: { stage: 'drain' } as const }
+  return { ...upgrade, ...turn, state: 'running', reason: '', attempt, absent: [...lost] }
 }
 
 /** Returns all machines to the release from before the upgrade. */
@@ -81,14 +111,21 @@ export function revertUpgrade(
   { featureLevel, lost }: UpgradeConditions,
   nowMs: number,
 ): UpgradeRecord {
-  const { machine: _machine, backUntilMs: _back, isBack, ...upgrade } = requireUpgrade(current)
-  const { to, from } = upgrade
+  const {
+    machine: _machine,
+    turn: _turn,
+    backUntilMs = 0,
+    isBack,
+    ...upgrade
+  } = requireUpgrade(current)
+  const { image, to, from } = upgrade
   if (to.sha256 === from.sha256) {
     throw new JangadaError('JGD_CONFLICT', 'the last upgrade did not change the release')
   }
-  requireLevel(from, featureLevel)
+  if (image === undefined) requireLevel(from, featureLevel)
   return {
     ...upgrade,
+    ...(image !== undefined && { backUntilMs }),
     to: from,
     from: to,
     state: 'running',
@@ -102,8 +139,9 @@ export function revertUpgrade(
 
 /** The record after the last machine. Then there is time to notice problems before newer features are used. */
 export function completeUpgrade(upgrade: UpgradeRecord, nowMs: number): UpgradeRecord {
-  const { machine: _, ...record } = upgrade
-  return { ...record, state: 'done', reason: '', backUntilMs: nowMs + backMs }
+  const { machine: _machine, turn: _turn, ...record } = upgrade
+  const wayBack = upgrade.image === undefined && { backUntilMs: nowMs + backMs }
+  return { ...record, ...wayBack, state: 'done', reason: '' }
 }
 
 /** Gives up the way back, so that the cluster can use the features of the new release. */
@@ -112,14 +150,15 @@ export function acceptUpgrade(current: UpgradeRecord | undefined): UpgradeRecord
   if (upgrade.state === 'done') return { ...upgrade, backUntilMs: 0 }
   throw new JangadaError(
     'JGD_CONFLICT',
-    `the upgrade to release ${upgrade.to.version} is not complete`,
+    `the upgrade to ${describeTarget(upgrade)} is not complete`,
     { hint: 'jangada upgrade status' },
   )
 }
 
 /** Whether the feature level must not rise, because the earlier release could not read newer records. */
 export const keepsWayBack = (upgrade: UpgradeRecord | undefined, nowMs: number): boolean =>
-  upgrade !== undefined && (upgrade.state !== 'done' || nowMs < (upgrade.backUntilMs ?? 0))
+  upgrade !== undefined &&
+  ((upgrade.state !== 'done' && upgrade.image === undefined) || nowMs < (upgrade.backUntilMs ?? 0))
 
 function requireUpgrade(upgrade: UpgradeRecord | undefined): UpgradeRecord {
   if (upgrade !== undefined) return upgrade
@@ -128,8 +167,10 @@ function requireUpgrade(upgrade: UpgradeRecord | undefined): UpgradeRecord {
   })
 }
 
-const describeEnd = ({ state, to, reason }: UpgradeRecord): string =>
-  state === 'done' ? `to release ${to.version} is complete` : `has failed: ${reason}`
+const describeEnd = (upgrade: UpgradeRecord): string =>
+  upgrade.state === 'done'
+    ? `to ${describeTarget(upgrade)} is complete`
+    : `has failed: ${upgrade.reason}`
 
 /** An older binary could not read what the cluster has written since its feature level has risen. */
 function requireLevel({ version, featureLevel }: Release, clusterLevel: number): void {

@@ -21,7 +21,7 @@ import type { UnitSecretsOptions } from './unit-secrets.ts'
  */
 export type OwnFacts = Pick<
   MachineFacts,
-  'name' | 'keyHash' | 'metadata' | 'durable' | 'version' | 'featureLevel'
+  'name' | 'keyHash' | 'metadata' | 'durable' | 'rootImage' | 'version' | 'featureLevel'
 >
 
 export interface AgentOptions {

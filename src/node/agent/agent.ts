@@ -198,6 +198,11 @@ export class Agent {
     return this.#reports.states
   }
 
+  /** Whether the container engine has answered the latest request for its containers. */
+  get hasEngine(): boolean {
+    return this.#engineWatch.containers !== undefined
+  }
+
   /**
    * When the agent sent the last acknowledged heartbeat, on the monotonic clock; undefined before the first.
    */

@@ -152,7 +152,7 @@ export interface UpgradeAnswer {
   /** The last upgrade; null if there was none. */
   readonly upgrade: Pick<
     UpgradeRecord,
-    'to' | 'from' | 'state' | 'reason' | 'startedMs' | 'backUntilMs'
+    'image' | 'to' | 'from' | 'state' | 'reason' | 'startedMs' | 'backUntilMs'
   > | null
   /** In the order in which they are upgraded. */
   readonly machines: readonly {
@@ -164,5 +164,15 @@ export interface UpgradeAnswer {
     readonly isUpgraded: boolean
     /** It is this machine's turn. */
     readonly isCurrent: boolean
+    /** Why the upgrade of a system image leaves the reboot of this machine to an operator. */
+    readonly skipReason?: string
   }[]
+}
+
+export interface ImagePlanAnswer {
+  /** The machines that boot the image, in the order in which they are upgraded. */
+  readonly machines: readonly (UpgradeAnswer['machines'][number] & {
+    /** Units that no other machine may run. They are down during the reboot. */
+    readonly unmovableUnits: readonly string[]
+  })[]
 }

@@ -18,6 +18,7 @@ import { startFollowing } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { BootCluster } from './bindings.ts'
+import { readImageToBoot } from '../cluster-state/image-versions.ts'
 import { readProfileOf } from '../cluster-state/machine-profile.ts'
 
 export interface StoreClusterOptions {
@@ -65,6 +66,7 @@ const profileReader =
     const profile = profileInForce(choice)
     return {
       ...profile,
+      image: profile.image && (await readImageToBoot(store, profile.image, { mac })),
       kernelArguments: [...profile.kernelArguments, ...kernelArguments],
       needsSerial: choice.needsSerial,
     }

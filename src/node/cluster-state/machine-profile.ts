@@ -3,10 +3,17 @@ import { parseUuid } from '../../core/netboot/hardware.ts'
 import {
   chooseProfile,
   type MachineToBoot,
+  type Profile,
   type ProfileChoice,
+  profileInForce,
 } from '../../core/netboot/profiles/profile.ts'
 import { admissions, labels, machines, profiles } from '../../core/records/keyspace.ts'
-import { type AdmissionRecord, withOverrides } from '../../core/records/schemas.ts'
+import {
+  type AdmissionRecord,
+  type MachineRecord,
+  type ProfileRecord,
+  withOverrides,
+} from '../../core/records/schemas.ts'
 import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 import { listRecords } from './follow.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'
@@ -26,6 +33,16 @@ export function hardwareOf(
 ): MachineHardware {
   const { macs, uuid, serial } = admission?.admittedHardware ?? reported
   return { macs, uuid: parseUuid(uuid), serial }
+}
+
+/** The profile of a machine that belongs to the cluster. */
+export function profileOfAdmitted(
+  records: readonly ProfileRecord[],
+  admission: AdmissionRecord,
+  { overrides = {} }: Pick<MachineRecord, 'overrides'>,
+): Profile {
+  const machine = { ...hardwareOf(admission, admission), labels: withOverrides({}, overrides) }
+  return profileInForce(chooseProfile(records, machine))
 }
 
 /**

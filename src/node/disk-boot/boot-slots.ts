@@ -1,7 +1,6 @@
 /**
- * The two boot slots on a machine's own disk, from which it starts when no boot node answers. After a boot over
- * the network, the node stores the version that it runs. After a start from the disk, it stores the newest system
- * image of the cluster (`daemon/disk-boot.ts`), and the version that it runs stays in the other slot.
+ * The two boot slots on a machine's own disk, from which it starts when no boot node answers. `slot-updates.ts` chooses
+ * the version to store. The version from before stays in the other slot.
  *
  * Invariant: a slot that `grubenv` names is complete, durable, and does not change. A slot is first removed
  * from `grubenv`, then written, and then named again. So a power cut at any time leaves a disk that starts.
@@ -78,13 +77,13 @@ export class BootSlots {
    * written. Rejects with `JGD_DIGEST_MISMATCH`, `DiskError`, or as `open`; the machine then starts the version
    * from before.
    *
-   * `isRunning`: this machine runs the version now. Another version is not used again if the other slot has it,
-   * because GRUB may have left that slot after failed starts.
+   * Without `mayRetrySlot`, a version that the other slot has is not used again, because GRUB may have left that slot
+   * after failed starts.
    */
   async store(
     version: SlotVersion,
     open: (sha256: string) => Promise<FileStream>,
-    { isRunning = true } = {},
+    { mayRetrySlot = true } = {},
   ): Promise<boolean> {
     const state = await this.state()
     if (state === undefined) {
@@ -95,7 +94,7 @@ export class BootSlots {
     if (await this.#contains(state.slot, version)) return false
     const next = { ...state, slot: otherSlot(state.slot), other: state.slot, tries: 0 }
     const isStored = state.other !== undefined && (await this.#contains(state.other, version))
-    if (isStored && !isRunning) return false
+    if (isStored && !mayRetrySlot) return false
     if (!isStored) {
       await this.#replaceState({ ...state, other: undefined })
       await this.#writeSlot(next.slot, version, open)

@@ -42,6 +42,7 @@ export interface LeaderControllersOptions {
   /** After a rotation of the CA: encrypts the secrets of units and registries for its new key. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
+  readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
 }
 
 export class LeaderControllers {
@@ -131,9 +132,9 @@ export class LeaderControllers {
     })
     this.#voters = voters
     voters.start()
-    const { upgradeMachine } = this.#options
+    const { upgradeMachine, sendImageRequest } = this.#options
     const quorum = (): QuorumReport => voters.quorum()
-    new UpgradeController({ context, leaderTerm, quorum, upgradeMachine }).start()
+    new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
     void keepSecretsEncrypted(context, leaderTerm, this.#options.encryptSecretsAgain)

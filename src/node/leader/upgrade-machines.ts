@@ -1,7 +1,13 @@
 /** The machines as `core/upgrade` needs them. */
+import { admissions, clusterSettings, profiles, volumes } from '../../core/records/keyspace.ts'
 import type { MachineRecord, MemberRecord } from '../../core/records/schemas.ts'
-import type { UpgradedRecord, UpgradeRecord } from '../../core/records/upgrade-schemas.ts'
+import type { Release, UpgradedRecord, UpgradeRecord } from '../../core/records/upgrade-schemas.ts'
+import { needsApprovalAfterReboot } from '../../core/trust/admission.ts'
+import { whyNotRebooted } from '../../core/upgrade/image-machines.ts'
 import type { UpgradeMachine } from '../../core/upgrade/next-step.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import { profileOfAdmitted } from '../cluster-state/machine-profile.ts'
+import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import type { MemberReport, QuorumReport } from './quorum-report.ts'
 
 /** A member that lacks fewer entries is only about to receive the latest ones. */
@@ -16,7 +22,7 @@ export interface UpgradeRecords {
 /** All machines that have not left the cluster. Without `upgrade`, none of them is upgraded. */
 export function toUpgradeMachines(
   { machines, members, upgraded }: UpgradeRecords,
-  upgrade: Pick<UpgradeRecord, 'to'> | undefined,
+  upgrade: { readonly to: Pick<Release, 'sha256'> } | undefined,
   quorum: QuorumReport,
 ): readonly UpgradeMachine[] {
   const reports = new Map(quorum.members.map((report) => [report.memberId, report]))
@@ -43,4 +49,46 @@ function roleOf(report: MemberReport | undefined, leader: number): UpgradeMachin
   if (report === undefined) return 'worker'
   if (report.memberId === leader) return 'leader'
   return report.votes ? 'voter' : 'standby'
+}
+
+export interface ImageMachine extends UpgradeMachine {
+  /** Why the upgrade does not reboot a machine that needs the image. */
+  readonly skipReason?: string
+}
+
+/**
+ * Adds to `all` what an upgrade of a system image needs. A machine is skipped if it does not boot this image, or if
+ * only an operator may reboot it. Reads this node's copy of the store.
+ */
+export async function readImageMachines(
+  store: RecordReader,
+  all: readonly UpgradeMachine[],
+  records: readonly MachineRecord[],
+  upgrade: Pick<UpgradeRecord, 'image' | 'machine' | 'turn'> & {
+    readonly to: Pick<Release, 'sha256'>
+  },
+): Promise<readonly ImageMachine[]> {
+  const recordOf = new Map(records.map((record) => [record.id, record]))
+  const admitted = await listRecords(store, admissions, 'local')
+  const admissionOf = new Map(admitted.map(({ value }) => [value.machineId, value]))
+  const volumeRecords = await listRecords(store, volumes, 'local')
+  const volumeOf = new Map(volumeRecords.map(({ value }) => [value.machine, value.name]))
+  const profileRecords = (await listRecords(store, profiles, 'local')).map(({ value }) => value)
+  const settings = await readLocalRecord(store, clusterSettings, 'cluster')
+  const policy = settings?.value.admission ?? 'sticky'
+  return all.map((machine) => {
+    const { id } = machine
+    const [record, admission] = [recordOf.get(id), admissionOf.get(id)]
+    const turn = upgrade.machine === id ? upgrade.turn : undefined
+    // The machine may come back with any system, and must then stop the upgrade.
+    if (turn?.stage === 'reboot') return { ...machine, isUpgraded: false }
+    const skipped = { ...machine, isUpgraded: false, isSkipped: true }
+    if (record?.rootImage === undefined || admission === undefined) return skipped
+    if (profileOfAdmitted(profileRecords, admission, record).image !== upgrade.image) return skipped
+    if (record.rootImage === upgrade.to.sha256)
+      return { ...machine, isUpgraded: turn === undefined }
+    const needsApproval = needsApprovalAfterReboot(admission, record, policy)
+    const skipReason = whyNotRebooted(record, { needsApproval, volume: volumeOf.get(id) })
+    return skipReason === undefined ? { ...machine, isUpgraded: false } : { ...skipped, skipReason }
+  })
 }

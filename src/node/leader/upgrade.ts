@@ -1,6 +1,6 @@
 /**
  * Carries on the upgrade that an operator has started: one machine after the other gets the new `jangada` binary
- * (`core/upgrade`). Everything that the next leader needs is in the record of the upgrade.
+ * or system image (`core/upgrade`). Everything that the next leader needs is in the record of the upgrade.
  */
 import { assertNever } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
@@ -11,22 +11,25 @@ import type { UpgradedRecord, UpgradeRecord } from '../../core/records/upgrade-s
 import { machines, members, upgradedMachines, upgrades } from '../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'
 import type { Operation } from '../../core/store/types.ts'
+import { silentMsMax } from '../../core/upgrade/image-turn.ts'
+import { findTarget, renamesAtCompletion } from '../../core/upgrade/image-versions.ts'
 import { nextUpgradeStep, type UpgradeMachine } from '../../core/upgrade/next-step.ts'
-import { completeUpgrade } from '../../core/upgrade/requests.ts'
+import { completeUpgrade, describeTarget } from '../../core/upgrade/requests.ts'
 import { sleep } from '../../ports/clock.ts'
 import { putEvent } from '../cluster-state/events.ts'
+import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { readImageVersions } from '../cluster-state/image-versions.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
 import type { RecordView } from '../cluster-state/record-view.ts'
 import type { UpgradeAnswer, UpgradeRequest } from '../upgrade/messages.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from './context.ts'
+import { viewOf } from './context.ts'
 import type { QuorumReport } from './quorum-report.ts'
-import { toUpgradeMachines } from './upgrade-machines.ts'
+import { ImageSteps, type ImageStepsOptions, type Writes } from './upgrade-image.ts'
+import { type ImageMachine, readImageMachines, toUpgradeMachines } from './upgrade-machines.ts'
 
 const checkEveryMs = 250
 /** The pause between two checks while there is no upgrade, and while an upgrade waits. */
 const waitMs = 1000
-/** The time in which a machine must answer again after its node has restarted, or has stopped for another reason. */
-const silentMsMax = 120_000
 /** An obstacle that lasts for this long is reported in an event, because nobody may be looking. */
 const reportObstacleAfterMs = 10 * 60_000
 /** The most machines from which a machine may get the release. It tries them one after the other. */
@@ -38,9 +41,7 @@ interface Views {
   readonly upgraded: RecordView<UpgradedRecord, [string]>
 }
 
-export interface UpgradeControllerOptions {
-  readonly context: ControllerContext
-  readonly leaderTerm: LeaderTerm
+export interface UpgradeControllerOptions extends ImageStepsOptions {
   readonly quorum: () => QuorumReport
   /** Tells a machine to get the release. Rejects when it does not answer. */
   readonly upgradeMachine: (machine: MachineId, request: UpgradeRequest) => Promise<UpgradeAnswer>
@@ -48,6 +49,7 @@ export interface UpgradeControllerOptions {
 
 export class UpgradeController {
   readonly #options: UpgradeControllerOptions
+  readonly #imageSteps: ImageSteps
   /** The machine whose turn it is, and when it last answered this leader. */
   #lastAnswer: { readonly machine: string; readonly attempt: number; atMs: number } | undefined
   /** When the last machine was upgraded in this term, or the beginning of the term. */
@@ -59,6 +61,7 @@ export class UpgradeController {
 
   constructor(options: UpgradeControllerOptions) {
     this.#options = options
+    this.#imageSteps = new ImageSteps(options)
     this.#upgradedMs = options.leaderTerm.electedMs
   }
 
@@ -87,8 +90,9 @@ export class UpgradeController {
     const { state, absent } = upgrade.value
     const isOver = state === 'done' && absent.length === 0
     if (isOver || state === 'paused' || state === 'failed') return false
-    const all = this.#readMachines(upgrade.value)
+    const all = await this.#readMachines(upgrade.value)
     if (all === undefined) return true
+    if (upgrade.value.image !== undefined && (await this.#cleanUp(upgrade, all))) return true
     const step = nextUpgradeStep(upgrade.value, all)
     switch (step.kind) {
       case 'none':
@@ -99,11 +103,13 @@ export class UpgradeController {
       case 'upgrade':
         if (step.machine.id !== upgrade.value.machine && this.#isTooEarly(upgrade.value))
           return true
+        if (upgrade.value.image !== undefined)
+          return this.#upgradeImage(upgrade, upgrade.value.image, step.machine)
         await this.#upgrade(upgrade, step.machine, all)
         return true
       case 'finish':
         if (this.#isTooEarly(upgrade.value)) return true
-        await this.#finish(upgrade)
+        await this.#finish(upgrade, all)
         return true
       default:
         return assertNever(step)
@@ -116,26 +122,27 @@ export class UpgradeController {
     return machine !== undefined && clock.monotonicMs() - this.#upgradedMs < intervalMs
   }
 
-  async #wait(upgrade: Stored<UpgradeRecord>, why: string): Promise<void> {
+  /** A wait with a time limit ends in an alarm, so it needs no event. */
+  async #wait(upgrade: Stored<UpgradeRecord>, why: string, hasLimit = false): Promise<void> {
     const { context } = this.#options
     const nowMs = context.clock.monotonicMs()
     if (this.#obstacle.why !== why) this.#obstacle = { why, sinceMs: nowMs, isReported: false }
     const { isReported, sinceMs } = this.#obstacle
-    const reason = `waits: ${why}`
-    if (isReported || nowMs - sinceMs < reportObstacleAfterMs) {
+    const reason = cutText(`waits: ${why}`, textMax)
+    if (hasLimit || isReported || nowMs - sinceMs < reportObstacleAfterMs) {
       await this.#write(upgrade, { reason })
       return
     }
     this.#obstacle = { why, sinceMs, isReported: true }
     const message =
-      `the upgrade to release ${upgrade.value.to.version} ${reason}. ` +
+      `the upgrade to ${describeTarget(upgrade.value)} ${reason}. ` +
       'Next: correct this, or run "jangada upgrade resume" to continue without machines that are lost'
     const event = { kind: 'upgrade.waiting', severity: 'warning', message } as const
     await this.#write(upgrade, { reason }, [putEvent(context, event)])
   }
 
   /** Undefined until the records are read. */
-  #readMachines(upgrade: UpgradeRecord): readonly UpgradeMachine[] | undefined {
+  async #readMachines(upgrade: UpgradeRecord): Promise<readonly ImageMachine[] | undefined> {
     const { context, leaderTerm, quorum } = this.#options
     const view = <T>(kind: RecordKind<T, [string]>): RecordView<T, [string]> =>
       viewOf(context, kind, leaderTerm, () => undefined)
@@ -152,7 +159,78 @@ export class UpgradeController {
       members: memberRecords.values,
       upgraded: upgraded.values,
     }
-    return toUpgradeMachines(records, upgrade, quorum())
+    const all = toUpgradeMachines(records, upgrade, quorum())
+    if (upgrade.image === undefined) return all
+    return readImageMachines(slicedReader(context), all, records.machines, upgrade)
+  }
+
+  /**
+   * Ends drains that the upgrade of an image no longer needs, for example on the way back. Forgets absent machines that
+   * have come back and need no reboot. Resolves to true if it has written something.
+   */
+  async #cleanUp(upgrade: Stored<UpgradeRecord>, all: readonly UpgradeMachine[]): Promise<boolean> {
+    const { absent, machine: current, turn } = upgrade.value
+    const needsNoReboot = ({ isUpgraded, isSkipped }: UpgradeMachine): boolean =>
+      isUpgraded || isSkipped === true
+    for (const machine of all) {
+      const stored = this.#views?.machines.get(machine.id)
+      if (stored?.value.drain?.byUpgrade !== true) continue
+      const isRebooting = machine.id === current && turn?.stage === 'reboot'
+      const isAbsent = machine.status === 'lost' && absent.includes(machine.id) && !isRebooting
+      if (!needsNoReboot(machine) && !isAbsent) continue
+      await this.#transact(upgrade, upgrade.value, this.#imageSteps.undrain(stored))
+      return true
+    }
+    const remaining = new Set(
+      all.flatMap((each) => (each.status === 'lost' || !needsNoReboot(each) ? [each.id] : [])),
+    )
+    if (absent.every((id) => remaining.has(id))) return false
+    await this.#write(upgrade, { absent: absent.filter((id) => remaining.has(id)) })
+    return true
+  }
+
+  /** Resolves to false while the upgrade waits. */
+  async #upgradeImage(
+    upgrade: Stored<UpgradeRecord>,
+    image: string,
+    { id }: UpgradeMachine,
+  ): Promise<boolean> {
+    const { store, clock } = this.#options.context
+    const { turn, ...withoutTurn } = upgrade.value
+    const target = findTarget(upgrade.value, (await readImageVersions(store, image)).manifests)
+    if (target === undefined) {
+      // After the upgrade, an operator may import another image. A machine that comes back then boots that one.
+      if (upgrade.value.state === 'done') await this.#write(upgrade, { absent: [] })
+      else await this.#fail(upgrade, id, 'its image was deleted or replaced')
+      return false
+    }
+    if (upgrade.value.machine !== id || turn === undefined) {
+      await this.#write(upgrade, { machine: id, turn: { stage: 'drain' }, reason: '' })
+      return true
+    }
+    const readMachines = async () => ({
+      all: (await this.#readMachines(upgrade.value)) ?? [],
+      records: this.#views?.machines.values ?? [],
+    })
+    const outcome = await this.#imageSteps.continueTurn({ upgrade, turn, id, target, readMachines })
+    switch (outcome.kind) {
+      case 'wait':
+        await this.#wait(upgrade, outcome.why, outcome.hasLimit)
+        return false
+      case 'fail':
+        await this.#fail(upgrade, id, outcome.reason)
+        return false
+      case 'write':
+        this.#upgradedMs = clock.monotonicMs()
+        await this.#transact(
+          upgrade,
+          { ...withoutTurn, ...(outcome.turn && { turn: outcome.turn }), reason: '' },
+          outcome,
+        )
+        return true
+      default:
+        return assertNever(outcome)
+    }
   }
 
   async #upgrade(
@@ -202,7 +280,7 @@ export class UpgradeController {
 
   async #fail(upgrade: Stored<UpgradeRecord>, machine: string, reason: string): Promise<void> {
     const message =
-      `the upgrade to ${upgrade.value.to.version} has stopped: ${reason}. Next: correct this and run ` +
+      `the upgrade to ${describeTarget(upgrade.value)} has stopped: ${reason}. Next: correct this and run ` +
       '"jangada upgrade resume", or return to the earlier release with "jangada upgrade back"'
     const event = { kind: 'upgrade.failed', severity: 'alarm', code: 'JGD_UPGRADE_FAILED' } as const
     await this.#write(upgrade, { state: 'failed', reason: cutText(reason, textMax) }, [
@@ -210,13 +288,25 @@ export class UpgradeController {
     ])
   }
 
-  async #finish(upgrade: Stored<UpgradeRecord>): Promise<void> {
+  async #finish(upgrade: Stored<UpgradeRecord>, all: readonly ImageMachine[]): Promise<void> {
     const { context } = this.#options
     const record = completeUpgrade(upgrade.value, context.clock.wallMs())
-    const message = `all machines run release ${record.to.version}`
-    await this.#transact(upgrade, record, [
-      putEvent(context, { kind: 'upgrade.done', severity: 'info', message }),
-    ])
+    const skipped = all.flatMap(({ name, skipReason }) => (skipReason === undefined ? [] : [name]))
+    const message =
+      record.image === undefined
+        ? `all machines run release ${record.to.version}`
+        : `the upgrade to ${describeTarget(record)} is complete` +
+          (skipped.length === 0
+            ? ''
+            : `. These machines get the image when you reboot them: ${skipped.join(', ')}`)
+    const event = putEvent(context, { kind: 'upgrade.done', severity: 'info', message })
+    const versions =
+      record.image === undefined ? undefined : await readImageVersions(context.store, record.image)
+    const renames = versions?.rename(renamesAtCompletion(record, versions.manifests))
+    await this.#transact(upgrade, record, {
+      ...renames,
+      operations: [...(renames?.operations ?? []), event],
+    })
   }
 
   /** Writes nothing if the record would stay the same. */
@@ -227,17 +317,17 @@ export class UpgradeController {
   ): Promise<void> {
     const value = { ...upgrade.value, ...change }
     if (operations.length === 0 && JSON.stringify(value) === JSON.stringify(upgrade.value)) return
-    await this.#transact(upgrade, value, operations)
+    await this.#transact(upgrade, value, { operations })
   }
 
   /** Does nothing if an operator has changed the record meanwhile. */
   async #transact(
     upgrade: Stored<UpgradeRecord>,
     value: UpgradeRecord,
-    operations: readonly Operation[],
+    { compare = [], operations }: Writes,
   ): Promise<void> {
     await this.#options.context.store.transact({
-      compare: [unchanged(upgrade.key, upgrade)],
+      compare: [unchanged(upgrade.key, upgrade), ...compare],
       then: [upgrades.put(value, 'current'), ...operations],
       otherwise: [],
       term: this.#options.leaderTerm.term,

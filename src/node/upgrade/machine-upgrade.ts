@@ -3,8 +3,7 @@
  * and restarts its node. The containers keep running meanwhile. The leader asks again and again until the machine
  * has the release or has failed, so a lost answer, a restart or a new leader changes nothing.
  */
-import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
-import { cutText } from '../../base/text.ts'
+import { describeError, JangadaError } from '../../base/errors.ts'
 import { clusterSettings, upgrades } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Disk } from '../../ports/disk.ts'
@@ -14,6 +13,7 @@ import { onlyBytes, readSlowly } from '../assets/transfer.ts'
 import { readLocalRecord, readRecord } from '../cluster-state/record-access.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { CallMethods, CallStream } from '../wire/calls.ts'
+import { failureText } from './failure-text.ts'
 import {
   checkProgramRead,
   checkUpgradeRequest,
@@ -25,7 +25,6 @@ import {
 import { readTrial, writeTrial } from './trial.ts'
 
 const confirmRetryMs = 100
-const reasonLengthMax = 2000
 
 export interface MachineUpgradeOptions {
   readonly program: Program
@@ -127,8 +126,7 @@ export class MachineUpgrade {
       log.info('this node restarts with another binary', { sha256, size })
       program.restart()
     } catch (error) {
-      const hint = isJangadaError(error) && error.hint !== undefined ? `. Next: ${error.hint}` : ''
-      work.failure = cutText(`${describeError(error)}${hint}`, reasonLengthMax)
+      work.failure = failureText(error)
       log.warn('cannot replace the binary of this node', { cause: work.failure })
     }
   }

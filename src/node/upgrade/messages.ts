@@ -29,9 +29,37 @@ const upgradeAnswerSchema = Type.Object({
 export type UpgradeAnswer = Type.Static<typeof upgradeAnswerSchema>
 export const checkUpgradeAnswer = checker(upgradeAnswerSchema)
 
+const imageRequestSchema = Type.Object({
+  /** The digest of the new root image. */
+  rootImage: digest,
+  /** As in the upgrade's record. */
+  attempt: Type.Integer({ minimum: 0 }),
+  /** The machine prepares or reboots only while it has this boot id. Otherwise it only reports its state. */
+  bootId: Type.String({ maxLength: 1024 }),
+  action: Type.Union([Type.Literal('report'), Type.Literal('prepare'), Type.Literal('reboot')]),
+})
+export type ImageRequest = Type.Static<typeof imageRequestSchema>
+export const checkImageRequest = checker(imageRequestSchema)
+
+/** More units than a machine runs. */
+export const reportedUnitsMax = 4096
+
+/** See `MachineReport`. */
+export const checkMachineReport = checker(
+  Type.Object({
+    bootId: Type.String({ maxLength: 1024 }),
+    state: Type.Union([Type.Literal('working'), Type.Literal('ready'), Type.Literal('failed')]),
+    reason: Type.String({ maxLength: 4096 }),
+    hasEngine: Type.Boolean(),
+    activeUnits: Type.Array(Type.String({ maxLength: 1024 }), { maxItems: reportedUnitsMax }),
+  }),
+)
+
 export const checkProgramRead = checker(Type.Object({ sha256: digest }))
 
 /** The leader sends it to the machine whose turn it is, again and again until the machine has the release. */
 export const upgradeMethod = 'upgrade.machine'
+/** The same for a system image. A machine that was admitted as a worker may not send it (`workerCalls`). */
+export const imageUpgradeMethod = 'upgrade.image'
 /** Reads the binary of the current upgrade, or the one from before. */
 export const readProgramMethod = 'upgrade.read'

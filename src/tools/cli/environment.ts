@@ -2,6 +2,7 @@
  * The input, output, files, time and nodes that the commands use. `src/main.ts` provides them; tests provide
  * only a part.
  */
+import type { ImageManifest } from '../../base/image-manifest.ts'
 import type { InitConfig, JoinConfig, MachineConfig, Ports, UpConfig } from '../../daemon/config.ts'
 import type { JoinProgress } from '../../daemon/membership.ts'
 import type { ImageRow } from '../../node/api/answers.ts'
@@ -88,6 +89,8 @@ export interface CliEnvironment {
   ) => Promise<ImageRow>
   /** Rejects when the file cannot be read. */
   readonly openBinary: (path: string) => Promise<BinaryFile>
+  /** Undefined when the file is no archive. Rejects when it cannot be read, and with JGD_IMAGE_FORMAT. */
+  readonly readImageManifest: (path: string) => Promise<ImageManifest | undefined>
   readonly imageBuild: (options: ImageBuildOptions) => Promise<BuiltImage>
   /** Rejects like `packImage` of `tools/image`. */
   readonly imagePack: (options: ImagePackOptions) => Promise<BuiltImage>

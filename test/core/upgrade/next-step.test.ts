@@ -1,5 +1,6 @@
 import t from 'tap'
 import {
+  findRebootObstacle,
   nextUpgradeStep,
   type UpgradeMachine,
   sortForUpgrade,
@@ -79,4 +80,12 @@ t.test(
 t.test('nothing happens while an upgrade is paused or has failed', async (t) => {
   for (const state of ['paused', 'failed'] as const)
     t.same(nextUpgradeStep({ ...running, state, machine: worker.id }, all), { kind: 'none' })
+})
+
+t.test('a machine that does not boot the image is not rebooted, but must be healthy', async (t) => {
+  t.match(nextUpgradeStep(running, changed(second, { isSkipped: true })), {
+    machine: { name: 'n3' },
+  })
+  const machines = changed(second, { isSkipped: true, status: 'lost' })
+  t.equal(findRebootObstacle(running, third, machines), 'n2 is lost')
 })

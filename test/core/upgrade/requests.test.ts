@@ -64,3 +64,23 @@ t.test('pause and resume', async (t) => {
   t.throws(() => resumeUpgrade(done, conditions), { code: 'JGD_CONFLICT' })
   t.throws(() => pauseUpgrade(undefined), { code: 'JGD_NOT_FOUND' })
 })
+
+t.test(
+  'an upgrade of an image neither replaces nor shortens the way back of a binary',
+  async (t) => {
+    const startImage = (current: UpgradeRecord | undefined): UpgradeRecord =>
+      startUpgrade(
+        current,
+        { image: 'jangada', to: release('2', 0), running: release('1', 0), ...times },
+        conditions,
+      )
+    t.throws(() => startImage({ ...upgrade, state: 'failed' }), { message: /is not complete/ })
+    const afterBinary = completeUpgrade(startImage(completeUpgrade(upgrade, 1000)), 50_000_000)
+    t.ok(keepsWayBack(revertUpgrade(afterBinary, conditions, 2), 80_000_000))
+    t.notOk(keepsWayBack(afterBinary, 90_000_000))
+    t.notOk(
+      keepsWayBack(startImage(undefined), 1),
+      'the image itself does not hold the feature level',
+    )
+  },
+)

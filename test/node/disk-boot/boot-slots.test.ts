@@ -107,7 +107,7 @@ t.test('a slot that GRUB has left after failed starts is not used again', async 
   const disk = new SimulatedDisk(new SeededRandom(1))
   const slots = bootSlots(disk.mount())
   await slots.store(first, open)
-  await slots.store(second, open, { isRunning: false })
+  await slots.store(second, open, { mayRetrySlot: false })
   t.match(await slots.state(), { slot: 'b', other: 'a' })
   const state = {
     slot: 'a',
@@ -116,7 +116,7 @@ t.test('a slot that GRUB has left after failed starts is not used again', async 
     machineArguments: ['jangada.hostname=n1'],
   } as const
   disk.overwrite('grubenv', 0, encodeBootState(state))
-  t.equal(await slots.store(second, open, { isRunning: false }), false)
+  t.equal(await slots.store(second, open, { mayRetrySlot: false }), false)
   await slots.confirmStart(undefined)
   t.same(await slots.state(), { ...state, tries: 0 }, 'the last address stays, too')
 })

@@ -131,6 +131,7 @@ const testEnvironment = (
     return { privateKeyPem: key.privateKeyPem, csrPem: await crypto.createCsr(key, name) }
   },
   openFile: notAvailable,
+  readImageManifest: async () => undefined,
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),
   sleep: () => new Promise((resolve) => setImmediate(resolve)),

@@ -1,8 +1,16 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
-import { upgrades } from '../../../src/core/records/keyspace.ts'
+import { rootImageOf } from '../../../src/base/image-manifest.ts'
+import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
+import {
+  admissions,
+  clusterSettings,
+  systemImages,
+  upgrades,
+} from '../../../src/core/records/keyspace.ts'
 import type { Program } from '../../../src/ports/program.ts'
 import { machine, ids } from '../../node/api/fixture.ts'
+import { plainImage } from '../../sim/system-images.ts'
 import { makeTestCluster } from './fixture.ts'
 
 const running = 'a'.repeat(64)
@@ -76,3 +84,96 @@ t.test(
     t.match(await jangada('upgrade accept'), { out: /is complete\n$/ })
   },
 )
+
+const imageWith = (byte: number, name?: string) =>
+  plainImage(
+    {
+      vmlinuz: utf8('kernel'),
+      'initrd.img': utf8('initramfs'),
+      'root.squashfs': Uint8Array.of(byte),
+    },
+    name,
+  )
+
+const putImage = ({ sha256, manifest }: ReturnType<typeof imageWith>) =>
+  systemImages.put(
+    { v: 1, sha256, manifest: JSON.stringify(manifest), importedMs: 1 },
+    manifest.name,
+  )
+
+/** The records of a machine that runs the first image. */
+const netbooted = (id: string, name: string, { sticky }: { readonly sticky: boolean }) => [
+  machine(id, name, { durable: false, rootImage: rootImageOf(imageWith(1).manifest) ?? '' }),
+  admissions.put(
+    {
+      ...{ v: 1, machineId: id, name, sticky, state: 'joined', roleCeiling: 'worker', by: 'nonce' },
+      ...{
+        keyHash: running,
+        publicKey: '',
+        macs: [],
+        uuid: '',
+        address: '',
+        tokenId: '',
+        requestedMs: 1,
+        decidedMs: 1,
+      },
+    },
+    id,
+  ),
+]
+
+t.test('the plan for a system image names the machines that an operator must reboot', async (t) => {
+  const {
+    jangada,
+    node,
+    files: known,
+  } = await makeTestCluster(t, {
+    importImage: async (archive, _sha256, name) => {
+      for await (const _ of archive) continue
+      node.store.put(putImage(imageWith(2, name)))
+      return imageWith(2, name)
+    },
+  })
+  const settings = {
+    v: 1,
+    clusterId: ids.n1,
+    createdMs: 1,
+    voters: 3,
+    admission: 'sticky',
+    status: 'full',
+  } as const
+  node.store.put(clusterSettings.put({ ...settings, featureLevel: binaryFeatureLevel }, 'cluster'))
+  known.set('image.tar.zst.sha256', `${next}  image.tar.zst\n`)
+  const image = { ...files, readImageManifest: async () => imageWith(2).manifest }
+  const command = 'upgrade image.tar.zst'
+  t.match(await jangada(command, image), { code: 1, err: /there is no image jangada/ })
+
+  node.store.put(
+    putImage(imageWith(1)),
+    ...netbooted(ids.n2, 'n2', { sticky: true }),
+    ...netbooted('3'.repeat(32), 'n3', { sticky: false }),
+  )
+  const plan = await jangada(command, image)
+  t.match(
+    plan.out,
+    /n2 +worker +version-1 +drain, reboot\nn3 .* not rebooted: an operator must admit it/,
+  )
+  t.match(
+    plan.out,
+    /1 machine would reboot with the image jangada version-2[^]*after the upgrade: n3\n/,
+  )
+  t.notMatch(plan.out, /n1/, 'a machine with an installed system')
+  t.match(await jangada('upgrade status'), { err: /no upgrade yet/ })
+
+  t.match(await jangada(`${command} --yes --no-block`, image), {
+    code: 0,
+    out: /n2 .* waiting\n[^]*upgrade of the image jangada from version-1 to version-2 is in progress/,
+  })
+  t.match(await jangada(`upgrade jangada --sha256 ${next}`, files), {
+    out: /3 machines would change/,
+  })
+  t.match(await jangada(`upgrade jangada --sha256 ${next} --name x`, files), {
+    code: 2,
+    err: /--name is only for system images/,
+  })
+})

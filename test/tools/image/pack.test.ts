@@ -8,6 +8,7 @@ import { readTarZstd } from '../../../src/platform/archive.ts'
 import { newSha256 } from '../../../src/platform/digest.ts'
 import { openFile, removeTree } from '../../../src/platform/file-tree.ts'
 import { kernelVersionOf, packImage, type PackOptions } from '../../../src/tools/image/pack.ts'
+import { readImageManifest } from '../../../src/tools/image/read-manifest.ts'
 import { SimulatedDisk } from '../../sim/disk.ts'
 
 /** The beginning of a kernel: the signature, and the position of the version. */
@@ -54,6 +55,8 @@ t.test('the files of another system become an image that a node imports', async 
     files: [{ name: 'vmlinuz' }, { name: 'initrd.img' }, { name: 'filesystem.squashfs' }],
   })
   t.match(await assets.image('rescue-2'), { manifest }, 'also after it was stored')
+  t.same(await readImageManifest(options.output), { ...manifest, name: 'rescue' })
+  t.equal(await readImageManifest(options.kernel), undefined, 'a file that is no image')
 
   for (const [change, message] of [
     [{ kernelArguments: 'fetch={{root}}' }, /has no file root/],

@@ -1,41 +1,60 @@
-/** Upgrades the `jangada` binary of all machines. The leader carries out what these routes record. */
+/** Upgrades the `jangada` binary of all machines, or a system image. The leader carries out what these routes record. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { isSha256 } from '../../../base/image-manifest.ts'
+import { isSha256, rootImageOf } from '../../../base/image-manifest.ts'
 import { binaryFeatureLevel, firstFeatureLevel } from '../../../core/records/features.ts'
 import {
   clusterSettings,
   machines,
   members,
+  systemImages,
   upgradedMachines,
   upgrades,
 } from '../../../core/records/keyspace.ts'
-import type { UpgradeRecord } from '../../../core/records/upgrade-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas.ts'
+import type { Release, UpgradeRecord } from '../../../core/records/upgrade-schemas.ts'
+import {
+  isUpgradableName,
+  renamesForWayBack,
+  toRelease,
+  versionName,
+} from '../../../core/upgrade/image-versions.ts'
 import { sortForUpgrade } from '../../../core/upgrade/next-step.ts'
 import {
   acceptUpgrade,
+  describeTarget,
   pauseUpgrade,
+  requireMayStart,
   resumeUpgrade,
   revertUpgrade,
   startUpgrade,
   type UpgradeConditions,
 } from '../../../core/upgrade/requests.ts'
 import type { Program, ProgramFile } from '../../../ports/program.ts'
+import { readClusterWithFiles, slicedReader } from '../../cluster-state/cluster-records.ts'
+import { findUnmovableUnits } from '../../cluster-state/drain-progress.ts'
+import { manifestOf, readImageVersions } from '../../cluster-state/image-versions.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {
   commitAndAwaitLocal,
   readLocalRecord,
   readRecord,
+  type RecordReader,
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import type { QuorumReport } from '../../leader/quorum-report.ts'
-import { toUpgradeMachines } from '../../leader/upgrade-machines.ts'
-import type { UpgradeAnswer } from '../operation-answers.ts'
+import {
+  type ImageMachine,
+  readImageMachines,
+  toUpgradeMachines,
+} from '../../leader/upgrade-machines.ts'
+import type { ImagePlanAnswer, UpgradeAnswer } from '../operation-answers.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route, uploadOf } from '../route.ts'
 import { viewOrUnreachable } from '../status/status.ts'
+import { readAndRequireFeature } from './feature-level.ts'
 
 /** More than ten times the size of a binary. */
 const binaryBytesMax = 2 * 1024 ** 3
@@ -49,13 +68,56 @@ const startQuery = Type.Object({
   interval: Type.Integer({ minimum: 0, maximum: intervalMsMax, default: 10_000 }),
 })
 
-export const upgradeRoutes = (context: ApiContext): Route[] => [
+const imageName = Type.String({ maxLength: 64 })
+
+const imageQuery = Type.Object({
+  /** Of the archive. */
+  sha256: startQuery.properties.sha256,
+  name: imageName,
+  interval: startQuery.properties.interval,
+})
+
+const planQuery = Type.Object({
+  name: imageName,
+  /** The digest of the new root image. */
+  root: Type.String({ pattern: '^[0-9a-f]{64}$' }),
+})
+
+const imageRoutes = (context: ApiContext): Route[] => [
   route({
     method: 'GET',
-    url: '/v1/upgrade',
+    url: '/v1/upgrade/image',
     access: 'read',
-    schema: { summary: 'The last upgrade, and the machines in the order of their turns' },
-    handler: () => readUpgrade(context),
+    schema: {
+      summary: 'The machines that an upgrade of a system image would reboot',
+      querystring: planQuery,
+    },
+    handler: ({ query: { name, root } }) => planImageUpgrade(context, name, root),
+  }),
+  route({
+    method: 'POST',
+    url: '/v1/upgrade/image',
+    access: 'admin',
+    bodyFormat: 'bytes',
+    schema: {
+      summary: 'Reboots the machines of a system image with the image in the body',
+      querystring: imageQuery,
+    },
+    handler: async ({ query: { sha256, name, interval }, body }) => {
+      const archive = requireUpload(sha256, body)
+      await importAndStart(context, archive, { sha256, image: name, intervalMs: interval })
+      return readUpgrade(context)
+    },
+  }),
+]
+
+const binaryRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/upgrade/binary',
+    access: 'read',
+    schema: { summary: 'The machines in the order in which they would get a new binary' },
+    handler: async () => ({ machines: await readRows(context, undefined) }),
   }),
   route({
     method: 'POST',
@@ -67,17 +129,23 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
       querystring: startQuery,
     },
     handler: async ({ query: { sha256, size, interval }, body }) => {
-      if (!isSha256(sha256)) {
-        throw badRequest('sha256= must have 64 lower-case hex digits', 'sha256sum FILE prints them')
-      }
-      const chunks = uploadOf(body)
-      if (chunks === undefined) {
-        throw badRequest('the body must be the binary, as application/octet-stream')
-      }
+      const chunks = requireUpload(sha256, body)
       await uploadAndStart(context, chunks, { file: { sha256, size }, intervalMs: interval })
       return readUpgrade(context)
     },
   }),
+]
+
+export const upgradeRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/upgrade',
+    access: 'read',
+    schema: { summary: 'The last upgrade, and the machines in the order of their turns' },
+    handler: () => readUpgrade(context),
+  }),
+  ...binaryRoutes(context),
+  ...imageRoutes(context),
   ...(
     [
       ['pause', 'Pauses the upgrade after the current machine', pauseUpgrade],
@@ -103,6 +171,68 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
     }),
   ),
 ]
+
+function requireUpload(
+  sha256: string,
+  body: Parameters<typeof uploadOf>[0],
+): AsyncIterable<Uint8Array> {
+  if (!isSha256(sha256)) {
+    throw badRequest('sha256= must have 64 lower-case hex digits', 'sha256sum FILE prints them')
+  }
+  const chunks = uploadOf(body)
+  if (chunks === undefined)
+    throw badRequest('the body must be the file, as application/octet-stream')
+  return chunks
+}
+
+/** The image that the machines boot now. Rejects when the cluster cannot begin an upgrade of this image. */
+async function requireUpgradableImage({ store }: ApiContext, image: string): Promise<Release> {
+  if (!isUpgradableName(image)) {
+    throw badRequest(
+      `"${image}" cannot be the name of an image that is upgraded`,
+      'use at most 55 lower-case letters, digits, dots and hyphens',
+    )
+  }
+  await readAndRequireFeature(store, 'imageUpgrades')
+  requireMayStart((await readRecord(store, upgrades, 'current'))?.value, image)
+  const { current } = (await readImageVersions(store, image)).manifests
+  if (current !== undefined) return toRelease(current)
+  throw new JangadaError('JGD_NOT_FOUND', `there is no image ${image} to upgrade`, {
+    hint: 'name an image of "jangada image ls" with --name, or add the first one with "jangada image import"',
+  })
+}
+
+async function importAndStart(
+  context: ApiContext,
+  archive: AsyncIterable<Uint8Array>,
+  {
+    sha256,
+    image,
+    intervalMs,
+  }: { readonly sha256: string; readonly image: string; readonly intervalMs: number },
+): Promise<void> {
+  const { clock, machineId: source, importImage } = context
+  if (importImage === undefined)
+    throw new JangadaError('JGD_NOT_FOUND', 'this node stores no images')
+  const running = await requireUpgradableImage(context, image)
+  const { manifest } = await importImage(archive, sha256, versionName(image, 'next'))
+  const start = { image, to: toRelease(manifest), running, source, intervalMs }
+  await changeUpgrade(context, (current, conditions) =>
+    startUpgrade(current, { ...start, nowMs: clock.wallMs() }, conditions),
+  )
+}
+
+async function planImageUpgrade(
+  context: ApiContext,
+  image: string,
+  root: string,
+): Promise<ImagePlanAnswer> {
+  await requireUpgradableImage(context, image)
+  const rows = await readRows(context, { image, to: { sha256: root }, state: 'running' })
+  const ids = new Set(rows.map(({ id }) => id))
+  const units = await findUnmovableUnits(await readClusterWithFiles(context), ids, context.clock)
+  return { machines: rows.map((row) => ({ ...row, unmovableUnits: units.get(row.id) ?? [] })) }
+}
 
 function requireProgram({ program }: ApiContext): Program {
   if (program !== undefined) return program
@@ -149,12 +279,20 @@ async function changeUpgrade(
   await commitAndAwaitLocal(store, async () => {
     const stored = await readRecord(store, upgrades, 'current')
     const value = decide(stored?.value, await readConditions(context))
-    const message = `upgrade to release ${value.to.version}: ${value.state}`
+    const message = `upgrade to ${describeTarget(value)}: ${value.state}`
     const isNew = value.startedMs !== stored?.value.startedMs
+    const hasNewTarget = value.to.sha256 !== stored?.value.to.sha256
+    // A new image is already under the name that it needs, so only `back` renames images.
+    const versions =
+      hasNewTarget && value.image !== undefined
+        ? await readImageVersions(store, value.image)
+        : undefined
+    const renames = versions?.rename(renamesForWayBack(value, versions.manifests))
     return {
       value,
-      compare: [unchanged(upgrades.key('current'), stored)],
+      compare: [unchanged(upgrades.key('current'), stored), ...(renames?.compare ?? [])],
       then: [
+        ...(renames?.operations ?? []),
         upgrades.put(value, 'current'),
         // Each machine is asked again, because its binary may have been replaced by hand meanwhile.
         ...(isNew ? [{ kind: 'delete', ...upgradedMachines.range } as const] : []),
@@ -174,8 +312,23 @@ async function readConditions({ store }: ApiContext): Promise<UpgradeConditions>
 }
 
 async function readUpgrade(context: ApiContext): Promise<UpgradeAnswer> {
-  const { store } = context
-  const upgrade = (await readLocalRecord(store, upgrades, 'current'))?.value
+  const upgrade = (await readLocalRecord(context.store, upgrades, 'current'))?.value
+  return {
+    upgrade: upgrade === undefined ? null : toRow(upgrade),
+    machines: await readRows(context, upgrade),
+  }
+}
+
+type Progress = Pick<UpgradeRecord, 'image' | 'state' | 'isBack' | 'machine' | 'turn'> & {
+  readonly to: Pick<Release, 'sha256'>
+}
+
+/** The machines that the upgrade is for. */
+async function readRows(
+  context: ApiContext,
+  upgrade: Progress | undefined,
+): Promise<UpgradeAnswer['machines']> {
+  const store = slicedReader(context)
   const records = {
     machines: (await listRecords(store, machines, 'local')).map(({ value }) => value),
     members: (await listRecords(store, members, 'local')).map(({ value }) => value),
@@ -198,13 +351,19 @@ async function readUpgrade(context: ApiContext): Promise<UpgradeAnswer> {
       behindEntries: 0,
     })),
   }
-  const versions = new Map(records.machines.map(({ id, version }) => [id, version]))
+  const all = toUpgradeMachines(records, upgrade, quorum)
+  const isImage = upgrade?.image !== undefined
+  const affected: readonly ImageMachine[] = isImage
+    ? await readImageMachines(store, all, records.machines, upgrade)
+    : all
+  const versions = isImage
+    ? await readImageVersionsByMachine(store, records.machines)
+    : new Map(records.machines.map(({ id, version }) => [id, version]))
   // After an upgrade, this is the order of the next one.
   const direction = upgrade === undefined || upgrade.state === 'done' ? {} : upgrade
-  const ordered = sortForUpgrade(toUpgradeMachines(records, upgrade, quorum), direction)
-  return {
-    upgrade: upgrade === undefined ? null : toRow(upgrade),
-    machines: ordered.map(({ id, name, role, status, isUpgraded }) => ({
+  return sortForUpgrade(affected, direction)
+    .filter(({ isSkipped, skipReason }) => isSkipped !== true || skipReason !== undefined)
+    .map(({ id, name, role, status, isUpgraded, skipReason }) => ({
       id,
       name,
       role,
@@ -212,11 +371,29 @@ async function readUpgrade(context: ApiContext): Promise<UpgradeAnswer> {
       version: versions.get(id) ?? '',
       isUpgraded,
       isCurrent: upgrade?.state !== 'done' && upgrade?.machine === id && !isUpgraded,
-    })),
-  }
+      ...(skipReason !== undefined && { skipReason }),
+    }))
+}
+
+/** For an image that the cluster no longer has, the version is the beginning of the digest of its root image. */
+async function readImageVersionsByMachine(
+  store: RecordReader,
+  records: readonly MachineRecord[],
+): Promise<ReadonlyMap<string, string>> {
+  const manifests = (await listRecords(store, systemImages, 'local')).flatMap(
+    ({ value }) => manifestOf(value) ?? [],
+  )
+  const versions = new Map(manifests.map((manifest) => [rootImageOf(manifest), manifest.version]))
+  return new Map(
+    records.map(({ id, rootImage = '' }) => [
+      id,
+      versions.get(rootImage) ?? rootImage.slice(0, 12),
+    ]),
+  )
 }
 
 const toRow = ({
+  image,
   to,
   from,
   state,
@@ -224,6 +401,7 @@ const toRow = ({
   startedMs,
   backUntilMs,
 }: UpgradeRecord): NonNullable<UpgradeAnswer['upgrade']> => ({
+  ...(image !== undefined && { image }),
   to,
   from,
   state,

@@ -1,9 +1,10 @@
 import { assertNever } from '../../../base/assert.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import type { UpgradeAnswer } from '../../../node/api/operation-answers.ts'
+import { type ImageManifest, rootImageOf } from '../../../base/image-manifest.ts'
+import type { ImagePlanAnswer, UpgradeAnswer } from '../../../node/api/operation-answers.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { countText, durationText } from '../format.ts'
-import { type NodeClient, openNode } from '../node-client.ts'
+import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
 import { duration, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 
@@ -22,10 +23,11 @@ const columnsFor = ({ upgrade }: UpgradeAnswer): readonly Column<MachineRow>[] =
 ]
 
 function describeState(
-  { isUpgraded, isCurrent, status }: MachineRow,
+  { isUpgraded, isCurrent, status, skipReason }: MachineRow,
   upgrade: UpgradeAnswer['upgrade'],
 ): string {
   if (isUpgraded) return 'upgraded'
+  if (skipReason !== undefined) return `not rebooted: ${skipReason}`
   if (isCurrent) return upgrade?.state === 'failed' ? 'failed' : 'upgrading'
   return status === 'lost' ? 'lost; upgraded when it comes back' : 'waiting'
 }
@@ -42,12 +44,17 @@ const followOptions = {
 const start = defineCommand({
   command: 'start <file>',
   aliases: '$0',
-  describe: 'Upgrade all machines to the jangada binary in a file',
+  describe: 'Upgrade the machines to the jangada binary or the system image in a file',
   builder: (yargs) =>
     yargs
-      .positional('file', { type: 'string', demandOption: true, describe: 'The new binary' })
+      .positional('file', {
+        type: 'string',
+        demandOption: true,
+        describe: 'The new binary or system image',
+      })
       .options({
         sha256: text('SHA-256 of the file. By default, it is in the file SHA256SUMS beside it'),
+        name: text('The system image to replace. By default, the one that the file names'),
         yes: { type: 'boolean', describe: 'Upgrade. Without it, only show the plan' },
         interval: duration('Time between two machines, such as 1h (default 10s)'),
         ...followOptions,
@@ -55,28 +62,54 @@ const start = defineCommand({
       .example([
         ['$0 upgrade release/jangada', ''],
         ['$0 upgrade ./jangada --sha256 9f86… --yes', ''],
+        ['$0 upgrade release/jangada-image.tar.zst', ''],
       ])
       .epilogue(
-        'The nodes restart one after the other, and containers keep running. If the new binary does not work on ' +
-          'a machine, the machine returns to the earlier one, and the upgrade stops.',
+        'With a binary, the nodes restart one after the other, and containers keep running. If the new binary does not work on ' +
+          'a machine, the machine returns to the earlier one, and the upgrade stops. With a system image, the ' +
+          'netbooted machines are drained and rebooted one after the other. If a machine does not come back with ' +
+          'the image, the upgrade stops.',
       ),
   handler: async (args) => {
-    const { environment, file, json, yes: isConfirmed = false, interval } = args
+    const { environment, file, yes: isConfirmed = false, interval } = args
     const sha256 = await checkDigest(args, file, args.sha256)
     const node = openNode(args)
+    const manifest = await environment.readImageManifest(file)
+    const image = manifest && toNewImage(manifest, args.name)
+    if (image === undefined && args.name !== undefined) {
+      throw usageError(`--name is only for system images, and ${file} is not one`)
+    }
     if (!isConfirmed) {
-      const answer = await node.get<UpgradeAnswer>('/v1/upgrade')
-      const version = await (await environment.openBinary(file)).readVersion()
-      if (json) printJson(environment, { version, sha256, machines: answer.machines })
-      else printPlan(args, answer.machines, version)
+      if (image === undefined) await showBinaryPlan(args, node, file, sha256)
+      else await showImagePlan(args, node, image, sha256)
       return
     }
     const { bytes, chunks } = await environment.openFile(file)
-    const times = interval === undefined ? '' : `&interval=${interval}`
-    const path = `/v1/upgrade?sha256=${sha256}&size=${bytes}${times}`
+    const query = `sha256=${sha256}${interval === undefined ? '' : `&interval=${interval}`}`
+    const path =
+      image === undefined
+        ? `/v1/upgrade?${query}&size=${bytes}`
+        : `/v1/upgrade/image?${query}&name=${encodeUrlPart(image.name)}`
     await follow(args, node, await node.upload<UpgradeAnswer>(path, chunks), args.block)
   },
 })
+
+interface NewImage {
+  /** The name of the image that it replaces. */
+  readonly name: string
+  readonly version: string
+  /** The digest of its root image. */
+  readonly root: string
+}
+
+function toNewImage(manifest: ImageManifest, name = manifest.name): NewImage {
+  const root = rootImageOf(manifest)
+  if (root !== undefined) return { name, version: manifest.version, root }
+  throw usageError(
+    'this image is another system, whose machines do not join the cluster',
+    'import it with "jangada image import", and reboot its machines',
+  )
+}
 
 /** Compares the file with `expected`, or with SHA256SUMS of its release. Resolves with its digest. */
 async function checkDigest(
@@ -87,7 +120,10 @@ async function checkDigest(
   const slash = file.lastIndexOf('/')
   const sums = `${file.slice(0, slash + 1)}SHA256SUMS`
   const wanted =
-    expected?.toLowerCase() ?? findDigest(await environment.readFile(sums), file, slash)
+    expected?.toLowerCase() ??
+    findDigest(await environment.readFile(sums), file, slash) ??
+    // `jangada image build` writes this file.
+    findDigest(await environment.readFile(`${file}.sha256`), file, slash)
   if (wanted === undefined) {
     throw usageError(
       `${sums} does not exist, or does not name this file`,
@@ -108,8 +144,19 @@ const findDigest = (sums = '', file: string, slash: number): string | undefined 
     .find((line) => line.slice(66) === file.slice(slash + 1))
     ?.slice(0, 64)
 
-function printPlan(args: TableArguments, machines: readonly MachineRow[], version: string): void {
-  const { environment } = args
+async function showBinaryPlan(
+  args: GlobalArguments & TableArguments,
+  node: NodeClient,
+  file: string,
+  sha256: string,
+): Promise<void> {
+  const { environment, json } = args
+  const { machines } = await node.get<Pick<UpgradeAnswer, 'machines'>>('/v1/upgrade/binary')
+  const version = await (await environment.openBinary(file)).readVersion()
+  if (json) {
+    printJson(environment, { version, sha256, machines })
+    return
+  }
   const columns = columnsFor({ upgrade: null, machines }).filter(({ name }) => name !== 'state')
   printTable(args, columns, machines)
   const lost = machines.filter(({ status }) => status === 'lost')
@@ -118,6 +165,56 @@ function printPlan(args: TableArguments, machines: readonly MachineRow[], versio
     ...(lost.length === 0
       ? []
       : [`lost, and upgraded when they come back: ${lost.map(({ name }) => name).join(', ')}`]),
+    'next: the same command with --yes',
+  ])
+}
+
+type PlanRow = ImagePlanAnswer['machines'][number]
+
+/** The most units that the plan names for one machine. */
+const namedUnitsMax = 3
+
+function describePlan({ isUpgraded, skipReason, status, unmovableUnits }: PlanRow): string {
+  if (isUpgraded) return 'runs this image already'
+  if (skipReason !== undefined) return `not rebooted: ${skipReason}`
+  if (status === 'lost') return 'lost; upgraded when it comes back'
+  if (unmovableUnits.length === 0) return 'drain, reboot'
+  const more = unmovableUnits.length - namedUnitsMax
+  const names = unmovableUnits.slice(0, namedUnitsMax).join(', ')
+  return `drain, reboot; cannot move: ${names}${more > 0 ? ` and ${more} more` : ''}`
+}
+
+async function showImagePlan(
+  args: GlobalArguments & TableArguments,
+  node: NodeClient,
+  { name, version, root }: NewImage,
+  sha256: string,
+): Promise<void> {
+  const { environment, json } = args
+  const { machines } = await node.get<ImagePlanAnswer>(
+    `/v1/upgrade/image?name=${encodeUrlPart(name)}&root=${root}`,
+  )
+  if (json) {
+    printJson(environment, { image: name, version, sha256, machines })
+    return
+  }
+  const columns: readonly Column<PlanRow>[] = [
+    ...columnsFor({ upgrade: null, machines }).filter((column) => column.name !== 'state'),
+    { name: 'plan', cell: describePlan },
+  ]
+  printTable(args, columns, machines, `no machine runs the image ${name}`)
+  const skipped = machines.filter(({ skipReason }) => skipReason !== undefined)
+  const count = machines.filter(({ isUpgraded }) => !isUpgraded).length - skipped.length
+  environment.printLines([
+    `${countText(count, 'machine')} would reboot with the image ${name} ${version}, one after the other, in this order`,
+    ...(count === 0
+      ? []
+      : ['global units and units that cannot move are down while their machine reboots']),
+    ...(skipped.length === 0
+      ? []
+      : [
+          `reboot these machines yourself after the upgrade: ${skipped.map((row) => row.name).join(', ')}`,
+        ]),
     'next: the same command with --yes',
   ])
 }
@@ -172,8 +269,8 @@ function printStatus(args: GlobalArguments & TableArguments, answer: UpgradeAnsw
 type Upgrade = NonNullable<UpgradeAnswer['upgrade']>
 
 function describeUpgrade(upgrade: Upgrade, nowMs: number): readonly string[] {
-  const { from, to, state, reason } = upgrade
-  const what = `upgrade from ${from.version} to ${to.version}`
+  const { image, from, to, state, reason } = upgrade
+  const what = `upgrade${image === undefined ? '' : ` of the image ${image}`} from ${from.version} to ${to.version}`
   switch (state) {
     case 'running':
       return [`${what} ${reason === '' ? 'is in progress' : reason}`]
@@ -234,27 +331,31 @@ async function follow(
   if (answer.upgrade?.state === 'failed') setExitCode(1)
 }
 
-export const upgrade = defineGroup('upgrade', 'Upgrade the jangada binary of all machines', [
-  start,
-  status,
-  defineChange(
-    'pause',
-    'Pause the upgrade',
-    'The machine that is being upgraded still gets the new binary.',
-  ),
-  defineChange(
-    'resume',
-    'Continue an upgrade that was paused or has failed',
-    'Machines that are lost now are upgraded when they come back.',
-  ),
-  defineChange(
-    'accept',
-    'Use the features of the new release at once',
-    'Without this command, the cluster waits for a day. Once it uses them, it cannot return to the earlier release.',
-  ),
-  defineChange(
-    'back',
-    'Return all machines to the earlier binary',
-    'This is possible until the cluster uses features that the earlier release does not know.',
-  ),
-])
+export const upgrade = defineGroup(
+  'upgrade',
+  'Upgrade the jangada binary or the system image of the machines',
+  [
+    start,
+    status,
+    defineChange(
+      'pause',
+      'Pause the upgrade',
+      'The machine that is being upgraded still gets the new binary. A machine that is drained for a system image stays drained.',
+    ),
+    defineChange(
+      'resume',
+      'Continue an upgrade that was paused or has failed',
+      'Machines that are lost now are upgraded when they come back.',
+    ),
+    defineChange(
+      'accept',
+      'Use the features of the new release at once',
+      'Without this command, the cluster waits for a day. Once it uses them, it cannot return to the earlier release.',
+    ),
+    defineChange(
+      'back',
+      'Return all machines to the earlier binary or system image',
+      'For a binary, this is possible until the cluster uses features that the earlier release does not know.',
+    ),
+  ],
+)

@@ -1,15 +1,15 @@
 /** All machines are upgraded one after the other, while machines fail and leaders change. */
 import t from 'tap'
-import { JangadaError } from '../../src/base/errors.ts'
-import type { UpgradeAnswer } from '../../src/node/api/operation-answers.ts'
-import { callApi } from '../support/call-api.ts'
-import { eventMessages, timeoutMs } from './cluster-helpers.ts'
-import { SimulatedCluster } from './cluster.ts'
-import { clusterInvariants } from './invariants/all.ts'
-import type { SimulatedMachine } from './machine.ts'
-import { SimulatedProgram } from './program.ts'
-import { sha256Of } from './system-images.ts'
-import { machinesRunning, request, startUnit, unitFile } from './unit-helpers.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
+import type { UpgradeAnswer } from '../../../src/node/api/operation-answers.ts'
+import { callApi } from '../../support/call-api.ts'
+import { eventMessages, timeoutMs } from '../cluster-helpers.ts'
+import { SimulatedCluster } from '../cluster.ts'
+import { clusterInvariants } from '../invariants/all.ts'
+import type { SimulatedMachine } from '../machine.ts'
+import { SimulatedProgram } from '../program.ts'
+import { sha256Of } from '../system-images.ts'
+import { machinesRunning, request, startUnit, unitFile } from '../unit-helpers.ts'
 
 const memberSizes = { segmentBytes: 65_536 }
 const shape = { machines: 4, voters: 3, workers: 1, memberSizes } as const

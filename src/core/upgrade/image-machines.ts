@@ -1,0 +1,72 @@
+/** Decides which machines an upgrade of a system image reboots, and what must be true before a reboot. */
+import type { ImageManifest } from '../../base/image-manifest.ts'
+import type { BootFilesRecord, MachineRecord } from '../records/schemas.ts'
+
+export interface RebootRisks {
+  /** After a reboot, the machine would wait until an operator admits it. */
+  readonly needsApproval: boolean
+  /** The name of a volume on the machine; undefined if it has none. */
+  readonly volume: string | undefined
+}
+
+/** Why the upgrade leaves the reboot of this machine to an operator. Undefined when the upgrade reboots it. */
+export function whyNotRebooted(
+  { durable }: Pick<MachineRecord, 'durable'>,
+  { needsApproval, volume }: RebootRisks,
+): string | undefined {
+  if (!durable && volume !== undefined)
+    return `it has no disk, so a reboot would delete its volume ${volume}`
+  return needsApproval ? 'an operator must admit it after each reboot' : undefined
+}
+
+type BootingMachine = Pick<
+  MachineRecord,
+  'id' | 'name' | 'status' | 'roleCeiling' | 'bootAddresses'
+>
+
+/**
+ * Why the machine might not get the image after a reboot. It may ask any boot node, so all of them need the image.
+ * `startsFromDisk`: the machine has the image in a boot slot, so it needs no boot node.
+ */
+export function findBootObstacle(
+  { id, startsFromDisk }: { readonly id: string; readonly startsFromDisk: boolean },
+  { files }: ImageManifest,
+  machines: readonly BootingMachine[],
+  bootFiles: readonly BootFilesRecord[],
+): string | undefined {
+  // A worker writes its own record, and may not boot other machines whatever the record says.
+  const bootNodes = machines.filter(
+    (each) =>
+      each.id !== id &&
+      each.status === 'ready' &&
+      each.roleCeiling === 'voter' &&
+      each.bootAddresses !== undefined,
+  )
+  if (bootNodes.length === 0 && !startsFromDisk) return 'no other machine serves network boot'
+  const filesByNode = new Map(bootFiles.map((record) => [record.machine, record.files]))
+  const incomplete = bootNodes.find(
+    (node) => !files.every(({ sha256 }) => filesByNode.get(node.id)?.includes(sha256)),
+  )
+  return incomplete && `the boot node ${incomplete.name} does not have the image yet`
+}
+
+/** What the scheduler says about a unit on another machine. */
+interface OtherMachine {
+  /** Undefined when the machine may run the unit. */
+  readonly obstacle: { readonly kind: string } | undefined
+  readonly verdict: 'placed' | 'possible' | 'refused'
+  readonly isTemporary?: true
+}
+
+/** An operator can add capacity, so a lack of it is no reason to stop a unit. */
+const obstaclesToWaitFor = new Set(['memoryBytes', 'nanoCpus', 'oldCopy'])
+
+/**
+ * Whether a reboot waits until the unit has moved. A unit that no other machine may run, for example because of its
+ * volume, stays and starts again after the reboot.
+ */
+export const mustMoveBeforeReboot = (others: readonly OtherMachine[]): boolean =>
+  others.some(
+    ({ verdict, obstacle, isTemporary }) =>
+      verdict !== 'refused' || isTemporary === true || obstaclesToWaitFor.has(obstacle?.kind ?? ''),
+  )

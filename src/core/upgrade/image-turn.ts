@@ -1,0 +1,126 @@
+/**
+ * Decides the next step for the machine whose turn it is to get a system image:
+ *
+ * 1. The boot nodes copy the image, and a machine with boot slots stores it on its disk.
+ * 2. The leader drains the machine, and waits until the units that can move run elsewhere.
+ * 3. The leader records the machine's boot id, and then asks the machine to end this boot.
+ * 4. The machine must come back with the image, its engine must answer, and its remaining units must be active.
+ */
+import { assertNever } from '../../base/assert.ts'
+import type { MachineRecord } from '../records/schemas.ts'
+import type { ImageTurn } from '../records/upgrade-schemas.ts'
+
+/** The time in which a machine must answer before its reboot. */
+export const silentMsMax = 120_000
+/** A server can test its memory for minutes, and UEFI can try the network for five minutes. */
+export const rebootMsMax = 15 * 60_000
+
+/** What a machine answers to the leader. */
+export interface MachineReport {
+  readonly bootId: string
+  /** `working`: the machine is storing the image on its disk. */
+  readonly state: 'working' | 'ready' | 'failed'
+  /** Why it has failed; otherwise empty. */
+  readonly reason: string
+  readonly hasEngine: boolean
+  readonly activeUnits: readonly string[]
+}
+
+export interface TurnFacts {
+  readonly turn: ImageTurn
+  /** The digest of the new root image. */
+  readonly target: string
+  readonly machine: Pick<MachineRecord, 'name' | 'status' | 'bootId' | 'rootImage' | 'drain'>
+  /** Undefined when the machine does not answer. */
+  readonly report: MachineReport | undefined
+  /** Why the machine must not reboot now, because of other machines. */
+  readonly obstacle: string | undefined
+  /** Why the drain is not complete. */
+  readonly drainObstacle: string | undefined
+  /** The units that should run on the machine. */
+  readonly placedUnits: readonly string[]
+  /** The time since the last step without a time limit, in milliseconds. */
+  readonly waitedMs: number
+}
+
+export type TurnStep =
+  /** `hasLimit`: the upgrade fails if this takes too long. */
+  | { readonly kind: 'wait'; readonly why: string; readonly hasLimit: boolean }
+  | { readonly kind: 'drain' }
+  /** The leader records the reboot before it asks for it, so that the next leader knows of it. */
+  | { readonly kind: 'record-reboot'; readonly bootId: string; readonly units: readonly string[] }
+  | { readonly kind: 'reboot'; readonly bootId: string }
+  | { readonly kind: 'complete' }
+  | { readonly kind: 'fail'; readonly reason: string }
+
+export function nextTurnStep(facts: TurnFacts): TurnStep {
+  const { turn, target, machine } = facts
+  if (machine.rootImage === target) return checkNewImage(facts)
+  switch (turn.stage) {
+    case 'drain':
+      return drain(facts)
+    case 'reboot':
+      return reboot(facts, turn.bootId)
+    default:
+      return assertNever(turn)
+  }
+}
+
+/** The report, if it comes from the boot that the machine's record describes. */
+const currentReport = ({ machine, report }: TurnFacts): MachineReport | undefined =>
+  machine.status === 'ready' && report?.bootId === machine.bootId ? report : undefined
+
+const wait = (why: string): TurnStep => ({ kind: 'wait', why, hasLimit: false })
+
+const waitAtMost = (limitMs: number, { waitedMs }: TurnFacts, why: string): TurnStep =>
+  waitedMs < limitMs
+    ? { kind: 'wait', why, hasLimit: true }
+    : { kind: 'fail', reason: `${why} after ${limitMs / 60_000} minutes` }
+
+/** Undefined when the machine and the cluster are ready for the reboot. */
+function checkPreparation(
+  { machine: { name }, obstacle }: TurnFacts,
+  { state, reason }: MachineReport,
+): TurnStep | undefined {
+  if (state === 'failed') return { kind: 'fail', reason: `${name}: ${reason}` }
+  if (obstacle !== undefined) return wait(obstacle)
+  return state === 'working' ? wait(`${name} stores the image on its disk`) : undefined
+}
+
+function drain(facts: TurnFacts): TurnStep {
+  const { machine, drainObstacle, placedUnits } = facts
+  const report = currentReport(facts)
+  if (report === undefined) return waitAtMost(silentMsMax, facts, `${machine.name} does not answer`)
+  const step = checkPreparation(facts, report)
+  if (step !== undefined) return step
+  if (machine.drain === undefined) return { kind: 'drain' }
+  if (drainObstacle !== undefined) return wait(drainObstacle)
+  const units = placedUnits.filter((unit) => report.activeUnits.includes(unit))
+  return { kind: 'record-reboot', bootId: machine.bootId, units }
+}
+
+function reboot(facts: TurnFacts, bootId: string): TurnStep {
+  const { machine, waitedMs } = facts
+  if (machine.bootId !== bootId)
+    return { kind: 'fail', reason: `${machine.name} has come back without the new image` }
+  const report = currentReport(facts)
+  if (report === undefined)
+    return waitAtMost(rebootMsMax, facts, `${machine.name} is not back from its reboot`)
+  if (waitedMs >= rebootMsMax) return { kind: 'fail', reason: `${machine.name} does not reboot` }
+  return checkPreparation(facts, report) ?? { kind: 'reboot', bootId }
+}
+
+function checkNewImage(facts: TurnFacts): TurnStep {
+  const { turn, machine, placedUnits } = facts
+  const waitFor = (why: string): TurnStep => waitAtMost(rebootMsMax, facts, why)
+  const report = currentReport(facts)
+  if (report === undefined) return waitFor(`${machine.name} does not answer`)
+  if (!report.hasEngine) return waitFor(`the container engine of ${machine.name} does not answer`)
+  const awaited = turn.stage === 'reboot' ? turn.units : []
+  const inactive = awaited.find(
+    (unit) => placedUnits.includes(unit) && !report.activeUnits.includes(unit),
+  )
+  return inactive === undefined
+    ? { kind: 'complete' }
+    : waitFor(`${inactive} is not active on ${machine.name}`)
+}

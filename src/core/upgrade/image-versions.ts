@@ -1,0 +1,100 @@
+/**
+ * Decides under which names the cluster stores the versions of a system image, and which version a machine boots.
+ *
+ * | the upgrade          | `NAME`  | `NAME.next` | `NAME.previous` |
+ * |----------------------|---------|-------------|-----------------|
+ * | is not complete      | earlier | new         |                 |
+ * | is complete          | new     |             | earlier         |
+ * | goes or has gone back| earlier | new         |                 |
+ *
+ * Profiles name `NAME`. So a machine that reboots by accident before its turn boots the earlier image.
+ */
+import { JangadaError } from '../../base/errors.ts'
+import { type ImageManifest, isImageName, rootImageOf } from '../../base/image-manifest.ts'
+import type { MachineRecord } from '../records/schemas.ts'
+import type { Release, UpgradeRecord } from '../records/upgrade-schemas.ts'
+
+const versionKinds = ['current', 'next', 'previous'] as const
+export type VersionKind = (typeof versionKinds)[number]
+
+/** The manifests of the images that the cluster has under the three names. */
+export type ImageVersions = Readonly<Record<VersionKind, ImageManifest | undefined>>
+
+/** The image `from` gets the name `to`. Without `from`, the name `to` is deleted. */
+export interface ImageRename {
+  readonly to: VersionKind
+  readonly from?: VersionKind
+}
+
+export const versionName = (image: string, kind: VersionKind): string =>
+  kind === 'current' ? image : `${image}.${kind}`
+
+export const isUpgradableName = (image: string): boolean =>
+  versionKinds.every((kind) => isImageName(versionName(image, kind)))
+
+/** Throws JGD_IMAGE_FORMAT for another system. */
+export function toRelease(manifest: ImageManifest): Release {
+  const sha256 = rootImageOf(manifest)
+  if (sha256 === undefined) {
+    throw new JangadaError(
+      'JGD_IMAGE_FORMAT',
+      `the image ${manifest.name} is another system, whose machines do not join the cluster`,
+      { hint: 'replace it with "jangada image import", and reboot its machines' },
+    )
+  }
+  const size = manifest.files.reduce((sum, file) => sum + file.size, 0)
+  return { sha256, size, version: manifest.version, featureLevel: 0 }
+}
+
+const isRelease = (manifest: ImageManifest | undefined, { sha256 }: Release): boolean =>
+  manifest !== undefined && rootImageOf(manifest) === sha256
+
+/** The image that the machines get. Undefined when an operator has deleted or replaced it. */
+export const findTarget = (
+  { to }: Pick<UpgradeRecord, 'to'>,
+  { next, current }: ImageVersions,
+): ImageManifest | undefined => [next, current].find((manifest) => isRelease(manifest, to))
+
+/** Whether a machine boots `NAME.next`: from the beginning of its turn until the upgrade is complete. */
+export function bootsNextImage(
+  upgrade: UpgradeRecord,
+  next: ImageManifest | undefined,
+  { id, rootImage }: Pick<MachineRecord, 'id' | 'rootImage'>,
+): boolean {
+  if (upgrade.state === 'done' || !isRelease(next, upgrade.to)) return false
+  return rootImage === upgrade.to.sha256 || (upgrade.machine === id && upgrade.turn !== undefined)
+}
+
+/** After the last machine, all machines boot the new image. The cluster keeps the earlier one. */
+export function renamesAtCompletion(
+  { to }: Pick<UpgradeRecord, 'to'>,
+  { current, next }: ImageVersions,
+): readonly ImageRename[] {
+  if (!isRelease(next, to)) return []
+  const promotion = [{ to: 'current', from: 'next' }, { to: 'next' }] as const
+  // An upgrade that is repeated with the same file must not replace the earlier image.
+  if (current === undefined || isRelease(current, to)) return promotion
+  return [{ to: 'previous', from: 'current' }, ...promotion]
+}
+
+/**
+ * From the beginning of the way back, all machines boot the earlier image. `reverted` is the result of
+ * `revertUpgrade`. Throws JGD_NOT_FOUND when the cluster no longer has this image.
+ */
+export function renamesForWayBack(
+  reverted: Pick<UpgradeRecord, 'to'>,
+  versions: ImageVersions,
+): readonly ImageRename[] {
+  if (findTarget(reverted, versions) !== undefined) return []
+  if (!isRelease(versions.previous, reverted.to)) {
+    throw new JangadaError(
+      'JGD_NOT_FOUND',
+      `the cluster no longer has the image ${reverted.to.version}`,
+      {
+        hint: 'upgrade to the file with this image: jangada upgrade FILE',
+      },
+    )
+  }
+  const demotion = [{ to: 'current', from: 'previous' }, { to: 'previous' }] as const
+  return versions.current === undefined ? demotion : [{ to: 'next', from: 'current' }, ...demotion]
+}

@@ -1,0 +1,86 @@
+/** Finds the units that must leave a machine before an upgrade reboots it, and those that cannot. */
+import { Explainer } from '../../core/placement/explain.ts'
+import type { UnitRecord } from '../../core/records/schemas.ts'
+import { mustMoveBeforeReboot } from '../../core/upgrade/image-machines.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { type ClusterRecords, snapshotOf } from './cluster-records.ts'
+import { unitFileOf } from './unit-files.ts'
+
+/** The plan examines no more units, because it compares each one with all machines. */
+const examinedUnitsMax = 1000
+
+/** Why the machine is not ready for its reboot. Undefined when it has only units that cannot move. */
+export async function findDrainObstacle(
+  records: ClusterRecords,
+  { id, name }: { readonly id: string; readonly name: string },
+  clock: Clock,
+): Promise<string | undefined> {
+  const placements = records.placements.filter(({ value }) => value.machine === id)
+  const placed = new Set(placements.map(({ value }) => value.unit))
+  const stopping = records.states
+    .values()
+    .find(
+      ({ machine, unit, active }) =>
+        machine === id && !placed.has(unit) && (active === 'active' || active === 'deactivating'),
+    )
+  if (stopping !== undefined) return `${stopping.unit} is stopping on ${name}`
+  const candidates = [...placed].filter((unit) => isMovedByDrain(records.units.get(unit)))
+  if (candidates.length === 0) return undefined
+  const mustMove = await createMoveCheck(records, clock)
+  for (const unit of candidates) {
+    if (await mustMove(unit, id)) return `${unit} has not moved away from ${name} yet`
+  }
+  return undefined
+}
+
+/** By machine: the units that no other machine may run now. Leaves out global units, and units with `MachineOf=`. */
+export async function findUnmovableUnits(
+  records: ClusterRecords,
+  machines: ReadonlySet<string>,
+  clock: Clock,
+): Promise<ReadonlyMap<string, readonly string[]>> {
+  const mustMove = await createMoveCheck(records, clock)
+  const candidates = records.placements.filter(({ value }) => {
+    const unit = records.units.get(value.unit)
+    return machines.has(value.machine) && isMovedByDrain(unit) && isRestricted(unit)
+  })
+  const found = new Map<string, readonly string[]>()
+  for (const {
+    value: { unit, machine },
+  } of candidates.slice(0, examinedUnitsMax)) {
+    if (!(await mustMove(unit, machine))) found.set(machine, [...(found.get(machine) ?? []), unit])
+  }
+  return found
+}
+
+const isMovedByDrain = (unit: UnitRecord | undefined): unit is UnitRecord =>
+  unit !== undefined && unit.ended === undefined && !unitFileOf(unit).isGlobal
+
+/** Whether the unit's file keeps it away from some machines. */
+function isRestricted(unit: UnitRecord): boolean {
+  const { rules, needs } = unitFileOf(unit)
+  if (rules === undefined || rules.machineOf.length > 0) return false
+  const lists = [rules.conflicts, Object.keys(rules.metadata), needs.ports, needs.volumes ?? []]
+  return (
+    rules.machineId !== undefined ||
+    rules.maxPerMachine !== undefined ||
+    lists.some(({ length }) => length > 0)
+  )
+}
+
+async function createMoveCheck(
+  records: ClusterRecords,
+  clock: Clock,
+): Promise<(unit: string, machine: string) => Promise<boolean>> {
+  const slices = new TimeSlices(clock)
+  const snapshot = await snapshotOf(records, clock)
+  const explainer = await slices.runToEnd(Explainer.inParts(snapshot))
+  const units = new Map(snapshot.units.map((unit) => [unit.name as string, unit]))
+  return async (name, machine) => {
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+    const unit = units.get(name)
+    if (unit === undefined) return false
+    return mustMoveBeforeReboot(explainer.why(unit).filter((each) => each.machine !== machine))
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * Chooses the system image that a machine starts from its disk, and stores it in a boot slot:
+ * - After a boot over the network: the image that runs.
+ * - After a start from the disk: the image that a boot node would give the machine. Otherwise a machine whose firmware
+ *   always tries the disk first would never get another image.
+ * - Before a reboot for an upgrade: the new image, for as long as a boot node would give it to the machine too.
+ */
+import { assertPresent } from '../../base/assert.ts'
+import type { ImageFile } from '../../base/image-manifest.ts'
+import type { SlotVersion } from '../../core/disk-boot/slot.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { Log } from '../../ports/log.ts'
+import type { NodeBinary } from '../assets/image-copies.ts'
+import type { FileStream } from '../assets/stream-file.ts'
+import { readSlowly } from '../assets/transfer.ts'
+import type { BootSlots } from './boot-slots.ts'
+import type { SlotImages } from './slot-images.ts'
+
+export interface SlotUpdatesOptions {
+  readonly slots: Pick<BootSlots, 'store' | 'confirmStart'>
+  readonly images: () => SlotImages
+  /** The digest of the root image that runs. */
+  readonly rootImage: string
+  readonly isFromDisk: boolean
+  /** The result of `repeatedArguments`. */
+  readonly kernelArguments: readonly string[]
+  /** See `BootSlots.confirmStart`. */
+  readonly machineArguments: () => readonly string[] | undefined
+  readonly binary: () => Promise<NodeBinary>
+  readonly clock: Clock
+  readonly log: Log
+  readonly signal: AbortSignal
+}
+
+export class SlotUpdates {
+  readonly #options: SlotUpdatesOptions
+  /** The root image that this process has last given to `BootSlots.store`. */
+  #stored: string | undefined
+  /** The root image that an upgrade has asked for. */
+  #prepared: string | undefined
+  /** Settles when the last change of the slots has ended. Never rejects. */
+  #lastChange: Promise<unknown> = Promise.resolve()
+
+  constructor(options: SlotUpdatesOptions) {
+    this.#options = options
+  }
+
+  /** Records that the node runs. */
+  confirmStart(): Promise<void> {
+    return this.#change(() => this.#confirmStart())
+  }
+
+  /** Stores the image that the machine should start, if that has changed. Rejects like `BootSlots.store`. */
+  update(): Promise<void> {
+    return this.#change(() => this.#update())
+  }
+
+  /** See `RunningSystem.storeBootSlot`. */
+  prepare(rootImage: string): Promise<boolean> {
+    return this.#change(async () => {
+      // GRUB returns to the image that runs now if the new one does not start.
+      if (this.#stored === undefined) await this.#update()
+      const isStored = await this.#store(rootImage, { mayRetrySlot: true })
+      if (isStored) this.#prepared = rootImage
+      return isStored
+    })
+  }
+
+  async #update(): Promise<void> {
+    const { images, rootImage, isFromDisk } = this.#options
+    const next =
+      isFromDisk || this.#prepared !== undefined ? await images().nextRootImage() : undefined
+    // The upgrade has gone back, or has continued without this machine.
+    if (next !== this.#prepared) this.#prepared = undefined
+    const wanted = isFromDisk ? next : (this.#prepared ?? rootImage)
+    if (wanted === undefined || wanted === this.#stored) return
+    await this.#store(wanted, { mayRetrySlot: wanted === rootImage })
+  }
+
+  /** Resolves to false while this machine does not have the image. */
+  async #store(
+    rootImage: string,
+    { mayRetrySlot }: { readonly mayRetrySlot: boolean },
+  ): Promise<boolean> {
+    const { slots, images, kernelArguments, clock, log, signal } = this.#options
+    const image = await images().find(rootImage)
+    if (image === undefined) return false
+    const { files, version: imageVersion } = image.manifest
+    const findFile = (matches: (file: ImageFile) => boolean): ImageFile =>
+      assertPresent(files.find(matches), 'a file of a manifest that was parsed')
+    const binary = await this.#options.binary()
+    const version: SlotVersion = {
+      kernel: findFile(({ name }) => name === 'vmlinuz').sha256,
+      initramfs: findFile(({ name }) => name === 'initrd.img').sha256,
+      root: rootImage,
+      binary: binary.sha256,
+      kernelArguments,
+    }
+    const open = async (digest: string): Promise<FileStream> => {
+      const stream =
+        digest === binary.sha256
+          ? streamOf(binary)
+          : await image.open(findFile(({ sha256 }) => sha256 === digest))
+      // The log of the member is on the same disk.
+      return { ...stream, chunks: readSlowly(stream.chunks, clock, signal) }
+    }
+    const isWritten = await slots.store(version, open, { mayRetrySlot })
+    await this.#confirmStart()
+    this.#stored = rootImage
+    if (isWritten) log.info('this machine can start from its disk', { image: imageVersion })
+    return true
+  }
+
+  #confirmStart(): Promise<void> {
+    const { slots, machineArguments } = this.#options
+    return slots.confirmStart(machineArguments())
+  }
+
+  /** Runs one change of the slots after the other. */
+  #change<T>(change: () => Promise<T>): Promise<T> {
+    const result = this.#lastChange.then(change)
+    this.#lastChange = result.catch(() => undefined)
+    return result
+  }
+}
+
+const streamOf = ({ size, open }: NodeBinary): FileStream => ({
+  size,
+  start: 0,
+  end: size,
+  // The file is opened only when the slot is written.
+  chunks: { [Symbol.asyncIterator]: () => open({ start: 0, end: size })[Symbol.asyncIterator]() },
+  close: async () => undefined,
+})

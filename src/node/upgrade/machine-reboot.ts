@@ -1,0 +1,114 @@
+/**
+ * The part of an upgrade of the system image that a machine does itself: it stores the image in a boot slot, and
+ * reboots. Each request names the boot that it is for, so a late or repeated request cannot cause a second reboot.
+ */
+import type { UnitStateRecord } from '../../core/records/schemas.ts'
+import type { MachineReport } from '../../core/upgrade/image-turn.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { Log } from '../../ports/log.ts'
+import type { RunningSystem } from '../../ports/running-system.ts'
+import type { CallMethods } from '../wire/calls.ts'
+import { failureText } from './failure-text.ts'
+import {
+  checkImageRequest,
+  type ImageRequest,
+  imageUpgradeMethod,
+  reportedUnitsMax,
+} from './messages.ts'
+
+/** The pause between two checks whether this machine has copied the image. */
+const imageRetryMs = 1000
+
+export interface MachineRebootOptions {
+  readonly system: RunningSystem
+  readonly bootId: string
+  /** Undefined while the node starts. */
+  readonly agent: () =>
+    { readonly hasEngine: boolean; unitStates(): readonly UnitStateRecord[] } | undefined
+  readonly clock: Clock
+  readonly log: Log
+  readonly signal: AbortSignal
+}
+
+/** The work for one attempt of an upgrade. */
+interface Work extends Pick<ImageRequest, 'rootImage' | 'attempt'> {
+  state: MachineReport['state']
+  reason: string
+  /** Invariant: true only after the state has been `ready`. */
+  isRebooting: boolean
+}
+
+export class MachineReboot {
+  readonly #options: MachineRebootOptions
+  #work: Work | undefined
+
+  constructor(options: MachineRebootOptions) {
+    this.#options = options
+  }
+
+  methods(): CallMethods {
+    return {
+      calls: new Map([[imageUpgradeMethod, (body) => this.handle(body)]]),
+      streamingCalls: new Map(),
+    }
+  }
+
+  /** `body` comes from the leader. */
+  async handle(body: unknown): Promise<MachineReport> {
+    const request = checkImageRequest(body)
+    const { bootId } = this.#options
+    const work =
+      request.action !== 'report' && request.bootId === bootId ? this.#workFor(request) : undefined
+    if (request.action === 'reboot' && work?.state === 'ready' && !work.isRebooting)
+      void this.#reboot(work)
+    const agent = this.#options.agent()
+    const activeStates = (agent?.unitStates() ?? []).filter(({ active }) => active === 'active')
+    return {
+      bootId,
+      state: work?.state ?? 'working',
+      reason: work?.reason ?? '',
+      hasEngine: agent?.hasEngine ?? false,
+      activeUnits: activeStates.slice(0, reportedUnitsMax).map(({ unit }) => unit),
+    }
+  }
+
+  #workFor({ rootImage, attempt }: ImageRequest): Work {
+    if (this.#work?.rootImage === rootImage && this.#work.attempt === attempt) return this.#work
+    this.#work = { rootImage, attempt, state: 'working', reason: '', isRebooting: false }
+    void this.#prepare(this.#work)
+    return this.#work
+  }
+
+  async #prepare(work: Work): Promise<void> {
+    const { system, clock, signal } = this.#options
+    try {
+      while (!(await system.storeBootSlot(work.rootImage))) {
+        await sleep(clock, imageRetryMs, signal)
+        if (signal.aborted || this.#work !== work) return
+      }
+      work.state = 'ready'
+    } catch (error) {
+      this.#fail(work, 'cannot store the new system image on the disk', error)
+    }
+  }
+
+  async #reboot(work: Work): Promise<void> {
+    const { system, log } = this.#options
+    work.isRebooting = true
+    log.info('this machine reboots for an upgrade of its system image', {
+      rootImage: work.rootImage,
+    })
+    try {
+      await system.reboot()
+    } catch (error) {
+      this.#fail(work, 'cannot reboot', error)
+    }
+  }
+
+  #fail(work: Work, what: string, error: unknown): void {
+    const cause = failureText(error)
+    work.state = 'failed'
+    work.reason = `${what}: ${cause}`
+    this.#options.log.warn(what, { cause })
+  }
+}

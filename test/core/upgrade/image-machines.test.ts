@@ -1,0 +1,48 @@
+import t from 'tap'
+import {
+  findBootObstacle,
+  mustMoveBeforeReboot,
+  whyNotRebooted,
+} from '../../../src/core/upgrade/image-machines.ts'
+import { plainImage } from '../../sim/system-images.ts'
+
+t.test('the upgrade does not reboot a machine whose volumes are in memory', async (t) => {
+  const risks = { needsApproval: false, volume: 'data' }
+  t.match(whyNotRebooted({ durable: false }, risks), /would delete its volume data/)
+  t.equal(whyNotRebooted({ durable: true }, risks), undefined)
+})
+
+t.test('a machine reboots only when it will get the image', async (t) => {
+  const { manifest } = plainImage({ vmlinuz: Uint8Array.of(1), 'root.squashfs': Uint8Array.of(2) })
+  const digests = manifest.files.map(({ sha256 }) => sha256)
+  const node = {
+    id: 'n1',
+    name: 'n1',
+    status: 'ready' as const,
+    roleCeiling: 'voter' as const,
+    bootAddresses: ['10.0.0.1'],
+  }
+  const machine = { id: 'n2', startsFromDisk: false }
+  const withFiles = (files: string[]) => [{ v: 1, machine: 'n1', files } as const]
+  t.equal(findBootObstacle(machine, manifest, [node], withFiles(digests)), undefined)
+  t.match(
+    findBootObstacle(machine, manifest, [node], withFiles(digests.slice(1))),
+    /n1 does not have the image/,
+  )
+  const worker = { ...node, roleCeiling: 'worker' as const }
+  t.match(findBootObstacle(machine, manifest, [worker], []), /no other machine serves network boot/)
+  t.equal(findBootObstacle({ id: 'n1', startsFromDisk: true }, manifest, [node], []), undefined)
+})
+
+t.test(
+  'a reboot waits for capacity, but not for a unit that no other machine may run',
+  async (t) => {
+    const refused = (kind: string) => ({ verdict: 'refused', obstacle: { kind } }) as const
+    t.notOk(mustMoveBeforeReboot([refused('volume'), refused('conflict')]))
+    t.ok(mustMoveBeforeReboot([refused('conflict'), refused('memoryBytes')]))
+    t.ok(
+      mustMoveBeforeReboot([{ verdict: 'placed', obstacle: undefined }]),
+      'the replacement does not run yet',
+    )
+  },
+)

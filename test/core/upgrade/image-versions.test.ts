@@ -1,0 +1,53 @@
+import t from 'tap'
+import {
+  bootsNextImage,
+  renamesAtCompletion,
+  renamesForWayBack,
+  toRelease,
+} from '../../../src/core/upgrade/image-versions.ts'
+import { startUpgrade } from '../../../src/core/upgrade/requests.ts'
+import { plainImage } from '../../sim/system-images.ts'
+
+const imageWith = (byte: number) => plainImage({ 'root.squashfs': Uint8Array.of(byte) }).manifest
+const [old, next] = [imageWith(1), imageWith(2)]
+const none = { current: undefined, next: undefined, previous: undefined }
+const upgrade = startUpgrade(
+  undefined,
+  {
+    image: 'jangada',
+    to: toRelease(next),
+    running: toRelease(old),
+    source: '',
+    intervalMs: 0,
+    nowMs: 1,
+  },
+  { featureLevel: 5, lost: [] },
+)
+
+t.test('a machine boots the new image only from its turn on', async (t) => {
+  const machine = { id: 'n2', rootImage: upgrade.from.sha256 }
+  t.notOk(bootsNextImage(upgrade, next, machine))
+  const atItsTurn = { ...upgrade, machine: 'n2', turn: { stage: 'drain' } } as const
+  t.ok(bootsNextImage(atItsTurn, next, machine))
+  t.notOk(bootsNextImage(atItsTurn, undefined, machine), 'an operator has deleted the image')
+  const upgraded = { ...machine, rootImage: upgrade.to.sha256 }
+  t.ok(bootsNextImage({ ...upgrade, state: 'failed' }, next, upgraded))
+  t.notOk(bootsNextImage({ ...upgrade, to: upgrade.from }, next, upgraded), 'on the way back')
+})
+
+t.test('an upgrade that is repeated with the same file keeps the earlier image', async (t) => {
+  const keepsCurrent = (current: typeof old): boolean =>
+    renamesAtCompletion(upgrade, { ...none, current, next }).some(({ to }) => to === 'previous')
+  t.ok(keepsCurrent(old))
+  t.notOk(keepsCurrent(next))
+})
+
+t.test('the way back needs the earlier image', async (t) => {
+  const reverted = { to: upgrade.from }
+  t.same(renamesForWayBack(reverted, { ...none, current: old, next }), [])
+  t.throws(() => renamesForWayBack(reverted, { ...none, current: next }), { code: 'JGD_NOT_FOUND' })
+})
+
+t.test('another system cannot be the target of an upgrade', async (t) => {
+  t.throws(() => toRelease({ ...next, joins: false }), { code: 'JGD_IMAGE_FORMAT' })
+})

@@ -1,0 +1,84 @@
+import t from 'tap'
+import { fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { rootImageOf } from '../../../src/base/image-manifest.ts'
+import { SeededRandom } from '../../../src/base/random.ts'
+import { BootSlots } from '../../../src/node/disk-boot/boot-slots.ts'
+import type { SlotImage } from '../../../src/node/disk-boot/slot-images.ts'
+import { SlotUpdates } from '../../../src/node/disk-boot/slot-updates.ts'
+import { systemClock } from '../../../src/platform/clock.ts'
+import { newSha256 } from '../../../src/platform/digest.ts'
+import { SimulatedDisk } from '../../sim/disk.ts'
+import { logTo } from '../../sim/logs-and-metrics.ts'
+import { nodeBinary, plainImage } from '../../sim/system-images.ts'
+
+function imageWith(text: string): SlotImage {
+  const bytes = utf8(text)
+  const { size, open } = nodeBinary(bytes)
+  const range = { start: 0, end: size }
+  return {
+    manifest: plainImage({ vmlinuz: bytes, 'initrd.img': bytes, 'root.squashfs': bytes }).manifest,
+    open: async () => ({ size, ...range, chunks: open(range), close: async () => undefined }),
+  }
+}
+const images = [imageWith('old'), imageWith('new')]
+const [old, next] = images.map(({ manifest }) => rootImageOf(manifest)) as [string, string]
+
+/** A machine that runs the old image. */
+function makeMachine({ isFromDisk }: { readonly isFromDisk: boolean }) {
+  const disk = new SimulatedDisk(new SeededRandom(1))
+  const slots = new BootSlots({
+    disk: disk.mount(),
+    newSha256,
+    grubConfig: '',
+    settle: async () => undefined,
+  })
+  const cluster = { nextRootImage: old }
+  const updates = new SlotUpdates({
+    slots,
+    images: () => ({
+      nextRootImage: async () => cluster.nextRootImage,
+      find: async (root) => images.find(({ manifest }) => rootImageOf(manifest) === root),
+    }),
+    rootImage: old,
+    isFromDisk,
+    kernelArguments: [],
+    machineArguments: () => [],
+    binary: async () => nodeBinary(utf8('binary')),
+    clock: systemClock(),
+    log: logTo(() => undefined),
+    signal: new AbortController().signal,
+  })
+  /** The root images of the slot that GRUB starts, and of the other one. */
+  const readSlots = async (): Promise<readonly (string | undefined)[]> => {
+    const { slot, other } = (await slots.state()) ?? {}
+    return [slot, other].map(
+      (name) =>
+        name && /jangada\.sha256=(\w+)/.exec(fromUtf8(disk.contentOf(`${name}/slot.cfg`)))?.[1],
+    )
+  }
+  return { cluster, updates, readSlots }
+}
+
+for (const isFromDisk of [false, true]) {
+  const start = isFromDisk ? 'a start from the disk' : 'a boot over the network'
+  t.test(`after ${start}, the boot slots follow an upgrade and its way back`, async (t) => {
+    const { cluster, updates, readSlots } = makeMachine({ isFromDisk })
+    t.equal(
+      await updates.prepare('0'.repeat(64)),
+      false,
+      'the machine does not have this image yet',
+    )
+    cluster.nextRootImage = next
+    t.equal(await updates.prepare(next), true)
+    await updates.update()
+    t.same(await readSlots(), [next, old])
+    cluster.nextRootImage = old
+    await updates.update()
+    t.same(await readSlots(), [old, next])
+    cluster.nextRootImage = next
+    await updates.update()
+    t.same(await readSlots(), [old, next], 'GRUB may have left the other slot after failed starts')
+    await updates.prepare(next)
+    t.same(await readSlots(), [next, old], 'only an upgrade tries that slot again')
+  })
+}
