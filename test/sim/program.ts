@@ -2,6 +2,7 @@
 import { concat, fromUtf8 } from '../../src/base/bytes.ts'
 import { JangadaError } from '../../src/base/errors.ts'
 import { binaryFeatureLevel } from '../../src/core/records/features.ts'
+import { chunkBytesMax } from '../../src/node/assets/stream-file.ts'
 import { readTrial, trialMs, writeTrial } from '../../src/node/upgrade/trial.ts'
 import type { Program, ProgramFile, ProgramInfo, StoredProgram } from '../../src/ports/program.ts'
 import type { SimulatedTime } from './clock.ts'
@@ -98,6 +99,8 @@ const stored = (bytes: Uint8Array): StoredProgram => ({
   sha256: sha256Of(bytes),
   size: bytes.length,
   read: async function* (offset) {
-    yield bytes.subarray(offset)
+    for (let start = offset; start < bytes.length; start += chunkBytesMax) {
+      yield bytes.subarray(start, start + chunkBytesMax)
+    }
   },
 })

@@ -32,3 +32,31 @@ export async function* onlyBytes(items: AsyncIterable<unknown>): AsyncGenerator<
     yield item
   }
 }
+
+/** A machine that has lost its connection may ask again before this node notices the loss. */
+const transfersPerMachineMax = 2
+
+/** Limits the transfers that this node sends at the same time, so that one stolen worker cannot occupy all of them. */
+export class TransferLimit {
+  readonly #transfersMax: number
+  /** The receiver of each transfer in progress. Invariant: at most `transfersMax` entries. */
+  readonly #receivers: string[] = []
+
+  constructor(transfersMax: number) {
+    this.#transfersMax = transfersMax
+  }
+
+  /** Yields the chunks of `read` for this machine. Throws JGD_OVERLOADED before the first one. */
+  async *send(machine: string, read: () => AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    const toMachine = this.#receivers.filter((each) => each === machine).length
+    if (toMachine >= transfersPerMachineMax || this.#receivers.length >= this.#transfersMax) {
+      throw new JangadaError('JGD_OVERLOADED', 'this node already sends too many files')
+    }
+    this.#receivers.push(machine)
+    try {
+      yield* read()
+    } finally {
+      this.#receivers.splice(this.#receivers.indexOf(machine), 1)
+    }
+  }
+}

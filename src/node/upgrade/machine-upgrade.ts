@@ -9,7 +9,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Disk } from '../../ports/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Program } from '../../ports/program.ts'
-import { onlyBytes, readSlowly } from '../assets/transfer.ts'
+import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
 import { readLocalRecord, readRecord } from '../cluster-state/record-access.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { CallMethods, CallStream } from '../wire/calls.ts'
@@ -25,6 +25,8 @@ import {
 import { readTrial, writeTrial } from './trial.ts'
 
 const confirmRetryMs = 100
+/** Only one machine at a time needs the binary. The rest is room for it beside a stolen worker. */
+const transfersMax = 4
 
 export interface MachineUpgradeOptions {
   readonly program: Program
@@ -47,6 +49,7 @@ interface Work {
 
 export class MachineUpgrade {
   readonly #options: MachineUpgradeOptions
+  readonly #transfers = new TransferLimit(transfersMax)
   #work: Work | undefined
   #isReplacing = false
 
@@ -62,7 +65,12 @@ export class MachineUpgrade {
   methods(): CallMethods {
     return {
       calls: new Map([[upgradeMethod, (body) => this.handle(body)]]),
-      streamingCalls: new Map([[readProgramMethod, (body) => this.#read(body)]]),
+      streamingCalls: new Map([
+        [
+          readProgramMethod,
+          (body, { peer }) => this.#transfers.send(peer.machineId, () => this.#read(body)),
+        ],
+      ]),
     }
   }
 

@@ -2,6 +2,7 @@
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import type { UpgradeAnswer } from '../../../src/node/api/operation-answers.ts'
+import { readProgramMethod } from '../../../src/node/upgrade/messages.ts'
 import { callApi } from '../../support/call-api.ts'
 import { eventMessages, timeoutMs } from '../cluster-helpers.ts'
 import { SimulatedCluster } from '../cluster.ts'
@@ -137,3 +138,35 @@ t.test(
     t.ok(cluster.machines.every(runs(nextSha256)))
   },
 )
+
+t.test('a stolen worker cannot read the binary many times at once', async (t) => {
+  const cluster = await startCluster(24)
+  const [source, other, , worker] = cluster.machines as SimulatedMachine[]
+  // So large that a transfer lasts for a while.
+  const binary = new Uint8Array(2_000_000).fill(2)
+  t.equal(await upgradeTo(cluster, binary), 200)
+  await request(cluster, 'POST', '/v1/upgrade/pause')
+  const readFrom = async ({ process }: SimulatedMachine): Promise<string> => {
+    const calls = await process!.core!.connections.callStreamTo(source!.id)
+    const body = { sha256: sha256Of(binary) }
+    try {
+      for await (const _ of calls.streamingCall(
+        readProgramMethod,
+        body,
+        new AbortController().signal,
+      ))
+        continue
+      return 'read'
+    } catch (error) {
+      return (error as JangadaError).code
+    }
+  }
+  const readers = [worker!, worker!, worker!, worker!, other!]
+  const results = await cluster.time.runUntilSettled(Promise.all(readers.map(readFrom)), timeoutMs)
+  t.same(results, ['read', 'read', 'JGD_OVERLOADED', 'JGD_OVERLOADED', 'read'])
+  t.equal(
+    await cluster.time.runUntilSettled(readFrom(worker!), timeoutMs),
+    'read',
+    'after its transfers have ended',
+  )
+})
