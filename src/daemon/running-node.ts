@@ -20,6 +20,7 @@ import { ClusterCore, type ClusterCoreOptions } from '../node/cluster-core.ts'
 import { type IdentityFiles, readPeers } from '../node/enrol/identity-files.ts'
 import { storedImages } from '../node/disk-boot/slot-images.ts'
 import type { SlotUpdates } from '../node/disk-boot/slot-updates.ts'
+import { ownImageMethods, workerImages } from '../node/disk-boot/worker-images.ts'
 import { MachineReboot } from '../node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
 import { upgradeSilenceMs } from '../node/upgrade/trial.ts'
@@ -516,15 +517,19 @@ export class RunningNode {
   }
 
   #maintainDiskBoot(core: ClusterCore, assets: Assets): void {
-    if (core.isOnRestrictedWorker) {
-      this.#bootSlots = Promise.resolve(undefined)
-      return
-    }
     const shared = { clock: this.#clock, log: this.#log, signal: this.#stopController.signal }
-    const images = storedImages(this.#files.machineId, core.store, assets)
+    const local = storedImages(this.#files.machineId, core.store, assets)
+    const remote = workerImages({
+      connectToMember: () => core.connectToMember(),
+      connect: (machine) => core.connections.openTransferTo(machine),
+      entropy: this.#entropy,
+      signal: shared.signal,
+    })
+    // A node that has started as a worker has no copies of the images, also after an operator has let it vote.
+    const hasCopies = !core.isOnRestrictedWorker
     this.#bootSlots = openBootSlots({
       ...shared,
-      images: () => images,
+      images: () => (hasCopies && !core.isOnRestrictedWorker ? local : remote),
       stateDirectory: this.#config.stateDirectory,
       clusterId: this.#files.clusterId,
       address: () => this.#address,
@@ -709,6 +714,10 @@ export class RunningNode {
       this.#apiForwarder.methods(),
       this.#agentMethods(),
       bootFileMethods(() => this.#images),
+      ownImageMethods(
+        () => this.#startedCore().store,
+        () => this.#images,
+      ),
       ...(this.#upgrade === undefined ? [] : [this.#upgrade.methods()]),
       ...(this.#reboot === undefined ? [] : [this.#reboot.methods()]),
     ]

@@ -14,6 +14,7 @@ import { Assets } from '../../src/node/assets/assets.ts'
 import { bootFileMethods, ImageCopies } from '../../src/node/assets/image-copies.ts'
 import { AuditLog } from '../../src/node/audit/audit-log.ts'
 import { ClusterCore } from '../../src/node/cluster-core.ts'
+import { ownImageMethods } from '../../src/node/disk-boot/worker-images.ts'
 import { type IdentityFiles, readPeers } from '../../src/node/enrol/identity-files.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
 import { newSha256 } from '../../src/platform/digest.ts'
@@ -306,6 +307,10 @@ export class SimulatedProcess {
         nodeForwarder.methods(),
         this.#apiForwarder.methods(),
         bootFileMethods(() => this.#images),
+        ownImageMethods(
+          () => this.#core!.store,
+          () => this.#images,
+        ),
         ...[upgrade, reboot].flatMap((each) => each?.methods() ?? []),
       ],
       ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),

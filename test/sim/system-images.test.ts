@@ -1,8 +1,12 @@
 /** Boot nodes copy system images from each other, while machines lose power and run different versions. */
 import t from 'tap'
+import { concat } from '../../src/base/bytes.ts'
+import { type ImageFile, rootImageOf } from '../../src/base/image-manifest.ts'
+import { admissions } from '../../src/core/records/keyspace.ts'
 import type { ImageRow } from '../../src/node/api/answers.ts'
+import { workerImages } from '../../src/node/disk-boot/worker-images.ts'
 import { callApi } from '../support/call-api.ts'
-import { timeoutMs } from './cluster-helpers.ts'
+import { timeoutMs, write } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
 import type { SimulatedMachine } from './machine.ts'
@@ -149,3 +153,47 @@ t.test('during an upgrade, each boot node has the binaries of both versions', as
     hasFiles(first, [before]) && hasFiles(second, [after]) && hasFiles(third, [after])
   t.ok(await cluster.runUntil(isCopied, 30_000))
 })
+
+t.test(
+  'a netbooted worker reads the image of its profile for its disk, and no other',
+  async (t) => {
+    const { cluster, nodes } = await startWithBootNodes(15)
+    const own = imageWith(7)
+    const otherFiles = {
+      vmlinuz: filled(8, 10),
+      'initrd.img': filled(8, 10),
+      'root.squashfs': filled(8, 10),
+    }
+    const other = plainImage(otherFiles, 'other')
+    for (const image of [own, other]) t.equal(await importOn(cluster, nodes[0], image), 201)
+    await cluster.runFor(2000)
+    const worker = cluster.machines.at(-1)!
+    const core = worker.process!.core!
+    const images = workerImages({
+      connectToMember: () => core.connectToMember(),
+      connect: (machine) => core.connections.openTransferTo(machine),
+      entropy: worker.process!.entropy,
+      signal: new AbortController().signal,
+    })
+    const run = <T>(work: Promise<T>): Promise<T> => cluster.time.runUntilSettled(work, timeoutMs)
+    t.equal(
+      await run(images.nextRootImage()),
+      undefined,
+      'a worker that has joined with a token reads none',
+    )
+
+    const admission = admissions.read(cluster.records.get(admissions.key(worker.id))!)!.value
+    await write(cluster, admissions.put({ ...admission, by: 'nonce' }, worker.id))
+    await cluster.runFor(500)
+    t.equal(await run(images.nextRootImage()), rootImageOf(own.manifest))
+    t.equal(await run(images.find(rootImageOf(other.manifest)!)), undefined)
+    const found = await run(images.find(rootImageOf(own.manifest)!))
+    const read = async (file: ImageFile): Promise<string> => {
+      const parts: Uint8Array[] = []
+      for await (const part of (await found!.open(file)).chunks) parts.push(part)
+      return sha256Of(concat(parts))
+    }
+    for (const file of own.manifest.files) t.equal(await run(read(file)), file.sha256)
+    t.match(await run(read(other.manifest.files[0]!).catch(String)), /JGD_FORBIDDEN/)
+  },
+)

@@ -6,14 +6,15 @@ const drivesMax = 10
 
 /**
  * The number of drives that the machine tries, in the order of its BIOS. 0: the machine can only boot over the
- * network, because it has no GRUB on its disk. Only machines that may vote have it.
+ * network, because it has no GRUB on its disk. A worker has GRUB only if it runs the system image.
  *
  * BIOS has its own order of disks. The machine tries them all only if no other disk can have an old system on it.
  */
 export function bootDrivesOf(
-  machine: Pick<MachineRecord, 'durable' | 'roleCeiling' | 'disks'>,
+  machine: Pick<MachineRecord, 'durable' | 'roleCeiling' | 'disks' | 'rootImage'>,
 ): number {
-  if (!machine.durable || machine.roleCeiling !== 'voter') return 0
+  if (!machine.durable) return 0
+  if (machine.roleCeiling !== 'voter' && machine.rootImage === undefined) return 0
   // Management controllers offer disks without a medium, which BIOS does not count.
   const disks = (machine.disks ?? []).filter(({ bytes }) => bytes > 0)
   const areOthersEmpty = disks.every(({ status }) => status === 'used' || status === 'empty')

@@ -234,6 +234,8 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'registry.open',
   'secret.open',
   'upgrade.read',
+  'own-image.describe',
+  'own-image.read',
   'api.request',
   'api.request-body',
 ])

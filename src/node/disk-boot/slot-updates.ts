@@ -6,6 +6,7 @@
  * - Before a reboot for an upgrade: the new image, for as long as a boot node would give it to the machine too.
  */
 import { assertPresent } from '../../base/assert.ts'
+import { isJangadaError } from '../../base/errors.ts'
 import type { ImageFile } from '../../base/image-manifest.ts'
 import type { SlotVersion } from '../../core/disk-boot/slot.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -58,11 +59,16 @@ export class SlotUpdates {
   /** See `RunningSystem.storeBootSlot`. */
   prepare(rootImage: string): Promise<boolean> {
     return this.#change(async () => {
-      // GRUB returns to the image that runs now if the new one does not start.
-      if (this.#stored === undefined) await this.#update()
-      const isStored = await this.#store(rootImage, { mayRetrySlot: true })
-      if (isStored) this.#prepared = rootImage
-      return isStored
+      try {
+        // GRUB returns to the image that runs now if the new one does not start.
+        if (this.#stored === undefined) await this.#update()
+        const isStored = await this.#store(rootImage, { mayRetrySlot: true })
+        if (isStored) this.#prepared = rootImage
+        return isStored
+      } catch (error) {
+        if (isJangadaError(error, 'JGD_ASSET_MISSING')) return false
+        throw error
+      }
     })
   }
 

@@ -30,7 +30,12 @@ t.test(
   },
 )
 
-t.test('a worker or a machine without a disk waits for the network', async (t) => {
-  t.equal(bootDrivesOf({ durable: true, roleCeiling: 'worker', disks: [diskWith('used')] }), 0)
+t.test('a worker starts from its disk if it runs the system image', async (t) => {
+  const worker = { durable: true, roleCeiling: 'worker' as const, disks: [diskWith('used')] }
+  t.equal(bootDrivesOf({ ...worker, rootImage: 'a'.repeat(64) }), 1)
+  t.equal(bootDrivesOf(worker), 0)
+})
+
+t.test('a machine without a disk waits for the network', async (t) => {
   t.equal(bootDrivesOf({ ...voter, durable: false }), 0)
 })
