@@ -228,22 +228,31 @@ export function pendingRecord(
   }
 }
 
+/** The settings that say whether a machine may use an empty disk. */
+export interface DiskSettings {
+  /** The setting `disk` of the machine's profile. */
+  readonly byProfile: boolean | undefined
+  /** The setting `netboot-disks`. It applies if the profile says nothing. */
+  readonly isForAll: boolean
+}
+
 /**
  * Whether a machine that boots over the network may use a disk: when an operator has allowed it, or when it has
- * an empty disk and its profile or the setting `netboot-disks` allows that (`isForAll`). They give no right to vote,
- * because the machine itself says which disks it has.
+ * an empty disk and the settings allow that. They give no right to vote, because the machine itself says which disks
+ * it has.
  */
 export function grantDisk(
   admission: AdmissionRecord | undefined,
   machine: MachineRecord | undefined,
   disks: readonly DiskRecord[],
-  isForAll: boolean,
+  { byProfile, isForAll }: DiskSettings,
 ): { readonly diskPermission?: DiskPermission } {
-  const hasEmptyDisk = disks.some(({ status }) => status === 'empty')
-  const allowed = admission?.diskPermission ?? (isForAll && hasEmptyDisk ? {} : undefined)
+  const earlier = admission?.diskPermission
   // `approve` has already stored what the operator decided about this key.
-  const isDecided = admission?.state === 'approved' && admission.diskPermission !== undefined
-  const diskPermission = isDecided ? allowed : withoutNewDisk(allowed, machine)
+  if (admission?.state === 'approved' && earlier !== undefined) return { diskPermission: earlier }
+  const hasEmptyDisk = disks.some(({ status }) => status === 'empty')
+  const bySettings = (byProfile ?? isForAll) && hasEmptyDisk ? {} : undefined
+  const diskPermission = permissionForNewKey(earlier ?? bySettings, machine, byProfile)
   return diskPermission === undefined ? {} : { diskPermission }
 }
 
@@ -251,12 +260,18 @@ export function grantDisk(
  * Narrows an earlier permission to use a disk, for a machine that joins again with a new key. If the machine had its
  * state on a disk, that disk may only be late or need a repair. Once the machine has prepared another disk, it would
  * never use the earlier one again. So only an operator can allow another disk.
+ *
+ * `byProfile` is the setting `disk` of the machine's profile. `false` withdraws the permission to prepare a disk.
  */
-export const withoutNewDisk = (
+export function permissionForNewKey(
   permission: DiskPermission | undefined,
   machine: MachineRecord | undefined,
-): DiskPermission | undefined =>
-  permission !== undefined && machine?.durable === true ? { ownDiskOnly: true } : permission
+  byProfile: boolean | undefined,
+): DiskPermission | undefined {
+  if (permission === undefined) return undefined
+  if (machine?.durable === true || permission.ownDiskOnly) return { ownDiskOnly: true }
+  return byProfile === false ? undefined : permission
+}
 
 /** The record of a machine that is admitted. */
 export function admittedRecord(

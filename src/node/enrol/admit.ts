@@ -5,7 +5,7 @@ import type { RoleCeiling } from '../../base/role-ceiling.ts'
 import { admissions, clusterSettings, machines } from '../../core/records/keyspace.ts'
 import { adviseOnDisks, eraseCommand, permissionFor } from '../../core/disks/decide-disk.ts'
 import type { AdmissionRecord, DiskPermission } from '../../core/records/schemas.ts'
-import { approve, isWaiting, withoutNewDisk } from '../../core/trust/admission.ts'
+import { approve, isWaiting, permissionForNewKey } from '../../core/trust/admission.ts'
 import { type Profile, profileInForce } from '../../core/netboot/profiles/profile.ts'
 import { hardwareOf, readProfileOf } from '../cluster-state/machine-profile.ts'
 import { putEvent } from '../cluster-state/events.ts'
@@ -78,7 +78,9 @@ export function admit(
     const ceiling = options.roleCeiling ?? roleCeiling
     const policy = settings?.value.admission ?? 'sticky'
     const nowMs = context.clock.wallMs()
-    const value = approve(found.value, policy, ceiling, nowMs, diskPermission)
+    // `diskPermission` already contains what stays of the earlier permission.
+    const { diskPermission: _, ...withoutDisk } = found.value
+    const value = approve(withoutDisk, policy, ceiling, nowMs, diskPermission)
     const approved = decision(context, found, value, {
       kind: 'machine.approved',
       message: `${value.name} was approved`,
@@ -139,7 +141,7 @@ async function defaultDiskPermission(
   const mayUseEmptyDisk =
     profile.disk === true && disks.some(({ status }) => status === 'empty') ? {} : undefined
   const machine = await readRecord(store, machines, machineId)
-  return withoutNewDisk(diskPermission ?? mayUseEmptyDisk, machine?.value)
+  return permissionForNewKey(diskPermission ?? mayUseEmptyDisk, machine?.value, profile.disk)
 }
 
 /**

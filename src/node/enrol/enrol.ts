@@ -237,8 +237,8 @@ function grantOfProfile(
   { disk, labels }: Profile,
 ): Pick<AdmissionRecord, 'diskPermission' | 'profileLabels'> {
   if (checked.kind === 'token') return {}
-  const isForAll = disk ?? checked.netbootDisks === 'all'
-  return { ...grantDisk(admission, machine, disks, isForAll), profileLabels: { ...labels } }
+  const settings = { byProfile: disk, isForAll: checked.netbootDisks === 'all' }
+  return { ...grantDisk(admission, machine, disks, settings), profileLabels: { ...labels } }
 }
 
 /** A machine with its key on a disk gets the current labels of its profile. */

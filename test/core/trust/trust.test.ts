@@ -247,10 +247,13 @@ t.test('after one approval by an operator, a machine comes back unattended', asy
   )
 })
 
+const byDefault = { byProfile: undefined, isForAll: false }
+const forAll = { ...byDefault, isForAll: true }
+
 t.test('a worker that claims an empty disk does not become a voter', async (t) => {
   const disks = [{ name: 'sda', bytes: 8e9, status: 'empty', reason: '' } as const]
-  t.same(grantDisk(joinedAdmission(), undefined, disks, true), { diskPermission: {} })
-  t.same(grantDisk(joinedAdmission(), undefined, disks, false), {})
+  t.same(grantDisk(joinedAdmission(), undefined, disks, forAll), { diskPermission: {} })
+  t.same(grantDisk(joinedAdmission(), undefined, disks, byDefault), {})
 })
 
 t.test(
@@ -260,13 +263,13 @@ t.test(
     const before = { ...machine('lost', key('1')), durable: true }
     const ownDiskOnly = { diskPermission: { ownDiskOnly: true } } as const
     const allowed = joinedAdmission({ diskPermission: {} })
-    t.same(grantDisk(allowed, before, disks, false), ownDiskOnly)
-    t.same(grantDisk(joinedAdmission(), before, disks, true), ownDiskOnly)
+    t.same(grantDisk(allowed, before, disks, byDefault), ownDiskOnly)
+    t.same(grantDisk(joinedAdmission(), before, disks, forAll), ownDiskOnly)
     const inMemory = { ...before, durable: false }
     const nextAdmission = joinedAdmission(ownDiskOnly)
-    t.same(grantDisk(nextAdmission, inMemory, disks, true), ownDiskOnly, 'nor at the next boot')
+    t.same(grantDisk(nextAdmission, inMemory, disks, forAll), ownDiskOnly, 'nor at the next boot')
     const approved = joinedAdmission({ state: 'approved', diskPermission: {} })
-    t.same(grantDisk(approved, before, disks, false), { diskPermission: {} }, 'an operator may')
+    t.same(grantDisk(approved, before, disks, byDefault), { diskPermission: {} }, 'an operator may')
   },
 )
 

@@ -10,7 +10,13 @@ import type { ProfileRecord } from '../../../src/core/records/schemas.ts'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { fromUtf8 } from '../../../src/base/bytes.ts'
 import { putCloudConfig } from '../../../src/node/enrol/cloud-configs.ts'
-import { admit, pendingMachines, refuseMachine, revoke } from '../../../src/node/enrol/admit.ts'
+import {
+  admit,
+  type AdmitOptions,
+  pendingMachines,
+  refuseMachine,
+  revoke,
+} from '../../../src/node/enrol/admit.ts'
 import type { EnrolContext } from '../../../src/node/enrol/context.ts'
 import { enrol } from '../../../src/node/enrol/enrol.ts'
 import { createCluster } from '../../../src/node/enrol/init.ts'
@@ -366,6 +372,24 @@ t.test('the profile of a machine says whether it may use a disk and vote', async
   const inMemory = { ...factsOf(34), serial: 'S32', disks: [] }
   t.match(await start(inMemory), { files: { roleCeiling: 'worker' } }, 'without a disk')
 })
+
+for (const policy of ['auto', 'approve'] as const) {
+  t.test(`disk=no withdraws the permission to use a disk, with the policy ${policy}`, async (t) => {
+    const cluster = await makeCluster(t, policy)
+    const facts = { ...factsOf(36), disks: [emptyDisk] }
+    const bootWith = async (disk: boolean, options: AdmitOptions = {}): Promise<JoinOutcome> => {
+      const then = [keyspace.profiles.put({ v: 1, name: 'default', disk }, 'default')]
+      await cluster.access.transact({ compare: [], then, otherwise: [] })
+      cluster.shiftWall(1000)
+      const onPending = (): void => void admit(cluster.context, idOf(facts), options)
+      return boot(cluster, await nonceFor(cluster, facts), facts, undefined, onPending)
+    }
+    t.same((await bootWith(true)).disk, {})
+    t.equal((await bootWith(false)).disk, undefined)
+    if (policy === 'approve')
+      t.same((await bootWith(false, { disk: {} })).disk, {}, 'an operator overrides the profile')
+  })
+}
 
 t.test('a machine with its key on a disk gets the new labels of its profile', async (t) => {
   const cluster = await makeCluster(t, 'auto')
