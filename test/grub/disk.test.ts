@@ -142,6 +142,21 @@ t.test(
 )
 
 t.test(
+  'with UEFI, a machine starts from its disk when its boot node answers DHCP, but not HTTP',
+  async (t) => {
+    // Nothing listens on port 1.
+    const config = renderGrubConfig(readScriptTemplates().grub, 1)
+      .replace('sleep 10', 'sleep 1')
+      .replace('then reboot; fi', 'then echo "test: the machine restarts"; fi')
+    const files = { ...Object.fromEntries(readBootLoaders()), 'grub/grub.cfg': config }
+    const slots = { a: 'echo "test: $name $tries"\nreboot\n' }
+    t.same(await linesOf(slots, 1, 'secure-boot', { files, bootFile: 'shimx64.efi' }), [
+      'test: a x',
+    ])
+  },
+)
+
+t.test(
   'a machine starts from its second disk when its boot node is gone and the first disk has no GRUB',
   async (t) => {
     const { name, file } = makeEmptyDisk(t)
