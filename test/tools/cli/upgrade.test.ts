@@ -1,5 +1,6 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
+import { type MachineId, machineId } from '../../../src/base/ids.ts'
 import { rootImageOf } from '../../../src/base/image-manifest.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import {
@@ -102,7 +103,7 @@ const putImage = ({ sha256, manifest }: ReturnType<typeof imageWith>) =>
   )
 
 /** The records of a machine that runs the first image. */
-const netbooted = (id: string, name: string, { sticky }: { readonly sticky: boolean }) => [
+const netbooted = (id: MachineId, name: string, { sticky }: { readonly sticky: boolean }) => [
   machine(id, name, { durable: false, rootImage: rootImageOf(imageWith(1).manifest) ?? '' }),
   admissions.put(
     {
@@ -151,7 +152,7 @@ t.test('the plan for a system image names the machines that an operator must reb
   node.store.put(
     putImage(imageWith(1)),
     ...netbooted(ids.n2, 'n2', { sticky: true }),
-    ...netbooted('3'.repeat(32), 'n3', { sticky: false }),
+    ...netbooted(machineId('3'.repeat(32)), 'n3', { sticky: false }),
   )
   const plan = await jangada(command, image)
   t.match(
