@@ -523,7 +523,7 @@ export class RunningNode {
       connectToMember: () => core.connectToMember(),
       connect: (machine) => core.connections.openTransferTo(machine),
       entropy: this.#entropy,
-      signal: shared.signal,
+      ...shared,
     })
     // A node that has started as a worker has no copies of the images, also after an operator has let it vote.
     const hasCopies = !core.isOnRestrictedWorker

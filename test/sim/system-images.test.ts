@@ -158,7 +158,7 @@ t.test(
   'a netbooted worker reads the image of its profile for its disk, and no other',
   async (t) => {
     const { cluster, nodes } = await startWithBootNodes(15)
-    const own = imageWith(7)
+    const own = imageWith(7, 5_000_000)
     const otherFiles = {
       vmlinuz: filled(8, 10),
       'initrd.img': filled(8, 10),
@@ -172,6 +172,7 @@ t.test(
     const images = workerImages({
       connectToMember: () => core.connectToMember(),
       connect: (machine) => core.connections.openTransferTo(machine),
+      clock: worker.process!.clock,
       entropy: worker.process!.entropy,
       signal: new AbortController().signal,
     })
@@ -190,7 +191,11 @@ t.test(
     const found = await run(images.find(rootImageOf(own.manifest)!))
     const read = async (file: ImageFile): Promise<string> => {
       const parts: Uint8Array[] = []
-      for await (const part of (await found!.open(file)).chunks) parts.push(part)
+      for await (const part of (await found!.open(file)).chunks) {
+        // The transfer of the root image is interrupted once.
+        if (parts.push(part) === 2)
+          for (const { host } of nodes) worker.process!.breakStreamsWith(host)
+      }
       return sha256Of(concat(parts))
     }
     for (const file of own.manifest.files) t.equal(await run(read(file)), file.sha256)

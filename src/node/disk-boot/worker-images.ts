@@ -13,6 +13,7 @@ import {
 } from '../../base/image-manifest.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
 import { admissions, bootFiles, machines } from '../../core/records/keyspace.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { ImageCopies } from '../assets/image-copies.ts'
 import { onlyBytes, TransferLimit } from '../assets/transfer.ts'
@@ -26,6 +27,9 @@ const describeMethod = 'own-image.describe'
 const readMethod = 'own-image.read'
 const describeTimeoutMs = 5000
 const sourcesMax = 16
+/** A worker gives up a file after this many attempts in a row without data. */
+const failuresMax = 5
+const retryMs = 2000
 /** One less than a node sends in total, so that workers cannot keep boot nodes from copying images. */
 const transfersMax = 3
 
@@ -37,7 +41,12 @@ const checkDescription = checker(
     sources: Type.Array(Type.String({ pattern: '^[0-9a-f]{32}$' }), { maxItems: sourcesMax }),
   }),
 )
-const checkRead = checker(Type.Object({ sha256: Type.String({ pattern: '^[0-9a-f]{64}$' }) }))
+const checkRead = checker(
+  Type.Object({
+    sha256: Type.String({ pattern: '^[0-9a-f]{64}$' }),
+    offset: Type.Integer({ minimum: 0 }),
+  }),
+)
 
 /** The calls of workers. `copies` is undefined while the node starts. */
 export function ownImageMethods(
@@ -46,7 +55,7 @@ export function ownImageMethods(
 ): CallMethods {
   const transfers = new TransferLimit(transfersMax)
   async function* read(machine: string, body: unknown): AsyncGenerator<Uint8Array> {
-    const { sha256 } = checkRead(body)
+    const { sha256, offset } = checkRead(body)
     const manifest = await readOwnImage(store(), machine)
     if (manifest?.files.some((file) => file.sha256 === sha256) !== true) {
       throw new JangadaError(
@@ -57,7 +66,7 @@ export function ownImageMethods(
     const started = copies()
     if (started === undefined)
       throw new JangadaError('JGD_UNREACHABLE', 'this node is still starting')
-    yield* started.read({ sha256, offset: 0 })
+    yield* started.read({ sha256, offset })
   }
   return {
     calls: new Map([[describeMethod, (_body, { peer }) => describe(store(), peer.machineId)]]),
@@ -99,17 +108,14 @@ export interface WorkerImagesOptions {
   readonly connectToMember: () => Promise<CallStream>
   /** Opens a connection for one transfer, so that no heartbeat waits behind its data. */
   readonly connect: (machine: string) => Promise<CallStream>
+  readonly clock: Clock
   readonly entropy: Entropy
   readonly signal: AbortSignal
 }
 
-/** The image goes directly into the boot slot. Each attempt asks one of the nodes that have it, at random. */
-export function workerImages({
-  connectToMember,
-  connect,
-  entropy,
-  signal,
-}: WorkerImagesOptions): SlotImages {
+/** The image goes directly into the boot slot. */
+export function workerImages(options: WorkerImagesOptions): SlotImages {
+  const { connectToMember } = options
   const ask = async () => {
     try {
       const calls = await connectToMember()
@@ -121,17 +127,6 @@ export function workerImages({
       throw unavailableError(error)
     }
   }
-  async function* read(source: string, { sha256 }: ImageFile): AsyncGenerator<Uint8Array> {
-    let calls: CallStream | undefined
-    try {
-      calls = await connect(source)
-      yield* onlyBytes(calls.streamingCall(readMethod, { sha256 }, signal))
-    } catch (error) {
-      throw unavailableError(error)
-    } finally {
-      calls?.close()
-    }
-  }
   return {
     nextRootImage: async () => {
       const { manifest } = await ask()
@@ -141,18 +136,47 @@ export function workerImages({
       const { manifest, sources } = await ask()
       if (manifest === undefined || rootImageOf(manifest) !== rootImage || sources.length === 0)
         return undefined
-      const source = sources[entropy.integer(0, sources.length - 1)] ?? ''
       return {
         manifest,
         open: async (file) => ({
           size: file.size,
           start: 0,
           end: file.size,
-          chunks: read(source, file),
+          chunks: readFile(options, sources, file),
           close: async () => undefined,
         }),
       }
     },
+  }
+}
+
+/** Asks a source at random. A busy machine often loses its connection, so the next attempt continues where one ended. */
+async function* readFile(
+  { connect, clock, entropy, signal }: WorkerImagesOptions,
+  sources: readonly string[],
+  { sha256, size }: ImageFile,
+): AsyncGenerator<Uint8Array> {
+  let offset = 0
+  let failures = 0
+  while (offset < size) {
+    let calls: CallStream | undefined
+    try {
+      calls = await connect(sources[entropy.integer(0, sources.length - 1)] ?? '')
+      for await (const bytes of onlyBytes(
+        calls.streamingCall(readMethod, { sha256, offset }, signal),
+      )) {
+        offset += bytes.length
+        failures = 0
+        yield bytes
+      }
+      return
+    } catch (error) {
+      failures += 1
+      if (failures === failuresMax || signal.aborted) throw unavailableError(error)
+    } finally {
+      calls?.close()
+    }
+    await sleep(clock, retryMs, signal)
   }
 }
 
