@@ -68,6 +68,11 @@ const startQuery = Type.Object({
   interval: Type.Integer({ minimum: 0, maximum: intervalMsMax, default: 10_000 }),
 })
 
+const statusQuery = Type.Object({
+  /** Lists the machines for the next upgrade of the binary, also after an upgrade of an image. */
+  plan: Type.Optional(Type.Literal('binary')),
+})
+
 const imageName = Type.String({ maxLength: 64 })
 
 const imageQuery = Type.Object({
@@ -113,13 +118,6 @@ const imageRoutes = (context: ApiContext): Route[] => [
 
 const binaryRoutes = (context: ApiContext): Route[] => [
   route({
-    method: 'GET',
-    url: '/v1/upgrade/binary',
-    access: 'read',
-    schema: { summary: 'The machines in the order in which they would get a new binary' },
-    handler: async () => ({ machines: await readRows(context, undefined) }),
-  }),
-  route({
     method: 'POST',
     url: '/v1/upgrade',
     access: 'admin',
@@ -141,8 +139,11 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/upgrade',
     access: 'read',
-    schema: { summary: 'The last upgrade, and the machines in the order of their turns' },
-    handler: () => readUpgrade(context),
+    schema: {
+      summary: 'The last upgrade, and the machines in the order of their turns',
+      querystring: statusQuery,
+    },
+    handler: ({ query: { plan } }) => readUpgrade(context, { isPlan: plan !== undefined }),
   }),
   ...binaryRoutes(context),
   ...imageRoutes(context),
@@ -311,11 +312,11 @@ async function readConditions({ store }: ApiContext): Promise<UpgradeConditions>
   }
 }
 
-async function readUpgrade(context: ApiContext): Promise<UpgradeAnswer> {
+async function readUpgrade(context: ApiContext, { isPlan = false } = {}): Promise<UpgradeAnswer> {
   const upgrade = (await readLocalRecord(context.store, upgrades, 'current'))?.value
   return {
     upgrade: upgrade === undefined ? null : toRow(upgrade),
-    machines: await readRows(context, upgrade),
+    machines: await readRows(context, isPlan ? undefined : upgrade),
   }
 }
 

@@ -151,7 +151,7 @@ async function showBinaryPlan(
   sha256: string,
 ): Promise<void> {
   const { environment, json } = args
-  const { machines } = await node.get<Pick<UpgradeAnswer, 'machines'>>('/v1/upgrade/binary')
+  const { machines } = await node.get<UpgradeAnswer>('/v1/upgrade?plan=binary')
   const version = await (await environment.openBinary(file)).readVersion()
   if (json) {
     printJson(environment, { version, sha256, machines })
