@@ -60,6 +60,25 @@ export class Explainer {
   }
 }
 
+/**
+ * The cluster as it would be without crash loops, drains, and broken engines or disks. An explanation names only the
+ * first obstacle of each machine, so these faults can hide one that lasts, such as a volume.
+ */
+export const withoutFaults = (snapshot: Snapshot): Snapshot => ({
+  ...snapshot,
+  machines: snapshot.machines.map(
+    ({ engineDown: _engineDown, diskReadOnly: _diskReadOnly, ...machine }) => ({
+      ...machine,
+      drain: 'none',
+    }),
+  ),
+  units: snapshot.units.map((unit) => {
+    if (unit.crashes === undefined) return unit
+    const { crashes: _crashes, ...healthy } = unit
+    return healthy
+  }),
+})
+
 /** `oldCopyMachine`: the machine with an old container that must stop before the unit may start elsewhere. */
 function reasonsFor(
   cluster: SchedulerState,

@@ -50,7 +50,7 @@ export function findBootObstacle(
   return incomplete && `the boot node ${incomplete.name} does not have the image yet`
 }
 
-/** What the scheduler says about a unit on another machine. */
+/** What the scheduler says about a unit on another machine, in a cluster without faults (`withoutFaults`). */
 interface OtherMachine {
   /** Undefined when the machine may run the unit. */
   readonly obstacle: { readonly kind: string } | undefined

@@ -1,5 +1,5 @@
 /** Finds the units that must leave a machine before an upgrade reboots it, and those that cannot. */
-import { Explainer } from '../../core/placement/explain.ts'
+import { Explainer, withoutFaults } from '../../core/placement/explain.ts'
 import type { UnitRecord } from '../../core/records/schemas.ts'
 import { mustMoveBeforeReboot } from '../../core/upgrade/image-machines.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -34,7 +34,7 @@ export async function findDrainObstacle(
   return undefined
 }
 
-/** By machine: the units that no other machine may run now. Leaves out global units, and units with `MachineOf=`. */
+/** By machine: the units that no other machine may run. Leaves out global units, and units with `MachineOf=`. */
 export async function findUnmovableUnits(
   records: ClusterRecords,
   machines: ReadonlySet<string>,
@@ -74,7 +74,8 @@ async function createMoveCheck(
   clock: Clock,
 ): Promise<(unit: string, machine: string) => Promise<boolean>> {
   const slices = new TimeSlices(clock)
-  const snapshot = await snapshotOf(records, clock)
+  // A fault is no reason to stop the only healthy copy of a unit: the upgrade waits until an operator corrects it.
+  const snapshot = withoutFaults(await snapshotOf(records, clock))
   const explainer = await slices.runToEnd(Explainer.inParts(snapshot))
   const units = new Map(snapshot.units.map((unit) => [unit.name as string, unit]))
   return async (name, machine) => {

@@ -1,10 +1,13 @@
 import t from 'tap'
+import { withoutFaults } from '../../../src/core/placement/explain.ts'
+import type { SchedulerMachine, SchedulerUnit } from '../../../src/core/placement/types.ts'
 import {
   findBootObstacle,
   mustMoveBeforeReboot,
   whyNotRebooted,
 } from '../../../src/core/upgrade/image-machines.ts'
 import { plainImage } from '../../sim/system-images.ts'
+import { id, machine as machineWith, unit, whyUnit } from '../placement/fixture.ts'
 
 t.test('the upgrade does not reboot a machine whose volumes are in memory', async (t) => {
   const risks = { needsApproval: false, volume: 'data' }
@@ -44,5 +47,30 @@ t.test(
       mustMoveBeforeReboot([{ verdict: 'placed', obstacle: undefined }]),
       'the replacement does not run yet',
     )
+  },
+)
+
+t.test(
+  'a reboot waits while a fault keeps a unit from moving, unless it has a volume',
+  async (t) => {
+    const mustMove = (target: SchedulerUnit, other: Partial<SchedulerMachine>): boolean => {
+      const snapshot = withoutFaults({
+        machines: [machineWith(1, {}, 'ready', 'replacing'), { ...machineWith(2), ...other }],
+        units: [target],
+        placements: [{ unit: target.name, machine: id(1) }],
+      })
+      const reasons = whyUnit(snapshot, snapshot.units[0]!)
+      return mustMoveBeforeReboot(reasons.filter((each) => each.machine !== id(1)))
+    }
+    const [web, data] = [unit('web.service'), unit('data.service', {}, true, { volumes: ['data'] })]
+    for (const fault of [{ engineDown: true }, { diskReadOnly: true }, { drain: 'now' }] as const) {
+      t.ok(mustMove(web, fault))
+      t.notOk(mustMove(data, fault))
+    }
+    for (const hold of ['pause', 'startLimitHit'] as const) {
+      const crashes = { hold, failedOn: new Map() }
+      t.ok(mustMove({ ...web, crashes }, {}))
+      t.notOk(mustMove({ ...data, crashes }, {}))
+    }
   },
 )

@@ -273,3 +273,16 @@ t.test(
     t.equal(systemOf(target!).reboots, 1)
   },
 )
+
+t.test('a machine does not reboot while the other machines are drained', async (t) => {
+  const cluster = await startCluster(36, 4, [3])
+  const worker = cluster.machines[3]!
+  for (const { id } of cluster.machines.slice(0, 3))
+    await request(cluster, 'POST', `/v1/machines/${id}/drain`, {})
+  await startUnit(cluster, 'web.service', unitFile(''))
+  await waitUntilEachRunsOnce(cluster, 'web.service')
+  await startUpgrade(cluster)
+  await cluster.runFor(5000)
+  t.match((await read(cluster)).upgrade, { reason: /web.service has not moved away/ })
+  t.equal(systemOf(worker).reboots, 0)
+})
