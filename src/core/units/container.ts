@@ -214,6 +214,8 @@ export interface SubmitCheck {
   readonly resolver: Resolver
   readonly result: { readonly ok: true; readonly run: RunLine } | { readonly ok: false }
   readonly problems: readonly UnitProblem[]
+  /** See `UnitSpec.hasMachineVolume`. */
+  readonly hasMachineVolume?: boolean
 }
 
 /** Checks the `docker run` line as far as possible before a machine is chosen. */
@@ -227,7 +229,8 @@ export function checkAtSubmit(unit: Omit<PlannedUnit, 'steps'>): SubmitCheck {
     needs: withoutMachineVolumes(letters.result.run.needs, digits.result.run.needs),
     hasUnknownSecret: letters.result.run.hasUnknownSecret || differInSecrets(letters, digits),
   }
-  return { ...letters, result: { ok: true, run } }
+  const hasMachineVolume = run.needs.volumes?.length !== letters.result.run.needs.volumes?.length
+  return { ...letters, result: { ok: true, run }, hasMachineVolume }
 }
 
 /**

@@ -191,6 +191,8 @@ export interface UnitSpec extends ParsedUnitName {
   readonly environmentFiles: readonly EnvironmentFile[]
   readonly placement: PlacementRules
   readonly needs: Needs
+  /** The name of a volume contains the machine's id or host name. `needs` leaves such volumes out. */
+  readonly hasMachineVolume?: true
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]
   /**

@@ -201,6 +201,7 @@ function readSpec(
     containerName: run.name?.includes(unknownValue) === true ? undefined : run.name,
     links,
     needs,
+    ...(check.hasMachineVolume === true && { hasMachineVolume: true }),
     secrets,
     steps,
   }

@@ -5,7 +5,7 @@ import type { BootFilesRecord, MachineRecord } from '../records/schemas.ts'
 export interface RebootRisks {
   /** After a reboot, the machine would wait until an operator admits it. */
   readonly needsApproval: boolean
-  /** The name of a volume on the machine; undefined if it has none. */
+  /** A volume on the machine: its name, or `for UNIT`. Undefined if the machine has none. */
   readonly volume: string | undefined
 }
 

@@ -24,6 +24,8 @@ export interface UnitFile {
   readonly description: string
   readonly isGlobal: boolean
   readonly needs: Needs
+  /** See `UnitSpec.hasMachineVolume`. */
+  readonly hasMachineVolume?: true
   /** The names of the secrets that the unit uses. */
   readonly secrets: readonly string[]
   /** Undefined for a file that this binary does not understand. */
@@ -52,8 +54,9 @@ function parseFile(name: string, text: string): UnitFile {
   if (!parsed.ok) {
     return { description: '', isGlobal: false, needs: noNeeds, secrets: [], rules: undefined }
   }
-  const { description, needs, secrets, placement } = parsed.spec
-  return { description, isGlobal: placement.global, needs, secrets, rules: placement }
+  const { description, needs, secrets, placement, hasMachineVolume } = parsed.spec
+  const file = { description, isGlobal: placement.global, needs, secrets, rules: placement }
+  return hasMachineVolume ? { ...file, hasMachineVolume } : file
 }
 
 export function forgetUnitFile(name: string): void {

@@ -1,5 +1,12 @@
 /** The machines as `core/upgrade` needs them. */
-import { admissions, clusterSettings, profiles, volumes } from '../../core/records/keyspace.ts'
+import {
+  admissions,
+  clusterSettings,
+  placements,
+  profiles,
+  units,
+  volumes,
+} from '../../core/records/keyspace.ts'
 import type { MachineRecord, MemberRecord } from '../../core/records/schemas.ts'
 import type { Release, UpgradedRecord, UpgradeRecord } from '../../core/records/upgrade-schemas.ts'
 import { needsApprovalAfterReboot } from '../../core/trust/admission.ts'
@@ -8,6 +15,7 @@ import type { UpgradeMachine } from '../../core/upgrade/next-step.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { profileOfAdmitted } from '../cluster-state/machine-profile.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
+import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { MemberReport, QuorumReport } from './quorum-report.ts'
 
 /** A member that lacks fewer entries is only about to receive the latest ones. */
@@ -76,7 +84,7 @@ export async function readImageMachines(
   const profileRecords = (await listRecords(store, profiles, 'local')).map(({ value }) => value)
   const settings = await readLocalRecord(store, clusterSettings, 'cluster')
   const policy = settings?.value.admission ?? 'sticky'
-  return all.map((machine) => {
+  const toImageMachine = async (machine: UpgradeMachine): Promise<ImageMachine> => {
     const { id } = machine
     const [record, admission] = [recordOf.get(id), admissionOf.get(id)]
     const turn = upgrade.machine === id ? upgrade.turn : undefined
@@ -88,7 +96,25 @@ export async function readImageMachines(
     if (record.rootImage === upgrade.to.sha256)
       return { ...machine, isUpgraded: turn === undefined }
     const needsApproval = needsApprovalAfterReboot(admission, record, policy)
-    const skipReason = whyNotRebooted(record, { needsApproval, volume: volumeOf.get(id) })
+    const volume = record.durable
+      ? undefined
+      : (volumeOf.get(id) ?? (await findUnitVolume(store, id)))
+    const skipReason = whyNotRebooted(record, { needsApproval, volume })
     return skipReason === undefined ? { ...machine, isUpgraded: false } : { ...skipped, skipReason }
-  })
+  }
+  const result: ImageMachine[] = []
+  for (const machine of all) result.push(await toImageMachine(machine))
+  return result
+}
+
+/** Describes a volume of a unit on the machine. Some volumes have no record, for example `data-%H`. */
+async function findUnitVolume(store: RecordReader, machine: string): Promise<string | undefined> {
+  for (const { value } of await listRecords(store, placements, 'local', { under: [machine] })) {
+    const unit = await readLocalRecord(store, units, value.unit)
+    if (unit === undefined) continue
+    const { needs, hasMachineVolume } = unitFileOf(unit.value)
+    const volume = hasMachineVolume ? `for ${value.unit}` : needs.volumes?.[0]
+    if (volume !== undefined) return volume
+  }
+  return undefined
 }

@@ -286,3 +286,15 @@ t.test('a machine does not reboot while the other machines are drained', async (
   t.match((await read(cluster)).upgrade, { reason: /web.service has not moved away/ })
   t.equal(systemOf(worker).reboots, 0)
 })
+
+t.test('a machine without a disk keeps a volume that is named after the machine', async (t) => {
+  const cluster = await startCluster(37, 4, [3], ({ machines: all }) => {
+    systemOf(all[3]!).hasDisk = false
+  })
+  const file = unitFile('Global=true', { flags: '-v data-%H:/data' })
+  await startUnit(cluster, 'data.service', file)
+  await cluster.runUntil(() => machinesRunning(cluster, 'data.service').length === 4, limitMs)
+  const path = `/v1/upgrade/image?name=jangada&root=${nextRoot}`
+  const plan = await request<ImagePlanAnswer>(cluster, 'GET', path)
+  t.match(plan.machines, [{ skipReason: /would delete its volume for data.service/ }])
+})

@@ -209,7 +209,10 @@ async function showImagePlan(
     `${countText(count, 'machine')} would reboot with the image ${name} ${version}, one after the other, in this order`,
     ...(count === 0
       ? []
-      : ['global units and units that cannot move are down while their machine reboots']),
+      : [
+          'global units and units that cannot move are down while their machine reboots',
+          'a machine without a disk loses all files that units wrote to its directories (bind mounts)',
+        ]),
     ...(skipped.length === 0
       ? []
       : [
