@@ -25,6 +25,8 @@ const turnSchema = Type.Union([
     bootId: text,
     /** The units that were active on the machine, and could not move. They must be active again. */
     units: Type.Array(text, { maxItems: awaitedUnitsMax }),
+    /** An operator has chosen another image during the reboot, so the machine may come back without it. */
+    hasNewTarget: Type.Optional(Type.Literal(true)),
   }),
 ])
 export type ImageTurn = Type.Static<typeof turnSchema>

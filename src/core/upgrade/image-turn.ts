@@ -50,17 +50,29 @@ export type TurnStep =
   /** The leader records the reboot before it asks for it, so that the next leader knows of it. */
   | { readonly kind: 'record-reboot'; readonly bootId: string; readonly units: readonly string[] }
   | { readonly kind: 'reboot'; readonly bootId: string }
+  /** The machine needs a second reboot, so its turn begins again. */
+  | { readonly kind: 'repeat' }
   | { readonly kind: 'complete' }
   | { readonly kind: 'fail'; readonly reason: string }
 
+/** Whether the machine runs the image, and is not about to reboot. It can be both on the way back. */
+export const hasBootedTarget = ({
+  turn,
+  target,
+  machine,
+}: Pick<TurnFacts, 'turn' | 'target' | 'machine'>): boolean =>
+  machine.rootImage === target && !(turn.stage === 'reboot' && turn.bootId === machine.bootId)
+
 export function nextTurnStep(facts: TurnFacts): TurnStep {
-  const { turn, target, machine } = facts
-  if (machine.rootImage === target) return checkNewImage(facts)
+  const { turn, machine } = facts
+  if (hasBootedTarget(facts)) return checkNewImage(facts)
   switch (turn.stage) {
     case 'drain':
       return drain(facts)
     case 'reboot':
-      return reboot(facts, turn.bootId)
+      return turn.hasNewTarget === true && machine.bootId !== turn.bootId
+        ? { kind: 'repeat' }
+        : reboot(facts, turn.bootId)
     default:
       return assertNever(turn)
   }

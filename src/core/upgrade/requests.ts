@@ -44,7 +44,7 @@ export function startUpgrade(
     state: 'running',
     reason: '',
     attempt,
-    absent: [...lost],
+    ...progressForNewTarget(current, lost),
     source,
     intervalMs,
     startedMs: nowMs,
@@ -100,9 +100,28 @@ export function resumeUpgrade(
     throw new JangadaError('JGD_CONFLICT', `the last upgrade ${describeEnd(upgrade)}`)
   }
   const attempt = upgrade.attempt + 1
-  // A machine that has come back with the earlier image may reboot once more.
-  const turn = upgrade.turn && { turn: { stage: 'drain' } as const }
-  return { ...upgrade, ...turn, state: 'running', reason: '', attempt, absent: [...lost] }
+  // After a failure, a machine that has come back with the earlier image may reboot once more.
+  const turn = upgrade.state === 'failed' && upgrade.turn && { turn: { stage: 'drain' } as const }
+  const absent = lost.filter((id) => id !== findReboot(upgrade)?.machine)
+  return { ...upgrade, ...turn, state: 'running', reason: '', attempt, absent }
+}
+
+/** The reboot for which the upgrade waits. No request may end this wait, or a second machine would go down. */
+function findReboot({ state, machine, turn, absent }: UpgradeRecord) {
+  if (state === 'failed' || machine === undefined || turn?.stage !== 'reboot') return undefined
+  // A complete upgrade continues only for absent machines.
+  return state === 'done' && !absent.includes(machine) ? undefined : { machine, turn }
+}
+
+function progressForNewTarget(
+  current: UpgradeRecord | undefined,
+  lost: readonly string[],
+): Pick<UpgradeRecord, 'absent' | 'machine' | 'turn'> {
+  const reboot = current && findReboot(current)
+  if (reboot === undefined) return { absent: [...lost] }
+  const { machine, turn } = reboot
+  const absent = lost.filter((id) => id !== machine)
+  return { absent, machine, turn: { ...turn, hasNewTarget: true } }
 }
 
 /** Returns all machines to the release from before the upgrade. */
@@ -131,7 +150,7 @@ export function revertUpgrade(
     state: 'running',
     reason: '',
     attempt: upgrade.attempt + 1,
-    absent: [...lost],
+    ...progressForNewTarget(current, lost),
     startedMs: nowMs,
     ...(isBack !== true && { isBack: true }),
   }

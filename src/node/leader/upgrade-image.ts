@@ -17,7 +17,12 @@ import {
 } from '../../core/records/upgrade-schemas.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { findBootObstacle } from '../../core/upgrade/image-machines.ts'
-import { type MachineReport, nextTurnStep, type TurnStep } from '../../core/upgrade/image-turn.ts'
+import {
+  hasBootedTarget,
+  type MachineReport,
+  nextTurnStep,
+  type TurnStep,
+} from '../../core/upgrade/image-turn.ts'
 import { findRebootObstacle, type UpgradeMachine } from '../../core/upgrade/next-step.ts'
 import { readClusterWithFiles } from '../cluster-state/cluster-records.ts'
 import { findDrainObstacle } from '../cluster-state/drain-progress.ts'
@@ -76,7 +81,8 @@ export class ImageSteps {
     const { sinceMs } = this.#limit
     const before = await this.#readMachine(id)
     const bootId = turn.stage === 'reboot' ? turn.bootId : before.value.bootId
-    const action = before.value.rootImage === upgrade.value.to.sha256 ? 'report' : 'prepare'
+    const target = upgrade.value.to.sha256
+    const action = hasBootedTarget({ turn, target, machine: before.value }) ? 'report' : 'prepare'
     const report = await this.#ask(current, { action, bootId })
     // The answer may have taken seconds.
     const stored = await this.#readMachine(id)
@@ -88,7 +94,7 @@ export class ImageSteps {
     const placed = await listRecords(store, placements, 'local', { under: [id] })
     const step = nextTurnStep({
       turn,
-      target: upgrade.value.to.sha256,
+      target,
       machine,
       report,
       drainObstacle,
@@ -152,6 +158,8 @@ export class ImageSteps {
           why: `${stored.value.name} is not back from its reboot`,
           hasLimit: true,
         }
+      case 'repeat':
+        return { kind: 'write', turn: { stage: 'drain' }, operations: [] }
       case 'complete':
         return { kind: 'write', turn: undefined, ...this.undrain(stored) }
       default:

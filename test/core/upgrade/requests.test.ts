@@ -84,3 +84,24 @@ t.test(
     )
   },
 )
+
+const rebooting = 'c'.repeat(32)
+const turn = { stage: 'reboot' as const, bootId: 'first', units: ['db.service'] }
+const duringReboot: UpgradeRecord = { ...upgrade, image: 'jangada', machine: rebooting, turn }
+
+t.test('no request makes the upgrade continue without a machine that reboots', async (t) => {
+  const whileOff = { ...conditions, lost: [rebooting] }
+  const paused = pauseUpgrade(duringReboot)
+  const corrected = { image: 'jangada', to: third, running: first, ...times }
+  for (const record of [
+    resumeUpgrade(paused, whileOff),
+    resumeUpgrade(duringReboot, whileOff),
+    revertUpgrade(duringReboot, whileOff, 2),
+    startUpgrade(paused, corrected, whileOff),
+  ]) {
+    t.match(record, { machine: rebooting, turn })
+    t.same(record.absent, [])
+  }
+  const afterFailure = resumeUpgrade({ ...duringReboot, state: 'failed' }, whileOff)
+  t.match(afterFailure, { absent: [rebooting], turn: { stage: 'drain' } })
+})

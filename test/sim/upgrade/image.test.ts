@@ -298,3 +298,19 @@ t.test('a machine without a disk keeps a volume that is named after the machine'
   const plan = await request<ImagePlanAnswer>(cluster, 'GET', path)
   t.match(plan.machines, [{ skipReason: /would delete its volume for data.service/ }])
 })
+
+t.test('the way back waits for a machine that reboots, and then reboots it again', async (t) => {
+  const cluster = await startCluster(38, 4, [3])
+  const worker = cluster.machines[3]!
+  systemOf(worker).staysOff = true
+  await startUpgrade(cluster)
+  t.ok(await cluster.runUntil(() => !worker.hasPower, limitMs))
+  await cluster.runFor(5000)
+  await request(cluster, 'POST', '/v1/upgrade/back')
+  await cluster.runFor(3000)
+  t.match((await read(cluster)).upgrade, { state: 'running', reason: /is not back/ })
+  systemOf(worker).staysOff = false
+  worker.restorePower()
+  await waitFor(cluster, 'done')
+  t.match(systemOf(worker), { rootImage: oldRoot, reboots: 2 })
+})
