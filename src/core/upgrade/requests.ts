@@ -56,8 +56,9 @@ export function requireMayStart(
   current: UpgradeRecord | undefined,
   image: string | undefined,
 ): void {
-  if (current === undefined || current.state === 'done') return
-  if (current.state === 'running') {
+  if (current === undefined) return
+  if (current.state === 'done' && findReboot(current) === undefined) return
+  if (current.state === 'running' || current.state === 'done') {
     throw new JangadaError(
       'JGD_CONFLICT',
       `the upgrade to ${describeTarget(current)} is in progress`,
@@ -84,7 +85,9 @@ export const describeTarget = ({ image, to }: Pick<UpgradeRecord, 'image' | 'to'
 export function pauseUpgrade(current: UpgradeRecord | undefined): UpgradeRecord {
   const upgrade = requireUpgrade(current)
   if (upgrade.state === 'paused') return upgrade
-  if (upgrade.state === 'running') return { ...upgrade, state: 'paused', reason: '' }
+  // A complete upgrade of an image has a turn when an absent machine has come back.
+  const isLateTurn = upgrade.state === 'done' && upgrade.turn !== undefined
+  if (upgrade.state === 'running' || isLateTurn) return { ...upgrade, state: 'paused', reason: '' }
   throw new JangadaError(
     'JGD_CONFLICT',
     `no upgrade is in progress: the last one ${describeEnd(upgrade)}`,

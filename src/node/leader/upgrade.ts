@@ -92,7 +92,7 @@ export class UpgradeController {
     if (isOver || state === 'paused' || state === 'failed') return false
     const all = await this.#readMachines(upgrade.value)
     if (all === undefined) return true
-    if (upgrade.value.image !== undefined && (await this.#cleanUp(upgrade, all))) return true
+    if (await this.#cleanUp(upgrade, all)) return true
     const step = nextUpgradeStep(upgrade.value, all)
     switch (step.kind) {
       case 'none':
@@ -165,11 +165,12 @@ export class UpgradeController {
   }
 
   /**
-   * Ends drains that the upgrade of an image no longer needs, for example on the way back. Forgets absent machines that
-   * have come back and need no reboot. Resolves to true if it has written something.
+   * Ends drains that the upgrade of an image no longer needs, for example on the way back, or because an upgrade of the
+   * binary has replaced it. Forgets absent machines that have come back and need no reboot. Resolves to true if it has
+   * written something.
    */
   async #cleanUp(upgrade: Stored<UpgradeRecord>, all: readonly UpgradeMachine[]): Promise<boolean> {
-    const { absent, machine: current, turn } = upgrade.value
+    const { image, absent, machine: current, turn } = upgrade.value
     const needsNoReboot = ({ isUpgraded, isSkipped }: UpgradeMachine): boolean =>
       isUpgraded || isSkipped === true
     for (const machine of all) {
@@ -177,10 +178,11 @@ export class UpgradeController {
       if (stored?.value.drain?.byUpgrade !== true) continue
       const isRebooting = machine.id === current && turn?.stage === 'reboot'
       const isAbsent = machine.status === 'lost' && absent.includes(machine.id) && !isRebooting
-      if (!needsNoReboot(machine) && !isAbsent) continue
+      if (image !== undefined && !needsNoReboot(machine) && !isAbsent) continue
       await this.#transact(upgrade, upgrade.value, this.#imageSteps.undrain(stored))
       return true
     }
+    if (image === undefined) return false
     const remaining = new Set(
       all.flatMap((each) => (each.status === 'lost' || !needsNoReboot(each) ? [each.id] : [])),
     )
@@ -200,8 +202,11 @@ export class UpgradeController {
     const target = findTarget(upgrade.value, (await readImageVersions(store, image)).manifests)
     if (target === undefined) {
       // After the upgrade, an operator may import another image. A machine that comes back then boots that one.
-      if (upgrade.value.state === 'done') await this.#write(upgrade, { absent: [] })
-      else await this.#fail(upgrade, id, 'its image was deleted or replaced')
+      if (upgrade.value.state === 'done') {
+        const stored = this.#views?.machines.get(id)
+        const writes = stored === undefined ? { operations: [] } : this.#imageSteps.undrain(stored)
+        await this.#transact(upgrade, { ...withoutTurn, absent: [] }, writes)
+      } else await this.#fail(upgrade, id, 'its image was deleted or replaced')
       return false
     }
     if (upgrade.value.machine !== id || turn === undefined) {

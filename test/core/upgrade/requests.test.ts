@@ -105,3 +105,10 @@ t.test('no request makes the upgrade continue without a machine that reboots', a
   const afterFailure = resumeUpgrade({ ...duringReboot, state: 'failed' }, whileOff)
   t.match(afterFailure, { absent: [rebooting], turn: { stage: 'drain' } })
 })
+
+t.test('a late reboot can be paused, and the next upgrade waits for it', async (t) => {
+  const late: UpgradeRecord = { ...duringReboot, state: 'done', absent: [rebooting] }
+  t.match(pauseUpgrade(late), { state: 'paused', turn })
+  t.throws(() => start(late, third), { message: /is in progress/ })
+  t.ok(start({ ...late, absent: [] }, third), 'the machine has left the cluster')
+})

@@ -2,7 +2,7 @@
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { rootImageOf } from '../../../src/base/image-manifest.ts'
-import { clusterSettings, machines } from '../../../src/core/records/keyspace.ts'
+import { clusterSettings, machines, upgrades } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas.ts'
 import type { ImageRow } from '../../../src/node/api/answers.ts'
 import type { ImagePlanAnswer, UpgradeAnswer } from '../../../src/node/api/operation-answers.ts'
@@ -313,4 +313,17 @@ t.test('the way back waits for a machine that reboots, and then reboots it again
   worker.restorePower()
   await waitFor(cluster, 'done')
   t.match(systemOf(worker), { rootImage: oldRoot, reboots: 2 })
+})
+
+t.test('an upgrade of the binary ends a drain that the upgrade of an image has left', async (t) => {
+  const cluster = await startCluster(39, 4, [3])
+  const worker = cluster.machines[3]!
+  const drain = { sinceMs: 1, byUpgrade: true } as const
+  await write(cluster, machines.put({ ...recordOf(cluster, worker), drain }, worker.id))
+  const to = { sha256: nextRoot, size: 1, version: '0.2.0', featureLevel: 5 }
+  const progress = { state: 'running' as const, reason: '', attempt: 1, absent: [] }
+  const times = { intervalMs: 0, startedMs: 1 }
+  const record = { v: 1 as const, to, from: to, source: worker.id, ...progress, ...times }
+  await write(cluster, upgrades.put(record, 'current'))
+  t.ok(await cluster.runUntil(() => recordOf(cluster, worker).drain === undefined, 5000))
 })
