@@ -40,6 +40,8 @@ export interface DiskBootOptions {
   readonly stateDirectory: string
   readonly clusterId: string
   readonly images: () => SlotImages
+  /** See `SlotUpdatesOptions.onStored`. */
+  readonly onStored: () => void
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal

@@ -157,6 +157,7 @@ export class RunningNode {
   #reboot: MachineReboot | undefined
   /** Undefined while the node starts. Resolves to undefined on a machine without boot slots. */
   #bootSlots: Promise<SlotUpdates | undefined> | undefined
+  #hasBootSlot = false
 
   /** `program` is undefined in a checkout. */
   constructor(
@@ -493,6 +494,7 @@ export class RunningNode {
         featureLevel: binaryFeatureLevel,
       },
       address: () => core.address,
+      hasBootSlot: () => this.#hasBootSlot,
       caKeyHash: () => this.#crypto.issuerKeyHashes(this.#files.certificatePem)[0],
       bootAddresses: () => this.#bootLinks.flatMap((name) => findLink(name)?.address ?? []),
       dhcpSubnets: () => dhcpSubnetsOf(this.#bootLinks, this.#networkOf),
@@ -543,6 +545,10 @@ export class RunningNode {
     this.#bootSlots = openBootSlots({
       ...shared,
       images: () => (hasCopies && !core.isOnRestrictedWorker ? local : remote),
+      onStored: () => {
+        this.#hasBootSlot = true
+        this.factsChanged()
+      },
       stateDirectory: this.#config.stateDirectory,
       clusterId: this.#files.clusterId,
       address: () => this.#address,

@@ -362,6 +362,7 @@ export class SimulatedProcess {
         metadata: machine.metadata,
         durable: system?.hasDisk ?? true,
         ...(system && { rootImage: system.rootImage }),
+        ...(system?.hasDisk === true && { hasBootSlot: true }),
         version,
         // The first release did not report its feature level.
         ...(featureLevel > firstFeatureLevel ? { featureLevel } : {}),

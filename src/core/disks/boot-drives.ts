@@ -6,15 +6,15 @@ const drivesMax = 10
 
 /**
  * The number of drives that the machine tries, in the order of its BIOS. 0: the machine can only boot over the
- * network, because it has no GRUB on its disk. A worker has GRUB only if it runs the system image.
+ * network, because it has no GRUB on its disk. A worker has GRUB only after it has stored a boot slot.
  *
  * BIOS has its own order of disks. The machine tries them all only if no other disk can have an old system on it.
  */
 export function bootDrivesOf(
-  machine: Pick<MachineRecord, 'durable' | 'roleCeiling' | 'disks' | 'rootImage'>,
+  machine: Pick<MachineRecord, 'durable' | 'roleCeiling' | 'disks' | 'hasBootSlot'>,
 ): number {
   if (!machine.durable) return 0
-  if (machine.roleCeiling !== 'voter' && machine.rootImage === undefined) return 0
+  if (machine.roleCeiling !== 'voter' && machine.hasBootSlot !== true) return 0
   // Management controllers offer disks without a medium, which BIOS does not count.
   const disks = (machine.disks ?? []).filter(({ bytes }) => bytes > 0)
   const areOthersEmpty = disks.every(({ status }) => status === 'used' || status === 'empty')

@@ -172,6 +172,8 @@ export const machineSchema = Type.Object({
   disks: Type.Optional(disksSchema),
   /** The digest of the root image that the machine runs. Absent on a machine with an installed system. */
   rootImage: Type.Optional(digest),
+  /** The machine has stored a boot slot and GRUB on its disk. */
+  hasBootSlot: Type.Optional(Type.Literal(true)),
   version: text,
   /** The highest feature level that the machine's binary knows. Absent: the first level. */
   featureLevel: Type.Optional(count),

@@ -43,6 +43,8 @@ export interface AgentOptions {
   readonly bootAddresses?: () => readonly string[]
   /** The subnets on which this machine serves DHCP. */
   readonly dhcpSubnets?: () => readonly DhcpSubnetRecord[]
+  /** Whether this process has stored a boot slot, or has found it complete. */
+  readonly hasBootSlot?: () => boolean
   /** The hash of the key of the CA that signed this machine's certificate. */
   readonly caKeyHash?: () => string | undefined
   readonly heartbeats: HeartbeatTransport

@@ -646,6 +646,7 @@ export class Agent {
     return {
       ...this.#options.facts,
       ...(caKeyHash !== undefined && { caKeyHash }),
+      ...(this.#options.hasBootSlot?.() === true && { hasBootSlot: true }),
       address: this.#options.address(),
       ...(bootAddresses.length === 0 ? {} : { bootAddresses: [...bootAddresses] }),
       ...(dhcpSubnets.length === 0 ? {} : { dhcpSubnets: [...dhcpSubnets] }),

@@ -62,6 +62,7 @@ export async function register(
       : previousRecord.overrides
   const record: MachineRecord = {
     ...facts,
+    ...(keepsBootSlot(previousRecord, facts) && { hasBootSlot: true }),
     ...(overrides === undefined
       ? {}
       : { overrides, metadata: withOverrides(facts.metadata, overrides) }),
@@ -94,3 +95,7 @@ export async function register(
   })
   return result.succeeded ? 'written' : 'conflict'
 }
+
+/** The key is on the same disk as the boot slots, so a machine with the same key still has them. */
+const keepsBootSlot = (previous: MachineRecord | undefined, { keyHash }: MachineFacts): boolean =>
+  previous?.hasBootSlot === true && previous.keyHash === keyHash

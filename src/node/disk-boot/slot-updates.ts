@@ -28,6 +28,8 @@ export interface SlotUpdatesOptions {
   /** See `BootSlots.confirmStart`. */
   readonly machineArguments: () => readonly string[] | undefined
   readonly binary: () => Promise<NodeBinary>
+  /** Called whenever the disk has a complete boot slot, and GRUB. */
+  readonly onStored: () => void
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -113,6 +115,7 @@ export class SlotUpdates {
     const isWritten = await slots.store(version, open, { mayRetrySlot })
     await this.#confirmStart()
     this.#stored = rootImage
+    this.#options.onStored()
     if (isWritten) log.info('this machine can start from its disk', { image: imageVersion })
     return true
   }

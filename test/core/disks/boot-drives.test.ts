@@ -30,10 +30,11 @@ t.test(
   },
 )
 
-t.test('a worker starts from its disk if it runs the system image', async (t) => {
+t.test('a worker starts from its disk only after it has stored a boot slot', async (t) => {
   const worker = { durable: true, roleCeiling: 'worker' as const, disks: [diskWith('used')] }
-  t.equal(bootDrivesOf({ ...worker, rootImage: 'a'.repeat(64) }), 1)
-  t.equal(bootDrivesOf(worker), 0)
+  const netbooted = { ...worker, rootImage: 'a'.repeat(64) }
+  t.equal(bootDrivesOf({ ...netbooted, hasBootSlot: true }), 1)
+  t.equal(bootDrivesOf(netbooted), 0)
 })
 
 t.test('a machine without a disk waits for the network', async (t) => {

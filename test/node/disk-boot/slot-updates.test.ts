@@ -32,7 +32,7 @@ function makeMachine({ isFromDisk }: { readonly isFromDisk: boolean }) {
     grubConfig: '',
     settle: async () => undefined,
   })
-  const cluster = { nextRootImage: old }
+  const cluster = { nextRootImage: old, hasBootSlot: false }
   const updates = new SlotUpdates({
     slots,
     images: () => ({
@@ -44,6 +44,9 @@ function makeMachine({ isFromDisk }: { readonly isFromDisk: boolean }) {
     kernelArguments: [],
     machineArguments: () => [],
     binary: async () => nodeBinary(utf8('binary')),
+    onStored: () => {
+      cluster.hasBootSlot = true
+    },
     clock: systemClock(),
     log: logTo(() => undefined),
     signal: new AbortController().signal,
@@ -63,6 +66,8 @@ for (const isFromDisk of [false, true]) {
   const start = isFromDisk ? 'a start from the disk' : 'a boot over the network'
   t.test(`after ${start}, the boot slots follow an upgrade and its way back`, async (t) => {
     const { cluster, updates, readSlots } = makeMachine({ isFromDisk })
+    await updates.confirmStart()
+    t.notOk(cluster.hasBootSlot)
     t.equal(
       await updates.prepare('0'.repeat(64)),
       false,
@@ -70,6 +75,7 @@ for (const isFromDisk of [false, true]) {
     )
     cluster.nextRootImage = next
     t.equal(await updates.prepare(next), true)
+    t.ok(cluster.hasBootSlot)
     await updates.update()
     t.same(await readSlots(), [next, old])
     cluster.nextRootImage = old
