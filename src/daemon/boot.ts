@@ -259,9 +259,9 @@ function requireMayBootOthers(core: ClusterCore): void {
 /** Imports system images through this machine, for the API. */
 export const imageImport =
   (core: ClusterCore, images: ImageCopies): NonNullable<ApiContext['importImage']> =>
-  async (archive, sha256, name) => {
+  async (...args) => {
     requireMayBootOthers(core)
-    return images.import(archive, sha256, name)
+    return images.import(...args)
   }
 
 /**

@@ -46,6 +46,22 @@ export function toRelease(manifest: ImageManifest): Release {
   return { sha256, size, version: manifest.version, featureLevel: 0 }
 }
 
+/**
+ * Throws JGD_IMAGE_FORMAT when an upgrade cannot bring `manifest` to the machines. They report only their root image,
+ * so the upgrade would be complete although no machine has booted the other files.
+ */
+export function requireUpgradeTarget(manifest: ImageManifest, current: ImageManifest): void {
+  if (!isRelease(current, toRelease(manifest))) return
+  const contentOf = ({ bootArguments, files }: ImageManifest): string =>
+    [bootArguments, ...files.map(({ name, sha256 }) => `${name} ${sha256}`).toSorted()].join('\n')
+  if (contentOf(manifest) === contentOf(current)) return
+  throw new JangadaError(
+    'JGD_IMAGE_FORMAT',
+    `the file has the same root image as the image ${current.name}, and an upgrade cannot change only the kernel, the initramfs or the kernel arguments`,
+    { hint: 'replace the image with "jangada image import", and reboot its machines' },
+  )
+}
+
 const isRelease = (manifest: ImageManifest | undefined, { sha256 }: Release): boolean =>
   manifest !== undefined && rootImageOf(manifest) === sha256
 

@@ -74,6 +74,8 @@ export interface ImportOptions {
   /** Must satisfy `isImageName`. */
   readonly name?: string | undefined
   readonly onProgress?: (progress: ImportProgress) => void
+  /** Throws to refuse the image, before anything is stored. */
+  readonly checkManifest?: ((manifest: ImageManifest) => void) | undefined
 }
 
 export class Assets {
@@ -110,7 +112,7 @@ export class Assets {
   async importImage(
     archive: AsyncIterable<Uint8Array>,
     sha256: string,
-    { name, onProgress = () => undefined }: ImportOptions = {},
+    options: ImportOptions = {},
   ): Promise<StoredImage> {
     if (!isSha256(sha256)) {
       throw new JangadaError('JGD_BAD_REQUEST', 'a SHA-256 must have 64 lower-case hex digits', {
@@ -125,7 +127,7 @@ export class Assets {
     this.#isImporting = true
     try {
       await this.#environment.disk.makeDirectory(incomingDirectory)
-      const manifest = await this.#receive(archive, sha256, name, onProgress)
+      const manifest = await this.#receive(archive, sha256, options)
       await this.#moveToFinalPlace(manifest)
       const importedMs = this.#environment.wallMs()
       const image: StoredImage = { sha256, manifest, isNew: true, importedMs }
@@ -276,8 +278,7 @@ export class Assets {
   async #receive(
     archive: AsyncIterable<Uint8Array>,
     sha256: string,
-    name: string | undefined,
-    onProgress: (progress: ImportProgress) => void,
+    { name, onProgress = () => undefined, checkManifest }: ImportOptions,
   ): Promise<ImageManifest> {
     const archiveDigest = this.#environment.newSha256()
     let isFullyRead = false
@@ -296,6 +297,7 @@ export class Assets {
       }
       const packed = parseImageManifest(await readText(first.value))
       const manifest = { ...packed, name: name ?? packed.name }
+      checkManifest?.(manifest)
       await this.#requireFreeSlot(manifest.name)
       await this.#requireSpace(manifest.files.reduce((sum, { size }) => sum + size, 0))
       for (const file of manifest.files) {

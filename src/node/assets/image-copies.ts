@@ -157,8 +157,9 @@ export class ImageCopies {
     archive: AsyncIterable<Uint8Array>,
     sha256: string,
     name?: string,
+    checkManifest?: (manifest: StoredImage['manifest']) => void,
   ): Promise<StoredImage> {
-    const image = await this.#options.assets.importImage(archive, sha256, { name })
+    const image = await this.#options.assets.importImage(archive, sha256, { name, checkManifest })
     this.#follow()
     try {
       await this.#publish(image, { replacesNewer: true })

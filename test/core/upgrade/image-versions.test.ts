@@ -3,6 +3,7 @@ import {
   bootsNextImage,
   renamesAtCompletion,
   renamesForWayBack,
+  requireUpgradeTarget,
   toRelease,
 } from '../../../src/core/upgrade/image-versions.ts'
 import { startUpgrade } from '../../../src/core/upgrade/requests.ts'
@@ -50,4 +51,12 @@ t.test('the way back needs the earlier image', async (t) => {
 
 t.test('another system cannot be the target of an upgrade', async (t) => {
   t.throws(() => toRelease({ ...next, joins: false }), { code: 'JGD_IMAGE_FORMAT' })
+})
+
+t.test('an upgrade cannot change only the kernel arguments', async (t) => {
+  t.throws(() => requireUpgradeTarget({ ...old, bootArguments: 'quiet' }, old), {
+    code: 'JGD_IMAGE_FORMAT',
+  })
+  t.doesNotThrow(() => requireUpgradeTarget({ ...next, bootArguments: 'quiet' }, old))
+  t.doesNotThrow(() => requireUpgradeTarget(old, old), 'some machines may lack the current image')
 })

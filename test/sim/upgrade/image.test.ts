@@ -327,3 +327,10 @@ t.test('an upgrade of the binary ends a drain that the upgrade of an image has l
   await write(cluster, upgrades.put(record, 'current'))
   t.ok(await cluster.runUntil(() => recordOf(cluster, worker).drain === undefined, 5000))
 })
+
+t.test('a file that changes only the initramfs is refused, and is not stored', async (t) => {
+  const cluster = await startCluster(40, 4, [3])
+  const file = plainImage({ vmlinuz: filled(7), 'initrd.img': filled(6), 'root.squashfs': filled(1) })
+  await t.rejects(upload(cluster, '/v1/upgrade/image?name=jangada&', file), /jangada image import/)
+  t.same(await listImages(cluster), ['jangada version-1'])
+})

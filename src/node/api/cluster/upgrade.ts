@@ -1,7 +1,7 @@
 /** Upgrades the `jangada` binary of all machines, or a system image. The leader carries out what these routes record. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { isSha256, rootImageOf } from '../../../base/image-manifest.ts'
+import { type ImageManifest, isSha256, rootImageOf } from '../../../base/image-manifest.ts'
 import { binaryFeatureLevel, firstFeatureLevel } from '../../../core/records/features.ts'
 import {
   clusterSettings,
@@ -16,6 +16,7 @@ import type { Release, UpgradeRecord } from '../../../core/records/upgrade-schem
 import {
   isUpgradableName,
   renamesForWayBack,
+  requireUpgradeTarget,
   toRelease,
   versionName,
 } from '../../../core/upgrade/image-versions.ts'
@@ -187,7 +188,10 @@ function requireUpload(
 }
 
 /** The image that the machines boot now. Rejects when the cluster cannot begin an upgrade of this image. */
-async function requireUpgradableImage({ store }: ApiContext, image: string): Promise<Release> {
+async function requireUpgradableImage(
+  { store }: ApiContext,
+  image: string,
+): Promise<ImageManifest> {
   if (!isUpgradableName(image)) {
     throw badRequest(
       `"${image}" cannot be the name of an image that is upgraded`,
@@ -197,7 +201,7 @@ async function requireUpgradableImage({ store }: ApiContext, image: string): Pro
   await readAndRequireFeature(store, 'imageUpgrades')
   requireMayStart((await readRecord(store, upgrades, 'current'))?.value, image)
   const { current } = (await readImageVersions(store, image)).manifests
-  if (current !== undefined) return toRelease(current)
+  if (current !== undefined) return current
   throw new JangadaError('JGD_NOT_FOUND', `there is no image ${image} to upgrade`, {
     hint: 'name an image of "jangada image ls" with --name, or add the first one with "jangada image import"',
   })
@@ -215,8 +219,11 @@ async function importAndStart(
   const { clock, machineId: source, importImage } = context
   if (importImage === undefined)
     throw new JangadaError('JGD_NOT_FOUND', 'this node stores no images')
-  const running = await requireUpgradableImage(context, image)
-  const { manifest } = await importImage(archive, sha256, versionName(image, 'next'))
+  const booted = await requireUpgradableImage(context, image)
+  const running = toRelease(booted)
+  const { manifest } = await importImage(archive, sha256, versionName(image, 'next'), (each) =>
+    requireUpgradeTarget(each, booted),
+  )
   const start = { image, to: toRelease(manifest), running, source, intervalMs }
   await changeUpgrade(context, (current, conditions) =>
     startUpgrade(current, { ...start, nowMs: clock.wallMs() }, conditions),
@@ -228,7 +235,8 @@ async function planImageUpgrade(
   image: string,
   root: string,
 ): Promise<ImagePlanAnswer> {
-  await requireUpgradableImage(context, image)
+  // `toRelease` refuses another system.
+  toRelease(await requireUpgradableImage(context, image))
   const rows = await readRows(context, { image, to: { sha256: root }, state: 'running' })
   const ids = new Set(rows.map(({ id }) => id))
   const units = await findUnmovableUnits(await readClusterWithFiles(context), ids, context.clock)
