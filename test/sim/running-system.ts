@@ -22,6 +22,10 @@ export class SimulatedSystem implements RunningSystem {
   staysOff = false
   /** `storeBootSlot` fails with this error. */
   storeError: JangadaError | undefined
+  /** `reboot` fails with this error. */
+  rebootError: Error | undefined
+  /** The number of containers that ran at the last request to reboot. */
+  containersAtReboot = 0
   /** The root image of the next boot. By default, the machine starts from its disk. */
   chooseImage = (): string => this.bootSlot
   readonly #machine: SimulatedMachine
@@ -41,6 +45,8 @@ export class SimulatedSystem implements RunningSystem {
   }
 
   async reboot(): Promise<void> {
+    this.containersAtReboot = this.#machine.engine.running.length
+    if (this.rebootError !== undefined) throw this.rebootError
     this.reboots += 1
     this.#time.after(shutdownMs, () => void this.#shutDown())
   }

@@ -4,7 +4,7 @@
  *
  * A healthy container is stopped only for one of these reasons:
  * - Its unit is not placed on this machine.
- * - The desired state of its unit is `loaded`.
+ * - The desired state of its unit is `loaded`. The agent also passes this state before a reboot for an upgrade.
  * - Its unit file has changed.
  * - Its unit is bound to a unit that has ended.
  * - It is a duplicate: another running container of the same unit is the current one.

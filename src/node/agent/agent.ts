@@ -59,6 +59,10 @@ const readmissionCheckMs = 5000
 /** Length of the random id that distinguishes this process of the agent from the one before it. */
 const runIdBytes = 8
 
+/** A unit that has ended keeps its container and its state. */
+const toStopped = (unit: DesiredUnit): DesiredUnit =>
+  unit.ended === undefined ? { ...unit, desiredState: 'loaded' } : unit
+
 export class Agent {
   readonly #options: AgentOptions
   readonly usage: Usage
@@ -97,6 +101,8 @@ export class Agent {
   #warnedOfLiveRestore = false
   #warnedOfPorts = false
   #hasLeft = false
+  /** While true, all units are treated as `loaded`. The store does not know of it. */
+  #keepsUnitsStopped = false
 
   constructor(options: AgentOptions) {
     const containers = countEngineCalls(options.containers, options.metrics)
@@ -191,6 +197,28 @@ export class Agent {
     this.#stop.abort()
     this.#actionRunner?.stop()
     this.#reconcileTimer?.cancel()
+  }
+
+  /** Stops all units by their own rules, before a reboot. They stay stopped until `startUnits`, or the next agent. */
+  stopUnits(): void {
+    this.#keepsUnitsStopped = true
+    this.#reconcile('placements')
+  }
+
+  startUnits(): void {
+    this.#keepsUnitsStopped = false
+    this.#reconcile('placements')
+  }
+
+  get keepsUnitsStopped(): boolean {
+    return this.#keepsUnitsStopped
+  }
+
+  /** The units that run, start or stop. Empty while the engine does not answer, because then none can be stopped. */
+  busyUnits(): readonly string[] {
+    if (!this.hasEngine) return []
+    const running = this.#runningUnits().map(({ unit }) => unit)
+    return [...running, ...(this.#actionRunner?.inFlight.keys() ?? [])]
   }
 
   /** The states of all units that are placed on this machine or have a container on it. */
@@ -434,7 +462,7 @@ export class Agent {
       clusterId,
       bootId: actionRunner.bootId,
       nowMs,
-      desired,
+      desired: this.#keepsUnitsStopped ? desired.map(toStopped) : desired,
       containers:
         containers && this.#withoutSecrets(this.#stuckContainers.excludeStuck(containers)),
       exitedContainers: this.#exitsWhileEngineDown.exited,

@@ -1,12 +1,13 @@
 /**
- * The part of an upgrade of the system image that a machine does itself: it stores the image in a boot slot, and
- * reboots. Each request names the boot that it is for, so a late or repeated request cannot cause a second reboot.
+ * The part of an upgrade of the system image that a machine does itself: it stores the image in a boot slot, stops its
+ * units, and reboots. Each request names the boot that it is for, so a late or repeated request cannot cause a second
+ * reboot.
  */
-import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import type { MachineReport } from '../../core/upgrade/image-turn.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { RunningSystem } from '../../ports/running-system.ts'
+import type { Agent } from '../agent/agent.ts'
 import type { CallMethods } from '../wire/calls.ts'
 import { failureText } from './failure-text.ts'
 import {
@@ -18,13 +19,18 @@ import {
 
 /** The pause between two checks whether this machine has copied the image. */
 const imageRetryMs = 1000
+const stopCheckMs = 100
+/** Shorter than `rebootMsMax`, so that the machine does not reboot after the leader has given up. */
+const stopMsMax = 10 * 60_000
+/** The time in which the shutdown must stop this node. After it, the units start again. */
+const shutdownMsMax = 5 * 60_000
 
 export interface MachineRebootOptions {
   readonly system: RunningSystem
   readonly bootId: string
   /** Undefined while the node starts. */
   readonly agent: () =>
-    { readonly hasEngine: boolean; unitStates(): readonly UnitStateRecord[] } | undefined
+    Pick<Agent, 'hasEngine' | 'unitStates' | 'stopUnits' | 'startUnits' | 'busyUnits'> | undefined
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -34,13 +40,13 @@ export interface MachineRebootOptions {
 interface Work extends Pick<ImageRequest, 'rootImage' | 'attempt'> {
   state: MachineReport['state']
   reason: string
-  /** Invariant: true only after the state has been `ready`. */
-  isRebooting: boolean
 }
 
 export class MachineReboot {
   readonly #options: MachineRebootOptions
   #work: Work | undefined
+  /** Invariant: true exactly while `#reboot` runs, also if a later attempt has replaced its work. */
+  #isRebooting = false
 
   constructor(options: MachineRebootOptions) {
     this.#options = options
@@ -59,7 +65,7 @@ export class MachineReboot {
     const { bootId } = this.#options
     const work =
       request.action !== 'report' && request.bootId === bootId ? this.#workFor(request) : undefined
-    if (request.action === 'reboot' && work?.state === 'ready' && !work.isRebooting)
+    if (request.action === 'reboot' && work?.state === 'ready' && !this.#isRebooting)
       void this.#reboot(work)
     const agent = this.#options.agent()
     const activeStates = (agent?.unitStates() ?? []).filter(({ active }) => active === 'active')
@@ -74,7 +80,7 @@ export class MachineReboot {
 
   #workFor({ rootImage, attempt }: ImageRequest): Work {
     if (this.#work?.rootImage === rootImage && this.#work.attempt === attempt) return this.#work
-    this.#work = { rootImage, attempt, state: 'working', reason: '', isRebooting: false }
+    this.#work = { rootImage, attempt, state: 'working', reason: '' }
     void this.#prepare(this.#work)
     return this.#work
   }
@@ -93,15 +99,39 @@ export class MachineReboot {
   }
 
   async #reboot(work: Work): Promise<void> {
-    const { system, log } = this.#options
-    work.isRebooting = true
+    const { system, clock, log, signal } = this.#options
+    const agent = this.#options.agent()
+    // The leader asks again.
+    if (agent === undefined) return
+    this.#isRebooting = true
     log.info('this machine reboots for an upgrade of its system image', {
       rootImage: work.rootImage,
     })
     try {
+      // With live-restore, the engine leaves its containers running, and the shutdown would kill them.
+      agent.stopUnits()
+      await this.#waitUntilStopped(agent)
+      if (signal.aborted) return
       await system.reboot()
+      await sleep(clock, shutdownMsMax, signal)
+      if (!signal.aborted) throw new Error('the machine does not shut down')
     } catch (error) {
       this.#fail(work, 'cannot reboot', error)
+      agent.startUnits()
+    } finally {
+      this.#isRebooting = false
+    }
+  }
+
+  async #waitUntilStopped(agent: Pick<Agent, 'busyUnits'>): Promise<void> {
+    const { clock, signal } = this.#options
+    const endMs = clock.monotonicMs() + stopMsMax
+    while (!signal.aborted) {
+      const [unit] = agent.busyUnits()
+      if (unit === undefined) return
+      if (clock.monotonicMs() >= endMs)
+        throw new Error(`${unit} has not stopped after ${stopMsMax / 60_000} minutes`)
+      await sleep(clock, stopCheckMs, signal)
     }
   }
 

@@ -23,6 +23,8 @@ export function healthyContainers({ records, machines }: SimulatedCluster): Inva
       gaps.update()
       const owner = readLabels(container.labels)
       if (owner === undefined) return
+      // An upgrade is about to reboot the machine.
+      if (machine.process?.agent?.keepsUnitsStopped === true) return
       const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container.id)
       if (owner.fenceGraceMs !== undefined && isFenced) return
       // If two containers run the same unit, the agent may stop either.

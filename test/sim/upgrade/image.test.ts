@@ -330,7 +330,33 @@ t.test('an upgrade of the binary ends a drain that the upgrade of an image has l
 
 t.test('a file that changes only the initramfs is refused, and is not stored', async (t) => {
   const cluster = await startCluster(40, 4, [3])
-  const file = plainImage({ vmlinuz: filled(7), 'initrd.img': filled(6), 'root.squashfs': filled(1) })
+  const file = plainImage({
+    vmlinuz: filled(7),
+    'initrd.img': filled(6),
+    'root.squashfs': filled(1),
+  })
   await t.rejects(upload(cluster, '/v1/upgrade/image?name=jangada&', file), /jangada image import/)
   t.same(await listImages(cluster), ['jangada version-1'])
+})
+
+t.test('units stop before the reboot, and start again if the reboot fails', async (t) => {
+  const cluster = await startCluster(41, 4, [3])
+  const worker = cluster.machines[3]!
+  await startUnit(
+    cluster,
+    'db.service',
+    unitFile(`MachineID=${worker.id}`, { service: 'Restart=no' }),
+  )
+  await waitUntilEachRunsOnce(cluster, 'db.service')
+  systemOf(worker).rebootError = new Error('systemd does not answer')
+  await startUpgrade(cluster)
+  t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /cannot reboot/)
+  t.equal(systemOf(worker).containersAtReboot, 0)
+  await waitUntilEachRunsOnce(cluster, 'db.service')
+
+  systemOf(worker).rebootError = undefined
+  await request(cluster, 'POST', '/v1/upgrade/resume')
+  await waitFor(cluster, 'done')
+  t.match(systemOf(worker), { containersAtReboot: 0, reboots: 1 })
+  await waitUntilEachRunsOnce(cluster, 'db.service')
 })
