@@ -188,8 +188,7 @@ export class RunningNode {
     this.#audit = audit
     const nodeForwarder = this.#createNodeForwarder(audit)
     const { bootId } = await this.#host.facts()
-    const upgrade = this.#createUpgrade(disk, bootId)
-    this.#reboot = this.#createReboot(bootId)
+    const upgrade = this.#createUpgrades(disk, bootId)
     const core = new ClusterCore({
       clusterId: this.#files.clusterId,
       machineId: this.#files.machineId,
@@ -238,7 +237,9 @@ export class RunningNode {
     this.#keepCertificate(core, key, disk, streams, nodeForwarder)
   }
 
-  #createUpgrade(disk: Disk, bootId: string): MachineUpgrade | undefined {
+  /** For the system image and for the binary. Returns the upgrade of the binary. */
+  #createUpgrades(disk: Disk, bootId: string): MachineUpgrade | undefined {
+    this.#reboot = this.#createReboot(bootId)
     if (this.#program === undefined) return undefined
     this.#upgrade = new MachineUpgrade({
       program: this.#program,

@@ -52,6 +52,8 @@ const neverCalled: CallMethods = { calls: new Map(), streamingCalls: new Map() }
 
 const keyStatusOf = (): KeyStatus => 'unknown'
 
+const lifetime = { notBeforeMs: 0, notAfterMs: 4e12 }
+
 async function connectedPeers(methods: CallMethods) {
   const random = new SeededRandom(11)
   const time = new SimulatedTime(random.fork())
@@ -60,7 +62,6 @@ async function connectedPeers(methods: CallMethods) {
   const crypto = simulatedCrypto(random.fork())
   const clusterId = 'c'.repeat(32)
   const caKey = await crypto.generateKey()
-  const lifetime = { notBeforeMs: 0, notAfterMs: 4e12 }
   const caCertificatePem = await crypto.createCaCertificate(caKey, { clusterId, ...lifetime })
   const clocks = new Map<string, SimulatedClock>()
   const make = async (
