@@ -1,5 +1,6 @@
 /** The types of answers for operators: settings, machines that leave, units that move. */
-import type { MachineRecord, UpgradeRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { UpgradeRecord } from '../../core/records/upgrade-schemas.ts'
 import type { AuditEntry } from '../audit/audit-entry.ts'
 import type { Amounts, Listing } from './answers.ts'
 
@@ -151,7 +152,7 @@ export interface UpgradeAnswer {
   /** The last upgrade; null if there was none. */
   readonly upgrade: Pick<
     UpgradeRecord,
-    'to' | 'from' | 'state' | 'reason' | 'startedMs' | 'backUntilMs'
+    'image' | 'to' | 'from' | 'state' | 'reason' | 'startedMs' | 'backUntilMs'
   > | null
   /** In the order in which they are upgraded. */
   readonly machines: readonly {
@@ -163,5 +164,15 @@ export interface UpgradeAnswer {
     readonly isUpgraded: boolean
     /** It is this machine's turn. */
     readonly isCurrent: boolean
+    /** Why the upgrade of a system image leaves the reboot of this machine to an operator. */
+    readonly skipReason?: string
   }[]
+}
+
+export interface ImagePlanAnswer {
+  /** The machines that boot the image, in the order in which they are upgraded. */
+  readonly machines: readonly (UpgradeAnswer['machines'][number] & {
+    /** Units that no other machine may run. They are down during the reboot. */
+    readonly unmovableUnits: readonly string[]
+  })[]
 }

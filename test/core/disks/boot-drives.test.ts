@@ -30,7 +30,13 @@ t.test(
   },
 )
 
-t.test('a worker or a machine without a disk waits for the network', async (t) => {
-  t.equal(bootDrivesOf({ durable: true, roleCeiling: 'worker', disks: [diskWith('used')] }), 0)
+t.test('a worker starts from its disk only after it has stored a boot slot', async (t) => {
+  const worker = { durable: true, roleCeiling: 'worker' as const, disks: [diskWith('used')] }
+  const netbooted = { ...worker, rootImage: 'a'.repeat(64) }
+  t.equal(bootDrivesOf({ ...netbooted, hasBootSlot: true }), 1)
+  t.equal(bootDrivesOf(netbooted), 0)
+})
+
+t.test('a machine without a disk waits for the network', async (t) => {
   t.equal(bootDrivesOf({ ...voter, durable: false }), 0)
 })

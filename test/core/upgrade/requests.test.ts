@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { Release, UpgradeRecord } from '../../../src/core/records/schemas.ts'
+import type { Release, UpgradeRecord } from '../../../src/core/records/upgrade-schemas.ts'
 import {
   acceptUpgrade,
   completeUpgrade,
@@ -63,4 +63,52 @@ t.test('pause and resume', async (t) => {
   t.throws(() => pauseUpgrade(done), { message: /to release 0\.2\.0 is complete/ })
   t.throws(() => resumeUpgrade(done, conditions), { code: 'JGD_CONFLICT' })
   t.throws(() => pauseUpgrade(undefined), { code: 'JGD_NOT_FOUND' })
+})
+
+t.test(
+  'an upgrade of an image neither replaces nor shortens the way back of a binary',
+  async (t) => {
+    const startImage = (current: UpgradeRecord | undefined): UpgradeRecord =>
+      startUpgrade(
+        current,
+        { image: 'jangada', to: release('2', 0), running: release('1', 0), ...times },
+        conditions,
+      )
+    t.throws(() => startImage({ ...upgrade, state: 'failed' }), { message: /is not complete/ })
+    const afterBinary = completeUpgrade(startImage(completeUpgrade(upgrade, 1000)), 50_000_000)
+    t.ok(keepsWayBack(revertUpgrade(afterBinary, conditions, 2), 80_000_000))
+    t.notOk(keepsWayBack(afterBinary, 90_000_000))
+    t.notOk(
+      keepsWayBack(startImage(undefined), 1),
+      'the image itself does not hold the feature level',
+    )
+  },
+)
+
+const rebooting = 'c'.repeat(32)
+const turn = { stage: 'reboot' as const, bootId: 'first', units: ['db.service'] }
+const duringReboot: UpgradeRecord = { ...upgrade, image: 'jangada', machine: rebooting, turn }
+
+t.test('no request makes the upgrade continue without a machine that reboots', async (t) => {
+  const whileOff = { ...conditions, lost: [rebooting] }
+  const paused = pauseUpgrade(duringReboot)
+  const corrected = { image: 'jangada', to: third, running: first, ...times }
+  for (const record of [
+    resumeUpgrade(paused, whileOff),
+    resumeUpgrade(duringReboot, whileOff),
+    revertUpgrade(duringReboot, whileOff, 2),
+    startUpgrade(paused, corrected, whileOff),
+  ]) {
+    t.match(record, { machine: rebooting, turn })
+    t.same(record.absent, [])
+  }
+  const afterFailure = resumeUpgrade({ ...duringReboot, state: 'failed' }, whileOff)
+  t.match(afterFailure, { absent: [rebooting], turn: { stage: 'drain' } })
+})
+
+t.test('a late reboot can be paused, and the next upgrade waits for it', async (t) => {
+  const late: UpgradeRecord = { ...duringReboot, state: 'done', absent: [rebooting] }
+  t.match(pauseUpgrade(late), { state: 'paused', turn })
+  t.throws(() => start(late, third), { message: /is in progress/ })
+  t.ok(start({ ...late, absent: [] }, third), 'the machine has left the cluster')
 })
