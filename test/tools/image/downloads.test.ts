@@ -107,6 +107,16 @@ t.test('a download fails when no node answers for too long', { skip }, async (t)
   t.match(output, /root from 127\.0\.0\.1:\d+: wget: can't connect/)
 })
 
+t.test('a compressed file that cannot be unpacked is refused', { skip }, async (t) => {
+  const node = await serve(t, complete([], zstdCompressSync(file)))
+  const shell = await initramfsShell(t)
+  // The directory stands for a target that cannot be written, as when the memory is full.
+  const { code } = await shell.run(
+    `mkdir /tmp/jangada; fetch http://${node.host}/jangada.zst /tmp/jangada.zst ${sha256}`,
+  )
+  t.equal(code, 1)
+})
+
 t.test('a changed file is refused after five downloads', { skip }, async (t) => {
   const starts: number[] = []
   const changed = Buffer.from(file)
