@@ -17,7 +17,7 @@ export interface BlockDevice {
    * when the disk cannot be read.
    */
   readonly signatures: readonly string[] | undefined
-  /** The disk has no signature, but not only zeros in the places where signatures are. */
+  /** The disk has no known signature, but has non-zero data where signatures are normally stored. */
   readonly hasUnknownData: boolean
   /** Undefined when Jangada has not prepared the disk. */
   readonly label: DiskLabel | undefined

@@ -36,8 +36,8 @@ export const udpBroadcasts = (): Broadcasts => ({
 })
 
 /**
- * Sends `message` to all machines on one link: a socket that is bound to a link's own address broadcasts
- * there.
+ * Sends `message` to all machines on one link. Binding the socket to the local address on that link makes the
+ * broadcast go out on it.
  */
 function sendFrom(address: string, port: number, message: Uint8Array): void {
   const socket = createSocket('udp4')

@@ -35,7 +35,7 @@ interface Builder {
   readonly locale: string
   /** How far the clock is ahead. */
   readonly days: number
-  /** The command that starts the build, for example on one processor only. */
+  /** A command that wraps the build, for example to pin it to one processor. */
   readonly prefix: readonly string[]
 }
 const builders: readonly [Builder, Builder] = [
@@ -180,7 +180,7 @@ async function buildRelease(builder: Builder): Promise<string> {
       mode: 0o755,
     })
     environment.push(`LD_PRELOAD=${fakeTime}/libfaketime.so.1`, `FAKETIME=+${days}d`)
-    // Only the date changes, and neither time limits nor the times of files.
+    // Fake only the date. Timeouts and file timestamps are not affected.
     environment.push('DONT_FAKE_MONOTONIC=1', 'NO_FAKE_STAT=1')
   }
   const namespaces = ['--mount', '--uts', '--pid', '--fork', '--kill-child']

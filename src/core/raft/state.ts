@@ -50,7 +50,7 @@ export class RaftState {
   pendingConfigIndex = 0 as Index
   /** The member that leadership is being transferred to; `noMember` when there is no transfer. */
   transferTarget: MemberId = noMember
-  /** Bytes of entries of this leader's term that are not committed. Invariant: >= 0. */
+  /** The size in bytes of the uncommitted entries from this leader's term. Invariant: >= 0. */
   uncommittedBytes = 0
   readonly reads: Reads
 
@@ -66,7 +66,7 @@ export class RaftState {
    * electionTimeoutMs - 1].
    */
   randomizedTimeoutMs = 0
-  /** When the current wait for an election began, or a leader's current check of its quorum. */
+  /** When the election timer was last restarted. On a leader, when the current quorum check interval began. */
   electionSinceMs = 0
   /**
    * When the current heartbeat interval began. A pre-candidate repeats its requests at the same

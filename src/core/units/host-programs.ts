@@ -17,8 +17,8 @@ export interface HostCommand {
 }
 
 /**
- * The warning for the author of the unit file if the command can be ignored; empty if no warning is needed.
- * Undefined if the unit may depend on the command, which must then be refused.
+ * If the command can be ignored, returns a warning for the unit file's author, or an empty string if none is
+ * needed. Returns undefined if the unit may depend on the command. The caller must then refuse the command.
  */
 export function noEffectWarning({ program, words }: HostCommand): string | undefined {
   switch (program) {
@@ -63,7 +63,7 @@ export function programRefusal({ program, words }: HostCommand): string {
   )
 }
 
-/** `why` names the construct for which the script needs a shell. */
+/** `why` says which construct in the script requires a shell. */
 export function scriptRefusal(script: string, why: string): string {
   if (!/\bdocker\b/.test(script) && /\betcdctl\b/.test(script)) return discoveryAdvice
   const advice = /\bdocker run\b/.test(script)

@@ -1,10 +1,10 @@
 /**
- * Finds the settings by which a unit reaches its machine or the data of other units: host mounts, devices,
+ * Finds the settings that give a unit access to its host or to other units' data: host mounts, devices,
  * host namespaces and others. Only a token with the right `privileged` may submit such a unit.
  *
- * The rules are those of the level `baseline` of Kubernetes' Pod Security Standards, with two differences.
- * Host ports are allowed, because a unit is reached through them, and the scheduler assigns them. The options
- * that Kubernetes does not have are listed here too.
+ * The rules follow the `baseline` level of the Kubernetes Pod Security Standards, with two differences.
+ * Host ports are allowed, because a unit is reached through them, and the scheduler assigns them. The rules also
+ * cover Docker options that have no equivalent in Kubernetes.
  *
  * The rules apply to the request that the engine would get, so it does not matter how a file writes a
  * setting: as a flag, as a key of `[Container]`, or with variables. The `Exec…=` lines other than `ExecStart=`
@@ -61,14 +61,14 @@ const defaultCapabilities: ReadonlySet<string> = new Set([
 const harmlessSecurityOption = /^(?:no-new-privileges(?:[:=]true)?|apparmor[:=]docker-default)$/
 
 /**
- * Other log drivers connect to addresses and sockets, and read files, with the rights of the engine. Without
- * a driver, the engine uses its own, whose options are not known here.
+ * Other log drivers connect to addresses and sockets, and read files, with the rights of the engine. If no driver
+ * is set, the engine uses its default driver, whose options are not known here.
  */
 const localLogDrivers: ReadonlySet<string> = new Set(['', 'json-file', 'local', 'journald', 'none'])
 const harmlessLogOption =
   /^(?:max-size|max-file|max-buffer-size|compress|mode|tag|labels|labels-regex|env|env-regex)$/
 
-/** The engine passes the other options to mount(2), and `bind` is one of them. */
+/** Any other option counts as privileged: the engine passes it to mount(2), and it could be `bind`. */
 const harmlessTmpfsOption =
   /^(?:|rw|ro|(?:no)?(?:exec|suid|dev|atime|diratime)|relatime|(?:size|mode|uid|gid|nr_inodes|nr_blocks)=.*)$/
 
@@ -89,7 +89,7 @@ const otherEnvironment = effectOf(
   'gives the container the environment of another one',
   'put both on a network with a name',
 )
-/** The line is valid on some machines only, so it is not known what it does there. */
+/** For a line that is valid only on some machines, so that its effect cannot be determined here. */
 const unknownEffect = effectOf(
   'depends on the machine in a way that cannot be checked',
   'write the values in the file',
@@ -98,8 +98,9 @@ const unknownEffect = effectOf(
 const none = (): readonly Use[] => []
 
 /**
- * Facts that no real machine has. They show where a value depends on the machine. A file gets the text `{}`,
- * which is a valid file of variables without variables, and a valid seccomp profile.
+ * Placeholder values that no real machine has. If one appears in a setting, that setting depends on the machine.
+ * Every file reads as `{}`, which is valid both as an environment file (with no variables) and as a seccomp
+ * profile.
  */
 const anyMachine = {
   machineId: machineId('0f'.repeat(16)),
@@ -142,7 +143,7 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
     ),
   ],
 
-  // A name that depends on the machine is `host` on a machine of that name.
+  // A machine-dependent network name could expand to `host`, for example on a machine named `host`.
   NetworkMode: (mode) =>
     useIf(mode === 'host' || dependsOnMachine(mode), 'network', mode, hostNamespace),
   Links: (links) => links.map((link) => use('link', link, otherEnvironment)),
@@ -232,8 +233,8 @@ class ReadFiles extends Map<string, string> {
 
 /**
  * The privileged settings of a unit, in the order of the file. `options` are those from which `spec` was
- * parsed. For a template, these are the settings of its instances, as far as they do not depend on the name
- * of the instance: an instance is checked again when it is created.
+ * parsed. For a template, returns the settings that do not depend on the instance name. Each instance is checked
+ * again when it is created.
  */
 export function privilegedSettings({ spec, options }: ParsedFile): readonly PrivilegedSetting[] {
   if (spec.kind === 'template') {
@@ -256,7 +257,7 @@ export function privilegedSettings({ spec, options }: ParsedFile): readonly Priv
 
 /**
  * The names of the volumes that a unit uses, including names that depend on the machine. Units that name the
- * same volume share its data. Empty for a unit that cannot be checked: it has a privileged setting.
+ * same volume share its data. Empty for a unit that cannot be checked, which already counts as privileged.
  */
 export function namedVolumes({ spec, options }: ParsedFile): readonly string[] {
   if (spec.kind === 'template') {
@@ -332,7 +333,7 @@ const describeKey = ({ key, value, line }: NonNullable<ContainerPlan['keys']>[nu
 })
 
 /**
- * Finds the line of the setting, and names it by its flag or by the key of `[Container]` that gave the flag.
+ * Finds the setting's line. The setting is named by its flag, or by the `[Container]` key that produced the flag.
  */
 function locate(
   { flag, value, effect }: Use,

@@ -1,6 +1,7 @@
 /**
- * The units that are placed on this machine, with their parsed files. The first list is linearizable, and
- * nothing is known before it. A later list that is older than a previous one is not used.
+ * The units that are placed on this machine, with their parsed files. The placements are unknown until they are
+ * first listed, which is a linearizable read. A later listing is not used if its revision is older than one already
+ * seen.
  */
 import { describeError } from '../../base/errors.ts'
 import { type MachineId, type Revision, type UnitName, unitName } from '../../base/ids.ts'
@@ -19,7 +20,7 @@ import type { StoreAccess } from '../replica/store-access.ts'
 
 /** Time between two reads of a unit that is missing in the store or differs from its placement. */
 const readAgainAfterMs = 200
-/** The state of a unit names at most this many problems of its file. */
+/** The maximum number of unit file problems that are reported in a unit's state. */
 const reasonsMax = 3
 
 export interface PlacedUnitsOptions {
@@ -72,7 +73,7 @@ export class PlacedUnits implements RangeCopy {
     })
   }
 
-  /** Undefined before the first list, and while the latest list is older than a previous one. */
+  /** Undefined until the first listing, and while the current listing is older than a revision already seen. */
   get desired(): readonly DesiredUnit[] | undefined {
     const { revision } = this.#view
     if (revision === undefined || revision < this.#newestRevision) return undefined

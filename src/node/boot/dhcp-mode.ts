@@ -1,4 +1,4 @@
-/** Decides on one link whether this node gives addresses, or leaves them to another DHCP server. */
+/** Decides, for one link, whether this node assigns addresses or leaves that to another DHCP server. */
 import { assertPresent } from '../../base/assert.ts'
 import type { DhcpMode } from '../../core/netboot/dhcp/link.ts'
 import {
@@ -48,8 +48,8 @@ export type OnForeignServer = (foreign: {
 }) => void
 
 /**
- * Called when this node cannot look for other DHCP servers, and not again until it could. The mode stays as it is, so
- * in the mode `proxy` machines may get no address at all.
+ * Called when this node fails to probe for other DHCP servers. Not called again until a probe has succeeded. The
+ * mode does not change, so in `proxy` mode machines may get no address at all.
  */
 export type OnProbeFailure = (failure: {
   readonly link: string
@@ -59,8 +59,8 @@ export type OnProbeFailure = (failure: {
 }) => void
 
 /**
- * A probe sends two packets, because one may be lost, and waits after each. Some servers make their offer only after
- * three seconds, in which they test whether the address is in use.
+ * A probe sends two packets, because one may be lost, and waits after each. Some servers spend three seconds
+ * checking whether the address is in use before they make an offer.
  */
 const probeWaitsMs = [1500, 3500]
 const probeEveryMs = 60_000

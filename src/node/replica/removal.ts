@@ -18,9 +18,9 @@ const checkEveryMs = 500
 /** Longer than an election takes. A member that has no contact to a leader for this long asks the other members. */
 const leaderSilentMs = 2000
 /**
- * The same limit for a new member, whose own copy of the store does not contain the member's record yet. The
- * leader's first message normally arrives long before this limit. If it does not, the cluster may have given
- * up the new member and deleted its record.
+ * Replaces `leaderSilentMs` for a new member whose copy of the store does not contain its own record yet. The
+ * leader's first message normally arrives long before this limit. If it does not, the cluster may have given up on
+ * the new member and deleted its record.
  */
 const leaderSilentWithoutRecordMs = 10_000
 

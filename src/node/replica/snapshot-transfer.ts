@@ -17,8 +17,8 @@ import { checker } from './wire-schemas.ts'
 
 const callTimeoutMs = 10_000
 /**
- * The number of consecutive disconnections without progress after which the transfer fails and Raft decides
- * again.
+ * The limit on consecutive disconnections without progress. Beyond it, the transfer fails and Raft decides what to
+ * send next.
  */
 const breaksInARowMax = 5
 const pauseAfterBreakMs = 200
@@ -45,7 +45,7 @@ const messageFields = {
     }),
   }),
 }
-/** Releases that cannot resume leave out `resume`, the position `at` of a piece, and `whole`. */
+/** Older releases, which cannot resume a transfer, omit the fields `resume`, `at` (a piece's offset) and `whole`. */
 const checkBegin = checker(Type.Object({ ...messageFields, resume: Type.Optional(Type.Boolean()) }))
 const checkPiece = checker(
   Type.Object({
@@ -94,7 +94,7 @@ export async function sendSnapshot(sending: SnapshotSending): Promise<void> {
 
 const breakCodes: ReadonlySet<string> = new Set(['JGD_OUTCOME_UNKNOWN', 'JGD_UNREACHABLE'])
 
-/** Returns false when the part that the member has is not the beginning of this snapshot. */
+/** Returns false if the bytes that the member already has are not a prefix of this snapshot. */
 async function sendOnce(
   { message, dial, read }: SnapshotSending,
   mayResume: boolean,

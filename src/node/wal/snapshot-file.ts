@@ -68,8 +68,8 @@ export class SnapshotFraming {
   }
 
   /**
-   * Returns each piece after its header. The bytes are not copied: a copy of a large state would
-   * produce the same amount of garbage again.
+   * Yields a header and then the bytes for each piece. The bytes are not copied, because copying a large state
+   * would double the garbage.
    */
   *pieces(bytes: Uint8Array): Generator<Uint8Array> {
     for (let at = 0; at < bytes.length; at += maxPieceBytes) {
@@ -121,7 +121,7 @@ export class SnapshotFileWriter {
     await this.#append(this.#joined.view())
   }
 
-  /** Ends the file. Its content is durable when the promise resolves, but its name is not. */
+  /** Ends the file. When the promise resolves, its content is durable, but its directory entry is not. */
   async end(): Promise<void> {
     await this.#append(this.#framing.end())
     await this.#file.sync()
@@ -144,8 +144,8 @@ export interface SnapshotHeader {
 }
 
 /**
- * Rejects with JGD_WAL_DAMAGED, JGD_WAL_VERSION or, when the snapshot is of another cluster than
- * `cluster`, JGD_WAL_FOREIGN.
+ * Rejects with JGD_WAL_DAMAGED or JGD_WAL_VERSION, or with JGD_WAL_FOREIGN if the snapshot does not belong to
+ * `cluster`.
  */
 export async function readSnapshotHeader(
   file: DiskFile,

@@ -5,7 +5,7 @@
  *
  *     node delivery.ts UNITS SEED DIRECTORY
  *
- * The cluster has a single member, so a commit is only on its own disk.
+ * The cluster has a single member, so a commit needs only a write to the local disk.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import path from 'node:path'
@@ -35,7 +35,7 @@ export interface DeliveryFigures {
   /** From the write that declares a machine lost until the last moved unit has reached its new agent. */
   readonly lostMs: readonly number[]
   readonly movedPerMachine: number
-  /** The longest stretches of work on the main thread. */
+  /** The longest periods of uninterrupted work on the main thread. */
   readonly stretchMs: {
     /** A new leader places all units. */
     readonly cold: number
@@ -52,7 +52,7 @@ const recordsPerTransaction = 100
 const losses = 20
 /** The process counts as idle when its event loop is busy for less than `idleShare` of `idleMs`. */
 const idleMs = 2000
-/** A plan keeps the event loop busy all the time. An idle process is busy too while it waits for a processor. */
+/** Planning keeps the event loop fully busy. Even an idle process appears busy while it waits for a processor. */
 const idleShare = 0.9
 const clock = systemClock()
 const cluster = clusterId('c'.repeat(32))
@@ -152,7 +152,7 @@ async function measure(directory: string, count: number, seed: number): Promise<
     void follow({ store, clock, log, range, signal, copy: agents.follower })
   }
   await agents.untilIdle()
-  // The garbage of the bench must not count.
+  // Collect the garbage from the setup now, so that it does not affect the measurement.
   globalThis.gc?.()
   const meter = new StretchMeter()
   let endTerm = (): void => undefined

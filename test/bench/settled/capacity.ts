@@ -18,14 +18,14 @@ const bytesForOthers = 2560 * mebibyte
 const threadsPerUnit = 18
 const threadsForOthers = 2000
 /**
- * The inotify instances of all other programs. With cgroups of version 2, each container needs one instance:
+ * The inotify instances reserved for all other programs. With cgroup v2, each container needs one instance:
  * its shim watches the memory events.
  */
 const inotifyForOthers = 100
 
 const numberIn = async (file: string): Promise<number> => Number(await readFile(file, 'utf8'))
 
-/** Throws an error that names the resource of which the machine has too little. */
+/** Throws if the machine is short of a resource. The error names that resource. */
 export async function requireCapacity(units: number): Promise<void> {
   if (units < unitsMin || units > unitsMax) {
     throw new Error(`--units is from ${unitsMin} to ${unitsMax}`)

@@ -12,7 +12,7 @@ const listed = readFileSync(new URL('docker-run-20.10-flags.txt', import.meta.ur
     return { short: match?.[1], name: match?.[2] ?? line, takes: match?.[3] }
   })
 
-/** For each flag that is carried into the container's configuration, a value that changes something there. */
+/** A sample value for each flag that is passed through to the container. Each value changes its configuration. */
 const values: Readonly<Record<string, string>> = {
   'add-host': 'db:10.0.0.1',
   'blkio-weight': '300',

@@ -264,7 +264,7 @@ t.test('after a power cut at any moment, every listed image is complete', async 
 })
 
 /**
- * `disk` of a machine that loses power just before the first call for which `isCut` returns true.
+ * Wraps `disk` to simulate a power cut just before the first call for which `isCut` returns true.
  */
 function cutAfter(disk: Disk, isCut: () => boolean): { disk: Disk; died: Promise<void> } {
   let die = (): void => undefined

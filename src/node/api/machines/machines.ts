@@ -25,7 +25,7 @@ const admitSchema = Type.Object({
   roleCeiling: Type.Optional(Type.Enum(['worker', 'voter'])),
   /**
    * The machine may keep its state on an empty disk, or on the disk whose id begins with `eraseId`. That disk is
-   * erased only with `isConfirmed`. Without it, the error says whose data is there.
+   * erased only if `isConfirmed` is set. Otherwise the request fails with an error that says whose data is on it.
    */
   disk: Type.Optional(
     Type.Object({
@@ -109,7 +109,7 @@ async function listMachines(context: ApiContext, rights: Rights): Promise<Machin
   }
 }
 
-/** A machine that was admitted earlier waits again when it shows a new key (`newKeyRequest`). */
+/** An admitted machine becomes pending again when it presents a new key (`newKeyRequest`). */
 function pendingRow(
   admission: AdmissionRecord,
   { profile, roleCeiling }: Awaited<ReturnType<typeof defaultGrant>>,
