@@ -108,6 +108,8 @@ const anyMachine = {
   address: '192.0.2.254',
 } as const
 const anyFile = '{}'
+/** Stands for a `--security-opt` that contains a whole profile. */
+const seccompProfile = 'seccomp=…'
 
 const dependsOnMachine = (value: string): boolean =>
   Object.values(anyMachine).some((fact) => value.includes(fact))
@@ -168,7 +170,7 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
       useIf(
         !harmlessSecurityOption.test(option),
         'security-opt',
-        option.replace(/^seccomp=\{.*/s, 'seccomp=…'),
+        option.replace(/^seccomp=\{.*/s, seccompProfile),
         confinement,
       ),
     ),
@@ -246,7 +248,7 @@ export function privilegedSettings({ spec, options }: ParsedFile): readonly Priv
   const uses = result.kind === 'ready' ? usesOf(result.container) : []
   const settings = [
     ...environmentFiles(options),
-    ...fileFlags(spec, files),
+    ...fileFlags(spec, files, uses),
     ...uses.map((each) => locate(each, spec.container)),
   ]
   if (result.kind === 'ready' || settings.length > 0) {
@@ -307,7 +309,11 @@ const environmentFiles = (options: readonly LocatedOption[]): readonly Privilege
   }))
 
 /** `--env-file` and `--label-file`. */
-function fileFlags({ container, environmentFiles: named }: UnitSpec, { paths }: ReadFiles) {
+function fileFlags(
+  { container, environmentFiles: named }: UnitSpec,
+  { paths }: ReadFiles,
+  uses: readonly Use[],
+) {
   const resolver: Resolver = {
     budget: wordBudget(),
     specifier: (letter) => (letter === 'm' ? anyMachine.machineId : anyMachine.hostname),
@@ -315,9 +321,11 @@ function fileFlags({ container, environmentFiles: named }: UnitSpec, { paths }: 
   }
   const known = new Set(named.map(({ path }) => expandValue(path, resolver)))
   const line = container.words.map(describeTemplate).join(' ')
+  // The text of the line proves nothing by itself, because any value can contain `seccomp=`.
+  const hasProfile = uses.some(({ value }) => value === seccompProfile)
   return [...paths].flatMap((path) => {
     // `environmentFiles` reports the files of `EnvironmentFile=`, and `usesOf` reports profiles of seccomp.
-    if (known.has(path) || line.includes(`seccomp=${path}`)) return []
+    if (known.has(path) || (hasProfile && line.includes(`seccomp=${path}`))) return []
     const flag = [`--label-file=${path}`, `--label-file ${path}`].some((text) =>
       line.includes(text),
     )

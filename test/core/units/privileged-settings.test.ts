@@ -140,6 +140,12 @@ t.test(
   },
 )
 
+t.test('a file of the host is reported, whatever other flags say about its path', async (t) => {
+  for (const flag of ['--env-file', '--label-file']) {
+    t.same(settingsOf(withFlags(`${flag} /etc/a -e NOTE=seccomp=/etc/a`)), [`2: ${flag}=/etc/a`])
+  }
+})
+
 t.test('the address of the machine does not need the right "privileged"', async (t) => {
   t.same(settingsOf(withFlags('-p ${COREOS_PRIVATE_IPV4}:80:80 -e COREOS_PUBLIC_IPV4')), [])
 })
