@@ -7,7 +7,7 @@
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync, rmSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
 import {
@@ -63,7 +63,7 @@ t.test(`${count} transfers with each client`, { timeout: 0 }, async (t) => {
         const beganMs = performance.now()
         const { output } = await runIn(client, ...commandFor(local, packages).split(' '))
         seconds.push((performance.now() - beganMs) / 1000)
-        if (readFileSync(local).equals(expected)) complete += 1
+        if (existsSync(local) && readFileSync(local).equals(expected)) complete += 1
         else t.comment(`${name}: ${output}`)
         rmSync(local, { force: true })
       }
