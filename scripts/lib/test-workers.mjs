@@ -22,7 +22,13 @@ const env = {
 // often.
 const command = [pinnedNode, '--max-semi-space-size=32', inRoot('scripts/lib/test-worker.mjs')]
 /** The variable tells test/support/loop-disk.ts that the namespace exists. */
-const inOwnMounts = ['unshare', '--mount', '--propagation=private', 'env', 'JANGADA_TEST_OWN_MOUNTS=1']
+const inOwnMounts = [
+  'unshare',
+  '--mount',
+  '--propagation=private',
+  'env',
+  'JANGADA_TEST_OWN_MOUNTS=1',
+]
 
 /** True for the exit codes after SIGHUP, SIGINT and SIGTERM, which `run` forwards. */
 export const isInterrupted = (code) => [129, 130, 143].includes(code)
