@@ -81,7 +81,8 @@ async function runFile(file) {
 function finish() {
   process.disconnect()
   setTimeout(() => {
-    process.stderr.write(`${testOfFile?.name} has left something open: ${openResources()}\n`)
+    const open = openResources().join(', ')
+    process.stderr.write(`${testOfFile?.name} has left something open: ${open}\n`)
     process.exit(1)
   }, closingMsMax).unref()
 }

@@ -20,7 +20,7 @@ import {
 } from '../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning, statusOf } from '../../src/tools/rack/demo/view.ts'
 import { supervisorDir } from '../../src/tools/rack/host-init.ts'
-import { rackDown, type RackOptions, rackUp } from '../../src/tools/rack/lifecycle.ts'
+import { openRack, rackDown, type RackOptions, rackUp } from '../../src/tools/rack/lifecycle.ts'
 import { findLeftovers, snapshotSystem } from '../../src/tools/rack/leftovers.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { orUndefined, until } from '../../src/tools/rack/until.ts'
@@ -43,21 +43,21 @@ export interface RackTestOptions {
 export async function startRack(t: Test, options: RackTestOptions): Promise<Rack> {
   const name = `s${process.pid}`
   const before = await snapshotSystem({ name })
-  let rack: Rack | undefined
   t.teardown(async () => {
-    if (rack !== undefined && !t.passing()) await saveLogs(rack, path.basename(t.name))
+    if (!t.passing()) await orUndefined(saveLogs(name, path.basename(t.name)))
     await rackDown(deps, { name })
     const leftovers = findLeftovers(before, await snapshotSystem({ name }))
     if (leftovers.length > 0) throw new Error(`left behind: ${JSON.stringify(leftovers)}`)
   })
   const { hosts, blanks = 0, cluster } = options
-  rack = await rackUp(deps, { name, hosts, blanks, binary })
+  const rack = await rackUp(deps, { name, hosts, blanks, binary })
   if (cluster !== undefined) await bringUpCluster(rack, cluster)
   return rack
 }
 
 /** Copies the logs of the nodes and of the blank machines to `.cache/failed-racks/TEST`. */
-async function saveLogs(rack: Rack, test: string): Promise<void> {
+async function saveLogs(rackName: string, test: string): Promise<void> {
+  const rack = await openRack(deps, { name: rackName })
   const directory = path.join(import.meta.dirname, '../../.cache/failed-racks', test)
   await mkdir(directory, { recursive: true })
   for (const { name } of [...rack.spec.hosts, ...rack.spec.blanks]) {
