@@ -281,7 +281,7 @@ t.test('an image is sent as a stream, with its progress', async (t) => {
   const { code, out, err } = await jangada(`image import f --sha256 ${sha256}`, { openFile })
   t.same(
     { code, bytes, out },
-    { code: 0, bytes: 1_048_576, out: 'Image jangada imported (version 1, kernel 6.1)\n' },
+    { code: 0, bytes: 1_048_576, out: 'Image jangada imported (version version-0, kernel 6.1)\n' },
   )
   t.match(err, 'sent 1.0 MiB of 1.0 MiB')
   t.match((await jangada('image ls')).err, 'no system image')
@@ -298,7 +298,7 @@ t.test('an image is sent as a stream, with its progress', async (t) => {
       ids.n2,
     ),
   )
-  t.match((await jangada('image ls')).out, /jangada +1 +6\.1 +600 B +n1, n2 \(25 %\)/)
+  t.match((await jangada('image ls')).out, /jangada +version-0 +6\.1 +600 B +n1, n2 \(25 %\)/)
   t.match(await jangada('image rm other'), { code: 1, err: /JGD_NOT_FOUND/ })
   t.match(await jangada('image rm jangada'), { code: 0 })
   t.match((await jangada('image ls')).err, 'no system image')
