@@ -68,12 +68,12 @@ const groups = [
       'test/regressions/rack-switched-on-together',
     ],
   },
-  // These need root and Debian packages. They often wait for deadlines, so there are more processes than cores.
-  // The longest files come first, so that none of them runs alone at the end.
+  // These need root and Debian packages. With more racks than cores, nodes on a slow computer miss their
+  // deadlines. The longest files come first, so that none of them runs alone at the end.
   {
     name: 'real engines, networks and firmware',
     isUnit: false,
-    processes: cores + 1,
+    processes: cores,
     isolate: true,
     paths: [
       'test/scenarios/blank-machines',

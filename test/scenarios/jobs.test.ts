@@ -128,7 +128,10 @@ await t.test(
 )
 
 await t.test('an operator can start the job again', async (t) => {
-  t.match(await jangada(rack, observer, 'start', 'job.service'), /ran on .* and has ended/)
+  const output = await jangada(rack, observer, 'start', 'job.service')
+  // On a slow computer, the command sees the job while it still runs.
+  if (output.includes('launched on')) await waitUntilEnded(client)
+  else t.match(output, /ran on .* and has ended/)
   t.equal(await countRuns(host), 2)
 })
 

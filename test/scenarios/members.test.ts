@@ -7,6 +7,7 @@ import {
   nodeService,
   clusterStateDir,
   jangadaPath,
+  startNode,
 } from '../../src/tools/rack/cluster.ts'
 import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
 import {
@@ -85,7 +86,8 @@ await t.test('when the leader is stopped, another host leads in the next term', 
   const before = await statusOf(rack, 'n1')
   const old = leaderOf(before)
   const [observer = ''] = hosts.filter((name) => name !== old)
-  await restartNode(rack, old, 'TERM')
+  // The node stays down for now: on a busy computer, it could win another election before the test looks.
+  await rack.stopService(old, nodeService)
   const after = await waitForStatus(rack, observer, 'another host leads', (report) => {
     return report.leader !== null && report.leader.name !== old
   })
@@ -97,6 +99,7 @@ await t.test('when the leader is stopped, another host leads in the next term', 
   const gapMs =
     timeOfRole(lastLines(next, '"role":"leader"'), 'leader') - timeOfRole(oldLeaderLog, 'follower')
   t.comment(`${gapMs} ms from one leader to the next, by their own logs`)
+  await startNode(rack, old)
   await waitForRoles(observer, 3, 1)
 })
 
