@@ -11,7 +11,7 @@ export const sha256Of = (bytes: Uint8Array): string =>
 export interface PlainImage {
   readonly manifest: ImageManifest
   readonly archive: Uint8Array
-  /** Of the archive. */
+  /** The digest of the archive. */
   readonly sha256: string
 }
 

@@ -1,4 +1,4 @@
-/** What identifies a machine until it has a key: MAC address and SMBIOS UUID. */
+/** The MAC address and the SMBIOS UUID, which identify a machine until it has a key. */
 import { fromHex, toHex } from '../../base/bytes.ts'
 
 declare const brand: unique symbol

@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { count, digest, hexId, text, timeMs, version } from './fields.ts'
 
 const releaseSchema = Type.Object({
-  /** Of the `jangada` binary, or of the root image in a system image. */
+  /** The digest of the `jangada` binary, or of the root image in a system image. */
   sha256: digest,
   size: count,
   version: text,

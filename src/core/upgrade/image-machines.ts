@@ -50,7 +50,7 @@ export function findBootObstacle(
   return incomplete && `the boot node ${incomplete.name} does not have the image yet`
 }
 
-/** What the scheduler says about a unit on another machine, in a cluster without faults (`withoutFaults`). */
+/** The scheduler's verdict on moving a unit to another machine, ignoring faults (`withoutFaults`). */
 interface OtherMachine {
   /** Undefined when the machine may run the unit. */
   readonly obstacle: { readonly kind: string } | undefined

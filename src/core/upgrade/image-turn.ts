@@ -15,7 +15,7 @@ export const silentMsMax = 120_000
 /** A server can test its memory for minutes, and UEFI can try the network for five minutes. */
 export const rebootMsMax = 15 * 60_000
 
-/** What a machine answers to the leader. */
+/** A machine's response to the leader. */
 export interface MachineReport {
   readonly bootId: string
   /** `working`: the machine is storing the image on its disk. */

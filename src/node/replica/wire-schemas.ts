@@ -11,7 +11,7 @@ import type { Consistency, WatchRequest } from './store-access.ts'
 
 /** A MessagePack `bin` value. Its size is not limited here, because the store checks it. */
 const binary = Type.Unsafe<Uint8Array>(Type.Object({}))
-/** One character longer than a key, so that a range can begin or end just after a key of maximum length. */
+/** A bound may be one character longer than a key, so that a range can begin or end just after the longest key. */
 const bound = Type.String({ maxLength: maxKeyLength + 1 })
 const natural = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
 

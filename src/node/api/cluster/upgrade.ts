@@ -77,7 +77,7 @@ const statusQuery = Type.Object({
 const imageName = Type.String({ maxLength: 64 })
 
 const imageQuery = Type.Object({
-  /** Of the archive. */
+  /** The digest of the archive. */
   sha256: startQuery.properties.sha256,
   name: imageName,
   interval: startQuery.properties.interval,
