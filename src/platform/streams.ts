@@ -164,7 +164,9 @@ class NodeTlsStreams implements TlsStreams {
       }
       this.#opening.set(socket, fail)
       const timer = setTimeout(() => {
-        fail(new StreamError('timeout', `${to.host}:${to.port} did not answer`))
+        const address = `${to.host}:${to.port}`
+        if (socket.connecting) fail(new StreamError('timeout', `${address} did not answer`))
+        else fail(new StreamError('slow', `${address} did not finish the handshake in time`))
       }, options.timeoutMs)
       const onError = (error: Error): void => fail(toStreamError(error, to))
       const onClose = (): void => {

@@ -93,8 +93,11 @@ export interface StreamListener {
 
 export class StreamError extends Error {
   override readonly name = 'StreamError'
-  /** `refused`: the peer is up and refuses the connection. `untrusted`: the peer failed to prove its identity. */
-  readonly reason: 'unreachable' | 'timeout' | 'refused' | 'untrusted' | 'closed'
+  /**
+   * `slow`: the peer's kernel accepted the connection, but its process did not finish the handshake in time.
+   * `refused`: the peer is up and refuses the connection. `untrusted`: the peer failed to prove its identity.
+   */
+  readonly reason: 'unreachable' | 'timeout' | 'slow' | 'refused' | 'untrusted' | 'closed'
 
   constructor(reason: StreamError['reason'], message: string, cause?: unknown) {
     super(message, { cause })

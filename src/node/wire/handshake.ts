@@ -9,8 +9,6 @@ import { encodeFrame, type Frame, FrameReader } from './frames.ts'
 import { decodeHello, encodeHello, type Hello, wireFormat } from './hello.ts'
 import { frameKind } from './kinds.ts'
 
-const handshakeTimeoutMs = 2000
-
 /** A stream on which both sides have sent their hello. */
 export interface HandshakeResult {
   readonly stream: Stream
@@ -20,6 +18,8 @@ export interface HandshakeResult {
 }
 
 export interface HandshakeRules {
+  /** The time limit for the other side's hello. */
+  readonly timeoutMs: number
   /** Returns this side's hello. `peerHello` is the other side's hello, if that came first. */
   readonly createHello: (peerHello: Hello | undefined) => Hello
   /** Returns a reason to refuse the other side, or undefined. */
@@ -61,8 +61,8 @@ function waitForHello(
       stream.close()
       reject(new StreamError(reason, message))
     }
-    const timer = clock.after(handshakeTimeoutMs, () =>
-      fail('timeout', 'the peer sent no hello in time'),
+    const timer = clock.after(rules.timeoutMs, () =>
+      fail('slow', 'the peer sent no hello in time'),
     )
     const handleFrames = (frames: readonly Frame[]): void => {
       const [first, ...later] = frames

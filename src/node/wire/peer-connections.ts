@@ -17,11 +17,11 @@ import {
 } from '../../ports/streams.ts'
 import { type AddressBook, formatAddress } from './address-book.ts'
 import { type CallMethods, CallStream } from './calls.ts'
+import { ConnectTimeouts } from './connect-timeouts.ts'
 import { firstToConnect } from './first-to-connect.ts'
-import { acceptHello, type HandshakeResult, offerHello } from './handshake.ts'
+import { acceptHello, type HandshakeResult, type HandshakeRules, offerHello } from './handshake.ts'
 import { type Hello, wireFormat } from './hello.ts'
 
-const connectTimeoutMs = 1000
 /** How long the peer of a call stream may be silent. */
 const silenceLimitsMs = {
   /**
@@ -83,6 +83,7 @@ export class PeerConnections {
   readonly #accepted = new Set<CallStream>()
   /** Attempts that failed sooner than `attemptEveryMs` after they began. At most one per machine. */
   readonly #recentFailures = new Map<string, RecentFailure>()
+  readonly #connectTimeouts = new ConnectTimeouts()
   #listener: StreamListener | undefined
   #closed = false
 
@@ -93,6 +94,7 @@ export class PeerConnections {
   async listen(address: StreamAddress): Promise<number> {
     this.#listener = await this.#listenOn(address, (stream) => {
       void acceptHello(stream, this.#options.clock, {
+        timeoutMs: silenceLimitsMs.accepted,
         createHello: (peerHello) =>
           this.#createHello(peerHello?.purpose ?? 'calls', peerHello?.memberId ?? 0),
         refusalOf: (peerHello, { peer }) =>
@@ -301,11 +303,7 @@ export class PeerConnections {
     machine: string | undefined,
   ): Promise<HandshakeResult> {
     if (this.#closed) throw new StreamError('closed', 'this node is stopping')
-    const stream = await this.#options.streams.connect(address, {
-      timeoutMs: connectTimeoutMs,
-      handlers: { onData: () => undefined, onDrain: () => undefined, onClose: () => undefined },
-    })
-    const handshake = await offerHello(stream, this.#options.clock, {
+    const handshake = await this.#open(address, {
       createHello: () => this.#createHello(purpose, to),
       refusalOf: (peerHello) => {
         // The address may have passed from one machine to another.
@@ -321,6 +319,30 @@ export class PeerConnections {
     this.#setSeenAt(machineId, address.host)
     this.#options.addresses.setReached(machineId)
     return handshake
+  }
+
+  /** Opens a stream and exchanges the hellos, within the time limit for the host. */
+  async #open(
+    address: StreamAddress,
+    rules: Omit<HandshakeRules, 'timeoutMs'>,
+  ): Promise<HandshakeResult> {
+    const { streams, clock } = this.#options
+    const timeoutMs = this.#connectTimeouts.timeoutMs(address.host)
+    const startedMs = clock.monotonicMs()
+    try {
+      const stream = await streams.connect(address, {
+        timeoutMs,
+        handlers: { onData: () => undefined, onDrain: () => undefined, onClose: () => undefined },
+      })
+      const handshake = await offerHello(stream, clock, { ...rules, timeoutMs: 2 * timeoutMs })
+      this.#connectTimeouts.recordHandshake(address.host, clock.monotonicMs() - startedMs)
+      return handshake
+    } catch (error) {
+      if (error instanceof StreamError && error.reason === 'slow') {
+        this.#connectTimeouts.recordHandshake(address.host, timeoutMs)
+      }
+      throw error
+    }
   }
 
   #createHello(purpose: Hello['purpose'], toMemberId: number): Hello {

@@ -1,0 +1,30 @@
+/**
+ * The time limits for opening connections to peers. The limit is short, so that a caller soon tries another member.
+ * But an overloaded machine may always need longer for its handshake, and could then never be reached. So the limit
+ * for a host doubles each time that its kernel has accepted a connection and its process was too late.
+ */
+const timeoutMsMin = 1000
+const timeoutMsMax = 8000
+/** More than the machines of the largest cluster. */
+const slowHostsMax = 8192
+
+export class ConnectTimeouts {
+  /** By host. Invariant: each value is above `timeoutMsMin` and at most `timeoutMsMax`. */
+  readonly #slowHosts = new Map<string, number>()
+
+  timeoutMs(host: string): number {
+    return this.#slowHosts.get(host) ?? timeoutMsMin
+  }
+
+  /**
+   * Records that a handshake with the host took at least `durationMs`, whether it succeeded or was too slow. The next
+   * one may take twice as long.
+   */
+  recordHandshake(host: string, durationMs: number): void {
+    const timeoutMs = Math.min(timeoutMsMax, 2 * durationMs)
+    this.#slowHosts.delete(host)
+    if (timeoutMs > timeoutMsMin && this.#slowHosts.size < slowHostsMax) {
+      this.#slowHosts.set(host, timeoutMs)
+    }
+  }
+}
