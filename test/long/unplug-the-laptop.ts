@@ -3,7 +3,10 @@
  * units running and boot a fourth machine. Then all machines lose power at once, and the cluster comes back without
  * a user.
  *
- *     npm run test:long -- unplug-the-laptop      (as root)
+ *     npm run test:long -- unplug-the-laptop [SLOWDOWN]      (as root)
+ *
+ * The clocks of the rack run SLOWDOWN times slower than real time (default: 5), because four emulated machines share the
+ * processors of one computer. See `src/tools/rack/slow-clock.ts`.
  */
 import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
@@ -25,12 +28,14 @@ t.setTimeout(3_600_000)
 /** Four emulated machines share the processors of this computer. */
 const wait = { timeoutMs: 1_200_000, pollMs: 1000 }
 
+const slowdown = Number(process.argv[2] ?? 5)
 const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
 if (!existsSync(image)) await runScript('build-image.mjs')
 
-const machineHardware = { diskBytes: 8 * 2 ** 30, memoryMb: 2048, cpus: 2 }
+const machineHardware = { diskBytes: 8 * 2 ** 30, memoryMb: 2048, cpus: 1 }
 const rack = await startRack(t, {
   hosts: 1,
+  slowdown,
   blanks: [machineHardware, machineHardware, machineHardware, machineHardware],
 })
 const laptop = 'n1'
@@ -43,8 +48,11 @@ await bringUpCluster(rack, { bootLink: 'eth0', admission: 'sticky', kernelArgume
 await importImage(rack, laptop)
 
 const startedMs = rack.clock.monotonicMs()
-const say = (what: string): void =>
-  t.comment(`${((rack.clock.monotonicMs() - startedMs) / 1000).toFixed(0)} s: ${what}`)
+function say(what: string): void {
+  const seconds = (rack.clock.monotonicMs() - startedMs) / 1000
+  const times = `${seconds.toFixed(0)} s (${(seconds / slowdown).toFixed(0)} s in the rack)`
+  process.stderr.write(`${times}: ${what}\n`)
+}
 
 /**
  * Each container counts its starts in a volume, and writes the number to the console of its machine. The console is the

@@ -30,9 +30,8 @@ export const deps = rackDependencies()
 const binary = path.join(import.meta.dirname, '../../dist/jangada')
 const savedLogLines = 2000
 
-export interface RackTestOptions {
+export interface RackTestOptions extends Pick<RackOptions, 'blanks' | 'slowdown'> {
   readonly hosts: number
-  readonly blanks?: RackOptions['blanks']
   readonly cluster?: ClusterOptions
 }
 
@@ -49,8 +48,8 @@ export async function startRack(t: Test, options: RackTestOptions): Promise<Rack
     const leftovers = findLeftovers(before, await snapshotSystem({ name }))
     if (leftovers.length > 0) throw new Error(`left behind: ${JSON.stringify(leftovers)}`)
   })
-  const { hosts, blanks = 0, cluster } = options
-  const rack = await rackUp(deps, { name, hosts, blanks, binary })
+  const { cluster, ...machines } = options
+  const rack = await rackUp(deps, { name, ...machines, binary })
   if (cluster !== undefined) await bringUpCluster(rack, cluster)
   return rack
 }

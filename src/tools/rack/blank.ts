@@ -11,6 +11,7 @@ import { firmwareArguments, prepareFirmware } from './firmware.ts'
 import { cgroupName, portName, rackPaths } from './names.ts'
 import { addTap, inNetwork, removePort } from './network.ts'
 import { type ProcessRef, isAlive, startDetached } from './processes.ts'
+import { withRackClock } from './slow-clock.ts'
 import { type BlankSpec, type RackSpec, writeBoot } from './spec.ts'
 import { tail } from './logs.ts'
 import { type RackDependencies, rackError, until } from './until.ts'
@@ -31,9 +32,10 @@ const processorShare = 4
 
 /**
  * Kernel arguments that make an emulated machine faster. With random addresses, QEMU translates each library again for
- * every process. The mitigations protect against flaws that an emulated processor does not have.
+ * every process. The mitigations protect against flaws that an emulated processor does not have. The timer check fails
+ * when timer interrupts come late, as they do with a slow clock (`slow-clock.ts`).
  */
-export const emulationArguments = ['norandmaps', 'mitigations=off'] as const
+export const emulationArguments = ['norandmaps', 'mitigations=off', 'no_timer_check'] as const
 
 export const serialLog = (rack: RackSpec, blank: string): string =>
   path.join(rackPaths(rack.stateDir).blank(blank), 'serial.log')
@@ -96,7 +98,8 @@ export async function startBlank(
   const serialFile = serialLog(rack, blank.name)
   if (blank.diskBytes !== undefined) await createDisk(diskFile(serialFile), blank.diskBytes)
   await prepareFirmware(blank.firmware ?? 'bios', serialFile)
-  const argv = [...inNetwork(rack.switch.pid), ...qemuArguments(blank, serialFile)]
+  const qemu = withRackClock(rack.slowClock, deps.clock.wallMs(), qemuArguments(blank, serialFile))
+  const argv = [...inNetwork(rack.switch.pid), ...qemu]
   const log = path.join(directory, 'qemu.log')
   const vm = await startDetached(withCgroups(cgroupDirs(layout, cgroup), argv), log)
   await writeBoot(directory, { init: vm })

@@ -1,5 +1,6 @@
 /** Turns a rack of hosts into a cluster, with the same commands that a user would type. */
 import type { Rack } from './rack.ts'
+import { withRackClock } from './slow-clock.ts'
 import { rackError, until } from './until.ts'
 
 /** The service name of the node on every host; also the default of `rack logs`. */
@@ -99,7 +100,8 @@ export async function startNode(
     `${key}=${value}`,
   ])
   const up = [jangadaPath, 'up', '--state-dir', clusterStateDir, '--name', host, ...link, ...labels]
-  await rack.startService(host, nodeService, up)
+  const command = withRackClock(rack.spec.slowClock, rack.clock.wallMs(), up)
+  await rack.startService(host, nodeService, command)
   await waitForNode(rack, host)
 }
 

@@ -57,6 +57,8 @@ export interface RackOptions {
    * Image files in the format of `docker load`. Every engine loads them, in addition to `busybox:jangada`.
    */
   readonly imageTars?: readonly string[]
+  /** See `SlowClock`. It needs Debian's package `libfaketime`. */
+  readonly slowdown?: number
 }
 
 export interface RackLocation {
@@ -94,7 +96,13 @@ export async function rackUp(deps: RackDependencies, options: RackOptions): Prom
     // Write the marker first: `rackDown` removes only a directory that the marker identifies.
     await writeJson(paths.spec, marker)
     const switchProcess = await switchUp(deps, layout, name, paths.switch)
-    const spec: RackSpec = { ...marker, version: 1, binary: options.binary, switch: switchProcess }
+    const { slowdown } = options
+    const spec: RackSpec = {
+      ...marker,
+      version: 1,
+      switch: switchProcess,
+      ...(slowdown !== undefined && { slowClock: { slowdown, sinceMs: deps.clock.wallMs() } }),
+    }
     await writeJson(paths.spec, spec)
     if (blanks.length > 0) await announceRouter(layout, name, paths.switch, switchProcess.pid)
     const rack = new Rack(deps, layout, spec)

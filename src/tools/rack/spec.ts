@@ -4,6 +4,7 @@ import path from 'node:path'
 import type { Firmware } from './firmware.ts'
 import { defaultRackName, rackPaths } from './names.ts'
 import type { ProcessRef } from './processes.ts'
+import type { SlowClock } from './slow-clock.ts'
 import { orUndefined, rackError } from './until.ts'
 
 export interface HostSpec {
@@ -39,6 +40,8 @@ export interface RackSpec {
   readonly switch: ProcessRef
   /** The binary that every host has as /usr/local/bin/jangada. Undefined for a rack without Jangada. */
   readonly binary: string | undefined
+  /** Absent when the rack's clocks show the real time. */
+  readonly slowClock?: SlowClock
   readonly hosts: readonly HostSpec[]
   readonly blanks: readonly BlankSpec[]
 }
