@@ -91,6 +91,7 @@ async function environment(): Promise<CliEnvironment> {
       return { privateKeyPem: key.privateKeyPem, csrPem: await crypto.createCsr(key, name) }
     },
     openFile,
+    projectFiles: async () => (await import('./platform/project-files.ts')).projectFiles(),
     monotonicMs: () => clock.monotonicMs(),
     wallMs: () => clock.wallMs(),
     sleep: (ms) => sleep(clock, ms, signal),

@@ -177,6 +177,7 @@ export interface ThrottleDevice {
 }
 
 export interface NetworkingConfig {
+  /** By the name of the network. It may have several networks, which the engine accepts only since API v1.44. */
   readonly EndpointsConfig: Readonly<Record<string, EndpointSettings>>
 }
 
@@ -188,4 +189,23 @@ export interface EndpointSettings {
     readonly IPv6Address?: string
     readonly LinkLocalIPs?: readonly string[]
   }
+}
+
+/** The body of the engine's `POST /networks/create`. */
+export interface NetworkSpec {
+  readonly Name: string
+  readonly Driver: string
+  /** The containers of the network reach only each other. */
+  readonly Internal: boolean
+  readonly EnableIPv6: boolean
+  readonly Options: Readonly<Record<string, string>>
+  readonly Labels: Readonly<Record<string, string>>
+  /** Without a range, the engine picks a subnet. */
+  readonly IPAM: { readonly Config: readonly IpamRange[] }
+}
+
+export interface IpamRange {
+  readonly Subnet: string
+  readonly IPRange?: string
+  readonly Gateway?: string
 }

@@ -24,6 +24,9 @@ export const errorCodes = {
   JGD_UNIT_EXISTS: { status: 409, exit: 1 },
   JGD_UNIT_UNKNOWN: { status: 404, exit: 1 },
   JGD_UNIT_IS_TEMPLATE: { status: 400, exit: 1 },
+  // projects
+  JGD_COMPOSE_INVALID: { status: 400, exit: 1 },
+  JGD_BUILD_FAILED: { status: 422, exit: 1 },
   // consensus and store
   JGD_NO_QUORUM: { status: 503, exit: 1 },
   JGD_NOT_LEADER: { status: 503, exit: 1 },

@@ -43,6 +43,17 @@ export interface PlacementRules {
   readonly minAvailable: number
   /** The most instances of the unit's template that run on one machine. Undefined: no limit. */
   readonly maxPerMachine: number | undefined
+  /** The units of one group are placed on one machine, and move together. */
+  readonly group: string | undefined
+}
+
+export const startConditionKinds = ['started', 'healthy', 'completed'] as const
+
+/** `DependsOn=`: what another unit on the same machine must have reached before a unit starts for the first time. */
+export interface StartCondition {
+  /** A unit, or a template, which stands for all its instances on the machine. */
+  readonly unit: string
+  readonly kind: (typeof startConditionKinds)[number]
 }
 
 /** The rules of a unit whose file says nothing about them. */
@@ -61,4 +72,5 @@ export const defaultPlacementRules: PlacementRules = {
   fencingGraceMs: 0,
   minAvailable: 0,
   maxPerMachine: undefined,
+  group: undefined,
 }

@@ -12,6 +12,7 @@ import { ApiForwarder } from '../node/api/forward.ts'
 import type { Assets } from '../node/assets/assets.ts'
 import { bootFileMethods, ImageCopies } from '../node/assets/image-copies.ts'
 import { AuditLog } from '../node/audit/audit-log.ts'
+import type { Blobs } from '../node/blobs/blobs.ts'
 import { BootTimeline } from '../node/boot/boot-timeline.ts'
 import type { BootRoutes } from '../node/boot/http.ts'
 import { wakeMachine } from '../node/boot/wake.ts'
@@ -33,9 +34,7 @@ import { nodeCrypto } from '../platform/crypto.ts'
 import { ContainerFirewall } from '../platform/container-firewall.ts'
 import { containerBridges } from '../platform/docker-bridges.ts'
 import { udpDatagrams } from '../platform/datagrams.ts'
-import { dockerConfigCredentials } from '../platform/docker-config.ts'
 import { DockerConnection } from '../platform/docker-connection.ts'
-import { dockerContainers } from '../platform/docker.ts'
 import { directorySecretFiles } from '../platform/secret-files.ts'
 import { kernelEntropy } from '../platform/entropy.ts'
 import { localAddresses, systemHost } from '../platform/host.ts'
@@ -59,6 +58,7 @@ import { type BootServiceOptions, imageImport, openAssets, openBootService } fro
 import type { UpConfig } from './config.ts'
 import { maintainContainerFirewall } from './container-firewall.ts'
 import { maintainDiskBoot, openBootSlots } from './disk-boot.ts'
+import { type EngineAccess, openBlobs, openEngine } from './engine.ts'
 import { FencerClient } from './fencer-client.ts'
 import { NodeForwarder } from './forward.ts'
 import { readDisks } from './disk-report.ts'
@@ -189,10 +189,9 @@ export class RunningNode {
     const nodeForwarder = this.#createNodeForwarder(audit)
     const { bootId } = await this.#host.facts()
     const upgrade = this.#createUpgrades(disk, bootId)
+    const { blobs, engine } = this.#openEngine(disk, nodeForwarder)
     const core = new ClusterCore({
-      clusterId: this.#files.clusterId,
-      machineId: this.#files.machineId,
-      roleCeiling: this.#files.roleCeiling,
+      ...this.#identityAndPorts(),
       bootId,
       key,
       listen: { host: '0.0.0.0', port: this.#config.ports.peer },
@@ -201,20 +200,15 @@ export class RunningNode {
       peers: await readPeers(disk),
       disk,
       streams,
-      broadcasts: udpBroadcasts(),
-      clock: this.#clock,
-      entropy: this.#entropy,
-      crypto: this.#crypto,
-      log: this.#log,
       metrics: metricsRegistry.metrics,
-      methods: this.#methods(nodeForwarder),
+      methods: [...this.#methods(nodeForwarder), blobs.methods()],
       ...this.#ownUpgrades(),
       onFatal: (reason) => this.#exitAfterFailure(reason),
     })
     this.#core = core
     this.#closeStreams = () => streams.close()
     await core.start()
-    this.#startAgent(core, nodeForwarder, key.keyHash, disk, metricsRegistry)
+    this.#startAgent(core, engine, key.keyHash, disk, metricsRegistry)
     this.#maintainContainerFirewall(core)
     const context = this.#apiContext(core, nodeForwarder, audit, metricsRegistry)
     const assets = await openAssets(disk)
@@ -222,6 +216,8 @@ export class RunningNode {
     const service = this.#bootServiceOptions(core, nodeForwarder, disk, metricsRegistry)
     this.#api = createApi({
       ...context,
+      blobs,
+      builds: engine.builds,
       importImage: imageImport(core, images),
       apiForwarder: () => (core.isOnRestrictedWorker ? this.#apiForwarder : undefined),
     })
@@ -230,11 +226,32 @@ export class RunningNode {
       isMachineAddress: (address) => core.isMachineAddress(address),
     })
     void upgrade?.confirm()
+    void blobs.run()
     void this.#openBoot(service, assets, images)
     void this.#watchLoopDelay(core, metricsRegistry)
     void this.#optimizeWhenBusy(core)
     void reportDisk({ ...context, signal: this.#stopController.signal })
     this.#keepCertificate(core, key, disk, streams, nodeForwarder)
+  }
+
+  #identityAndPorts() {
+    const { clusterId, machineId, roleCeiling } = this.#files
+    const [clock, entropy, crypto, log] = [this.#clock, this.#entropy, this.#crypto, this.#log]
+    const broadcasts = udpBroadcasts()
+    return { clusterId, machineId, roleCeiling, clock, entropy, crypto, log, broadcasts }
+  }
+
+  #openEngine(
+    disk: Disk,
+    { registryCredentials }: NodeForwarder,
+  ): { blobs: Blobs; engine: EngineAccess } {
+    const shared = { clock: this.#clock, log: this.#log, signal: this.#stopController.signal }
+    const blobs = openBlobs(() => this.#startedCore(), {
+      ...shared,
+      machineId: this.#files.machineId,
+      disk,
+    })
+    return { blobs, engine: openEngine(this.#config, { ...shared, blobs, registryCredentials }) }
   }
 
   /** For the system image and for the binary. Returns the upgrade of the binary. */
@@ -457,23 +474,19 @@ export class RunningNode {
 
   #startAgent(
     core: ClusterCore,
-    nodeForwarder: NodeForwarder,
+    { containers, networks, agentBlobs }: EngineAccess,
     keyHash: string,
     disk: Disk,
     metricsRegistry: MetricsRegistry,
   ): void {
     const { machineId, clusterId } = this.#files
-    const ownCredentials = dockerConfigCredentials()
     const agent = new Agent({
       machineId,
       clusterId,
       store: core.store,
-      containers: dockerContainers({
-        socketPath: this.#config.dockerSocket,
-        credentials: async (registry, signal) =>
-          (await nodeForwarder.registryCredentials(registry)) ?? ownCredentials(registry, signal),
-        signal: this.#stopController.signal,
-      }),
+      containers,
+      networks,
+      blobs: agentBlobs,
       disk,
       fencer: new FencerClient(
         path.join(path.dirname(this.#config.socketPath), 'fencer.sock'),
@@ -612,6 +625,7 @@ export class RunningNode {
       connect: (host) => core.connect(host),
       transferLeader: (to) => nodeForwarder.transferLeader(to),
       quorum: () => core.quorum(),
+      secretMatches: (request) => core.secretMatches(request),
       unitLogs: nodeForwarder.unitLogs,
       unitExec: nodeForwarder.unitExec,
       unitUsage: (machine) => nodeForwarder.unitUsage(machine),

@@ -65,8 +65,8 @@ import { storeMethods } from './replica/store-service.ts'
 import { FreshnessCheck, type RecordSource } from './replica/freshness-check.ts'
 import { SwitchingStore } from './replica/switching-store.ts'
 import { checker } from './replica/wire-schemas.ts'
-import { askForSecret, secretMethods } from './secrets/calls.ts'
-import type { SecretRequest } from './secrets/secrets.ts'
+import { askForSecret, askWhetherSecretMatches, secretMethods } from './secrets/calls.ts'
+import type { SecretComparison, SecretRequest } from './secrets/secrets.ts'
 import {
   checkMachineReport,
   checkUpgradeAnswer,
@@ -475,6 +475,12 @@ export class ClusterCore {
   openSecret(request: SecretRequest): Promise<Uint8Array> {
     const { enrol, connections } = this
     return askForSecret({ enrol, connections, members: this.#memberMachines() }, request)
+  }
+
+  /** Whether a secret of a project has this value. Rejects like `askWhetherSecretMatches`. */
+  secretMatches(request: SecretComparison): Promise<boolean> {
+    const { enrol, connections } = this
+    return askWhetherSecretMatches({ enrol, connections, members: this.#memberMachines() }, request)
   }
 
   /** The transport for the heartbeats of this machine's agent. */

@@ -9,6 +9,7 @@
  * users.
  */
 import { runCommand } from './commands.ts'
+import { ownBridgePrefix } from './docker-bridges.ts'
 
 /** The rules follow from these values. All addresses are IPv4, because the listeners have no others. */
 export interface ContainerFirewallConfig {
@@ -92,7 +93,10 @@ function rulesFor(config: ContainerFirewallConfig): readonly string[] {
   // A relay hides the sender of a packet. ISC's dhcrelay forwards every packet to port 67 that passes it, whatever its
   // destination. The answers of a DHCP server in a container belong to known connections.
   const toRelays = hasRelays ? ['-p udp --dport 67 -m conntrack --ctstate NEW'] : []
-  const bridgeRules = config.bridges.filter(isInterfaceName).flatMap((bridge) => [
+  const others = config.bridges.filter(
+    (name) => isInterfaceName(name) && !name.startsWith(ownBridgePrefix),
+  )
+  const bridgeRules = [...others, `${ownBridgePrefix}+`].flatMap((bridge) => [
     ...[...peer, ...(servesBoot ? boot : toRelays)].map(
       (match) => `-A JANGADA-INPUT -i ${bridge} ${match} -j DROP`,
     ),

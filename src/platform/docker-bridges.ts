@@ -3,7 +3,12 @@ import { readdir } from 'node:fs/promises'
 import path from 'node:path'
 import type { DockerConnection } from './docker-connection.ts'
 
-const nameOption = 'com.docker.network.bridge.name'
+export const bridgeNameOption = 'com.docker.network.bridge.name'
+/**
+ * The beginning of the names of the bridges that the agent creates. The firewall has rules for all such names, so it
+ * guards a new network before its first container starts.
+ */
+export const ownBridgePrefix = 'jgd-'
 
 /**
  * Each network of the `bridge` driver has one interface on the host, a bridge. A bridge that is also
@@ -19,7 +24,9 @@ export async function containerBridges(
     docker.listNetworks({ filters: { driver: ['bridge'] }, abortSignal }),
   )
   // The engine derives the name from the network's id, unless an option gives it.
-  const names = networks.map(({ Id, Options }) => Options?.[nameOption] ?? `br-${Id.slice(0, 12)}`)
+  const names = networks.map(
+    ({ Id, Options }) => Options?.[bridgeNameOption] ?? `br-${Id.slice(0, 12)}`,
+  )
   const areForContainers = await Promise.all(names.map((name) => hasOnlyContainers(root, name)))
   return names.filter((_, at) => areForContainers[at]).toSorted()
 }

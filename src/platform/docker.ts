@@ -210,7 +210,30 @@ class DockerEngine implements Containers {
     }
   }
 
+  /** Engines before Docker 25 create a container with one network only. The others are connected afterwards. */
   async create(name: string, spec: ContainerSpec): Promise<string> {
+    const endpoints = Object.entries(spec.NetworkingConfig?.EndpointsConfig ?? {})
+    if (endpoints.length <= 1) return this.#create(name, spec)
+    const isFirst = ([network]: (typeof endpoints)[number]): boolean =>
+      network === spec.HostConfig?.NetworkMode
+    const EndpointsConfig = Object.fromEntries(endpoints.filter(isFirst))
+    const id = await this.#create(name, { ...spec, NetworkingConfig: { EndpointsConfig } })
+    try {
+      for (const [network, settings] of endpoints.filter((each) => !isFirst(each))) {
+        const body = structuredClone({
+          Container: id,
+          EndpointConfig: settings,
+        }) as Docker.NetworkConnectOptions
+        await this.#connection.change((docker) => docker.getNetwork(network).connect(body))
+      }
+      return id
+    } catch (error) {
+      await this.remove(id).catch(() => undefined)
+      throw error
+    }
+  }
+
+  async #create(name: string, spec: ContainerSpec): Promise<string> {
     try {
       const isLoggingConfigured =
         spec.HostConfig?.LogConfig !== undefined || (await engineConfiguresLogging(this.#root))

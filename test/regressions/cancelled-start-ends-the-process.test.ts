@@ -38,6 +38,8 @@ t.test('cancelling a start just as it begins to wait causes no unhandled rejecti
       findProblem: () => Promise.resolve(undefined),
       hide: (_unit, text) => text,
     },
+    blobs: { addTo: (container) => Promise.resolve(container), unpack: async () => undefined },
+    networks: { create: () => Promise.resolve() },
     isStoppingContainers: () => false,
     onStuck: () => undefined,
     beforeRemoval: () => Promise.resolve(),

@@ -38,6 +38,7 @@ import { nodeBinary, unpackPlain } from './system-images.ts'
 import type { HttpsServer } from './pinned-https.ts'
 import { type LogSink, noMetrics, logTo } from './logs-and-metrics.ts'
 import { simulatedBroadcasts } from './broadcasts.ts'
+import { noBlobs, SimulatedNetworks } from './networks.ts'
 import { SimulatedStreams, type SimulatedEndpoints } from './streams.ts'
 
 export const peerPort = 7382
@@ -345,6 +346,8 @@ export class SimulatedProcess {
   #makeAgent(core: ClusterCore, files: IdentityFiles, key: KeyPair): Agent {
     const { machine, disk, clock, entropy, containers, featureLevel, system } = this.#options
     return new Agent({
+      networks: new SimulatedNetworks(),
+      blobs: noBlobs,
       machineId: files.machineId,
       clusterId: files.clusterId,
       store: core.store,
@@ -393,6 +396,7 @@ export class SimulatedProcess {
     const { machine, clock, entropy, crypto } = this.#options
     const images = this.#images
     return createApi({
+      secretMatches: (request) => core.secretMatches(request),
       clusterId: files.clusterId,
       machineId: files.machineId,
       machineName: machine.name,

@@ -18,6 +18,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
   'core/raft': { folders: ['base'], packages: [] },
   'core/store': { folders: ['base'], packages: ['typebox', 'yaml'] },
   'core/records': { folders: ['base', 'core/store'], packages: ['typebox', 'yaml'] },
+  'core/compose': { folders: ['base', 'core/units'], packages: ['yaml'] },
   'core/*': { folders: ['base'], packages: ['typebox', 'yaml'], types: ['core/records'] },
   // node:zlib is for `crc32`, and node:async_hooks for `AsyncLocalStorage`.
   'node/*': {
@@ -25,7 +26,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
     packages: ['msgpackr', 'typebox', 'node:zlib', 'node:async_hooks'],
   },
   'tools/cli': {
-    folders: ['base', 'core/units', 'core/trust'],
+    folders: ['base', 'core/units', 'core/trust', 'core/compose'],
     packages: ['yargs'],
     types: ['ports', 'node/api', 'daemon', 'tools/rack', 'tools/offline'],
   },
@@ -40,6 +41,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
       'prom-client',
       '@peculiar/x509',
       'tar-stream',
+      '@balena/dockerignore',
     ],
     types: ['node/api'],
   },

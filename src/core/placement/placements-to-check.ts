@@ -28,12 +28,12 @@ export const unwantedPlacements = (
   )
 
 function* removablePlacements(cluster: SchedulerState): Generator<SchedulerPlacement> {
-  const { unresolvedPlacements, stopping, groups, oldCopies } = cluster
+  const { unresolvedPlacements, stopping, unitSets, oldCopies } = cluster
   const canLeave = (placement: SchedulerPlacement): boolean =>
     oldCopies.leaveAction(placement) !== 'wait'
   yield* unresolvedPlacements.values().filter(canLeave)
   yield* stopping.values().filter(canLeave)
-  for (const { name: unit } of groups.unwanted) {
+  for (const { name: unit } of unitSets.unwanted) {
     for (const machine of cluster.machinesOf(unit)) {
       if (canLeave({ unit, machine })) yield { unit, machine }
     }

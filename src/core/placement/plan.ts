@@ -156,14 +156,22 @@ class PlanBuilder {
       const kind = fence?.isLeaving === true ? 'stopped' : isWanted ? 'machineGone' : 'notWanted'
       if (this.#decideRemoval(name, machine, { kind })) this.#cluster.forget(name, machine)
     })
+    yield* inParts(this.#cluster.groups.takeChanged(), (group) => this.#reunite(group))
     const onSeveralMachines = yield* sortInParts(
-      [...this.#cluster.groups.onSeveralMachines],
+      [...this.#cluster.unitSets.onSeveralMachines],
       byPlacementOrder,
     )
     yield* inParts(onSeveralMachines, (unit) => this.#removeDuplicates(unit))
     yield* this.#removeDrained()
     yield* this.#removeAfterChange()
     yield* this.#removeAllBroken()
+  }
+
+  #reunite(group: string): void {
+    for (const { unit, machine, home } of this.#retention.placementsAwayFromHome(group)) {
+      const obstacle = { kind: 'groupElsewhere', group, home } as const
+      this.#unplace(unit, machine, { kind: 'obstacle', obstacle })
+    }
   }
 
   /**
@@ -281,7 +289,7 @@ class PlanBuilder {
    */
   *#placeGlobals(): Generator<undefined, boolean> {
     let hasPlaced = false
-    for (const unit of [...this.#cluster.groups.globals].toSorted(byPlacementOrder)) {
+    for (const unit of [...this.#cluster.unitSets.globals].toSorted(byPlacementOrder)) {
       if (this.#isFull) break
       if (yield* this.#placeGlobal(unit)) hasPlaced = true
       yield undefined
@@ -313,16 +321,37 @@ class PlanBuilder {
   /** Returns true when a unit was placed. */
   *#placeOthers(): Generator<undefined, boolean> {
     let hasPlaced = false
-    const queue = yield* this.#cluster.groups.needingMachine.queue()
+    const queue = yield* this.#cluster.unitSets.needingMachine.queue()
     for (let unit = queue.next(); unit !== undefined && !this.#isFull; unit = queue.next()) {
-      if (yield* this.#placeOne(unit)) hasPlaced = true
+      if (yield* this.#placeWithGroup(unit)) hasPlaced = true
       yield undefined
     }
     return hasPlaced
   }
 
+  /**
+   * Returns true when a machine was found for the unit. The other units of its group follow immediately, so that
+   * no other unit takes their capacity.
+   */
+  *#placeWithGroup(unit: SchedulerUnit): Generator<undefined, boolean> {
+    const { groups, unitSets } = this.#cluster
+    const { group } = unit.rules
+    const hasHome = (): boolean => group !== undefined && groups.homesOf(group).length > 0
+    const hadHome = hasHome()
+    if (this.#movesLeft < 1 && !hadHome && lostMachineOf(unit, this.#cluster) !== undefined) {
+      this.#unplaced.set(unit.name, { rateLimited: 1 })
+      return false
+    }
+    if (!(yield* this.#placeOne(unit))) return false
+    if (group === undefined || hadHome || !hasHome()) return true
+    for (const member of groups.membersOf(group)) {
+      if (unitSets.needingMachine.has(member)) yield* this.#placeOne(member)
+    }
+    return true
+  }
+
   *result(): Generator<undefined, Plan> {
-    const { needingMachine, globals } = this.#cluster.groups
+    const { needingMachine, globals } = this.#cluster.unitSets
     yield* inParts(this.#unplaced.keys(), (name) => {
       const unit = this.#cluster.unit(name)
       const isWaiting = unit !== undefined && (needingMachine.has(unit) || globals.has(unit))
@@ -338,10 +367,6 @@ class PlanBuilder {
 
   /** Returns true when a machine was found for the unit. */
   *#placeOne(unit: SchedulerUnit): Generator<undefined, boolean> {
-    if (this.#movesLeft < 1 && lostMachineOf(unit, this.#cluster) !== undefined) {
-      this.#unplaced.set(unit.name, { rateLimited: 1 })
-      return false
-    }
     const [oldMachine, ...others] = this.#cluster.oldCopies.machinesOf(unit.name)
     const stopsFirst =
       oldMachine !== undefined && others.length === 0 && this.#mayStopFirst(unit, oldMachine)

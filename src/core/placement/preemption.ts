@@ -30,7 +30,7 @@ export interface Preemption {
  * Finds the preemption among `candidates` that removes the lowest priorities, and then the fewest units.
  * Undefined: no preemption would help. `waits`: capacity will become free without a preemption, or units that
  * cannot leave now may leave later. Global units are never preempted, because no other machine could run
- * them.
+ * them. Nor are the units of a group, which cannot move one by one.
  */
 export function* preemptionFor(
   unit: SchedulerUnit,
@@ -74,7 +74,8 @@ function victimsOn(
       // Removing this unit would free nothing.
       if (reservesNothing(needs)) return false
       const isPeer = peers.has(name)
-      return !rules.global && !isPeer && rules.priority <= unit.rules.priority - preemptionGap
+      const canLeaveAlone = !rules.global && rules.group === undefined
+      return canLeaveAlone && !isPeer && rules.priority <= unit.rules.priority - preemptionGap
     })
     .filter(
       (other) => highestRelatedPriority(other, cluster) <= unit.rules.priority - preemptionGap,

@@ -29,7 +29,7 @@ const machineChecksMax = 2_000_000
 
 /**
  * At most `max` moves, planned one after the other. Each one gives the unit a machine that ranks higher.
- * These units stay where they are: global units, units that follow another one or are followed, units that
+ * These units stay where they are: global units, groups, units that follow another one or are followed, units that
  * must never run twice, and units that would have to replace another one. Yields where the caller can do
  * other work.
  */
@@ -58,6 +58,7 @@ function movableUnits(snapshot: Snapshot, cluster: SchedulerState): SchedulerUni
     !wanted ||
     endedOn !== undefined ||
     rules.global ||
+    rules.group !== undefined ||
     rules.fencing === 'stop' ||
     rules.machineOf.length > 0 ||
     followedUnits.has(name)

@@ -39,18 +39,54 @@ export class Retention {
 
   /**
    * The machine that the unit leaves once it runs on `target`. Undefined if the unit runs on `target`
-   * already, or no longer runs on the machine that it leaves.
+   * already, or no longer runs on the machine that it leaves. A group leaves when all its units run on `target`.
    */
   placementToReplace(
     unit: SchedulerUnit,
     target: MachineId,
     machineIds: readonly MachineId[],
   ): MachineId | undefined {
-    if (this.isRunning(unit, target)) return undefined
+    if (this.isRunning(unit, target) && this.#hasGroupArrived(unit, target)) return undefined
     return machineIds.find(
       (id) =>
         this.leaveMode(unit, id) === 'replacing' && !this.#downPlacements.has(`${id}/${unit.name}`),
     )
+  }
+
+  #hasGroupArrived({ rules: { group } }: SchedulerUnit, target: MachineId): boolean {
+    if (group === undefined) return true
+    return this.#cluster.groups.membersOf(group).every((member) => {
+      const machineIds = this.#cluster.machinesOf(member.name)
+      const isMoving = machineIds.size > 1 && machineIds.has(target)
+      return !isMoving || this.isRunning(member, target)
+    })
+  }
+
+  /**
+   * The placements that keep a group from being on one machine, for example after a drain was cancelled halfway. The
+   * group stays where its volumes are, or else where most of its units run. No unit leaves its volumes.
+   */
+  placementsAwayFromHome(
+    group: string,
+  ): readonly { unit: SchedulerUnit; machine: MachineId; home: MachineId }[] {
+    const { groups } = this.#cluster
+    const placements = groups
+      .membersOf(group)
+      .flatMap((unit) => groups.staysOn(unit).map((machine) => ({ unit, machine })))
+    const hasVolumes = ({ needs }: SchedulerUnit): boolean => needs.volumes !== undefined
+    const scores = groups.homesOf(group).map((id) => {
+      const units = placements.flatMap(({ unit, machine }) => (machine === id ? unit : []))
+      const withVolumes = units.filter(hasVolumes).length
+      const running = units.filter((unit) => this.isRunning(unit, id)).length
+      return { id, withVolumes, running, placed: units.length }
+    })
+    const [best] = scores.toSorted(
+      (a, b) => b.withVolumes - a.withVolumes || b.running - a.running || b.placed - a.placed,
+    )
+    if (best === undefined) return []
+    return placements
+      .filter(({ unit, machine }) => machine !== best.id && !hasVolumes(unit))
+      .map((placement) => ({ ...placement, home: best.id }))
   }
 
   /**

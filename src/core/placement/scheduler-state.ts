@@ -3,12 +3,13 @@
  * checked again. It contains the records of the store and the decisions of the current plan.
  *
  * Invariants: a unit is listed on a machine exactly when the machine is listed for the unit; each set of
- * `groups` holds exactly the units that its comment describes; a placement whose unit or machine is unknown
+ * `unitSets` holds exactly the units that its comment describes; a placement whose unit or machine is unknown
  * is in `unresolvedPlacements`.
  */
 import { assert, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
+import { Groups } from './constraints/group.ts'
 import { Followers } from './constraints/machine-of.ts'
 import {
   countByLabel,
@@ -24,7 +25,7 @@ import { OldCopies } from './constraints/fencing.ts'
 import { PatternIndex } from './index/patterns.ts'
 import { refusedNamePatterns } from './constraints/list.ts'
 import { Replacements } from './constraints/replaces.ts'
-import { UnitGroups } from './index/unit-groups.ts'
+import { UnitSets } from './index/unit-sets.ts'
 import type {
   ChangedPlacement,
   SchedulerLeavingUnit,
@@ -38,7 +39,7 @@ import { Volumes } from './constraints/volumes.ts'
 export class SchedulerState implements SchedulerView {
   readonly machines = new Map<MachineId, MachineState>()
   readonly table: MachineTable
-  readonly groups = new UnitGroups()
+  readonly unitSets = new UnitSets()
   readonly drains = new Drains()
   /** By `machine/unit`: placements whose unit or machine is unknown. */
   readonly unresolvedPlacements = new Map<string, SchedulerPlacement>()
@@ -59,6 +60,7 @@ export class SchedulerState implements SchedulerView {
   readonly changedPlacements = new Map<string, ChangedPlacement>()
   readonly volumes = new Volumes()
   readonly followers = new Followers()
+  readonly groups = new Groups()
   #replacements: Replacements | undefined
 
   constructor() {
@@ -94,9 +96,13 @@ export class SchedulerState implements SchedulerView {
     return this.#units.get(unit as UnitName)?.machineIds ?? noMachines
   }
 
-  /** Whether the unit has ended for good and no wanted unit follows it (`MachineOf=`). */
-  isFinished({ name, endedOn }: SchedulerUnit): boolean {
+  /**
+   * Whether the unit has ended for good and no other unit needs it on its machine: no wanted unit follows it
+   * (`MachineOf=`), and its whole group has ended.
+   */
+  isFinished({ name, endedOn, rules }: SchedulerUnit): boolean {
     if (endedOn === undefined) return false
+    if (rules.group !== undefined && this.groups.isActive(rules.group)) return false
     return ![...this.followers.followersOf(name)].some(
       (follower) => this.unit(follower)?.wanted === true,
     )
@@ -177,7 +183,7 @@ export class SchedulerState implements SchedulerView {
     })
     this.drains.update(state)
     this.machinesToCheck.add(state)
-    for (const unit of state.units.values()) this.#updateGroups(this.#unitState(unit))
+    for (const unit of state.units.values()) this.#updateSets(this.#unitState(unit))
   }
 
   removeMachine(id: MachineId): void {
@@ -198,26 +204,26 @@ export class SchedulerState implements SchedulerView {
     const unitState = this.#units.get(unit.name)
     if (unitState?.unit === unit) return
     this.#updateRelations(unitState?.unit, unit)
-    const previousPeers = unitState?.unit.rules.machineOf ?? []
+    const previous = unitState?.unit
     for (const pattern of refusedNamePatterns(unit)) this.patterns.add(pattern)
     if (unitState === undefined) {
       const added = new UnitState(unit)
       this.#units.set(unit.name, added)
       this.#instances.add(unit.name, added.template)
       this.#resolvePlacements((placement) => placement.unit === unit.name)
-      this.#updateGroups(added)
+      this.#updateSets(added)
     } else {
       const states = [...unitState.machineIds].map((id) => this.#stateOf(id))
       for (const state of states) this.#detach(unitState.unit, state, true)
-      this.#leaveGroups(unitState)
+      this.#leaveSets(unitState)
       for (const pattern of refusedNamePatterns(unitState.unit)) this.patterns.delete(pattern)
       unitState.unit = unit
       for (const state of states) this.#attach(unit, state)
       for (const state of states) this.machinesToCheck.add(state)
-      this.#updateGroups(unitState)
+      this.#updateSets(unitState)
     }
-    this.#updateGroupsOfEnded(previousPeers)
-    this.#updateGroupsOfEnded(unit.rules.machineOf)
+    if (previous !== undefined) this.#updateSetsOfEnded(previous)
+    this.#updateSetsOfEnded(unit)
   }
 
   removeUnit(name: UnitName): void {
@@ -229,21 +235,22 @@ export class SchedulerState implements SchedulerView {
       this.#reserveForLeaving(name, id)
       this.#addUnresolved(name, id)
     }
-    this.#leaveGroups(unitState)
+    this.#leaveSets(unitState)
     for (const pattern of refusedNamePatterns(unitState.unit)) this.patterns.delete(pattern)
     this.#units.delete(name)
     this.#instances.delete(name, unitState.template)
-    this.#updateGroupsOfEnded(unitState.unit.rules.machineOf)
+    this.#updateSetsOfEnded(unitState.unit)
   }
 
   /**
-   * Call this when the followers of these units change: they decide whether a unit that has ended stays where
-   * it is.
+   * Call this when a unit changes. Whether a unit that has ended stays where it is depends on its followers and on
+   * its group.
    */
-  #updateGroupsOfEnded(names: Iterable<string>): void {
+  #updateSetsOfEnded({ rules: { machineOf, group } }: SchedulerUnit): void {
+    const names = group === undefined ? machineOf : this.groups.endedMembersOf(group)
     for (const name of names) {
       const unitState = this.#units.get(name as UnitName)
-      if (unitState?.unit.endedOn !== undefined) this.#updateGroups(unitState)
+      if (unitState?.unit.endedOn !== undefined) this.#updateSets(unitState)
     }
   }
 
@@ -264,7 +271,7 @@ export class SchedulerState implements SchedulerView {
     this.movingPlacements.set(name, machine, isMoving === true)
     this.#resolvePlacement(placement)
     const unitState = this.#units.get(name)
-    if (wasMoving !== (isMoving === true) && unitState !== undefined) this.#updateGroups(unitState)
+    if (wasMoving !== (isMoving === true) && unitState !== undefined) this.#updateSets(unitState)
   }
 
   #resolvePlacement({ unit: name, machine }: SchedulerPlacement): void {
@@ -363,7 +370,7 @@ export class SchedulerState implements SchedulerView {
     const unitState = this.#unitState(unit)
     this.#count(unitState, state, 'put')
     unitState.add(state.machine.id, state.onlyThisId)
-    this.#updateGroups(unitState)
+    this.#updateSets(unitState)
   }
 
   #detach(unit: SchedulerUnit, state: MachineState, freesCapacity: boolean): void {
@@ -377,7 +384,7 @@ export class SchedulerState implements SchedulerView {
     const unitState = this.#unitState(unit)
     this.#count(unitState, state, 'remove')
     unitState.delete(state.machine.id)
-    this.#updateGroups(unitState)
+    this.#updateSets(unitState)
   }
 
   #unitState({ name }: SchedulerUnit): UnitState {
@@ -406,27 +413,35 @@ export class SchedulerState implements SchedulerView {
   }
 
   /** Puts a unit into the sets that match its current state. */
-  #updateGroups(unitState: UnitState): void {
-    const { unit, machineIds, groupFlags } = unitState
+  #updateSets(unitState: UnitState): void {
+    const { unit, machineIds, setFlags } = unitState
+    if (unit.rules.group !== undefined) {
+      this.groups.set(
+        unit,
+        [...machineIds].filter((id) => this.#canStayOn(unit, id)),
+      )
+    }
     const current = {
       machineCount: machineIds.size,
       canStay: this.isFinished(unit) || this.#canStay(unit, machineIds),
     }
-    unitState.groupFlags = this.groups.update(unit, current, groupFlags)
+    unitState.setFlags = this.unitSets.update(unit, current, setFlags)
   }
 
-  #leaveGroups(unitState: UnitState): void {
-    this.groups.forget(unitState.unit)
-    unitState.groupFlags = 0
+  #leaveSets(unitState: UnitState): void {
+    this.unitSets.forget(unitState.unit)
+    this.groups.delete(unitState.unit)
+    unitState.setFlags = 0
   }
 
-  #canStay({ name }: SchedulerUnit, machineIds: ReadonlySet<MachineId>): boolean {
-    for (const id of machineIds) {
-      const { status, drain } = this.#stateOf(id).machine
-      if (status === 'ready' && drain === 'none' && !this.movingPlacements.has(name, id))
-        return true
-    }
+  #canStay(unit: SchedulerUnit, machineIds: ReadonlySet<MachineId>): boolean {
+    for (const id of machineIds) if (this.#canStayOn(unit, id)) return true
     return false
+  }
+
+  #canStayOn({ name }: SchedulerUnit, id: MachineId): boolean {
+    const { status, drain } = this.#stateOf(id).machine
+    return status === 'ready' && drain === 'none' && !this.movingPlacements.has(name, id)
   }
 
   #addUnresolved(unit: UnitName, machine: MachineId): void {
@@ -508,13 +523,13 @@ export function* schedulerStateInParts(snapshot: Snapshot): Generator<undefined,
 
 const noMachines: ReadonlySet<MachineId> = new Set()
 
-/** The state of a unit: the machines that it is on, and the sets of `UnitGroups` that it is in. */
+/** The state of a unit: the machines that it is on, and the sets of `UnitSets` that it is in. */
 class UnitState {
   unit: SchedulerUnit
   /** The result of `templateOf` for the unit's name. */
   readonly template: string | undefined
-  /** The result of the last `UnitGroups.update`. */
-  groupFlags = 0
+  /** The result of the last `UnitSets.update`. */
+  setFlags = 0
   /**
    * Most units are on one machine. They share that machine's set, because a set for each unit takes much
    * memory.

@@ -19,6 +19,12 @@ export interface SchedulerView {
      */
     holdersOf(volume: string): ReadonlyMap<MachineId, number>
   }
+  readonly groups: {
+    /** The wanted units with this `Group=`, sorted by name. */
+    membersOf(group: string): readonly SchedulerUnit[]
+    /** The machines on which these units are placed and can stay, sorted. Units that have ended do not count. */
+    homesOf(group: string): readonly MachineId[]
+  }
   unit(name: UnitName): SchedulerUnit | undefined
   machinesOf(unit: string): ReadonlySet<MachineId>
   /**

@@ -77,12 +77,12 @@ export class Scheduler {
    * - placements of units with `MinAvailable=`, while a unit moves or needs capacity
    */
   placementsToCheck(): readonly PlacementRef[] {
-    const { groups, stopping, isAnyMoving } = this.#cluster
+    const { unitSets, stopping, isAnyMoving } = this.#cluster
     const mayFreeCapacity =
-      isAnyMoving || groups.needingMachine.values().some((unit) => this.#mayLackCapacity(unit))
+      isAnyMoving || unitSets.needingMachine.values().some((unit) => this.#mayLackCapacity(unit))
     const units = new Set([
-      ...groups.onSeveralMachines,
-      ...(mayFreeCapacity ? groups.withMinAvailable : []),
+      ...unitSets.onSeveralMachines,
+      ...(mayFreeCapacity ? unitSets.withMinAvailable : []),
     ])
     const placements = [...units].flatMap(({ name }) =>
       [...this.#cluster.machinesOf(name)].map((machine) => ({ unit: name, machine })),
@@ -101,9 +101,9 @@ export class Scheduler {
    * caller then has to plan again after a while.
    */
   get needsRecheck(): boolean {
-    const { groups, stopping, movingPlacements, machines } = this.#cluster
+    const { unitSets, stopping, movingPlacements, machines } = this.#cluster
     const isReady = (id: MachineId): boolean => machines.get(id)?.machine.status === 'ready'
-    const onSeveralMachines = groups.onSeveralMachines.values()
+    const onSeveralMachines = unitSets.onSeveralMachines.values()
     const isReplacementAwaited = onSeveralMachines.some(({ name }) =>
       [...this.machinesOf(name)].some(isReady),
     )

@@ -42,8 +42,8 @@ export function bestFor(
 }
 
 /**
- * For a unit with `MachineID=` or `MachineOf=`: the ready machines that this key allows. All other machines
- * refuse the unit, for that reason or because of their metadata. Undefined: any machine may be suitable.
+ * For a unit with `MachineID=`, `MachineOf=` or `Group=`: the ready machines that this key allows. All other
+ * machines refuse the unit, for that reason or because of their metadata. Undefined: any machine may be suitable.
  */
 export function requestedMachines(
   unit: SchedulerUnit,
@@ -51,12 +51,23 @@ export function requestedMachines(
 ): MachineState[] | undefined {
   const { machineId, machineOf } = unit.rules
   const [peer] = machineOf
-  if (machineId === undefined && peer === undefined) return undefined
+  if (machineId === undefined && peer === undefined) return homesOfGroup(unit, cluster)
   const machineIds = peer === undefined ? noMachines : cluster.machinesOf(peer)
   if (machineId === undefined && machineIds.size > peerMachinesMax) return undefined
   const ids = machineId === undefined ? machineIds : idsOf(machineId, cluster)
   const states = [...ids].flatMap((id) => cluster.machines.get(id) ?? [])
   return states.filter(({ machine }) => machine.status === 'ready')
+}
+
+/** Undefined for a unit without a group, and for a unit that may choose the machine of its group. */
+function homesOfGroup(
+  { rules: { group }, endedOn }: SchedulerUnit,
+  cluster: SchedulerState,
+): MachineState[] | undefined {
+  if (group === undefined) return undefined
+  const homes = cluster.groups.homesOf(group)
+  if (homes.length === 0 && endedOn === undefined) return undefined
+  return homes.flatMap((id) => cluster.machines.get(id) ?? [])
 }
 
 /** For a full id: that machine, even if it does not exist. For a short id: all machines that it matches. */

@@ -4,6 +4,7 @@
  * dependency does not run waits instead of failing.
  */
 import type { UnitName } from '../../base/ids.ts'
+import type { UnitView } from './history.ts'
 import type { UnitRules } from './types.ts'
 
 /** The state of a unit on this machine before this reconciliation decides anything. */
@@ -20,6 +21,7 @@ export interface LocalUnits {
   readonly states: ReadonlyMap<string, DependencyState>
   /** The rules of the units that are meant to run on this machine. */
   readonly rules: ReadonlyMap<string, UnitRules>
+  readonly views: readonly UnitView[]
 }
 
 /** Describes why `unit` may not start yet; undefined when it may start. */

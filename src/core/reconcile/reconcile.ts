@@ -31,6 +31,7 @@ import {
   type UnitView,
   markEngineDown,
 } from './history.ts'
+import { unmetCondition } from './start-conditions.ts'
 import { remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
 import type {
   Action,
@@ -168,7 +169,7 @@ function readLocalUnits(views: readonly UnitView[], nowMs: number): LocalUnits {
     if (desired.fileState.kind === 'ready') rules.set(name, desired.fileState.rules)
     states.set(name, stateOf(view, desired, nowMs))
   }
-  return { states, rules: withLinks(withBefore(rules)) }
+  return { states, rules: withLinks(withBefore(rules)), views }
 }
 
 /** Turns `Before=B` in unit A into `After=A` in unit B. */
@@ -342,7 +343,10 @@ function decideWhileNotRunning(
       }
     }
   }
-  const waitReason = reasonToWait(name, localUnits.rules.get(name) ?? fileState.rules, localUnits)
+  const { startConditions = [] } = lastRun === undefined ? fileState.rules : {}
+  const waitReason =
+    reasonToWait(name, localUnits.rules.get(name) ?? fileState.rules, localUnits) ??
+    unmetCondition(startConditions, localUnits.views)
   if (waitReason !== undefined) return { unitState: unitStates.waiting(view, waitReason) }
   const restarts = history.restarts + (lastRun === undefined ? 0 : 1)
   const leftovers = view.containers.filter(isRemovable).map(({ id }) => id)

@@ -2,6 +2,7 @@
  * The types of the reconciliation: desired units, observed containers, and the actions that follow from both.
  */
 import type { Generation, UnitName } from '../../base/ids.ts'
+import type { StartCondition } from '../../base/placement-rules.ts'
 import type { UnitStateRecord } from '../records/schemas.ts'
 
 export type RestartPolicy =
@@ -32,6 +33,8 @@ export interface UnitRules {
   readonly before?: readonly string[]
   /** Units of `requires` and `bindsTo` that the cluster need not have: the host may run them itself. */
   readonly mayBeAbsent?: readonly string[]
+  /** They must hold before the first start on this machine. */
+  readonly startConditions?: readonly StartCondition[]
   /** The container name in the unit file. The `links` of other units refer to it. */
   readonly containerName?: string | undefined
   /** Names of containers that must run on this machine first. */

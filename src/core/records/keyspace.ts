@@ -1,6 +1,7 @@
 /** All kinds of records that the system stores, with their prefixes. All other keys belong to users. */
 import { generation, type Generation } from '../../base/ids.ts'
 import { recordKind, type Stored } from './record.ts'
+import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
 import * as schemas from './schemas.ts'
 import { upgradedSchema, upgradeSchema } from './upgrade-schemas.ts'
 
@@ -23,6 +24,14 @@ export const units = defineRecords<typeof schemas.unitSchema, [name: string]>(
   'units',
   schemas.unitSchema,
 )
+export const projects = defineRecords<typeof projectSchema, [name: string]>(
+  'projects',
+  projectSchema,
+)
+export const projectRevisions = defineRecords<
+  typeof projectRevisionSchema,
+  [project: string, number: string]
+>('project-revisions', projectRevisionSchema)
 export const placements = defineRecords<
   typeof schemas.placementSchema,
   [machineId: string, unit: string]

@@ -744,6 +744,8 @@ export const secretSchema = Type.Object({
   changedMs: timeMs,
   /** Patterns of the units that may use the secret, as in `tokenSchema`. Absent: every unit may use it. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),
+  /** The project that has stored the secret. It is deleted when no revision of the project uses it. */
+  project: Type.Optional(text),
   /** Contains the secret, its name and the header of the encryption. Base64 makes them a third longer. */
   sealed: Type.String({ maxLength: 90_000 }),
 })

@@ -233,6 +233,7 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'enrol.renew',
   'registry.open',
   'secret.open',
+  'blob.read',
   'upgrade.read',
   'own-image.describe',
   'own-image.read',

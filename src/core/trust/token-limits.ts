@@ -53,6 +53,8 @@ export interface SubmittedUnit {
   readonly rules: PlacementRules
   readonly before: readonly string[]
   readonly volumes: readonly string[]
+  readonly networks: readonly string[]
+  readonly blobs: readonly string[]
 }
 
 /** Why a token with these limits may not submit the unit, and what to write instead. */
@@ -63,8 +65,9 @@ export interface LimitProblem {
 
 export function findLimitProblem(
   limits: TokenLimits,
-  { name, rules, before, volumes }: SubmittedUnit,
+  unit: SubmittedUnit,
 ): LimitProblem | undefined {
+  const { name, rules, before, volumes } = unit
   if (!coversName(limits, name)) return noAccessProblem(limits, name)
   if (!staysOnMachines(limits, rules)) {
     return {
@@ -89,12 +92,32 @@ export function findLimitProblem(
       hint: ownNamesHint(limits),
     }
   }
+  const sharing = findSharingProblem(limits, unit)
+  if (sharing !== undefined) return sharing
   const { priority } = defaultPlacementRules
   if (rules.priority <= priority) return undefined
   return {
     message: `${name}: with Priority=${rules.priority} it could displace other units`,
     hint: `write at most ${priority}, which is the default`,
   }
+}
+
+/** The patterns of unit names apply to groups and networks as they do to volumes. */
+function findSharingProblem(
+  limits: TokenLimits,
+  { name, rules: { group }, networks, blobs }: SubmittedUnit,
+): LimitProblem | undefined {
+  if (blobs.length > 0) {
+    const hint = 'use an image of a registry, and no mount of type blob'
+    return { message: `${name}: a blob may hold the files of other units`, hint }
+  }
+  const network = networks.find((each) => !coversVolume(limits, each))
+  const shared =
+    group !== undefined && !coversVolume(limits, group)
+      ? `the group ${group}`
+      : network && `the network ${network}`
+  if (shared === undefined) return undefined
+  return { message: `${name}: ${shared} may have other units`, hint: ownNamesHint(limits) }
 }
 
 /** The problem of a request for a unit whose name the token does not cover. */

@@ -4,6 +4,7 @@
  * Docker client. Any other command is left out with a warning if nothing depends on it, and refused
  * otherwise.
  */
+import { parseNetworkCreate } from './network-create.ts'
 import { isImageReference } from './docker-run.ts'
 import { cut, parseInteger } from './docker-values.ts'
 import {
@@ -261,6 +262,7 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
     const action = readPull(words, templates)
     return typeof action === 'string' ? refuseCommand(action) : { kind: 'step', action }
   }
+  if (subcommand === 'network' && words[0] === 'create') return readNetwork(phase, words.slice(1))
   if (subcommand === 'kill' || subcommand === 'rm' || subcommand === 'stop') {
     return readOwnAction(subcommand, words, templates, context)
   }
@@ -283,7 +285,8 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
     return ignoreCommand('systemd-docker has no effect: units do not need it')
   }
   const advice =
-    adviceForStep[subcommand] ?? 'the supported commands are docker pull, kill, rm and stop'
+    adviceForStep[subcommand] ??
+    'the supported commands are docker pull, kill, rm, stop and network create'
   return refuseCommand(`docker ${subcommand}: ${advice}`)
 }
 
@@ -325,6 +328,14 @@ const adviceForStep: Readonly<Record<string, string>> = {
     'a unit is one container: write it in ExecStart= without -d, or create another unit for this command ' +
     'and write that unit in After=',
   start: 'write its "docker run" line in another unit, and write that unit in After=',
+}
+
+function readNetwork(phase: Step['phase'], words: readonly string[]): Outcome {
+  const network =
+    phase === 'start-pre' ? parseNetworkCreate(words) : 'only ExecStartPre= can create a network'
+  return typeof network === 'string'
+    ? refuseCommand(`docker network create: ${network}`)
+    : { kind: 'step', action: { kind: 'create-network', network } }
 }
 
 function readPull(

@@ -81,7 +81,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerR
     return { kind: 'problem', problems: problemsOf(unit, reasons) }
   }
   if (missing.size > 0) return { kind: 'needs-files', paths: [...missing] }
-  const { container, pullPolicy, secrets, unsafeEmptyVariables } = result.run
+  const { container, pullPolicy, secrets, blobMounts, unsafeEmptyVariables } = result.run
   if (unsafeEmptyVariables.length > 0 && unit.mayUseEmptyVariables !== true) {
     return { kind: 'problem', problems: problemsOf(unit, unsafeEmptyVariables) }
   }
@@ -89,10 +89,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerR
     // All values are known now, so a file itself contains the character that stands for unknown values.
     return { kind: 'problem', problems: problemsOf(unit, [placeholderReason]) }
   }
-
   const stopSeconds = container.StopTimeout
-
-  const hiddenValues = hidden.filter((value) => !container.Image.includes(value))
   return {
     kind: 'ready',
     container,
@@ -100,7 +97,8 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerR
     pullPolicy,
     pulls: pullsBeforeStart(unit, resolver),
     secrets,
-    hiddenValues,
+    blobMounts,
+    hiddenValues: hidden.filter((value) => !container.Image.includes(value)),
     unsafeEmptyVariables,
   }
 }

@@ -2,6 +2,7 @@
  * The state that is collected while a `docker run` line is read, and the inputs that its flags need. The
  * flags (`docker-flags.ts`) fill the draft, and `docker-run.ts` makes the `ContainerSpec` from it.
  */
+import type { BlobMount } from '../../base/blobs.ts'
 import type {
   ContainerSpec,
   EndpointSettings,
@@ -18,6 +19,7 @@ export interface Network {
   readonly name: string
   readonly aliases: readonly string[]
   readonly driverOptions: Readonly<Record<string, string>>
+  readonly address: NonNullable<EndpointSettings['IPAMConfig']>
 }
 
 export interface Draft {
@@ -41,6 +43,7 @@ export interface Draft {
   readonly tmpfs: [string, string][]
   readonly anonymousVolumes: string[]
   readonly secrets: SecretUse[]
+  readonly blobMounts: BlobMount[]
   readonly portBindings: Record<string, PortBinding[]>
   readonly exposedPorts: Record<string, Record<string, never>>
   /** The number of all published and exposed ports. A port that is named twice counts twice. */
@@ -68,6 +71,7 @@ export const newDraft = (): Draft => ({
   tmpfs: [],
   anonymousVolumes: [],
   secrets: [],
+  blobMounts: [],
   portBindings: {},
   exposedPorts: {},
   portsNamed: 0,

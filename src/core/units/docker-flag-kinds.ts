@@ -119,7 +119,7 @@ export const list =
   }
 
 /**
- * A flag that takes one of a few modes. A mode that names another container is refused with its own reason.
+ * A flag that takes one of a few modes, and with `mayNameContainer` also `container:NAME`.
  */
 export const mode =
   (
@@ -128,11 +128,10 @@ export const mode =
     mayNameContainer = false,
   ): Apply =>
   (draft, value) => {
-    if (mayNameContainer && value.startsWith('container:')) {
-      return `${value}: ${set.otherContainer}`
-    }
     if (value === '') return undefined
-    if (!values.includes(value)) return `${value} is not one of ${values.join(', ')}`
+    const namesContainer = mayNameContainer && set.containerInMode(value) !== undefined
+    if (!values.includes(value) && !namesContainer)
+      return `${value} is not one of ${values.join(', ')}`
     put(draft, value)
     return undefined
   }

@@ -31,7 +31,7 @@ import {
 } from './docker-flag-kinds.ts'
 import type { DockerFlag } from './docker-flag-kinds.ts'
 
-/** For `mode`: Docker also accepts `container:NAME` for this flag. Jangada refuses it, and says why. */
+/** For `mode`: the flag also accepts `container:NAME`. */
 const dockerTakesContainer = true
 const volumesFromAdvice =
   'its data would be deleted with that container. Use the same volume in both units: --volume NAME:/path'
@@ -80,10 +80,7 @@ const processFlags: readonly DockerFlag[] = [
   booleanFlag('tty', (draft, on) => (draft.config.Tty = on), { short: 't' }),
   booleanFlag('interactive', (draft, on) => (draft.config.OpenStdin = on), { short: 'i' }),
   booleanFlag('init', (draft, on) => (draft.host.Init = on)),
-  valueFlag(
-    'health-cmd',
-    text((draft, value) => (draft.health.Test = ['CMD-SHELL', value])),
-  ),
+  valueFlag('health-cmd', text(set.setHealthCommand)),
   valueFlag(
     'health-interval',
     duration((draft, ns) => (draft.health.Interval = ns)),

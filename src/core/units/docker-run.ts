@@ -3,13 +3,14 @@
  * on the words, variables and files. `test/contract/docker-run.test.ts` compares it with the request that
  * Docker 20.10's own command sends.
  */
+import type { BlobMount } from '../../base/blobs.ts'
 import type { ContainerSpec, EndpointSettings } from '../../base/container-spec.ts'
 import type { Needs } from '../../base/resources.ts'
 import { longFlag, shortFlag } from './docker-flags.ts'
 import type { DockerFlag } from './docker-flag-kinds.ts'
 import { newDraft } from './docker-draft.ts'
 import type { Draft, RunContext } from './docker-draft.ts'
-import { toRecord } from './docker-setters.ts'
+import { containerInMode, isUserDefinedNetwork, toRecord } from './docker-setters.ts'
 import { type SecretUse, secretConflicts } from './secret-uses.ts'
 import { isOmittedWord, missingPart, withoutMarks } from './empty-variables.ts'
 import { localVolumesOf } from './docker-volumes.ts'
@@ -37,10 +38,11 @@ export interface RunLine {
    */
   readonly unsafeEmptyVariables: readonly string[]
   readonly warnings: readonly string[]
-  /** The `--name` values of other units' containers that this line links to. */
+  /** The `--name` values of other units' containers that this line links to, or shares a namespace with. */
   readonly links: readonly string[]
   /** The known uses of secrets. */
   readonly secrets: readonly SecretUse[]
+  readonly blobMounts: readonly BlobMount[]
   /** The name of a secret depends on the machine, or on the instance of a template. */
   readonly hasUnknownSecret: boolean
   /** The line has a long flag after a single dash, which earlier releases refuse. */
@@ -75,8 +77,9 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     needs: needsOf(draft),
     errorsIfNew: [...reader.errorsIfNew, ...shellInFlags(reader.values, rest?.[0])],
     unsafeEmptyVariables: reader.unsafeEmptyVariables,
-    links: (draft.host.Links ?? []).map((link) => link.replace(/:.*$/s, '')),
+    links: linkedContainers(draft.host),
     secrets: draft.secrets,
+    blobMounts: draft.blobMounts,
     hasUnknownSecret: reader.hasUnknownSecret,
     hasOldFlags: reader.warnings.length > 0,
     warnings: [...reader.warnings, ...warningsOf(draft), ...shellInCommand(rest?.slice(1) ?? [])],
@@ -93,6 +96,16 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
   const container = isIncomplete ? undefined : toContainerSpec(draft, image, command)
   return { ok: true, run: { ...partial, image, container } }
 }
+
+const linkedContainers = ({
+  Links = [],
+  NetworkMode,
+  PidMode,
+  IpcMode,
+}: Draft['host']): string[] => [
+  ...Links.map((link) => link.replace(/:.*$/s, '')),
+  ...[NetworkMode, PidMode, IpcMode].flatMap((mode) => containerInMode(mode) ?? []),
+]
 
 /** An image that depends on the machine is not refused. */
 function imageProblems(image: string | undefined): readonly string[] {
@@ -314,9 +327,6 @@ const referenceCharactersMax = 512
 export const isImageReference = (text: string): boolean =>
   text.length <= referenceCharactersMax && (reference.test(text) || /^[0-9a-f]{64}$/.test(text))
 
-const isUserDefined = (network: string): boolean =>
-  !['default', 'bridge', 'host', 'none'].includes(network)
-
 /** Limited because each volume is a separate record in the transaction that places the unit. */
 const volumesMax = 64
 
@@ -333,8 +343,9 @@ function conflicts(draft: Draft): string[] {
   const wantsNetwork =
     draft.aliases.length > 0 ||
     Object.keys(draft.address).length > 0 ||
+    Object.keys(network?.address ?? {}).length > 0 ||
     (network?.aliases.length ?? 0) > 0
-  if (wantsNetwork && !isUserDefined(network?.name ?? 'default')) {
+  if (wantsNetwork && !isUserDefinedNetwork(network?.name ?? 'default')) {
     reasons.push('aliases and addresses need --network with a network that you have created')
   }
   if (draft.aliases.length > 0 && (network?.aliases.length ?? 0) > 0) {
@@ -342,6 +353,9 @@ function conflicts(draft: Draft): string[] {
   }
   if (draft.host.Links !== undefined && network !== undefined && network.name !== 'bridge') {
     reasons.push('--link works only on the default network; on other networks, use container names')
+  }
+  if (containerInMode(network?.name) !== undefined && Object.keys(draft.portBindings).length > 0) {
+    reasons.push('--publish: publish the port in the unit whose network this container uses')
   }
   reasons.push(...secretConflicts(draft.secrets))
   const volumes = localVolumesOf(draft.host)
@@ -360,7 +374,7 @@ function toContainerSpec(draft: Draft, image: string, command: readonly string[]
   const environment = lastOfEachName([...draft.environmentFromFiles, ...draft.environment])
   const labels = [...draft.labelsFromFiles, ...draft.labels]
   const hasHealth = Object.values(health).some((value) => value !== 0)
-  const endpoint = endpointOf(draft)
+  const endpoints = endpointsOf(draft)
   const { exposedPorts, portBindings, anonymousVolumes } = draft
   const hostConfig = {
     ...host,
@@ -386,7 +400,7 @@ function toContainerSpec(draft: Draft, image: string, command: readonly string[]
     ...(draft.noHealthcheck ? { Healthcheck: { Test: ['NONE'] } } : {}),
     ...(hasHealth && !draft.noHealthcheck ? { Healthcheck: health } : {}),
     ...(Object.keys(hostConfig).length === 0 ? {} : { HostConfig: hostConfig }),
-    ...(endpoint === undefined ? {} : { NetworkingConfig: { EndpointsConfig: endpoint } }),
+    ...(endpoints === undefined ? {} : { NetworkingConfig: { EndpointsConfig: endpoints } }),
   }
 }
 
@@ -445,16 +459,20 @@ function lastOfEachName(variables: readonly string[]): readonly string[] {
   return [...byName.values()]
 }
 
-function endpointOf(draft: Draft): Readonly<Record<string, EndpointSettings>> | undefined {
-  const network = draft.networks[0]
-  if (network === undefined) return undefined
-  const aliases = [...network.aliases, ...draft.aliases]
-  const settings: EndpointSettings = {
-    ...(aliases.length === 0 ? {} : { Aliases: aliases }),
-    ...(Object.keys(network.driverOptions).length === 0
-      ? {}
-      : { DriverOpts: network.driverOptions }),
-    ...(Object.keys(draft.address).length === 0 ? {} : { IPAMConfig: draft.address }),
-  }
-  return Object.keys(settings).length === 0 ? undefined : { [network.name]: settings }
+/** `--network-alias`, `--ip` and `--ip6` apply to the first network. */
+function endpointsOf(draft: Draft): Readonly<Record<string, EndpointSettings>> | undefined {
+  const endpoints = draft.networks.map((network, at): [string, EndpointSettings] => {
+    const aliases = [...network.aliases, ...(at === 0 ? draft.aliases : [])]
+    const address = { ...network.address, ...(at === 0 && draft.address) }
+    const { driverOptions } = network
+    const settings = {
+      ...(aliases.length > 0 && { Aliases: aliases }),
+      ...(Object.keys(driverOptions).length > 0 && { DriverOpts: driverOptions }),
+      ...(Object.keys(address).length > 0 && { IPAMConfig: address }),
+    }
+    return [network.name, settings]
+  })
+  // `NetworkMode` already names the first network.
+  const isNeeded = endpoints.some(([, settings], at) => at > 0 || Object.keys(settings).length > 0)
+  return isNeeded ? Object.fromEntries(endpoints) : undefined
 }

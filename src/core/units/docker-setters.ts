@@ -1,9 +1,11 @@
 /** Functions for the `docker run` flags whose values have their own syntax, one for each flag. */
 import type { DeviceRequest, Mount } from '../../base/container-spec.ts'
-import type { Draft, Mutable, Refusal, RunContext } from './docker-draft.ts'
+import type { Draft, Mutable, Network, Refusal, RunContext } from './docker-draft.ts'
 import {
   type ContainerPorts,
   cut,
+  isIpv4,
+  isIpv6,
   parseBoolean,
   parseBytes,
   parseContainerPorts,
@@ -245,39 +247,68 @@ export function setSecurityOption(draft: Draft, value: string, context: RunConte
   return undefined
 }
 
+/** More than anybody needs. The agent connects the container to each network with a request of its own. */
+const networksMax = 32
+
+/** The flag may be repeated, and has the fields `ip` and `ip6`, as in Docker 25 and later. */
 export function setNetwork(draft: Draft, value: string): Refusal {
-  if (draft.networks.length > 0) return 'a container can have only one network when it is created'
-  if (!/\w+=\w+/.test(value)) return addNetwork(draft, value, [], {})
+  const network = /\w+=\w+/.test(value)
+    ? parseNetwork(value)
+    : { name: value, aliases: [], driverOptions: {}, address: {} }
+  if (typeof network === 'string') return `${value}: ${network}`
+  const { name } = network
+  if (name.trim() === '') return 'a network needs a name'
+  if (name.startsWith('container:') && containerInMode(name) === undefined) {
+    return `${name}: expected the --name of another unit's container`
+  }
+  const names = [...draft.networks.map((each) => each.name), name]
+  if (names.length > 1 && !names.every(isUserDefinedNetwork)) {
+    return 'a container can have several networks only if you have created all of them'
+  }
+  if (new Set(names).size < names.length) return `the network ${name} is named twice`
+  if (names.length > networksMax) return `a container can have at most ${networksMax} networks`
+  draft.networks.push(network)
+  draft.host.NetworkMode ??= name
+  return undefined
+}
+
+function parseNetwork(value: string): Network | string {
   let name = ''
   const aliases: string[] = []
   const driverOptions: Record<string, string> = {}
+  const address: Mutable<Network['address']> = {}
   for (const field of parseCsv(value) ?? []) {
     const [key, given] = cut(field, '=')
-    if (given === undefined) return `${value}: expected key=value fields`
+    if (given === undefined) return 'expected key=value fields'
     if (key === 'name') name = given
     else if (key === 'alias') aliases.push(given)
+    else if (key === 'ip' && isIpv4(given)) address.IPv4Address = given
+    else if (key === 'ip6' && isIpv6(given)) address.IPv6Address = given
+    else if (key === 'ip' || key === 'ip6') return `${given} is not a valid address`
     else if (key === 'driver-opt' && given.includes('=')) {
       Object.assign(driverOptions, toRecord([given]))
-    } else return `${value}: ${key} is not a field of a network`
+    } else return `${key} is not a field of a network`
   }
-  return addNetwork(draft, name, aliases, driverOptions)
+  return { name, aliases, driverOptions, address }
 }
 
-export const otherContainer =
-  'another container cannot be used here, because Jangada chooses container names. Use the mode "host" in both units and ' +
-  'MachineOf= in one of them, or use --link to reach a port of the other container'
+export const isUserDefinedNetwork = (name: string): boolean =>
+  !['default', 'bridge', 'host', 'none'].includes(name) && !name.startsWith('container:')
 
-function addNetwork(
-  draft: Draft,
-  name: string,
-  aliases: readonly string[],
-  driverOptions: Readonly<Record<string, string>>,
-): Refusal {
-  if (name.trim() === '') return 'a network needs a name'
-  if (name.startsWith('container:')) return `${name}: ${otherContainer}`
-  draft.networks.push({ name, aliases, driverOptions })
-  draft.host.NetworkMode = name
-  return undefined
+/** The name in the mode `container:NAME` of `--network`, `--pid` and `--ipc`. Undefined for other modes. */
+export const containerInMode = (mode = ''): string | undefined =>
+  /^container:([a-zA-Z0-9][\w.-]*)$/.exec(mode)?.[1]
+
+/** A shell command, or a JSON array that begins with `CMD` or `CMD-SHELL`, as in Podman. `CMD` needs no shell. */
+export function setHealthCommand(draft: Draft, value: string): void {
+  draft.health.Test = ['CMD-SHELL', value]
+  if (!/^\[\s*"CMD(?:-SHELL)?"/.test(value)) return
+  try {
+    const words = JSON.parse(value) as unknown[]
+    if (words.every((word) => typeof word === 'string')) draft.health.Test = words
+  } catch {
+    // `[ "CMD" = "$A" ]` is a shell command.
+  }
 }
 
 interface MountDraft extends Omit<Mutable<Mount>, 'Type' | 'Target'> {
@@ -302,9 +333,21 @@ export function setMount(draft: Draft, value: string): Refusal {
     const refusal = setMountField(mount, field)
     if (refusal !== undefined) return `${value}: ${refusal}`
   }
+  if (mount.type === 'blob') return addBlobMount(draft, mount, fields)
   const finished = finishMount(mount)
   if (typeof finished === 'string') return `${value}: ${finished}`
   draft.host.Mounts = [...(draft.host.Mounts ?? []), finished]
+  return undefined
+}
+
+/** Docker does not have this type of mount; see `base/blobs.ts`. */
+function addBlobMount(draft: Draft, mount: MountDraft, fields: readonly string[]): Refusal {
+  const { Source: digest = '', target, ReadOnly: isReadOnly = false } = mount
+  const other = fields.find((field) => /^(?:volume|bind|tmpfs)-/.test(field))
+  if (other !== undefined) return `${other} cannot be used in a mount of type blob`
+  if (!/^[0-9a-f]{64}$/.test(digest)) return 'the source of a blob must be its SHA-256'
+  if (!isAbsolute(target)) return 'the target of a blob must be an absolute path in the container'
+  draft.blobMounts.push({ digest, target, isReadOnly })
   return undefined
 }
 

@@ -5,6 +5,7 @@
 import { nearestWord } from '../../base/nearest.ts'
 import { preferenceKeys } from './preferences.ts'
 import { fencingKeys } from './fencing.ts'
+import { groupKeys } from './group.ts'
 import { fleetKeys } from './placement.ts'
 import { containerKeyAdvice, containerKeys } from './quadlet.ts'
 import { isOldKeyName, reasonIgnored } from './ignored-keys.ts'
@@ -41,7 +42,13 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
   ],
   Container: containerKeys,
   Install: ['WantedBy', 'RequiredBy', 'Also', 'Alias'],
-  'X-Fleet': [...Object.keys(fleetKeys), ...Object.keys(preferenceKeys), ...fencingKeys],
+  'X-Fleet': [
+    ...Object.keys(fleetKeys),
+    ...Object.keys(preferenceKeys),
+    ...fencingKeys,
+    ...groupKeys,
+  ],
+  'X-Compose': ['Project', 'Service'],
 }
 
 /** Keys for failures and for machines that are cut off. */
@@ -72,6 +79,8 @@ export function featureOfKey({ section, name, value }: UnitOption): Feature | un
   if (failureKeys.has(`${section}.${name}`)) return 'failureKeys'
   const isFleetKey = fleetUnitKeys.has(`${section}.${name}`) || isOldKeyName(section, name)
   if (isFleetKey || reasonIgnored(section, name) !== undefined) return 'fleetUnits'
+  if (section === 'X-Compose' || (section === 'X-Fleet' && groupKeys.includes(name)))
+    return 'projects'
   if (section === 'Container') return 'ownUnitKeys'
   const isUnknownToFleet = section === 'X-Fleet' && Object.hasOwn(preferenceKeys, name)
   return isUnknownToFleet ? preferenceKeys[name] : undefined

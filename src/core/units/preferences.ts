@@ -34,8 +34,8 @@ const preferencesMax = 16
 const instancesMax = 10_000
 const priorityMax = 100
 
-/** The rules that fleet does not have, except those of `fencing.ts`. */
-type OwnRules = Omit<PlacementRules, keyof FleetRules | keyof FencingRules>
+/** The rules that fleet does not have, except those of `fencing.ts` and `group.ts`. */
+type OwnRules = Omit<PlacementRules, keyof FleetRules | keyof FencingRules | 'group'>
 
 export function readPreferences(
   options: readonly LocatedOption[],

@@ -8,12 +8,14 @@
  *
  * The rules apply to the request that the engine would get, so it does not matter how a file writes a
  * setting: as a flag, as a key of `[Container]`, or with variables. The `Exec…=` lines other than `ExecStart=`
- * need no rule, because they only pull images or stop the unit's own container.
+ * need no rule, because they only pull images or stop the unit's own container, except `docker network create`.
  */
 import type { ContainerSpec, HostConfig } from '../../base/container-spec.ts'
 import { machineId } from '../../base/ids.ts'
 import { wordBudget } from './budget.ts'
 import { containerFor } from './container.ts'
+import { isUserDefinedNetwork } from './docker-setters.ts'
+import { createdNetworks } from './network-create.ts'
 import { valuesOfKey } from './service.ts'
 import type { ContainerPlan, ContainerResult, LocatedOption, UnitSpec } from './types.ts'
 import { parseUnitOptions } from './unit.ts'
@@ -78,6 +80,11 @@ const effectOf = (effect: string, instead = 'remove it'): Effect => ({ effect, i
 const hostPath = effectOf('gives the container a path of its machine', 'use a volume with a name')
 const hostFile = effectOf('reads a file of the machine', 'use Environment= and --secret')
 const hostNamespace = effectOf('shares a namespace with the machine')
+const otherNamespace = effectOf('shares a namespace with another container')
+const networkSettings = effectOf(
+  'changes the interfaces or routes of the machine',
+  'remove the flag',
+)
 const device = effectOf('gives the container a device of its machine')
 const hostRights = effectOf('gives the container rights on its machine')
 const confinement = effectOf('changes how the container is confined')
@@ -146,8 +153,10 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
   ],
 
   // A machine-dependent network name could expand to `host`, for example on a machine named `host`.
-  NetworkMode: (mode) =>
-    useIf(mode === 'host' || dependsOnMachine(mode), 'network', mode, hostNamespace),
+  NetworkMode: (mode) => [
+    ...useIf(mode === 'host' || dependsOnMachine(mode), 'network', mode, hostNamespace),
+    ...useIf(mode.startsWith('container:'), 'network', mode, otherNamespace),
+  ],
   Links: (links) => links.map((link) => use('link', link, otherEnvironment)),
   PortBindings: none,
   PublishAllPorts: none,
@@ -248,6 +257,7 @@ export function privilegedSettings({ spec, options }: ParsedFile): readonly Priv
   const uses = result.kind === 'ready' ? usesOf(result.container) : []
   const settings = [
     ...environmentFiles(options),
+    ...privilegedNetworks(spec),
     ...fileFlags(spec, files, uses),
     ...uses.map((each) => locate(each, spec.container)),
   ]
@@ -274,6 +284,36 @@ export function namedVolumes({ spec, options }: ParsedFile): readonly string[] {
     ...Mounts.flatMap(({ Type, Source }) => (Type === 'volume' && Source ? Source : [])),
   ]
 }
+
+/** The names of the networks that a unit creates or joins, except those that every engine has. */
+export function namedNetworks({ spec, options }: ParsedFile): readonly string[] {
+  if (spec.kind === 'template') {
+    const instance = anyInstance(spec, options)
+    return instance === undefined ? [] : namedNetworks(instance)
+  }
+  const result = engineRequest(spec, new ReadFiles())
+  const { HostConfig, NetworkingConfig } = result.kind === 'ready' ? result.container : {}
+  return [
+    ...createdNetworks(spec).map(({ network }) => network.Name),
+    ...Object.keys(NetworkingConfig?.EndpointsConfig ?? {}),
+    HostConfig?.NetworkMode ?? 'default',
+  ].filter(isUserDefinedNetwork)
+}
+
+/** A chosen subnet can hide other machines from this one. Drivers and their options reach its interfaces. */
+const privilegedNetworks = (spec: UnitSpec): readonly PrivilegedSetting[] =>
+  createdNetworks(spec).flatMap(({ network: { Name, Driver, Options, IPAM } }) => {
+    const flags = [
+      ...(Driver === 'bridge' ? [] : [`--driver ${Driver}`]),
+      ...Object.keys(Options).map((option) => `--opt ${option}`),
+      ...IPAM.Config.map(({ Subnet }) => `--subnet ${Subnet}`),
+    ]
+    return flags.map((flag) => ({
+      line: 0,
+      setting: `docker network create ${flag} ${Name}`,
+      ...networkSettings,
+    }))
+  })
 
 function anyInstance({ prefix }: UnitSpec, options: ParsedFile['options']): ParsedFile | undefined {
   const instance = parseUnitOptions(`${prefix}@instance.service`, options)

@@ -4,7 +4,14 @@
  */
 import { cut, parseCsv, parseInteger } from './docker-values.ts'
 
-export type SecretUse = SecretFile | SecretVariable
+export type SecretUse = SecretFile | SecretVariable | SecretVariables
+
+/** `type=env-file`, which Podman does not have: the secret holds variables, in the format of `EnvironmentFile=`. */
+export interface SecretVariables {
+  readonly kind: 'variables'
+  /** The name of the secret. */
+  readonly name: string
+}
 
 export interface SecretFile {
   readonly kind: 'file'
@@ -36,7 +43,7 @@ const options = ['type', 'target', 'uid', 'gid', 'mode']
 export const isSecretName = (text: string): boolean => /^[a-zA-Z0-9][\w.-]{0,127}$/.test(text)
 
 /**
- * Parses `NAME[,type=mount|env][,target=…][,uid=…][,gid=…][,mode=…]`. If the text is refused, returns the
+ * Parses `NAME[,type=mount|env|env-file][,target=…][,uid=…][,gid=…][,mode=…]`. If the text is refused, returns the
  * reason.
  */
 export function parseSecretUse(text: string): SecretUse | string {
@@ -55,7 +62,11 @@ export function parseSecretUse(text: string): SecretUse | string {
   }
   const type = given.get('type') ?? 'mount'
   if (type === 'env') return toVariable(text, name, given)
-  return type === 'mount' ? toFile(text, name, given) : `${text}: the type must be mount or env`
+  if (type === 'env-file') {
+    return given.size === 1 ? { kind: 'variables', name } : `${text}: env-file has no other options`
+  }
+  if (type === 'mount') return toFile(text, name, given)
+  return `${text}: the type must be mount, env or env-file`
 }
 
 function toVariable(
@@ -99,7 +110,9 @@ export function secretConflicts(uses: readonly SecretUse[]): string[] {
   if (uses.length > secretsPerUnitMax) {
     return [`--secret: a unit can have at most ${secretsPerUnitMax} secrets`]
   }
-  const targets = uses.map((use) => (use.kind === 'file' ? use.path : use.variable))
+  const targets = uses.flatMap((use) =>
+    use.kind === 'variables' ? [] : use.kind === 'file' ? use.path : use.variable,
+  )
   const repeated = targets.find((target, at) => targets.indexOf(target) !== at)
   return repeated === undefined ? [] : [`--secret: two secrets have the target ${repeated}`]
 }

@@ -1,8 +1,9 @@
 /** The parsed content of a unit file. All types are plain data that can be stored as JSON. */
-import type { ContainerSpec } from '../../base/container-spec.ts'
+import type { BlobMount } from '../../base/blobs.ts'
+import type { ContainerSpec, NetworkSpec } from '../../base/container-spec.ts'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import type { PlacementRules } from '../../base/placement-rules.ts'
+import type { PlacementRules, StartCondition } from '../../base/placement-rules.ts'
 import type { Needs } from '../../base/resources.ts'
 import type { Feature } from '../records/features.ts'
 import type { SecretUse } from './secret-uses.ts'
@@ -97,6 +98,8 @@ export interface Step {
   readonly ignoreFailure: boolean
   readonly action:
     | { readonly kind: 'pull'; readonly image: TextTemplate }
+    /** With `ignoreFailure`, an existing network of this name is used even if it has other settings. */
+    | { readonly kind: 'create-network'; readonly network: NetworkSpec }
     | { readonly kind: 'kill'; readonly signal: string }
     /** Undefined: the container's stop timeout, or Docker's default of 10 s. */
     | { readonly kind: 'stop'; readonly graceMs: number | undefined }
@@ -183,9 +186,12 @@ export interface UnitSpec extends ParsedUnitName {
    * machine.
    */
   readonly containerName: string | undefined
-  /** The container names of the `--link` flags. These containers must run on the same machine first. */
+  /**
+   * The container names in `--link` and in `container:NAME`. These containers must run on the same machine first.
+   */
   readonly links: readonly string[]
   readonly dependencies: Dependencies
+  readonly startConditions: readonly StartCondition[]
   /** In order. For a repeated name the later value wins. Environment files override all of these. */
   readonly environment: readonly { readonly name: string; readonly value: TextTemplate }[]
   readonly environmentFiles: readonly EnvironmentFile[]
@@ -195,6 +201,8 @@ export interface UnitSpec extends ParsedUnitName {
   readonly hasMachineVolume?: true
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]
+  /** The digests of the blobs that the unit mounts, and of the blob with its image. */
+  readonly blobs: readonly string[]
   /**
    * Set when an earlier release accepted the file. The unit may then start even if an empty variable makes a
    * flag more permissive than intended. Without this field, such a unit is refused.
@@ -246,6 +254,8 @@ export type ContainerResult =
       readonly pulls: readonly { readonly image: string; readonly ignoreFailure: boolean }[]
       /** The secrets of the cluster that the container gets. The agent adds them to `container`. */
       readonly secrets: readonly SecretUse[]
+      /** The agent unpacks these blobs and adds their mounts to `container`. */
+      readonly blobMounts: readonly BlobMount[]
       /**
        * Values from environment files that may be passwords. Messages must not quote them (`hideValues`).
        * Values in the image's name are left out, because everybody who may list units sees that name.

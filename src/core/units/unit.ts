@@ -1,4 +1,5 @@
 /** Parses a unit file to its `UnitSpec`, or to all reasons for refusing it, with file and line. */
+import { blobOfImage } from '../../base/blobs.ts'
 import { noNeeds } from '../../base/resources.ts'
 import { readPreferences, readNeeds } from './preferences.ts'
 import { phaseOfKey, readCommandLine, readContainerCommand, readSteps } from './commands.ts'
@@ -11,6 +12,8 @@ import { wordBudget } from './budget.ts'
 import { parseUnitName } from './names.ts'
 import { parseOptions } from './options.ts'
 import { readPlacement } from './placement.ts'
+import type { RunLine } from './docker-run.ts'
+import { readGroup, readStartConditions } from './group.ts'
 import { readFencing } from './fencing.ts'
 import {
   nameKeyOfFlag,
@@ -125,6 +128,53 @@ function readSpec(
   file: string,
   diagnostics: Diagnostics,
 ): UnitSpec | undefined {
+  const settings = readSettings(name, options, diagnostics)
+  const container = readContainer(name, options, file, diagnostics)
+  // An empty command takes the place of a faulty one, so that the unit's other commands are checked too.
+  const plan = container ?? { words: [], ignoreFailure: false, file, line: 0 }
+  const check = checkAtSubmit({ ...settings, container: plan })
+  if (container !== undefined) {
+    for (const { line, reason, code } of check.problems) diagnostics.add(line, reason, code)
+  }
+  const run = check.result.ok ? check.result.run : undefined
+  if (run !== undefined) reportRunLine(run, { ...settings, container: plan }, options, diagnostics)
+  const ownContainer = run === undefined ? { isKnown: false } : { isKnown: true, name: run.name }
+  const isTooLong = check.resolver.budget.exceeded !== undefined
+  const steps = isTooLong
+    ? []
+    : readAllSteps(name, options, check.resolver, ownContainer, diagnostics)
+  const killModeLine = service.valuesOfKey(options, 'Service', 'KillMode').at(-1)?.line ?? 0
+  if (settings.killMode === 'none' && !steps.some(({ phase }) => phase === 'stop')) {
+    diagnostics.warn(killModeLine, 'KillMode=none has no effect: the container is stopped anyway')
+    diagnostics.requireFeature('fleetUnits')
+  }
+  const needs = readNeeds(options, run?.needs ?? noNeeds, diagnostics.error)
+  if (container === undefined || run === undefined) return undefined
+  const blobs = [...run.blobMounts.map(({ digest }) => digest), blobOfImage(run.image ?? '') ?? []]
+  if (blobs.flat().length > 0 || steps.some(({ action }) => action.kind === 'create-network')) {
+    diagnostics.requireFeature('projects')
+  }
+  return {
+    ...settings,
+    image: run.image ?? container.words.map(describeTemplate).join(' '),
+    container,
+    pullPolicy: run.pullPolicy,
+    containerName: run.name?.includes(unknownValue) === true ? undefined : run.name,
+    links: run.links,
+    needs,
+    ...(check.hasMachineVolume === true && { hasMachineVolume: true }),
+    secrets: [...new Set(run.secrets.map((use) => use.name))],
+    blobs: [...new Set(blobs.flat())],
+    steps,
+  }
+}
+
+/** Reads everything but the commands. */
+function readSettings(
+  name: ParsedUnitName,
+  options: readonly LocatedOption[],
+  diagnostics: Diagnostics,
+) {
   const report = diagnostics.error
   service.readType(options, diagnostics)
   const environment = service.readEnvironment(options, name, diagnostics)
@@ -132,7 +182,7 @@ function readSpec(
   const timeoutStopMs = service.readTimeout(options, 'TimeoutStopSec', report)
   const fleetOptions = options.filter((option) => option.section === 'X-Fleet')
   const rules = readPlacement(fleetOptions, name, report)
-  const common = {
+  return {
     ...name,
     description: service.readDescription(options, name),
     restart: service.readRestart(options, report),
@@ -144,66 +194,47 @@ function readSpec(
     killMode: service.readKillMode(options, diagnostics),
     remainsAfterExit: service.readRemainAfterExit(options, report),
     dependencies: service.readDependencies(options, name, diagnostics),
+    startConditions: readStartConditions(options, name, report),
     environment,
     environmentFiles,
     placement: {
       ...rules,
       ...readPreferences(options, name, report),
       ...readFencing(options, rules, report),
+      ...readGroup(options, name, rules, report),
     },
   }
-  const container = readContainer(name, options, file, diagnostics)
-  // An empty command takes the place of a faulty one, so that the unit's other commands are checked too.
-  const plan = container ?? { words: [], ignoreFailure: false, file, line: 0 }
-  const check = checkAtSubmit({ ...common, container: plan })
-  if (container !== undefined) {
-    for (const { line, reason, code } of check.problems) diagnostics.add(line, reason, code)
-  }
-  const run = check.result.ok ? check.result.run : undefined
-  for (const reason of [...(run?.errorsIfNew ?? []), ...(run?.unsafeEmptyVariables ?? [])]) {
+}
+
+/** Reports the errors and warnings of a `docker run` line that could be read. */
+function reportRunLine(
+  run: RunLine,
+  { kind, container: plan, placement }: Pick<UnitSpec, 'kind' | 'container' | 'placement'>,
+  options: readonly LocatedOption[],
+  diagnostics: Diagnostics,
+): void {
+  // These errors catch people who expect a shell. In a Compose file, `$(…)` is known to be plain text.
+  const isFromCompose = options.some(({ section }) => section === 'X-Compose')
+  for (const reason of [...(isFromCompose ? [] : run.errorsIfNew), ...run.unsafeEmptyVariables]) {
     diagnostics.errorIfNew(plan.line, reason)
   }
-  for (const text of run?.warnings ?? []) {
+  for (const text of run.warnings) {
     const { line, reason } = nameKeyOfFlag(text, plan)
     diagnostics.warn(line, reason)
   }
-  const links = run?.links ?? []
-  if (run?.hasOldFlags === true || links.length > 0) diagnostics.requireFeature('fleetUnits')
-  if (links.length > 0 && rules.machineOf.length === 0 && !rules.global) {
+  const { links } = run
+  if (run.hasOldFlags || links.length > 0) diagnostics.requireFeature('fleetUnits')
+  const isTogether = placement.machineOf.length > 0 || placement.group !== undefined
+  if (links.length > 0 && !isTogether && !placement.global) {
     diagnostics.warn(
       plan.line,
-      `--link: the unit waits until ${links.join(' and ')} runs on its machine. To place them together, use MachineOf=`,
+      `the unit waits until ${links.join(' and ')} runs on its machine. To place them together, use Group= or MachineOf=`,
     )
   }
-  const secrets = [...new Set(run?.secrets.map((use) => use.name))]
-  if (secrets.length > 0) diagnostics.requireFeature('secrets')
-  if (run?.hasUnknownSecret === true && name.kind !== 'template') {
+  if (run.secrets.length > 0) diagnostics.requireFeature('secrets')
+  if (run.hasUnknownSecret && kind !== 'template') {
     const { line, reason } = nameKeyOfFlag(`--secret: ${unknownSecret}`, plan)
-    report(line, reason)
-  }
-  const ownContainer = run === undefined ? { isKnown: false } : { isKnown: true, name: run.name }
-  const isTooLong = check.resolver.budget.exceeded !== undefined
-  const steps = isTooLong
-    ? []
-    : readAllSteps(name, options, check.resolver, ownContainer, diagnostics)
-  const killModeLine = service.valuesOfKey(options, 'Service', 'KillMode').at(-1)?.line ?? 0
-  if (common.killMode === 'none' && !steps.some(({ phase }) => phase === 'stop')) {
-    diagnostics.warn(killModeLine, 'KillMode=none has no effect: the container is stopped anyway')
-    diagnostics.requireFeature('fleetUnits')
-  }
-  const needs = readNeeds(options, run?.needs ?? noNeeds, report)
-  if (container === undefined || run === undefined) return undefined
-  return {
-    ...common,
-    image: run.image ?? container.words.map(describeTemplate).join(' '),
-    container,
-    pullPolicy: run.pullPolicy,
-    containerName: run.name?.includes(unknownValue) === true ? undefined : run.name,
-    links,
-    needs,
-    ...(check.hasMachineVolume === true && { hasMachineVolume: true }),
-    secrets,
-    steps,
+    diagnostics.error(line, reason)
   }
 }
 

@@ -8,11 +8,13 @@ import type { Fencer } from '../../ports/fencer.ts'
 import type { Host } from '../../ports/host.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
+import type { Networks } from '../../ports/networks.ts'
 import type { SecretFiles } from '../../ports/secret-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { HeartbeatTransport } from './heartbeat.ts'
 import type { DhcpSubnetRecord } from '../../core/records/schemas.ts'
 import type { MachineFacts } from './register.ts'
+import type { AgentBlobs } from './unit-blobs.ts'
 import type { UnitSecretsOptions } from './unit-secrets.ts'
 
 /**
@@ -29,6 +31,8 @@ export interface AgentOptions {
   readonly clusterId: ClusterId
   readonly store: StoreAccess
   readonly containers: Containers
+  readonly networks: Networks
+  readonly blobs: AgentBlobs
   /** The state directory. */
   readonly disk: Disk
   readonly clock: Clock

@@ -51,6 +51,9 @@ import { UnitEvents } from './unit-events.ts'
 import { ExitsWhileEngineDown } from './exits-while-engine-down.ts'
 import { Usage, type UsageContext } from './usage.ts'
 import { ActionRunner } from './action-runner.ts'
+import { UnitBlobs, withBlobImages } from './unit-blobs.ts'
+import { UnitNetworks } from './unit-networks.ts'
+import { UnusedResources } from './unused-resources.ts'
 import { UnitSecrets } from './unit-secrets.ts'
 
 const retryMs = 250
@@ -62,6 +65,13 @@ const runIdBytes = 8
 /** A unit that has ended keeps its container and its state. */
 const toStopped = (unit: DesiredUnit): DesiredUnit =>
   unit.ended === undefined ? { ...unit, desiredState: 'loaded' } : unit
+
+/** What units need on their machine besides containers, images and secrets. */
+interface UnitResources {
+  readonly blobs: UnitBlobs
+  readonly networks: UnitNetworks
+  readonly unused: UnusedResources
+}
 
 export class Agent {
   readonly #options: AgentOptions
@@ -89,6 +99,7 @@ export class Agent {
   readonly #lastOutputLines: LastOutputLines
   readonly #unitEvents: UnitEvents
   readonly #unitSecrets: UnitSecrets
+  readonly #resources: UnitResources
   #actionRunner: ActionRunner | undefined
   #history: ReadonlyMap<UnitName, UnitHistory> = new Map()
   /**
@@ -107,18 +118,11 @@ export class Agent {
   constructor(options: AgentOptions) {
     const containers = countEngineCalls(options.containers, options.metrics)
     this.#options = { ...options, containers }
-    const { machineId, clock, log, store, host } = options
+    const { clock, log, host } = options
     this.#hostFacts = host.facts()
     this.#reportGoneTask = new CoalescedTask(() => this.#reportGoneUnits())
-    this.#placedUnits = new PlacedUnits({
-      machineId,
-      store,
-      clock,
-      log,
-      onChange: () => this.#reconcile('placements'),
-      onListed: () => this.#reportGoneTask.request(),
-      onPlacementRemoved: (unit) => this.#removedPlacements.add(unit),
-    })
+    this.#placedUnits = this.#createPlacedUnits()
+    this.#resources = this.#createResources()
     this.#engineWatch = new EngineWatch({
       containers,
       clock,
@@ -261,6 +265,31 @@ export class Agent {
     return { clusterId, containers, clock, signal, previousRuns, listedContainers }
   }
 
+  #createPlacedUnits(): PlacedUnits {
+    return new PlacedUnits({
+      ...this.#options,
+      onChange: () => {
+        this.#resources.unused.update(this.#placedUnits.specs)
+        this.#reconcile('placements')
+      },
+      onListed: () => this.#reportGoneTask.request(),
+      onPlacementRemoved: (unit) => this.#removedPlacements.add(unit),
+    })
+  }
+
+  #createResources(): UnitResources {
+    const options = {
+      ...this.#options,
+      signal: this.#stop.signal,
+      specs: () => this.#placedUnits.specs,
+      listedContainers: () => this.#engineWatch.containers,
+    }
+    const [blobs, networks] = [new UnitBlobs(options), new UnitNetworks(options)]
+    const removeUnused = async (): Promise<boolean> =>
+      !(await Promise.all([blobs.removeUnused(), networks.removeUnused()])).includes(false)
+    return { blobs, networks, unused: new UnusedResources({ ...options, removeUnused }) }
+  }
+
   #createLastOutputLines(): LastOutputLines {
     return new LastOutputLines({
       ...this.#options,
@@ -291,8 +320,10 @@ export class Agent {
   }
 
   #createImageGc(): ImageGc {
+    const { containers, blobs } = this.#options
     return new ImageGc({
       ...this.#options,
+      containers: withBlobImages(containers, blobs),
       onDiskMeasured: (disk) => this.#machineConditions.updateDisk(disk),
       name: this.#options.facts.name,
       placedUnits: this.#placedUnits,
@@ -401,6 +432,8 @@ export class Agent {
         await this.#volumeGuard.requireVolumes(unit, container)
       },
       secrets: this.#unitSecrets,
+      blobs: this.#resources.blobs,
+      networks: this.#resources.networks,
       refresh: () => this.#engineWatch.refresh(),
       onStartEnded: (action, outcome) => this.#recordStart(action, outcome),
       onImagesPulled: (unit, hash, failure) => {

@@ -20,7 +20,7 @@ import { ceilingPercentMin, imageGcBounds } from '../../core/records/settings.ts
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { ContainerFacts, Containers } from '../../ports/containers.ts'
 import type { Disk } from '../../ports/disk.ts'
-import type { DiskSpace } from '../../ports/images.ts'
+import type { DiskSpace, Images } from '../../ports/images.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
@@ -49,7 +49,7 @@ export interface ImageGcOptions {
   readonly name: string
   readonly host: ContainerContext['host']
   readonly address: ContainerContext['address']
-  readonly containers: Containers
+  readonly containers: Images
   readonly disk: Disk
   readonly store: Pick<StoreAccess, 'range'>
   readonly clock: Clock

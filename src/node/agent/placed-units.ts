@@ -86,6 +86,12 @@ export class PlacedUnits implements RangeCopy {
     return file?.hash === hash ? file.spec : undefined
   }
 
+  /** The files of all placed units. Undefined while they are not all known. */
+  get specs(): readonly UnitSpec[] | undefined {
+    const specs = this.desired?.map(({ name, hash }) => this.specOf(name, hash))
+    return specs?.every((spec) => spec !== undefined) === true ? specs : undefined
+  }
+
   reset(items: readonly KeyValue[], at: Revision): void {
     if (at < this.#newestRevision) {
       this.#options.log.warn('received stale placements; waiting for newer ones', {
@@ -213,4 +219,5 @@ const rulesOf = (spec: UnitSpec): UnitRules => ({
   remainsAfterExit: spec.remainsAfterExit,
   containerName: spec.containerName,
   links: spec.links,
+  startConditions: spec.startConditions,
 })

@@ -20,6 +20,8 @@ import { type Fence, StartNotAllowed } from './fence.ts'
 import { PullQueue } from './pull-queue.ts'
 import { StartTimeout } from './start-timeout.ts'
 import { AdaptiveStartLimit } from './adaptive-start-limit.ts'
+import type { UnitBlobs } from './unit-blobs.ts'
+import type { UnitNetworks } from './unit-networks.ts'
 import type { UnitSecrets } from './unit-secrets.ts'
 import {
   type ContainerContext,
@@ -62,6 +64,8 @@ export interface StartsOptions extends ContainerContext {
     signal: AbortSignal,
   ) => Promise<void>
   readonly secrets: Pick<UnitSecrets, 'addTo' | 'findProblem' | 'hide'>
+  readonly blobs: Pick<UnitBlobs, 'addTo' | 'unpack'>
+  readonly networks: Pick<UnitNetworks, 'create'>
   /**
    * True while a container on this machine is being stopped. It may still hold a port or memory that is
    * already assigned to another unit.
@@ -143,9 +147,11 @@ export class Starts {
         resolveContainer(this.#options, spec),
         signal,
       )
-      // The old container must not be stopped for a new one that has to wait for a secret.
-      const finding = this.#options.secrets.findProblem(spec.name, ready.secrets)
-      const problem = await rejectOnAbort(finding, signal)
+      // The old container must not be stopped for a new one that has to wait for a secret or for its files.
+      const { secrets, blobs } = this.#options
+      const problem =
+        (await rejectOnAbort(secrets.findProblem(spec.name, ready.secrets), signal)) ??
+        (await rejectOnAbort(blobs.unpack(ready.blobMounts), signal))
       if (problem !== undefined) return { kind: 'failed', message: problem }
       await this.#pullBeforeStart({ container, ...ready }, context)
       const image = container.Image
@@ -241,7 +247,8 @@ export class Starts {
     await this.#prepare(ready.container, attempt)
     await rejectOnAbort(this.#options.requireStartAllowed(action.unit, ready.container), signal)
     if (!attempt.areImagesPulled) await this.#pullBeforeStart(ready, attempt)
-    const container = await this.#addSecrets(ready, attempt)
+    const container = await this.#addFiles(ready, attempt)
+    await rejectOnAbort(this.#options.networks.create(spec), signal)
     if (await this.#createAndStart({ ...ready, container }, attempt)) return
     await this.#pull(ready.container.Image, attempt)
     if (await this.#createAndStart({ ...ready, container }, attempt)) return
@@ -265,15 +272,17 @@ export class Starts {
     timeout.resume()
   }
 
-  /** Pauses the unit's time limit meanwhile, as `#prepare` does. */
-  async #addSecrets(
-    { container, secrets }: ReadyContainer,
+  /** Adds the secrets and the blobs. Pauses the unit's time limit meanwhile, as `#prepare` does. */
+  async #addFiles(
+    { container, secrets, blobMounts }: ReadyContainer,
     { action: { unit }, timeout, signal, report }: Attempt,
   ): Promise<ContainerSpec> {
     timeout.pause()
     const reportPreparing = (message: string): void => report('preparing', message)
     const unitSecrets = { unit, uses: secrets }
-    const adding = this.#options.secrets.addTo(container, unitSecrets, reportPreparing, signal)
+    const adding = this.#options.secrets
+      .addTo(container, unitSecrets, reportPreparing, signal)
+      .then((each) => this.#options.blobs.addTo(each, blobMounts, reportPreparing, signal))
     const complete = await rejectOnAbort(adding, signal)
     timeout.resume()
     return complete

@@ -8,6 +8,7 @@ import type { ClusterId, MachineId } from '../../base/ids.ts'
 import { writeLabels } from '../../core/reconcile/labels.ts'
 import type { Action } from '../../core/reconcile/types.ts'
 import { containerFor } from '../../core/units/container.ts'
+import { containerInMode } from '../../core/units/docker-setters.ts'
 import { environmentFileBytesMax } from '../../core/units/environment.ts'
 import { hideValues } from '../../core/units/hidden-values.ts'
 import type { ContainerResult, UnitSpec } from '../../core/units/types.ts'
@@ -41,7 +42,7 @@ export async function containerForStart(
   start: Extract<Action, { kind: 'start' }>,
 ): Promise<ReadyContainer> {
   const ready = await resolveContainer(context, spec)
-  const container = withLinks(ready, context.engineContainerName)
+  const container = withSharedNamespaces(withLinks(ready, context.engineContainerName), context)
   return { ...ready, container: withAgentValues({ ...ready, container }, context, spec, start) }
 }
 
@@ -63,6 +64,23 @@ function withLinks(
     throw new JangadaError('JGD_UNIT_UNSUPPORTED', hideValues(reason, hiddenValues))
   })
   return { ...container, HostConfig: { ...container.HostConfig, Links: links } }
+}
+
+/** Replaces the names in `container:NAME`, as `withLinks` does in links. */
+function withSharedNamespaces(
+  container: ContainerSpec,
+  { engineContainerName }: ContainerContext,
+): ContainerSpec {
+  const modes = (['NetworkMode', 'PidMode', 'IpcMode'] as const).flatMap((field) => {
+    const name = containerInMode(container.HostConfig?.[field])
+    if (name === undefined) return []
+    const engineName = engineContainerName(name)
+    if (engineName !== undefined) return [[field, `container:${engineName}`] as const]
+    const reason = `no unit on this machine runs a container named ${name}`
+    throw new JangadaError('JGD_UNIT_UNSUPPORTED', reason)
+  })
+  if (modes.length === 0) return container
+  return { ...container, HostConfig: { ...container.HostConfig, ...Object.fromEntries(modes) } }
 }
 
 /** Rejects with JGD_UNIT_UNSUPPORTED and the reasons when the unit cannot start on this machine. */

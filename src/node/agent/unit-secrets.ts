@@ -7,6 +7,7 @@ import { fromUtf8 } from '../../base/bytes.ts'
 import type { ContainerSpec, Mount } from '../../base/container-spec.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
+import { parseEnvironmentFile } from '../../core/units/environment.ts'
 import { hideSecrets } from '../../core/units/hidden-values.ts'
 import type { SecretUse } from '../../core/units/secret-uses.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -112,7 +113,11 @@ export class UnitSecrets {
   /** Hides the unit's secrets in a text that other machines and users will read. */
   hide(unit: string, text: string): string {
     const values = this.#lastValues.get(unit)
-    return values === undefined ? text : hideSecrets(text, [...values.values()].map(fromUtf8))
+    if (values === undefined) return text
+    const secrets = [...values.values()].map(fromUtf8)
+    // A secret may be an environment file, and a program prints single values of it.
+    const variables = secrets.flatMap(parseEnvironmentFile).map(([, value]) => value)
+    return hideSecrets(text, [...secrets, ...variables])
   }
 
   async #open(unit: UnitName, uses: readonly SecretUse[]): Promise<Values> {
@@ -153,7 +158,7 @@ export class UnitSecrets {
   #write(unit: UnitName, uses: readonly SecretUse[], values: Values): Promise<string> {
     const valueFiles = [...values].map(([name, bytes]) => ({ ...rootOnly, name, bytes }))
     const mountedFiles = uses.flatMap((use, at): SecretFile[] => {
-      if (use.kind === 'variable') return []
+      if (use.kind !== 'file') return []
       const { uid, gid, mode } = use
       return [{ name: fileNameOf(use, at), bytes: valueOf(values, use), uid, gid, mode }]
     })
@@ -210,7 +215,10 @@ function withSecrets(
   const variables = new Map<string, string>()
   for (const [at, use] of uses.entries()) {
     if (use.kind === 'variable') variables.set(use.variable, textOf(values, use))
-    else {
+    else if (use.kind === 'variables') {
+      for (const [name, value] of parseEnvironmentFile(textOf(values, use)))
+        variables.set(name, value)
+    } else {
       const Source = `${directory}/${fileNameOf(use, at)}`
       mounts.push({ Type: 'bind', Source, Target: use.path, ReadOnly: true })
     }

@@ -19,6 +19,8 @@ import { leaveRoutes } from './machines/leave.ts'
 import { machineRoutes } from './machines/machines.ts'
 import { memberRoutes } from './members/members.ts'
 import { planRoutes } from './units/plan.ts'
+import { blobRoutes } from './projects/blobs.ts'
+import { projectRoutes } from './projects/projects.ts'
 import { powerRoutes } from './machines/power.ts'
 import { quorumRoutes } from './members/quorum.ts'
 import { rebalanceRoutes } from './units/rebalance.ts'
@@ -78,6 +80,8 @@ const mainRoutes = [
   unitRoutes,
   unitWriteRoutes,
   planRoutes,
+  projectRoutes,
+  blobRoutes,
   logRoutes,
   execRoutes,
   tokenRoutes,

@@ -16,6 +16,8 @@ import type { UnitUsage } from '../agent/usage.ts'
 import type { StoredImage } from '../assets/assets.ts'
 import type { AuditEntry, AuditQuery } from '../audit/audit-entry.ts'
 import type { AuditLog } from '../audit/audit-log.ts'
+import type { Blobs } from '../blobs/blobs.ts'
+import type { Builds } from '../blobs/builds.ts'
 import type { QuorumReport } from '../leader/quorum-report.ts'
 import type { BootsOfNode } from '../boot/boots-call.ts'
 import type { BootRoutes } from '../boot/http.ts'
@@ -24,6 +26,7 @@ import type { RotationOutcome } from '../enrol/rotate-ca.ts'
 import type { EnrolAnswer, EnrolRequest, RenewRequest } from '../enrol/messages.ts'
 import type { UserCertificateRequest } from '../enrol/users.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
+import type { SecretComparison } from '../secrets/secrets.ts'
 import type { Forwarding } from './route.ts'
 
 export interface ApiContext {
@@ -102,6 +105,11 @@ export interface ApiContext {
    * sleeping machine is on another link. Rejects with JGD_MACHINE_UNREACHABLE.
    */
   readonly wakeFrom: (machine: MachineId, request: WakeRequest) => Promise<readonly string[]>
+  /** Whether a secret of a project has this value. Only a voter can tell, so this may reject with JGD_UNREACHABLE. */
+  readonly secretMatches: (request: SecretComparison) => Promise<boolean>
+  /** The files and images of projects. Absent only in tests. */
+  readonly blobs?: Pick<Blobs, 'exists' | 'receive' | 'replicate'>
+  readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: Program
   /** Present on a node with a boot link. */

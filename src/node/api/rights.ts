@@ -16,6 +16,7 @@ import {
   type TokenLimits,
 } from '../../core/trust/token-limits.ts'
 import {
+  namedNetworks,
   namedVolumes,
   type ParsedFile,
   type PrivilegedSetting,
@@ -92,6 +93,8 @@ export function requireMaySubmit(rights: Rights, parsed: ParsedFile, fileName: s
     rules: spec.placement,
     before: spec.dependencies.before,
     volumes: namedVolumes(parsed),
+    networks: namedNetworks(parsed),
+    blobs: spec.blobs,
   })
   if (problem !== undefined) throw forbiddenError(problem)
 }

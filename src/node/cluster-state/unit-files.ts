@@ -28,6 +28,8 @@ export interface UnitFile {
   readonly hasMachineVolume?: true
   /** The names of the secrets that the unit uses. */
   readonly secrets: readonly string[]
+  /** The digests of the blobs that the unit uses. */
+  readonly blobs: readonly string[]
   /** Undefined for a file that this binary does not understand. */
   readonly rules: PlacementRules | undefined
 }
@@ -52,10 +54,11 @@ export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
 function parseFile(name: string, text: string): UnitFile {
   const parsed = parseUnit(name, text)
   if (!parsed.ok) {
-    return { description: '', isGlobal: false, needs: noNeeds, secrets: [], rules: undefined }
+    const uses = { needs: noNeeds, secrets: [], blobs: [] }
+    return { description: '', isGlobal: false, ...uses, rules: undefined }
   }
-  const { description, needs, secrets, placement, hasMachineVolume } = parsed.spec
-  const file = { description, isGlobal: placement.global, needs, secrets, rules: placement }
+  const { description, needs, secrets, blobs, placement, hasMachineVolume } = parsed.spec
+  const file = { description, isGlobal: placement.global, needs, secrets, blobs, rules: placement }
   return hasMachineVolume ? { ...file, hasMachineVolume } : file
 }
 

@@ -1,11 +1,12 @@
-/** The call with which a machine asks the voters for a secret. */
+/** The calls with which a machine asks the voters for a secret, or about one. */
 import * as Type from 'typebox'
+import { fromBase64, toBase64 } from '../../base/bytes.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { checker } from '../replica/wire-schemas.ts'
-import type { CallMethods } from '../wire/calls.ts'
+import type { CallContext, CallMethods } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
-import { openSecret, type SecretRequest } from './secrets.ts'
+import { compareSecret, openSecret, type SecretComparison, type SecretRequest } from './secrets.ts'
 
 const callTimeoutMs = 2000
 /**
@@ -14,14 +15,25 @@ const callTimeoutMs = 2000
  */
 const name = Type.String({ pattern: '^[^/\\0]{1,256}$' })
 const checkRequest = checker(Type.Object({ unit: name, name }))
+const checkComparison = checker(Type.Object({ name, value: Type.String() }))
 
 /** `context` is called for each request, because the context is created after these methods. */
 export const secretMethods = (context: () => EnrolContext): CallMethods => ({
-  calls: new Map([
+  calls: new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
     [
       'secret.open',
       // The connection has verified the peer. The request contains no machine id that could be false.
       (body, { peer }) => openSecret(context(), peer.machineId, checkRequest(body)),
+    ],
+    [
+      'secret.compare',
+      (body) => {
+        const request = checkComparison(body)
+        return compareSecret(context(), {
+          ...request,
+          value: fromBase64(request.value) ?? new Uint8Array(),
+        })
+      },
     ],
   ]),
   streamingCalls: new Map(),
@@ -31,32 +43,52 @@ export const secretMethods = (context: () => EnrolContext): CallMethods => ({
 export const isSecretRefusal = (error: unknown): error is JangadaError =>
   isJangadaError(error, 'JGD_FORBIDDEN') || isJangadaError(error, 'JGD_NOT_FOUND')
 
+interface Voters {
+  readonly enrol: EnrolContext
+  /** The ids of the machines that have a Raft member, which may be a voter or a learner. */
+  readonly members: readonly string[]
+  readonly connections: Pick<PeerConnections, 'callStreamTo'>
+}
+
+/** Asks the voters for a secret. Rejects like `askVoters`. */
+export async function askForSecret(voters: Voters, request: SecretRequest): Promise<Uint8Array> {
+  const { enrol } = voters
+  const answer = await askVoters(voters, 'secret.open', request, () =>
+    openSecret(enrol, enrol.machineId, request),
+  )
+  if (answer instanceof Uint8Array) return answer
+  throw new JangadaError('JGD_INTERNAL', 'a voter sent no secret')
+}
+
+/** Asks the voters whether a secret of a project has this value. Rejects like `askVoters`. */
+export async function askWhetherSecretMatches(
+  voters: Voters,
+  request: SecretComparison,
+): Promise<boolean> {
+  const body = { name: request.name, value: toBase64(request.value) }
+  return (
+    (await askVoters(voters, 'secret.compare', body, () =>
+      compareSecret(voters.enrol, request),
+    )) === true
+  )
+}
+
 /**
- * Asks the machines in `members` for a secret, this machine first. Those that are voters can decrypt it.
- * Rejects with the refusal of the first voter that answers, or with the last error when none does.
+ * Asks the machines in `members`, this machine first. Those that are voters can decrypt secrets. Rejects with the
+ * refusal of the first voter that answers, or with the last error when none does.
  */
-export async function askForSecret(
-  {
-    enrol,
-    members,
-    connections,
-  }: {
-    readonly enrol: EnrolContext
-    /** The ids of the machines that have a Raft member, which may be a voter or a learner. */
-    readonly members: readonly string[]
-    readonly connections: Pick<PeerConnections, 'callStreamTo'>
-  },
-  request: SecretRequest,
-): Promise<Uint8Array> {
+async function askVoters(
+  { enrol, members, connections }: Voters,
+  method: string,
+  body: unknown,
+  answerHere: () => Promise<unknown>,
+): Promise<unknown> {
   let lastError: unknown = new JangadaError('JGD_UNREACHABLE', 'this machine knows no member')
   const isOwn = (machine: string): boolean => machine === enrol.machineId
   for (const machine of members.toSorted((a, b) => Number(isOwn(b)) - Number(isOwn(a)))) {
     try {
-      if (isOwn(machine)) return await openSecret(enrol, machine, request)
-      const calls = await connections.callStreamTo(machine)
-      const answer = await calls.call('secret.open', request, callTimeoutMs)
-      if (answer instanceof Uint8Array) return answer
-      lastError = new JangadaError('JGD_INTERNAL', 'a voter sent no secret')
+      if (isOwn(machine)) return await answerHere()
+      return await (await connections.callStreamTo(machine)).call(method, body, callTimeoutMs)
     } catch (error) {
       if (isSecretRefusal(error)) throw error
       lastError = error

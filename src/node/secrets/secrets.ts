@@ -2,7 +2,7 @@
  * Secrets that unit files reference by name. Each is encrypted for the CA's key, which every voter holds. So
  * any node can store a secret, and a voter decrypts it for a machine that runs a unit with this secret.
  */
-import { concat, fromBase64, fromUtf8, toBase64, utf8 } from '../../base/bytes.ts'
+import { bytesEqual, concat, fromBase64, fromUtf8, toBase64, utf8 } from '../../base/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { placements, secrets, units } from '../../core/records/keyspace.ts'
 import type { CaCertificateRecord, SecretRecord } from '../../core/records/schemas.ts'
@@ -32,13 +32,15 @@ export interface SecretChange {
    * secret.
    */
   readonly units: readonly string[] | undefined
+  /** The project that stores the secret. Without it, the secret no longer belongs to a project. */
+  readonly project?: string
 }
 
 /** Rejects with JGD_NOT_FOUND for a new secret without a value, and with JGD_TOO_MANY. */
 export async function saveSecret(
   context: Context,
   name: string,
-  { value, units: allowedUnits }: SecretChange,
+  { value, units: allowedUnits, project }: SecretChange,
 ): Promise<SecretRecord> {
   const { store, clock } = context
   return decideAndCommit(store, async () => {
@@ -55,6 +57,7 @@ export async function saveSecret(
       sealed,
       changedMs: newSealed === undefined ? (found?.value.changedMs ?? 0) : clock.wallMs(),
       ...(patterns && { units: [...patterns] }),
+      ...(project !== undefined && { project }),
     }
     const message =
       newSealed === undefined
@@ -115,13 +118,40 @@ export async function openSecret(
     record,
   })
   if (refusal !== undefined) throw refusal
-  const box = fromBase64(record?.sealed ?? '')
-  const plain = box && (await keys.decrypt(box))
-  const value = plain && valueFor(name, plain)
+  const value = record && (await decrypt(keys, { ...record, name }))
   if (value !== undefined) return value
   throw new JangadaError('JGD_NOT_FOUND', `the secret ${name} cannot be decrypted`, {
     hint: `store it again: jangada secret set ${name}`,
   })
+}
+
+export interface SecretComparison {
+  readonly name: string
+  readonly value: Uint8Array
+}
+
+/**
+ * Whether a secret of a project has this value. False for all other secrets, so that nobody can guess them in this
+ * way. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's key.
+ */
+export async function compareSecret(
+  { store, clusterKeys: keys }: Pick<EnrolContext, 'store' | 'clusterKeys'>,
+  { name, value }: SecretComparison,
+): Promise<boolean> {
+  await keys.requireCa()
+  const record = (await readRecord(store, secrets, name))?.value
+  const stored =
+    record?.project === undefined ? undefined : await decrypt(keys, { ...record, name })
+  return stored !== undefined && bytesEqual(stored, value)
+}
+
+async function decrypt(
+  keys: EnrolContext['clusterKeys'],
+  { name, sealed }: SecretRecord,
+): Promise<Uint8Array | undefined> {
+  const box = fromBase64(sealed)
+  const plain = box && (await keys.decrypt(box))
+  return plain && valueFor(name, plain)
 }
 
 /**

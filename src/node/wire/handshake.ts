@@ -61,9 +61,7 @@ function waitForHello(
       stream.close()
       reject(new StreamError(reason, message))
     }
-    const timer = clock.after(rules.timeoutMs, () =>
-      fail('slow', 'the peer sent no hello in time'),
-    )
+    const timer = clock.after(rules.timeoutMs, () => fail('slow', 'the peer sent no hello in time'))
     const handleFrames = (frames: readonly Frame[]): void => {
       const [first, ...later] = frames
       if (first === undefined) return

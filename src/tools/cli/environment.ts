@@ -6,6 +6,7 @@ import type { ImageManifest } from '../../base/image-manifest.ts'
 import type { InitConfig, JoinConfig, MachineConfig, Ports, UpConfig } from '../../daemon/config.ts'
 import type { JoinProgress } from '../../daemon/membership.ts'
 import type { ImageRow } from '../../node/api/answers.ts'
+import type { ProjectFiles } from '../../ports/blobs.ts'
 import type { HttpClient, NodeTarget } from '../../ports/http-client.ts'
 import type { Terminal } from '../../ports/terminal.ts'
 import type { RecoveryPlan } from '../offline/recover.ts'
@@ -60,6 +61,8 @@ export interface CliEnvironment {
   ) => Promise<{ readonly privateKeyPem: string; readonly csrPem: string }>
   /** Rejects when the file cannot be read. */
   readonly openFile: (path: string) => Promise<CliFile>
+  /** The files and variables that Compose files refer to. */
+  readonly projectFiles: () => Promise<ProjectFiles>
   readonly monotonicMs: () => number
   readonly wallMs: () => number
   readonly sleep: (ms: number) => Promise<void>

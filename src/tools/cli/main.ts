@@ -3,6 +3,7 @@ import yargs, { type Argv } from 'yargs'
 import { errorCodes, isJangadaError, type JangadaError } from '../../base/errors.ts'
 import { type CommandContext, globalOptions, usageError } from './command.ts'
 import { commands } from './commands.ts'
+import { normalizeComposeArguments } from './compose/compose.ts'
 import { documentedRemedy } from './docs.ts'
 import { type CliEnvironment, interruptedCode } from './environment.ts'
 import { type CommandOutput, filterOutput } from './output-filter.ts'
@@ -88,7 +89,7 @@ export async function runCli(
   let output = ''
   try {
     await createParser(environment).parseAsync(
-      isHelp ? [...rest, '--help'] : [...argv],
+      isHelp ? [...rest, '--help'] : [...normalizeComposeArguments(argv)],
       context,
       (_error: unknown, _args: unknown, text: string) => {
         output = text

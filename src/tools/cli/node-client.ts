@@ -59,9 +59,13 @@ export class NodeClient {
     return this.#read<T>(await this.#request({ method, path, body }))
   }
 
-  /** Resolves with the answer's bytes as a stream. */
-  async stream(path: string): Promise<AsyncIterable<Uint8Array>> {
-    const response = await this.#request({ method: 'GET', path })
+  /** Resolves with the answer's bytes as a stream. With `value`, the request is a POST. */
+  async stream(path: string, value?: unknown): Promise<AsyncIterable<Uint8Array>> {
+    const response = await this.#request(
+      value === undefined
+        ? { method: 'GET', path }
+        : { method: 'POST', path, body: { kind: 'json', value } },
+    )
     if (response.status >= 400) await this.#read(response)
     return response.chunks
   }

@@ -32,6 +32,7 @@ const rulesArbitrary = fc.record({
   fencingGraceMs: fc.constant(0),
   minAvailable: fc.constantFrom(0, 0, 1, 2),
   maxPerMachine: fc.constant(undefined),
+  group: fc.constant(undefined),
 })
 
 const snapshotArbitrary = fc.record({

@@ -16,6 +16,8 @@ const unit = (changes: object = {}) => ({
   rules: { ...defaultPlacementRules, ...changes },
   before: [],
   volumes: [],
+  networks: [],
+  blobs: [],
 })
 
 t.test('a pattern without a wildcard at its end is the name of a service', async (t) => {

@@ -23,6 +23,7 @@ import { SimulatedEngine } from '../../sim/engine.ts'
 import { seededEntropy } from '../../sim/entropy.ts'
 import { SimulatedFencer } from '../../sim/fencer.ts'
 import { SimulatedSecretFiles } from '../../sim/secret-files.ts'
+import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
 import { LocalStore } from '../../support/local-store.ts'
 
 export const ownId = machineId('1'.repeat(32))
@@ -67,6 +68,7 @@ export class AgentFixture {
   readonly reservedPorts: number[] = []
   /** While true, every access to the disk of the container engine hangs. */
   engineDiskHangs = false
+  readonly networks = new SimulatedNetworks()
   readonly secretFiles = new SimulatedSecretFiles()
   /** A voter's answer to a request for a secret. */
   openSecret: AgentOptions['openSecret'] = () =>
@@ -91,6 +93,8 @@ export class AgentFixture {
   makeAgent(): Agent {
     const clock = new SimulatedClock(this.time, this.random.fork())
     return new Agent({
+      networks: this.networks,
+      blobs: noBlobs,
       machineId: ownId,
       clusterId: cluster,
       store: this.store,

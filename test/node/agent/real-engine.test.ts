@@ -20,6 +20,7 @@ import { until } from '../../../src/tools/rack/until.ts'
 import { noMetrics } from '../../sim/logs-and-metrics.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { SimulatedDisk } from '../../sim/disk.ts'
+import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
 import { rackDependencies } from '../../tools/rack/dependencies.ts'
 
 t.setTimeout(120_000)
@@ -34,6 +35,8 @@ const secrets = new Map<string, string>()
 
 const makeAgent = (): Agent =>
   new Agent({
+    networks: new SimulatedNetworks(),
+    blobs: noBlobs,
     machineId: ownId,
     clusterId: clusterId('c'.repeat(32)),
     store,

@@ -20,6 +20,7 @@ import type { ApiContext } from '../../../src/node/api/context.ts'
 import type { ApiClient, ApiListener } from '../../../src/node/api/route.ts'
 import { AuditLog } from '../../../src/node/audit/audit-log.ts'
 import { createCluster, type InitOutcome } from '../../../src/node/enrol/init.ts'
+import { compareSecret } from '../../../src/node/secrets/secrets.ts'
 import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
 import { issueUserCertificate, type UserCertificateRequest } from '../../../src/node/enrol/users.ts'
 import { nodeCrypto } from '../../../src/platform/crypto.ts'
@@ -122,6 +123,7 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
     },
     renew: async (peer) => ({ certificatePem: `for ${peer.machineId}` }),
     issueUserCertificate: (request) => issueForUser(store, init, request),
+    secretMatches: (request) => compareAsVoter(store, init, request),
     transferLeader: async () => undefined,
     quorum: async () => {
       throw new JangadaError('JGD_NO_QUORUM', 'there is no leader')
@@ -137,6 +139,16 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
   }
   const api = createApi(context)
   return { store, init, context, api, ask: requestFunction(api) }
+}
+
+async function compareAsVoter(
+  store: LocalStore,
+  init: Node['init'],
+  request: Parameters<typeof compareSecret>[1],
+): ReturnType<typeof compareSecret> {
+  const key = await crypto.importKey(init.files.privateKeyPem)
+  const clusterKeys = new ClusterKeys({ machineId: ids.n1, key, store, crypto })
+  return compareSecret({ store, clusterKeys }, request)
 }
 
 /** Issues the certificate as a voter does, with the CA's key. */

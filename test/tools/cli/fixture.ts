@@ -131,6 +131,7 @@ const testEnvironment = (
     return { privateKeyPem: key.privateKeyPem, csrPem: await crypto.createCsr(key, name) }
   },
   openFile: notAvailable,
+  projectFiles: notAvailable,
   readImageManifest: async () => undefined,
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),

@@ -11,7 +11,7 @@ import type { SchedulerLeavingUnit, SchedulerUnit } from '../types.ts'
 import type { Constraint } from './constraint.ts'
 import { victimsOf } from './replaces.ts'
 
-type CapacityObstacle =
+export type CapacityObstacle =
   /**
    * `stopping`: whether the unit `by` was taken off the machine, and only its container still has to exit.
    */

@@ -15,6 +15,7 @@ import { crashLoop } from './crash-loop.ts'
 import { drain } from './drain.ts'
 import { engineReady } from './engine-ready.ts'
 import { fencing } from './fencing.ts'
+import { groupConstraint } from './group.ts'
 import { machineId } from './machine-id.ts'
 import { machineLost } from './machine-lost.ts'
 import { machineMetadata } from './machine-metadata.ts'
@@ -38,6 +39,8 @@ const constraints = {
   readonlyFilesystem,
   volumes,
   fencing,
+  // A unit that pauses after a crash loop does not keep the other units of its group waiting.
+  group: groupConstraint([machineId, machineMetadata, conflicts, maxPerMachine, volumes, fencing]),
   // Last: capacity is the obstacle only if the machine meets all other rules. Preemption relies on this.
   capacity,
 }

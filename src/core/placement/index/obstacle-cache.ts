@@ -128,7 +128,7 @@ export class ObstacleCache {
   }
 
   /**
-   * `requested`: the machines that the unit's `MachineID=` or `MachineOf=` allows. All others refuse the
+   * `requested`: the machines that the unit's `MachineID=`, `MachineOf=` or `Group=` allows. All others refuse the
    * unit because of this key or `MachineMetadata=`.
    */
   #countsOfRequested(unit: SchedulerUnit, requested: readonly MachineState[]): ObstacleCounts {
@@ -147,7 +147,7 @@ export class ObstacleCache {
       ).length
       const allowed = table.readyCount(eligible) - eligibleCount
       count('metadata', others - allowed)
-      count('peerElsewhere', allowed)
+      count(unit.rules.group === undefined ? 'peerElsewhere' : 'groupElsewhere', allowed)
     }
     return counts
   }
@@ -239,8 +239,15 @@ export class ObstacleCache {
     return cached
   }
 
-  /** Returns the same key for units with the same rules and needs. */
+  /** Returns the same key for units with the same rules and needs. The result for a group depends on all its units. */
   #keyOf(unit: SchedulerUnit): string {
+    const { group } = unit.rules
+    if (group === undefined) return this.#keyOfOne(unit)
+    const members = this.#cluster.groups.membersOf(group)
+    return [unit.name, ...members.map((each) => `${each.name} ${this.#keyOfOne(each)}`)].join('\n')
+  }
+
+  #keyOfOne(unit: SchedulerUnit): string {
     const { patterns, replacements } = this.#cluster
     const cachedKey = this.#keys.get(unit)
     let text = cachedKey?.text

@@ -64,7 +64,7 @@ interface ExecRequest {
 }
 
 /** Runs the command and resolves with its exit code. */
-async function runInContainer(args: GlobalArguments, request: ExecRequest): Promise<number> {
+export async function runInContainer(args: GlobalArguments, request: ExecRequest): Promise<number> {
   const { environment, json } = args
   const { unit, machine, hasTerminal } = request
   const { terminal, signal } = environment

@@ -6,7 +6,7 @@ import { printJson } from '../output.ts'
 import { resolveUnits, unitsPositional } from './unit-names.ts'
 import { UnitRuns } from './unit-runs.ts'
 
-const linesMax = 10_000
+export const linesMax = 10_000
 /** The longest unfinished line that is kept, in UTF-16 units. A longer line is printed in pieces. */
 const lineLengthMax = 1024 * 1024
 
@@ -78,8 +78,10 @@ interface LogsRequest extends Pick<GlobalArguments, 'environment' | 'json'> {
   readonly isOneOfSeveral: boolean
 }
 
+type OutputRequest = Omit<LogsRequest, 'json' | 'isOneOfSeveral'>
+
 function openOutput(
-  { node, follow, previous, machine }: LogsRequest,
+  { node, follow, previous, machine }: OutputRequest,
   unit: string,
   lines: number,
 ): Promise<AsyncIterable<Uint8Array>> {
@@ -118,19 +120,35 @@ async function printOutputs(
 
 /** Follows a unit from run to run. With several units, each line begins with the name of its unit. */
 async function followUnit(request: LogsRequest, unit: string): Promise<void> {
-  const { node, environment, json, machine, isOneOfSeveral } = request
-  const runs = new UnitRuns(node, environment, unit, machine)
-  await runs.rememberContainer()
-  for (let lines: number | undefined = request.lines; lines !== undefined;) {
-    const chunks = await openOutput(request, unit, lines)
-    if (json || isOneOfSeveral) {
-      for await (const line of splitLines(chunks)) {
-        const printed = json ? JSON.stringify({ unit, line }) : `${unit}: ${line}`
-        await environment.stdoutBytes(utf8(`${printed}\n`))
-      }
-    } else for await (const chunk of chunks) await environment.stdoutBytes(chunk)
-    lines = await runs.next(linesMax)
+  const { environment, json, isOneOfSeveral } = request
+  if (json || isOneOfSeveral) {
+    for await (const line of outputLines(request, unit)) {
+      const printed = json ? JSON.stringify({ unit, line }) : `${unit}: ${line}`
+      await environment.stdoutBytes(utf8(`${printed}\n`))
+    }
+    return
   }
+  for await (const chunks of outputOfRuns(request, unit)) {
+    for await (const chunk of chunks) await environment.stdoutBytes(chunk)
+  }
+}
+
+/** Yields the output of the unit's current run, and with `follow` that of each later run. */
+async function* outputOfRuns(
+  request: OutputRequest,
+  unit: string,
+): AsyncGenerator<AsyncIterable<Uint8Array>> {
+  const { node, environment, machine, follow } = request
+  const runs = follow ? new UnitRuns(node, environment, unit, machine) : undefined
+  await runs?.rememberContainer()
+  for (let lines: number | undefined = request.lines; lines !== undefined;) {
+    yield await openOutput(request, unit, lines)
+    lines = await runs?.next(linesMax)
+  }
+}
+
+export async function* outputLines(request: OutputRequest, unit: string): AsyncGenerator<string> {
+  for await (const chunks of outputOfRuns(request, unit)) yield* splitLines(chunks)
 }
 
 async function* decode(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
@@ -140,7 +158,7 @@ async function* decode(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string
 }
 
 /** Yields each line without its line end, as soon as the line is complete. */
-async function* splitLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
+export async function* splitLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
   let rest = ''
   for await (const part of decode(chunks)) {
     const lines = (rest + part).split('\n')

@@ -1,5 +1,5 @@
 /**
- * Groups units by what a plan has to do with them, so that each step of the plan checks only the units that
+ * Sorts units into sets by what a plan has to do with them, so that each step of the plan checks only the units that
  * it concerns. A unit is *wanted* when it should be on a machine.
  */
 import { WaitingUnits } from '../order.ts'
@@ -16,7 +16,7 @@ const flags = {
 } as const
 const sets = ['globals', 'onSeveralMachines', 'unwanted', 'withMinAvailable'] as const
 
-export class UnitGroups {
+export class UnitSets {
   /**
    * Wanted units, not global, without a ready machine where they can stay. Units that have ended are not
    * included.

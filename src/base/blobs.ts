@@ -1,0 +1,65 @@
+/**
+ * A blob is a tar archive that the cluster stores by its SHA-256: files that a container mounts, or an image that the
+ * cluster has built. This file has the forms in which unit files refer to blobs.
+ */
+
+/** `--mount type=blob,source=DIGEST,target=PATH[,readonly]` */
+export interface BlobMount {
+  /** 64 lower-case hex digits. */
+  readonly digest: string
+  /** The absolute path in the container. */
+  readonly target: string
+  readonly isReadOnly: boolean
+}
+
+/** No registry has a name that ends in `.invalid` (RFC 6761), so no engine can pull another image in its place. */
+const blobRegistry = 'blob.jangada.invalid'
+
+/** The name of the image in the blob `digest`. `name` is for people only. */
+export const blobImageName = (name: string, digest: string): string =>
+  `${blobRegistry}/${name}:${digest}`
+
+/** The digest of the blob that holds the image. Undefined for an image of a registry. */
+export const blobOfImage = (image: string): string | undefined =>
+  image.startsWith(`${blobRegistry}/`) ? /:([0-9a-f]{64})$/.exec(image)?.[1] : undefined
+
+/** The owner and the permissions of a file. */
+export interface FileAccess {
+  readonly mode: number
+  readonly uid: number
+  readonly gid: number
+}
+
+/** What a client packs into a blob. */
+export type BlobSource =
+  /** A file or directory for a mount. Without `access`, each file keeps its own. */
+  | {
+      readonly kind: 'path'
+      readonly origin: string
+      readonly path: string
+      readonly access?: FileAccess
+    }
+  | {
+      readonly kind: 'text'
+      readonly origin: string
+      readonly text: string
+      readonly access: FileAccess
+    }
+  /** The context of a build. `dockerfile` and `ignore` are the texts of the Dockerfile and of `.dockerignore`. */
+  | {
+      readonly kind: 'build'
+      readonly path: string
+      readonly dockerfile: string
+      readonly ignore: string
+    }
+
+/**
+ * The names in the archive of a mount. `content` is the file or directory that is mounted. `origin` is a text that
+ * names the project and the path. Containers that mount the same blob share it, so equal files of different origin
+ * must not have the same digest.
+ */
+export const mountEntries = { origin: 'origin', content: 'content' } as const
+/** The name of the Dockerfile in the archive of a build. */
+export const dockerfileEntry = '.jangada.Dockerfile'
+/** The most files, directories and links in the archive of a mount or a build. */
+export const blobEntriesMax = 200_000

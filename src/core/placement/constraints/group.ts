@@ -1,0 +1,195 @@
+/**
+ * `Group=`: the units of a group run on one machine, like the containers of a pod in Kubernetes.
+ *
+ * The *home* of a group is the machine on which its units can stay. A unit is placed only there. A group without a
+ * home is new, or its machine is lost or being drained. Then a machine gets a unit only if it may run the whole group,
+ * and `plan.ts` places the other units directly after the first one. Units that have ended do not make a machine the
+ * home. They follow the others, so that a unit on the new machine still finds that its dependency has completed.
+ */
+import { assertPresent } from '../../../base/assert.ts'
+import type { MachineId, UnitName } from '../../../base/ids.ts'
+import type { Needs } from '../../../base/resources.ts'
+import type { MachineState, SchedulerView } from '../scheduler-view.ts'
+import type { SchedulerUnit } from '../types.ts'
+import { capacity, type CapacityObstacle, capacityObstacle } from './capacity.ts'
+import type { Constraint } from './constraint.ts'
+
+interface OtherObstacle {
+  readonly kind: string
+}
+
+export type GroupObstacle =
+  /** `home` is undefined for a unit that has ended, while no other unit of its group has a machine. */
+  | {
+      readonly kind: 'groupElsewhere'
+      readonly group: string
+      readonly home: MachineId | undefined
+    }
+  | { readonly kind: 'groupMember'; readonly member: UnitName; readonly cause: OtherObstacle }
+  | { readonly kind: 'groupCapacity'; readonly group: string; readonly cause: CapacityObstacle }
+
+/** `memberRules`: the rules that a machine must meet for every unit of a group, before it gets the first one. */
+export function groupConstraint(
+  memberRules: readonly Constraint<OtherObstacle>[],
+): Constraint<GroupObstacle> {
+  const ruleOf = ({ kind }: OtherObstacle): Constraint<OtherObstacle> =>
+    assertPresent(
+      [...memberRules, capacity].find(({ labels }) => Object.hasOwn(labels, kind)),
+      'the rule of an obstacle',
+    )
+  return {
+    enforced: 'atPlacement',
+    labels: {
+      groupElsewhere: 'group on another machine',
+      groupMember: 'refuses another unit of the group',
+      groupCapacity: 'not enough capacity for the group',
+    },
+    obstacle(unit, state, cluster) {
+      const { group } = unit.rules
+      if (group === undefined) return undefined
+      const homes = cluster.groups.homesOf(group)
+      if (homes.includes(state.machine.id)) return undefined
+      if (homes.length > 0 || unit.endedOn !== undefined) {
+        return { kind: 'groupElsewhere', group, home: homes[0] }
+      }
+      return wholeGroupObstacle(memberRules, { unit, group }, state, cluster)
+    },
+    describe(obstacle, { nameOf }) {
+      if (obstacle.kind === 'groupElsewhere') {
+        const where =
+          obstacle.home === undefined ? 'has no machine' : `is on ${nameOf(obstacle.home)}`
+        return `its group ${obstacle.group} ${where}`
+      }
+      const subject =
+        obstacle.kind === 'groupMember'
+          ? `${obstacle.member} of its group may not run there`
+          : `its group ${obstacle.group} does not fit`
+      return `${subject}: ${ruleOf(obstacle.cause).describe(obstacle.cause, { nameOf })}`
+    },
+    remedy(obstacle, context) {
+      if (obstacle.kind === 'groupElsewhere') return undefined
+      const unit = obstacle.kind === 'groupMember' ? obstacle.member : context.unit
+      return ruleOf(obstacle.cause).remedy?.(obstacle.cause, { ...context, unit })
+    },
+    isTemporary: (obstacle) =>
+      obstacle.kind !== 'groupElsewhere' &&
+      ruleOf(obstacle.cause).isTemporary?.(obstacle.cause) === true,
+    // The verifier sees one machine at a time, and so cannot see that a group is split. A split is no lasting
+    // damage: the next plan reunites the group.
+    violation: () => undefined,
+  }
+}
+
+function wholeGroupObstacle(
+  memberRules: readonly Constraint<OtherObstacle>[],
+  { unit, group }: { readonly unit: SchedulerUnit; readonly group: string },
+  state: MachineState,
+  cluster: SchedulerView,
+): GroupObstacle | undefined {
+  const others = cluster.groups
+    .membersOf(group)
+    .filter(({ name }) => name !== unit.name && !state.units.has(name))
+  if (others.length === 0) return undefined
+  for (const member of others) {
+    for (const rule of memberRules) {
+      const cause = rule.obstacle(member, state, cluster)
+      if (cause !== undefined) return { kind: 'groupMember', member: member.name, cause }
+    }
+  }
+  // Each unit can take over the capacity of its own earlier container.
+  const earlier = state.reserved.leaving.filter(({ name }) =>
+    others.some((each) => each.name === name),
+  )
+  const cause = capacityObstacle({ ...unit, needs: totalNeeds([unit, ...others]) }, state, earlier)
+  return cause && { kind: 'groupCapacity', group, cause }
+}
+
+const totalNeeds = (units: readonly SchedulerUnit[]): Needs => ({
+  memoryBytes: units.reduce((sum, { needs }) => sum + needs.memoryBytes, 0),
+  nanoCpus: units.reduce((sum, { needs }) => sum + needs.nanoCpus, 0),
+  ports: units.flatMap(({ needs }) => needs.ports),
+})
+
+interface Member {
+  readonly unit: SchedulerUnit
+  /** The machines on which the unit is placed and can stay. */
+  readonly staysOn: readonly MachineId[]
+}
+
+/** What is known about one group. The lists follow from `members`, and are made when they are first needed. */
+interface Group {
+  readonly members: Map<UnitName, Member>
+  sortedUnits?: readonly SchedulerUnit[] | undefined
+  homes?: readonly MachineId[] | undefined
+}
+
+/** The wanted units of each group, and where they are. Invariant: a listed group has at least one member. */
+export class Groups {
+  readonly #groups = new Map<string, Group>()
+  readonly #changed = new Set<string>()
+
+  /** Sorted by name. */
+  membersOf(name: string): readonly SchedulerUnit[] {
+    const group = this.#groups.get(name)
+    if (group === undefined) return []
+    group.sortedUnits ??= [...group.members.values()]
+      .map(({ unit }) => unit)
+      .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+    return group.sortedUnits
+  }
+
+  /** Sorted. There is more than one only while the group is split. */
+  homesOf(name: string): readonly MachineId[] {
+    const group = this.#groups.get(name)
+    if (group === undefined) return []
+    group.homes ??= [
+      ...new Set(
+        group.members
+          .values()
+          .flatMap(({ unit, staysOn }) => (unit.endedOn === undefined ? staysOn : [])),
+      ),
+    ].toSorted()
+    return group.homes
+  }
+
+  /** Whether a unit of the group has not ended. */
+  isActive(name: string): boolean {
+    const members = this.#groups.get(name)?.members
+    return members?.values().some(({ unit }) => unit.endedOn === undefined) === true
+  }
+
+  endedMembersOf(name: string): readonly UnitName[] {
+    const members = this.#groups.get(name)?.members.values() ?? []
+    return [...members].flatMap(({ unit }) => (unit.endedOn === undefined ? [] : unit.name))
+  }
+
+  staysOn({ name, rules }: SchedulerUnit): readonly MachineId[] {
+    return this.#groups.get(rules.group ?? '')?.members.get(name)?.staysOn ?? []
+  }
+
+  set(unit: SchedulerUnit, staysOn: readonly MachineId[]): void {
+    const { group: name } = unit.rules
+    if (name === undefined || !unit.wanted) return
+    const group: Group = this.#groups.get(name) ?? { members: new Map() }
+    if (group.members.get(unit.name)?.unit !== unit) group.sortedUnits = undefined
+    group.members.set(unit.name, { unit, staysOn })
+    group.homes = undefined
+    this.#groups.set(name, group)
+    this.#changed.add(name)
+  }
+
+  delete({ name, rules }: SchedulerUnit): void {
+    const group = this.#groups.get(rules.group ?? '')
+    if (rules.group === undefined || group?.members.delete(name) !== true) return
+    group.sortedUnits = group.homes = undefined
+    if (group.members.size > 0) this.#changed.add(rules.group)
+    else this.#groups.delete(rules.group)
+  }
+
+  /** The names of the groups that have changed since the last call, sorted. */
+  takeChanged(): readonly string[] {
+    const names = [...this.#changed].toSorted()
+    this.#changed.clear()
+    return names
+  }
+}

@@ -1,0 +1,50 @@
+/** The records of projects: sets of units that are deployed as one, such as the services of a Compose file. */
+import * as Type from 'typebox'
+import { count, digest, text, timeMs, version } from './fields.ts'
+
+/** One transaction changes all units of a project, with two operations for each. */
+export const projectUnitsMax = 200
+/** The current revision and four earlier ones. */
+export const revisionsKept = 5
+
+export const serviceSchema = Type.Object({
+  name: Type.String({ pattern: '^[a-zA-Z0-9][a-zA-Z0-9._-]{0,127}$' }),
+  /** The unit file of each instance. */
+  file: Type.String({ maxLength: 262_144 }),
+  /** The number of instances, or `global` for one unit that runs on every machine. */
+  replicas: Type.Union([
+    Type.Integer({ minimum: 0, maximum: projectUnitsMax }),
+    Type.Literal('global'),
+  ]),
+  /** The published ports as the client shows them, such as `8080->80/tcp`. */
+  ports: Type.Array(text, { maxItems: 256 }),
+  /** Only for an image that the cluster has built. The same `inputs` need no new build. */
+  build: Type.Optional(Type.Object({ inputs: text, image: text })),
+})
+export type ServiceRecord = Type.Static<typeof serviceSchema>
+
+/** `/jangada/project-revisions/PROJECT/NUMBER`: the services of one deployment. It never changes. */
+export const projectRevisionSchema = Type.Object({
+  v: version,
+  project: text,
+  number: count,
+  services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
+})
+export type ProjectRevisionRecord = Type.Static<typeof projectRevisionSchema>
+
+/** `/jangada/projects/NAME`. Written in one transaction with the project's units and its newest revision. */
+export const projectSchema = Type.Object({
+  v: version,
+  name: text,
+  /** The kept revisions, the current one last, each with the blobs and secrets that its units use. */
+  revisions: Type.Array(
+    Type.Object({
+      number: count,
+      createdMs: timeMs,
+      blobs: Type.Array(digest),
+      secrets: Type.Array(text),
+    }),
+    { minItems: 1 },
+  ),
+})
+export type ProjectRecord = Type.Static<typeof projectSchema>

@@ -1,0 +1,66 @@
+/** The keys of `[X-Fleet]` for units that run together: `Group=` and `DependsOn=`. */
+import {
+  type StartCondition,
+  startConditionKinds,
+  type PlacementRules,
+} from '../../base/placement-rules.ts'
+import type { Report } from './diagnostics.ts'
+import { parseUnitName } from './names.ts'
+import { type FleetRules, valuesOf } from './placement.ts'
+import { valuesOfKey } from './service.ts'
+import type { LocatedOption, ParsedUnitName } from './types.ts'
+
+export const groupKeys: readonly string[] = ['Group', 'DependsOn']
+
+/** The agent checks each of them at every reconciliation while the unit waits. */
+const conditionsMax = 256
+
+export function readGroup(
+  options: readonly LocatedOption[],
+  name: ParsedUnitName,
+  { global, machineOf, replaces }: FleetRules,
+  report: Report,
+): Pick<PlacementRules, 'group'> {
+  const option = valuesOfKey(options, 'X-Fleet', 'Group').at(-1)
+  const group = option && valuesOf(option, name, report)?.at(-1)
+  if (option === undefined || group === undefined) return { group: undefined }
+  const isPending = name.kind === 'template' && group.includes('%')
+  if (!isPending && !/^[a-zA-Z0-9][\w.-]{0,127}$/.test(group)) {
+    report(option.line, `Group=${group}: use up to 128 letters, digits, "_", "." and "-"`)
+  }
+  const others = { Global: global, MachineOf: machineOf.length > 0, Replaces: replaces.length > 0 }
+  for (const [key, isUsed] of Object.entries(others)) {
+    if (isUsed) report(option.line, `Group= cannot be used with ${key}=`)
+  }
+  return { group }
+}
+
+/** Reads `DependsOn=UNIT[:started|healthy|completed]`. A template stands for its instances. */
+export function readStartConditions(
+  options: readonly LocatedOption[],
+  name: ParsedUnitName,
+  report: Report,
+): readonly StartCondition[] {
+  const given = valuesOfKey(options, 'X-Fleet', 'DependsOn')
+  const conditions = given.flatMap((option) =>
+    (valuesOf(option, name, report) ?? []).flatMap((value) => {
+      const condition = parseCondition(value, name)
+      if (typeof condition !== 'string') return [condition]
+      report(option.line, `DependsOn=${value}: ${condition}`)
+      return []
+    }),
+  )
+  if (conditions.length > conditionsMax) {
+    report(given[0]?.line ?? 0, `DependsOn=: a unit can have at most ${conditionsMax} values`)
+  }
+  return conditions
+}
+
+function parseCondition(value: string, name: ParsedUnitName): StartCondition | string {
+  const [, unit = value, written = 'started'] = /^(.*\.service):(.*)$/.exec(value) ?? []
+  const kind = startConditionKinds.find((each) => each === written)
+  if (kind === undefined) return `the conditions are ${startConditionKinds.join(', ')}`
+  if (unit === name.name || unit === name.templateName) return 'this is the unit itself'
+  const parsed = name.kind === 'template' && unit.includes('%') ? undefined : parseUnitName(unit)
+  return parsed?.ok === false ? parsed.reason : { unit, kind }
+}

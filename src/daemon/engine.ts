@@ -1,0 +1,76 @@
+/** Connects a node to its container engine, and to the blobs that units mount and run. */
+import path from 'node:path'
+import type { AgentBlobs } from '../node/agent/unit-blobs.ts'
+import { Blobs, type BlobsOptions } from '../node/blobs/blobs.ts'
+import { Builds } from '../node/blobs/builds.ts'
+import type { ClusterCore } from '../node/cluster-core.ts'
+import { blobDirectories } from '../platform/blob-directories.ts'
+import { newSha256 } from '../platform/digest.ts'
+import { dockerArchives } from '../platform/docker-archives.ts'
+import { dockerConfigCredentials } from '../platform/docker-config.ts'
+import { DockerConnection } from '../platform/docker-connection.ts'
+import { dockerNetworks } from '../platform/docker-networks.ts'
+import { dockerContainers } from '../platform/docker.ts'
+import type { Containers } from '../ports/containers.ts'
+import type { Networks } from '../ports/networks.ts'
+import type { RegistryCredentials } from '../ports/registry-auth.ts'
+import type { UpConfig } from './config.ts'
+
+export interface EngineAccess {
+  readonly containers: Containers
+  readonly networks: Networks
+  readonly agentBlobs: AgentBlobs
+  readonly builds: Builds
+}
+
+/** `core` is called only after the node has started. */
+export const openBlobs = (
+  core: () => ClusterCore,
+  options: Pick<BlobsOptions, 'machineId' | 'disk' | 'clock' | 'log' | 'signal'>,
+): Blobs =>
+  new Blobs({
+    ...options,
+    newSha256,
+    store: () => core().store,
+    members: () => [
+      ...new Set(
+        core()
+          .knownMembers()
+          .map(({ machineId }) => machineId),
+      ),
+    ],
+    isRestrictedWorker: (peer) => core().isRestrictedWorker(peer),
+    connect: (machine) => core().connections.openTransferTo(machine),
+  })
+
+interface EngineOptions {
+  readonly blobs: Blobs
+  /** The logins of the cluster. They take precedence over those of the machine's Docker client. */
+  readonly registryCredentials: RegistryCredentials
+  readonly signal: AbortSignal
+}
+
+export function openEngine(
+  { dockerSocket, stateDirectory }: UpConfig,
+  { blobs, registryCredentials, signal }: EngineOptions,
+): EngineAccess {
+  const ownCredentials = dockerConfigCredentials()
+  const containers = dockerContainers({
+    socketPath: dockerSocket,
+    credentials: async (registry, abort) =>
+      (await registryCredentials(registry)) ?? ownCredentials(registry, abort),
+    signal,
+  })
+  const connection = new DockerConnection(dockerSocket, signal)
+  const archives = dockerArchives(connection)
+  return {
+    containers,
+    networks: dockerNetworks(connection),
+    agentBlobs: {
+      read: (...args) => blobs.read(...args),
+      directories: blobDirectories(path.resolve(stateDirectory, 'files')),
+      loadImage: (...args) => archives.load(...args),
+    },
+    builds: new Builds({ blobs, archives, images: containers }),
+  }
+}

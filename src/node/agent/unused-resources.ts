@@ -1,0 +1,51 @@
+/** Decides when the agent removes the networks and unpacked blobs that its units no longer use. */
+import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { createdNetworks } from '../../core/units/network-create.ts'
+import type { UnitSpec } from '../../core/units/types.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+
+/** Most containers of removed units have stopped by then. */
+const firstDelayMs = 15_000
+const delayMsMax = 600_000
+
+export interface UnusedResourcesOptions {
+  /** Resolves with false when something is left to remove later. Never rejects. */
+  readonly removeUnused: () => Promise<boolean>
+  readonly clock: Clock
+  readonly signal: AbortSignal
+}
+
+export class UnusedResources {
+  readonly #options: UnusedResourcesOptions
+  readonly #task = new CoalescedTask(() => this.#removeUntilDone())
+  /** The networks and blobs of the units, at the last call of `update`. */
+  #used: string | undefined
+  #delayMs = firstDelayMs
+
+  constructor(options: UnusedResourcesOptions) {
+    this.#options = options
+  }
+
+  /** Call this when the placed units change. `specs` is undefined while their files are not all known. */
+  update(specs: readonly UnitSpec[] | undefined): void {
+    const used = specs
+      ?.flatMap((spec) => [
+        ...spec.blobs,
+        ...createdNetworks(spec).map(({ network }) => network.Name),
+      ])
+      .join()
+    if (used === undefined || used === this.#used) return
+    this.#used = used
+    this.#delayMs = firstDelayMs
+    this.#task.request()
+  }
+
+  async #removeUntilDone(): Promise<void> {
+    const { removeUnused, clock, signal } = this.#options
+    do {
+      const delayMs = this.#delayMs
+      this.#delayMs = Math.min(delayMsMax, 2 * delayMs)
+      await sleep(clock, delayMs, signal)
+    } while (!signal.aborted && !(await removeUnused()))
+  }
+}

@@ -1,0 +1,104 @@
+/** Uploads of blobs, and builds of images from them. */
+import * as Type from 'typebox'
+import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { isSha256 } from '../../../base/image-manifest.ts'
+import { digest as digestSchema, text } from '../../../core/records/fields.ts'
+import type { BuildRequest } from '../../blobs/builds.ts'
+import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
+import { type Route, route, uploadOf } from '../route.ts'
+import type { BuildLine } from './answers.ts'
+
+const texts = Type.Record(text, Type.String({ maxLength: 65_536 }), { maxProperties: 256 })
+const buildSchema = Type.Object({
+  context: digestSchema,
+  args: texts,
+  labels: texts,
+  target: text,
+  baseImages: Type.Array(text, { maxItems: 64 }),
+  usesCache: Type.Boolean(),
+  pullsAlways: Type.Boolean(),
+})
+
+export function blobsOf({ blobs }: ApiContext): NonNullable<ApiContext['blobs']> {
+  if (blobs !== undefined) return blobs
+  throw new JangadaError('JGD_NOT_FOUND', 'this node stores no blobs')
+}
+
+function requireDigest(digest: string): string {
+  if (isSha256(digest)) return digest
+  throw badRequest('the name of a blob is its SHA-256, in 64 lower-case hex digits')
+}
+
+export const blobRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/blobs/:digest',
+    access: 'deploy',
+    schema: { summary: 'Whether the cluster has a blob' },
+    handler: async ({ params: { digest } }) => ({
+      exists: await blobsOf(context).exists(requireDigest(digest)),
+    }),
+  }),
+  route({
+    method: 'PUT',
+    url: '/v1/blobs/:digest',
+    access: 'deploy',
+    bodyFormat: 'bytes',
+    schema: { summary: 'Stores a blob. It is removed after an hour, unless a project uses it' },
+    handler: async ({ params: { digest }, body }) => {
+      const chunks = uploadOf(body)
+      if (chunks === undefined) throw badRequest('send the blob as application/octet-stream')
+      return { digest: await blobsOf(context).receive(chunks, requireDigest(digest)) }
+    },
+  }),
+  route({
+    method: 'POST',
+    url: '/v1/builds',
+    access: 'deploy',
+    schema: {
+      summary: 'Builds an image and stores it as a blob; answers with lines of JSON',
+      body: buildSchema,
+    },
+    handler: ({ body, client }, reply) =>
+      reply.type('application/x-ndjson').stream(buildLines(context, body, client.disconnectSignal)),
+  }),
+]
+
+/** The build goes on only as fast as the client reads its output. */
+async function* buildLines(
+  { builds }: ApiContext,
+  request: BuildRequest,
+  signal: AbortSignal,
+): AsyncGenerator<string> {
+  let next = Promise.withResolvers<{ readonly line: BuildLine; readonly onSent?: () => void }>()
+  const ended = new AbortController()
+  const print = (output: string): Promise<void> =>
+    new Promise((onSent) => {
+      if (ended.signal.aborted) onSent()
+      else next.resolve({ line: { output }, onSent })
+    })
+  const build =
+    builds?.run(request, print, AbortSignal.any([signal, ended.signal])) ??
+    Promise.reject(new JangadaError('JGD_NOT_FOUND', 'this node builds no images'))
+  build.then(
+    (digest) => next.resolve({ line: { digest } }),
+    (error: unknown) => next.resolve({ line: { error: toBuildError(error).toBody() } }),
+  )
+  let sent: (() => void) | undefined
+  try {
+    do {
+      const { line, onSent } = await next.promise
+      next = Promise.withResolvers()
+      sent = onSent
+      yield `${JSON.stringify(line)}\n`
+      sent?.()
+    } while (sent !== undefined)
+  } finally {
+    ended.abort()
+    sent?.()
+  }
+}
+
+const toBuildError = (error: unknown): JangadaError =>
+  isJangadaError(error) ? error : new JangadaError('JGD_BUILD_FAILED', describeError(error))

@@ -1,0 +1,282 @@
+/**
+ * Decides the one transaction of a deployment: it creates, replaces and destroys the units of a project, and records the
+ * revision. Each unit passes the same checks as a unit that is submitted alone.
+ */
+import { JangadaError } from '../../../base/errors.ts'
+import { unitsOfService } from '../../../base/projects.ts'
+import { sameJson } from '../../../base/same-json.ts'
+import { projectRevisions, projects, secrets, units } from '../../../core/records/keyspace.ts'
+import {
+  type ProjectRecord,
+  projectUnitsMax,
+  revisionsKept,
+  type ServiceRecord,
+} from '../../../core/records/project-schemas.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type { UnitRecord } from '../../../core/records/schemas.ts'
+import { isEvent } from '../../../core/records/worker-access.ts'
+import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import {
+  type Decision,
+  readLocalRecord,
+  readRecord,
+  unchanged,
+} from '../../cluster-state/record-access.ts'
+import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
+import type { Rights } from '../rights.ts'
+import {
+  decideDesired,
+  decideDestroy,
+  decideNew,
+  findUnit,
+  hasContent,
+  hashOf,
+  parseNewFile,
+  requireName,
+} from '../units/decisions.ts'
+import type { DeployedUnit, DeploymentAnswer } from './answers.ts'
+
+export interface Deployment {
+  readonly project: string
+  /** All services of the project from now on. */
+  readonly services: readonly ServiceRecord[]
+  /** The services that must run afterwards. The units of the others keep their desired state. */
+  readonly start: readonly string[]
+  /** The number of the revision that the client has seen; 0 for a new project. */
+  readonly basedOn: number
+}
+
+interface Context extends ApiContext {
+  readonly rights: Rights
+}
+
+type UnitDecision = Decision<DeployedUnit>
+
+/** The blobs and secrets that the services use. Throws for an invalid unit file, and for too many units. */
+export function usesOf(
+  project: string,
+  services: readonly ServiceRecord[],
+): Pick<ProjectRecord['revisions'][number], 'blobs' | 'secrets'> {
+  const names = services.flatMap((service) => unitsOfService(project, service))
+  if (names.length > projectUnitsMax) {
+    throw new JangadaError(
+      'JGD_TOO_MANY',
+      `a project can have at most ${projectUnitsMax} containers`,
+    )
+  }
+  if (new Set(services.map(({ name }) => name)).size < services.length) {
+    throw badRequest('two services have the same name')
+  }
+  const specs = services.map(({ name, replicas, file }) => {
+    const [unit = ''] = unitsOfService(project, {
+      name,
+      replicas: replicas === 'global' ? replicas : 1,
+    })
+    return parseNewFile(unit, { text: file, fileName: unit }).spec
+  })
+  return {
+    blobs: [...new Set(specs.flatMap((spec) => spec.blobs))],
+    secrets: [...new Set(specs.flatMap((spec) => spec.secrets))],
+  }
+}
+
+/** The project's record, and the services of its current revision. */
+async function readProject({ store }: ApiContext, name: string) {
+  const stored = await readRecord(store, projects, name)
+  const number = stored?.value.revisions.at(-1)?.number ?? 0
+  const revision = stored && (await readLocalRecord(store, projectRevisions, name, String(number)))
+  return { stored, number, services: revision?.value.services ?? [] }
+}
+
+/** Rejects with JGD_CONFLICT when the project has changed since `basedOn`, and like `decideNew`. */
+export async function decideDeployment(
+  context: Context,
+  deployment: Deployment,
+): Promise<Decision<DeploymentAnswer>> {
+  const { project, services, basedOn } = deployment
+  const current = await readProject(context, project)
+  if (current.number !== basedOn) {
+    throw new JangadaError(
+      'JGD_CONFLICT',
+      `somebody else has changed the project ${project} meanwhile`,
+      {
+        hint: 'run the command again',
+      },
+    )
+  }
+  const unitDecisions = await decideUnits(context, deployment, current.services)
+  const answer = { number: current.number, units: unitDecisions.map(({ value }) => value) }
+  const guard = unchanged(projects.key(project), current.stored)
+  if (current.stored !== undefined && sameJson(services, current.services)) {
+    const hasChanges = unitDecisions.some(({ then }) => then.length > 0)
+    const event = hasChanges ? [deploymentEvent(context, project, answer)] : []
+    return combine(answer, unitDecisions, { compare: [guard], then: event })
+  }
+  const number = current.number + 1
+  const all = [
+    ...(current.stored?.value.revisions ?? []),
+    { number, createdMs: context.clock.wallMs(), ...usesOf(project, services) },
+  ]
+  const revisions = all.slice(-revisionsKept)
+  const dropped = all.slice(0, -revisionsKept)
+  return combine({ ...answer, number }, unitDecisions, {
+    compare: [guard],
+    then: [
+      projects.put({ v: 1, name: project, revisions }, project),
+      projectRevisions.put(
+        { v: 1, project, number, services: [...services] },
+        project,
+        String(number),
+      ),
+      ...dropped.map((each) => deleteKey(projectRevisions.key(project, String(each.number)))),
+      ...(await deleteSecrets(
+        context,
+        project,
+        revisions.flatMap((each) => each.secrets),
+      )),
+      deploymentEvent(context, project, { ...answer, number }),
+    ],
+  })
+}
+
+/** Destroys the units of a project, and deletes its revisions and its secrets. Volumes stay. */
+export async function decideRemoval(
+  context: Context,
+  project: string,
+): Promise<Decision<DeploymentAnswer>> {
+  const current = await readProject(context, project)
+  if (current.stored === undefined) throw unknownProjectError(project)
+  const nothing = { project, services: [], start: [] }
+  const unitDecisions = await decideUnits(context, nothing, current.services)
+  const message = `the project ${project} was removed`
+  return combine({ number: 0, units: unitDecisions.map(({ value }) => value) }, unitDecisions, {
+    compare: [unchanged(current.stored.key, current.stored)],
+    then: [
+      deleteKey(current.stored.key),
+      { kind: 'delete', ...projectRevisions.under(project) },
+      ...(await deleteSecrets(context, project, [])),
+      putEvent(context, { kind: 'project.removed', severity: 'info', message }),
+    ],
+  })
+}
+
+export const unknownProjectError = (name: string): JangadaError =>
+  new JangadaError('JGD_NOT_FOUND', `the project ${name} does not exist`, {
+    hint: '"jangada compose ls" lists the projects; "jangada compose up" creates one',
+  })
+
+async function decideUnits(
+  context: Context,
+  { project, services, start }: Omit<Deployment, 'basedOn'>,
+  before: readonly ServiceRecord[],
+): Promise<readonly UnitDecision[]> {
+  const unitsOf = (all: readonly ServiceRecord[]): ReadonlyMap<string, ServiceRecord> =>
+    new Map(
+      all.flatMap((service) => unitsOfService(project, service).map((name) => [name, service])),
+    )
+  const [oldUnits, newUnits] = [unitsOf(before), unitsOf(services)]
+  const decisions: UnitDecision[] = []
+  for (const [name, service] of newUnits) {
+    const found = await findUnit(context, context.rights, requireName(name))
+    if (found !== undefined && !oldUnits.has(name)) {
+      throw new JangadaError(
+        'JGD_UNIT_EXISTS',
+        `${name} exists, and does not belong to the project ${project}`,
+        {
+          hint: 'choose another name with --project-name, or destroy that unit',
+        },
+      )
+    }
+    decisions.push(
+      await decideUnit(context, { name, service, found }, start.includes(service.name)),
+    )
+  }
+  for (const [name, service] of oldUnits) {
+    if (newUnits.has(name) || (await readLocalRecord(context.store, units, name)) === undefined)
+      continue
+    const decision = await decideDestroy(context, context.rights, requireName(name))
+    const { hash } = decision.value
+    decisions.push({ ...decision, value: { name, service: service.name, hash, change: 'removed' } })
+  }
+  return decisions
+}
+
+async function decideUnit(
+  context: Context,
+  {
+    name,
+    service,
+    found,
+  }: { name: string; service: ServiceRecord; found: Stored<UnitRecord> | undefined },
+  mustRun: boolean,
+): Promise<UnitDecision> {
+  const parsedName = requireName(name)
+  const source = { text: service.file, fileName: name }
+  const desired = mustRun ? 'launched' : (found?.value.desired ?? 'launched')
+  const unit = { name, service: service.name }
+  if (found === undefined || !hasContent(found.value, hashOf(name, source))) {
+    const decision = await decideNew(context, context.rights, parsedName, found, source, desired)
+    const change = found === undefined ? 'created' : 'replaced'
+    return { ...decision, value: { ...unit, hash: decision.value.hash, change } }
+  }
+  const { ended, ...record } = found.value
+  const same = { ...unit, hash: record.hash, change: 'none' } as const
+  if (!mustRun) return { value: same, compare: [unchanged(found.key, found)], then: [] }
+  const decision = await decideDesired(context, parsedName, found, desired)
+  // A unit that has completed, such as a migration, does not run again. A unit that has failed does.
+  const isRetried = ended?.active === 'failed' && record.desired === desired
+  const then = [...decision.then, ...(isRetried ? [units.put(record, name)] : [])]
+  return { ...decision, then, value: then.length === 0 ? same : { ...same, change: 'started' } }
+}
+
+/** Deletes the secrets that the project has stored, except `kept`. */
+async function deleteSecrets(
+  { store }: ApiContext,
+  project: string,
+  kept: readonly string[],
+): Promise<Operation[]> {
+  const all = await listRecords(store, secrets, 'local')
+  return all
+    .filter(({ value }) => value.project === project && !kept.includes(value.name))
+    .map(({ key }) => deleteKey(key))
+}
+
+const deleteKey = (key: string): Operation => ({ kind: 'delete', key })
+
+function deploymentEvent(
+  context: ApiContext,
+  project: string,
+  answer: DeploymentAnswer,
+): Operation {
+  const changed = answer.units.filter(({ change }) => change !== 'none')
+  const counts = [...Map.groupBy(changed, ({ change }) => change)].map(
+    ([change, all]) => `${all.length} ${change}`,
+  )
+  const message = `revision ${answer.number} of the project ${project} was deployed; units: ${counts.join(', ') || 'unchanged'}`
+  return putEvent(context, { kind: 'project.deployed', severity: 'info', message })
+}
+
+/** One event stands for those of all units. */
+function combine(
+  value: DeploymentAnswer,
+  unitDecisions: readonly UnitDecision[],
+  own: Omit<Decision<unknown>, 'value'>,
+): Decision<DeploymentAnswer> {
+  const then = [
+    ...unitDecisions.flatMap((each) => each.then.filter((write) => !isEvent(write))),
+    ...own.then,
+  ]
+  if (then.length > maxOperationsPerTransaction) {
+    throw new JangadaError('JGD_TOO_MANY', 'the deployment changes too many units at once', {
+      hint: 'first remove the services that are no longer needed, then add the new ones',
+    })
+  }
+  return {
+    value,
+    compare: [...unitDecisions.flatMap((each) => each.compare), ...own.compare],
+    then,
+  }
+}

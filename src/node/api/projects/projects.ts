@@ -1,0 +1,190 @@
+/** Projects: sets of units that are deployed as one, with their revisions and secrets. `jangada compose` uses them. */
+import * as Type from 'typebox'
+import { fromBase64, toHex } from '../../../base/bytes.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { isProjectName, unitsOfService } from '../../../base/projects.ts'
+import { projectRevisions, projects, secrets } from '../../../core/records/keyspace.ts'
+import {
+  type ProjectRecord,
+  projectUnitsMax,
+  serviceSchema,
+} from '../../../core/records/project-schemas.ts'
+import { secretBytesMax } from '../../../core/records/schemas.ts'
+import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import {
+  commitAndAwaitLocal,
+  readLocalRecord,
+  readRecord,
+} from '../../cluster-state/record-access.ts'
+import { saveSecret } from '../../secrets/secrets.ts'
+import type { UnitRow } from '../answers.ts'
+import { readAndRequireFeature } from '../cluster/feature-level.ts'
+import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
+import { rightsOf } from '../rights.ts'
+import { type Route, route } from '../route.ts'
+import { stalenessOf, unitRows } from '../rows.ts'
+import { viewOrUnreachable } from '../status/status.ts'
+import type { ProjectRow, ProjectsAnswer, RevisionAnswer } from './answers.ts'
+import { blobsOf } from './blobs.ts'
+import { decideDeployment, decideRemoval, unknownProjectError, usesOf } from './deployment.ts'
+
+const deploymentSchema = Type.Object({
+  services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
+  start: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
+  basedOn: Type.Integer({ minimum: 0 }),
+})
+const secretSchema = Type.Object({
+  name: Type.String({ pattern: '^[\\w.-]{1,48}$' }),
+  /** In base64. */
+  value: Type.String({ maxLength: Math.ceil(secretBytesMax / 3) * 4 }),
+})
+
+export const projectRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/projects',
+    access: 'read',
+    schema: {
+      summary: 'Lists projects with the states of their units',
+      querystring: Type.Object({ name: Type.Optional(Type.String()) }),
+    },
+    handler: ({ query: { name } }) => listProjects(context, name),
+  }),
+  route({
+    method: 'GET',
+    url: '/v1/projects/:name/revision',
+    access: 'read',
+    schema: {
+      summary: 'The services of a revision of a project, by default of the current one',
+      querystring: Type.Object({ number: Type.Optional(Type.Integer({ minimum: 1 })) }),
+    },
+    handler: ({ params: { name }, query: { number } }) => readRevision(context, name, number),
+  }),
+  route({
+    method: 'PUT',
+    url: '/v1/projects/:name',
+    access: 'deploy',
+    schema: {
+      summary: 'Creates a project, or changes all its units at once',
+      body: deploymentSchema,
+    },
+    handler: async ({ params, body, caller }) => {
+      const project = requireProjectName(params.name)
+      await readAndRequireFeature(context.store, 'projects')
+      for (const digest of usesOf(project, body.services).blobs)
+        await blobsOf(context).replicate(digest)
+      return commitAndAwaitLocal(context.store, () =>
+        decideDeployment({ ...context, rights: rightsOf(caller) }, { ...body, project }),
+      )
+    },
+  }),
+  route({
+    method: 'DELETE',
+    url: '/v1/projects/:name',
+    access: 'deploy',
+    schema: { summary: 'Destroys the units of a project, and deletes its revisions and secrets' },
+    handler: ({ params: { name }, caller }) =>
+      commitAndAwaitLocal(context.store, () =>
+        decideRemoval({ ...context, rights: rightsOf(caller) }, requireProjectName(name)),
+      ),
+  }),
+  route({
+    method: 'POST',
+    url: '/v1/projects/:name/secrets',
+    access: 'deploy',
+    schema: { summary: 'Stores a secret for the next revision of a project', body: secretSchema },
+    handler: async ({ params: { name }, body }) => ({
+      name: await storeSecret(context, requireProjectName(name), body),
+    }),
+  }),
+]
+
+function requireProjectName(name: string): string {
+  if (isProjectName(name)) return name
+  throw badRequest(
+    `"${name}" is not a name for a project`,
+    'use up to 63 lower-case letters, digits, "_" and "-"',
+  )
+}
+
+async function listProjects(
+  context: ApiContext,
+  onlyName: string | undefined,
+): Promise<ProjectsAnswer> {
+  const view = await viewOrUnreachable(context)
+  const all = await listRecords(context.store, projects, 'local')
+  const records = await readClusterWithFiles(context)
+  const rowsByUnit = Map.groupBy(unitRows(records), ({ name }) => name)
+  const rows: ProjectRow[] = []
+  for (const { value } of all) {
+    if ((onlyName ?? value.name) === value.name)
+      rows.push(await projectRow(context, value, rowsByUnit))
+  }
+  return { revision: records.revision, stale: stalenessOf(view), projects: rows }
+}
+
+async function projectRow(
+  { store }: ApiContext,
+  { name, revisions }: ProjectRecord,
+  rowsByUnit: ReadonlyMap<string, readonly UnitRow[]>,
+): Promise<ProjectRow> {
+  const serviceByUnit = new Map<string, string>()
+  // The units of the revision before may still be stopping.
+  for (const { number } of revisions.slice(-2)) {
+    const revision = await readLocalRecord(store, projectRevisions, name, String(number))
+    for (const service of revision?.value.services ?? []) {
+      for (const unit of unitsOfService(name, service)) serviceByUnit.set(unit, service.name)
+    }
+  }
+  return {
+    name,
+    number: revisions.at(-1)?.number ?? 0,
+    history: revisions.map(({ number, createdMs }) => ({ number, createdMs })),
+    units: [...serviceByUnit].flatMap(([unit, service]) =>
+      (rowsByUnit.get(unit) ?? []).map((row) => ({ ...row, service })),
+    ),
+  }
+}
+
+async function readRevision(
+  { store }: ApiContext,
+  name: string,
+  wantedNumber: number | undefined,
+): Promise<RevisionAnswer> {
+  const project = await readRecord(store, projects, requireProjectName(name))
+  if (project === undefined) throw unknownProjectError(name)
+  const kept = project.value.revisions.map(({ number }) => number)
+  const number = wantedNumber ?? kept.at(-1) ?? 0
+  const revision = await readLocalRecord(store, projectRevisions, name, String(number))
+  if (revision !== undefined) return { number, services: revision.value.services }
+  throw new JangadaError('JGD_NOT_FOUND', `the project ${name} has no revision ${number}`, {
+    hint: `the kept revisions are ${kept.join(', ')}`,
+  })
+}
+
+/**
+ * A secret of a project never changes. A new value gets a new name, `PROJECT_NAME.RANDOM`, so that the units that use
+ * it restart, and so that an earlier revision keeps its own value. Resolves with that name. The name is not derived
+ * from the value, because more people may read unit files than secrets.
+ */
+async function storeSecret(
+  context: ApiContext,
+  project: string,
+  { name, value: text }: Type.Static<typeof secretSchema>,
+): Promise<string> {
+  const value = fromBase64(text)
+  if (value === undefined || value.length > secretBytesMax) {
+    throw badRequest(`a secret must be base64 of at most ${secretBytesMax} bytes`)
+  }
+  await readAndRequireFeature(context.store, 'projects')
+  const prefix = `${project}_${name}.`
+  for (const { value: stored } of await listRecords(context.store, secrets, 'linearizable')) {
+    const isVersion = stored.project === project && stored.name.startsWith(prefix)
+    if (isVersion && (await context.secretMatches({ name: stored.name, value }))) return stored.name
+  }
+  const newName = `${prefix}${toHex(context.entropy.bytes(6))}`
+  await saveSecret(context, newName, { value, units: [`${project}-*`], project })
+  return newName
+}

@@ -1,0 +1,114 @@
+/** Builds an image on this machine's engine, from a blob with the context, and stores the image as a blob. */
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import type { BuildOptions, ImageArchives } from '../../ports/blobs.ts'
+import type { Images, PullLimits } from '../../ports/images.ts'
+import type { Blobs } from './blobs.ts'
+
+/** The builds share the processors with a member and with units. */
+const buildsMax = 2
+const pullLimits: PullLimits = {
+  totalMs: 3_600_000,
+  answerMs: 90_000,
+  slotMs: 600_000,
+  stallMs: 60_000,
+}
+
+export interface BuildRequest extends BuildOptions {
+  /** The digest of the blob with the context. */
+  readonly context: string
+  /** The images that the Dockerfile names. They are pulled first, with the cluster's registry logins. */
+  readonly baseImages: readonly string[]
+  /** Pull the base images even if the engine has them. */
+  readonly pullsAlways: boolean
+}
+
+export interface BuildsOptions {
+  readonly blobs: Pick<Blobs, 'read' | 'receive'>
+  readonly archives: Pick<ImageArchives, 'build' | 'save'>
+  readonly images: Pick<Images, 'imageId' | 'pull' | 'removeImage'>
+}
+
+export class Builds {
+  readonly #options: BuildsOptions
+  /** Invariant: at most `buildsMax`. */
+  #runningCount = 0
+
+  constructor(options: BuildsOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Resolves with the digest of the blob with the image. `print` gets each line of output, and the build waits for it.
+   * Rejects with JGD_BUILD_FAILED, JGD_ENGINE_DOWN, JGD_OVERLOADED, or like `Blobs.receive`.
+   */
+  async run(
+    request: BuildRequest,
+    print: (line: string) => Promise<void>,
+    signal: AbortSignal,
+  ): Promise<string> {
+    if (this.#runningCount >= buildsMax) {
+      throw new JangadaError('JGD_OVERLOADED', `this node already runs ${buildsMax} builds`, {
+        hint: 'try again later, or use another node: --endpoint',
+      })
+    }
+    const { blobs, archives, images } = this.#options
+    this.#runningCount += 1
+    try {
+      for (const image of request.baseImages) await this.#pull(image, request, print, signal)
+      const id = await this.#build(request, print, signal)
+      try {
+        return await blobs.receive(archives.save(id, signal))
+      } finally {
+        // BuildKit's cache stays. The engine keeps an image that has a name or a container.
+        await images.removeImage(id, []).catch(() => undefined)
+      }
+    } finally {
+      this.#runningCount -= 1
+    }
+  }
+
+  /** A pull may fail, because the image may belong to a stage that is not built. */
+  async #pull(
+    image: string,
+    { pullsAlways }: BuildRequest,
+    print: (line: string) => Promise<void>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { images } = this.#options
+    if (!pullsAlways && (await images.imageId(image)) !== undefined) return
+    await print(`pulling ${image}`)
+    try {
+      await images.pull(image, { limits: pullLimits, signal, onProgress: () => undefined })
+    } catch (error) {
+      if (!isJangadaError(error, 'JGD_IMAGE_PULL')) throw error
+      await print(describeError(error))
+    }
+  }
+
+  async #build(
+    request: BuildRequest,
+    print: (line: string) => Promise<void>,
+    signal: AbortSignal,
+  ): Promise<string> {
+    const { blobs, archives } = this.#options
+    // A failed build is a result. As an error, it would be repeated with every copy of the context.
+    const buildFrom = async (
+      context: AsyncIterable<Uint8Array>,
+    ): Promise<string | JangadaError> => {
+      const output = archives.build(context, request, signal)
+      try {
+        for (;;) {
+          const next = await output.next()
+          if (next.done === true) return next.value
+          await print(next.value)
+        }
+      } catch (error) {
+        if (isJangadaError(error, 'JGD_BUILD_FAILED')) return error
+        throw error
+      }
+    }
+    const result = await blobs.read(request.context, buildFrom, signal)
+    if (typeof result === 'string') return result
+    throw result
+  }
+}

@@ -1,0 +1,114 @@
+/** Implements `ports/BlobDirectories` with one directory for each blob. */
+import { chmod, chown, lstat, mkdir, open, readdir, rename, rm, symlink } from 'node:fs/promises'
+import path from 'node:path'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { extract, type Header } from 'tar-stream'
+import { blobEntriesMax, mountEntries } from '../base/blobs.ts'
+import { JangadaError } from '../base/errors.ts'
+import { isSha256 } from '../base/image-manifest.ts'
+import type { BlobDirectories } from '../ports/blobs.ts'
+import { namesIn } from './file-tree.ts'
+
+/** An empty file that is written last. A file with a later time of change was changed by a container. */
+const marker = 'unpacked'
+/** Without set-user-id, set-group-id and the sticky bit. */
+const permissionBits = 0o777
+
+/** `directory` must be absolute, and the same for this process and for the container engine. */
+export function blobDirectories(directory: string): BlobDirectories {
+  const temporaryOf = (digest: string): string => path.join(directory, `${digest}.part`)
+  return {
+    list: async () => (await namesIn(directory)).filter(isSha256),
+    pathOf: (digest) => path.join(directory, digest, mountEntries.content),
+    unpack: async (digest, archive) => {
+      const temporary = temporaryOf(digest)
+      await rm(temporary, { recursive: true, force: true })
+      await mkdir(temporary, { recursive: true, mode: 0o700 })
+      try {
+        await unpackInto(temporary, archive)
+        await writeDurably(path.join(temporary, marker), [])
+        await rename(temporary, path.join(directory, digest))
+      } finally {
+        await rm(temporary, { recursive: true, force: true })
+      }
+    },
+    removeUnchanged: async (digest) => {
+      const root = path.join(directory, digest)
+      const { ctimeMs } = await lstat(path.join(root, marker))
+      if (await hasChangedAfter(path.join(root, mountEntries.content), ctimeMs)) return false
+      // Rename it first, so that a directory that is half removed is never mounted.
+      await rename(root, temporaryOf(digest))
+      await rm(temporaryOf(digest), { recursive: true, force: true })
+      return true
+    },
+  }
+}
+
+/** Directories do not count, because the engine creates them for the mounts below a mount. */
+async function hasChangedAfter(file: string, ms: number): Promise<boolean> {
+  const status = await lstat(file)
+  if (!status.isDirectory()) return status.ctimeMs > ms
+  for (const name of await readdir(file)) {
+    if (await hasChangedAfter(path.join(file, name), ms)) return true
+  }
+  return false
+}
+
+const invalidArchive = (reason: string): JangadaError =>
+  new JangadaError('JGD_BAD_REQUEST', `the blob cannot be mounted: ${reason}`)
+
+/**
+ * An entry is created only in a directory that an earlier entry has created, and never replaces another one. So
+ * nothing is written through a link. The mounted entry itself is no link, because the engine would follow it.
+ */
+async function unpackInto(root: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
+  const entries = extract()
+  const reading = pipeline(Readable.from(archive, { objectMode: false }), entries)
+  // The loop below gets the same error.
+  reading.catch(() => undefined)
+  const directories = new Set<string>()
+  let count = 0
+  for await (const entry of entries) {
+    const { header } = entry
+    const name = header.name.replace(/\/$/, '')
+    const isTop = name === mountEntries.content && header.type !== 'symlink'
+    const isInside = directories.has(path.dirname(name)) && path.normalize(name) === name
+    if (isTop || isInside) {
+      await createEntry(path.join(root, name), header, entry as AsyncIterable<Uint8Array>)
+      count += 1
+    } else if (name !== mountEntries.origin) throw invalidArchive(`it has the path ${name}`)
+    if (count > blobEntriesMax) throw invalidArchive(`it has more than ${blobEntriesMax} files`)
+    if (header.type === 'directory' && name !== mountEntries.origin) directories.add(name)
+    entry.resume()
+  }
+  await reading
+  if (count === 0) throw invalidArchive('it has no files')
+}
+
+async function createEntry(
+  file: string,
+  { name, type, linkname, mode, uid, gid }: Header,
+  content: AsyncIterable<Uint8Array>,
+): Promise<void> {
+  if (type === 'symlink') return symlink(linkname ?? '', file)
+  if (type === 'directory') await mkdir(file)
+  else if (type === 'file') await writeDurably(file, content)
+  else throw invalidArchive(`${name} has the type ${type ?? 'unknown'}`)
+  // Set the owner last: the node may not change the mode of another user's file.
+  await chmod(file, mode & permissionBits)
+  return chown(file, uid, gid)
+}
+
+async function writeDurably(
+  file: string,
+  content: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+): Promise<void> {
+  const handle = await open(file, 'wx', 0o600)
+  try {
+    for await (const chunk of content) await handle.writeFile(chunk)
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+}
