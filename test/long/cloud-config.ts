@@ -22,7 +22,8 @@ const wait = { timeoutMs: 1_200_000, pollMs: 500 }
 const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
 if (!existsSync(image)) await runScript('build-image.mjs')
 const cluster = { bootLink: 'eth0', admission: 'auto' } as const
-const rack = await startRack(t, { hosts: 1, blanks: 1, cluster })
+// With the real time, cloud-init needs more than its minute on an emulated machine.
+const rack = await startRack(t, { hosts: 1, blanks: 1, cluster, slowdown: 3 })
 const [blank] = rack.spec.blanks
 if (blank === undefined) throw new Error('the rack has no blank machine')
 await importImage(rack, 'n1')
