@@ -1,7 +1,7 @@
 /**
  * `node test/corpus/main.ts fleet DIR` reads unit files that were written for fleet. It prints why files are
  * refused, how many are accepted, and how many of these can start without a change. The exit code is 2 for
- * wrong arguments.
+ * wrong arguments. `compose DIR` does the same for Compose files: see `compose.ts`.
  */
 import { parseArgs } from 'node:util'
 import { readFleetCorpus, reportOf } from './fleet.ts'
@@ -16,9 +16,13 @@ const { values, positionals } = parseArgs({
 })
 const [kind, directory, ...rest] = positionals
 const filesMax = Number(values.most)
-if (kind !== 'fleet' || directory === undefined || rest.length > 0 || !(filesMax > 0)) {
+if (kind === 'compose' && directory !== undefined && rest.length === 0) {
+  const { composeReport } = await import('./compose.ts')
+  process.stdout.write(composeReport(directory, values.list))
+} else if (kind !== 'fleet' || directory === undefined || rest.length > 0 || !(filesMax > 0)) {
   process.stderr.write(
     'usage: npm run corpus -- fleet DIR [--most N] [--list] [--start]\n' +
+      '       npm run corpus -- compose DIR [--list]\n' +
       '  --most N  count at most N files of each directory in DIR\n' +
       '  --list    name every file with its outcome\n' +
       '  --start   compare with systemd and start every container on a real engine; needs root\n',

@@ -14,6 +14,7 @@ import { token } from './cluster/token.ts'
 import { up } from './cluster/up.ts'
 import { user } from './cluster/user.ts'
 import { version } from './cluster/version.ts'
+import { compose } from './compose/compose.ts'
 import { docs } from './docs.ts'
 import { image } from './images/image.ts'
 import { kv } from './kv/kv.ts'
@@ -55,7 +56,7 @@ import { why } from './units/why.ts'
 import { upgrade } from './upgrade/upgrade.ts'
 
 export const commands: readonly CommandModule[] = [
-  ...[start, stop, restart, submit, load, unload, destroy, verify, plan, exec],
+  ...[start, stop, restart, submit, load, unload, destroy, verify, plan, exec, compose],
   ...[units, unitFiles, cat, status, logs, top, why, volumes],
   ...[machines, metadata, drain, undrain, rebalance, leave, connect, acceptHardware],
   ...[boots, power],

@@ -5,6 +5,7 @@ import { printJson } from './output.ts'
 /** The pages of `docs/` that are embedded in the binary, without the ending `.md`. */
 export const documentationPages = {
   boot: 'Boot machines over the network',
+  compose: 'Run Compose files',
   fleet: 'Differences from fleet',
   glossary: 'Terms, and their names in other systems',
   'known-limits': 'What Jangada does not do yet',

@@ -1,0 +1,137 @@
+/** The keys of a service that say where, how often and how long it runs: `deploy`, `restart`, `scale`, `depends_on`. */
+import { addFlag, type ServiceContext } from './plan.ts'
+import { addGpus, addPairs, addValues, durationMs } from './process.ts'
+import type { Field } from './values.ts'
+
+const conditions = {
+  service_started: 'started',
+  service_healthy: 'healthy',
+  service_completed_successfully: 'completed',
+} as const
+
+export function readDeploy(context: ServiceContext): void {
+  const { service, plan } = context
+  const deploy = service.get('deploy')
+  const mode = deploy.get('mode').choice(['replicated', 'global', 'replicated-job', 'global-job'])
+  const replicas = deploy.get('replicas').count() ?? service.get('scale').count() ?? 1
+  service.get('scale')
+  plan.replicas = mode?.startsWith('global') === true ? 'global' : replicas
+  addPairs(context, deploy.get('labels'), 'label')
+  readResources(context, deploy.get('resources'))
+  readPlacement(context, deploy.get('placement'))
+  readRestart(context, deploy.get('restart_policy'))
+  // The name of a service always has the addresses of its containers, as with `dnsrr`.
+  deploy.get('endpoint_mode').choice(['vip', 'dnsrr'])
+  deploy
+    .get('update_config')
+    .hasNoEffect('all containers of a changed service stop, and then the new ones start')
+  deploy
+    .get('rollback_config')
+    .hasNoEffect('nothing is rolled back automatically. Use: jangada compose rollback')
+  deploy.rejectOtherKeys()
+  const graceMs = durationMs(service.get('stop_grace_period'))
+  if (graceMs !== undefined) plan.stopTimeoutSeconds = Math.ceil(graceMs / 1000)
+  readDependencies(context)
+}
+
+function readResources(context: ServiceContext, resources: Field): void {
+  const [limits, reservations] = [resources.get('limits'), resources.get('reservations')]
+  addValues(context, limits.get('cpus'), 'cpus')
+  addValues(context, limits.get('memory'), 'memory')
+  addValues(context, limits.get('pids'), 'pids-limit')
+  addValues(context, reservations.get('memory'), 'memory-reservation')
+  // A limit on processors reserves nothing in Compose, and a file often allows each service all of them.
+  const hasLimit = context.plan.flags.some(({ name }) => name === 'cpus' || name === 'cpu-quota')
+  context.plan.reservedCpus = reservations.get('cpus').text() ?? (hasLimit ? '0' : undefined)
+  for (const device of reservations.get('devices').items()) addGpus(context, device)
+  reservations
+    .get('generic_resources')
+    .isUnsupported('label the machines that have them, and name the label in placement.constraints')
+  for (const each of [resources, limits, reservations]) each.rejectOtherKeys()
+}
+
+function readPlacement(context: ServiceContext, placement: Field): void {
+  const { plan } = context
+  for (const constraint of placement.get('constraints').items()) readConstraint(context, constraint)
+  placement.get('preferences').hasNoEffect('the project runs on one machine')
+  const limit = placement.get('max_replicas_per_node')
+  if (plan.replicas !== 'global' && plan.replicas > (limit.count() || Infinity)) {
+    limit.error(
+      `${plan.replicas} replicas need several machines, but a project runs on one. Use fewer, or "mode: global"`,
+    )
+  }
+  placement.rejectOtherKeys()
+}
+
+function readConstraint({ plan }: ServiceContext, field: Field): void {
+  const [, key = '', operator, value = ''] =
+    /^\s*([^\s=!]+)\s*(==|!=)\s*(.*?)\s*$/.exec(field.text() ?? '') ?? []
+  const label = /^(?:node|engine)\.labels\.(.+)$/.exec(key)?.[1]
+  if (operator === undefined) field.error('expected a constraint such as node.labels.disk == ssd')
+  else if (key === 'node.role')
+    field.hasNoEffect('the cluster chooses its voters itself, and all machines run units')
+  else if (key === 'node.platform.os' && (value === 'linux') === (operator === '==')) return
+  else if (operator === '!=')
+    field.error('"!=" is not supported: label the machines that may run the service, and use "=="')
+  else if (key === 'node.hostname' || key === 'node.id') plan.machine = value
+  else if (label !== undefined) plan.labels.set(label, value)
+  else
+    field.error(`${key} is not supported: use node.labels.NAME, and set it with "jangada metadata"`)
+}
+
+/** Without either key, a container that has ended stays ended, as in Compose and unlike in Swarm. */
+function readRestart({ service, plan }: ServiceContext, policy: Field): void {
+  const restart = service.get('restart')
+  const [, name, attempts] =
+    /^(no|false|none|always|unless-stopped|on-failure)(?::(\d+))?$/.exec(restart.text() || 'no') ??
+    []
+  if (name === undefined) restart.error('expected no, always, unless-stopped or on-failure')
+  const fromRestart =
+    name === 'on-failure' ? name : name === 'always' || name === 'unless-stopped' ? 'any' : 'none'
+  const condition = policy.isSet
+    ? (policy.get('condition').choice(['none', 'on-failure', 'any']) ?? 'any')
+    : fromRestart
+  const attemptsMax = policy.get('max_attempts').count() ?? Number(attempts ?? 0)
+  const delayMs = durationMs(policy.get('delay'))
+  policy.get('window').hasNoEffect('a run of one minute counts as a success')
+  policy.rejectOtherKeys()
+  plan.restart = {
+    policy: ({ none: 'no', 'on-failure': 'on-failure', any: 'always' } as const)[condition],
+    ...(delayMs !== undefined && { delayMs }),
+    ...(attemptsMax > 0 && { attemptsMax }),
+  }
+}
+
+function readDependencies(context: ServiceContext): void {
+  const { service, plan } = context
+  for (const [name, field] of service.get('depends_on').entries()) {
+    const written = field
+      .get('condition')
+      .choice(Object.keys(conditions) as (keyof typeof conditions)[])
+    if (field.get('restart').boolean() === true) {
+      field.get('restart').hasNoEffect(`the service keeps running when ${name} is updated`)
+    }
+    // `project.ts` reads this key.
+    field.get('required')
+    field.rejectOtherKeys()
+    plan.dependencies.push({ service: name, kind: conditions[written ?? 'service_started'] })
+  }
+  for (const link of service.get('links').texts()) {
+    plan.dependencies.push({ service: link.replace(/:.*$/, ''), kind: 'started' })
+  }
+}
+
+/** `pull_policy` and `platform`. */
+export function readPullPolicy(context: ServiceContext): void {
+  const policy = context.service.get('pull_policy')
+  const text = policy.text() ?? 'missing'
+  const isBuilt = typeof context.plan.image !== 'string'
+  if ((text === 'always' || text === 'never') && !isBuilt) addFlag(context, policy, 'pull', text)
+  else if (!/^(?:always|never|missing|if_not_present|build)$/.test(text)) {
+    policy.hasNoEffect('an image is pulled when it is missing, or with "always" at each start')
+  }
+  const platform = context.service.get('platform')
+  if (!/^linux\/(?:amd64|x86_64)$/.test(platform.text() ?? 'linux/amd64')) {
+    platform.hasNoEffect('a container runs on the platform of its machine')
+  }
+}

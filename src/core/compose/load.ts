@@ -1,0 +1,221 @@
+/** Finds the Compose files of a project, and merges them with what they include and extend. */
+import { fromUtf8 } from '../../base/bytes.ts'
+import { isProjectName } from '../../base/projects.ts'
+import { mergeMappings, normalize } from './merge.ts'
+import { baseName, directoryOf, relativePath, resolvePath } from './paths.ts'
+import { Field, type Mapping, mappingOf, type Place, type Report, type Value } from './values.ts'
+import { type Lookup, parseVariables } from './variables.ts'
+import { parseYaml } from './yaml.ts'
+
+/** The computer on which the user deploys the project. `ports/ProjectFiles` has this shape. */
+export interface LocalComputer {
+  readonly variables: Readonly<Record<string, string | undefined>>
+  readonly workingDirectory: string
+  readonly homeDirectory: string
+  read(path: string): Uint8Array | undefined
+  kindOf(path: string): 'file' | 'directory' | 'other' | undefined
+  list(path: string): readonly string[]
+}
+
+/** The options of the command line. Paths are relative to the working directory. */
+export interface LoadOptions {
+  /** Empty: `$COMPOSE_FILE`, or the usual file of the working directory or of a directory above it. */
+  readonly files: readonly string[]
+  /** Empty: `.env` in the directory of the project, if it exists. */
+  readonly envFiles: readonly string[]
+  readonly projectName?: string | undefined
+  readonly projectDirectory?: string | undefined
+}
+
+export interface LoadedProject {
+  readonly name: string
+  readonly directory: string
+  /** In the form of `merge.ts`, and without `include` and `extends`. */
+  readonly root: Mapping
+  /** The variables of the shell and of `.env`. */
+  readonly lookup: Lookup
+  readonly computer: LocalComputer
+}
+
+/** In the order of precedence. */
+const usualNames = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
+const overrideNames = usualNames.map((name) => name.replace('.', '.override.'))
+/** A deeper chain of `include` or `extends` is a cycle. */
+const depthMax = 32
+
+interface Context {
+  readonly computer: LocalComputer
+  readonly report: Report
+  readonly lookup: Lookup
+  readonly directory: string
+  readonly depth: number
+}
+
+/** Undefined when there is no Compose file. If `report` has errors afterwards, the project is incomplete. */
+export function loadProject(
+  options: LoadOptions,
+  computer: LocalComputer,
+  report: Report,
+): LoadedProject | undefined {
+  const { workingDirectory, variables } = computer
+  const resolve = (path: string): string => resolvePath(workingDirectory, path)
+  const named =
+    options.files.length > 0 ? options.files : (variables['COMPOSE_FILE']?.split(':') ?? [])
+  const files = named.length > 0 ? named.map(resolve) : findFiles(computer, workingDirectory)
+  if (files[0] === undefined) return undefined
+  const directory = resolve(options.projectDirectory ?? directoryOf(files[0]))
+  const fromShell: Lookup = (name) =>
+    (Object.hasOwn(variables, name) ? variables[name] : undefined) ??
+    (name === 'PWD' ? workingDirectory : undefined)
+  const shell = { computer, report, lookup: fromShell, directory, depth: 0 }
+  const fromFiles = withVariableFiles(shell, options.envFiles.map(resolve))
+  const givenName = options.projectName ?? fromFiles('COMPOSE_PROJECT_NAME')
+  const defaultName = baseName(directory)
+    .toLowerCase()
+    .replaceAll(/[^a-z0-9_-]/g, '')
+    .replace(/^[_-]+/, '')
+  const lookup: Lookup = (name) =>
+    name === 'COMPOSE_PROJECT_NAME' ? (givenName ?? defaultName) : fromFiles(name)
+  const root = loadFiles(files, { ...shell, lookup })
+  const name =
+    givenName ??
+    new Field(root, root.at, '', report).get('name').text()?.toLowerCase() ??
+    defaultName
+  if (!isProjectName(name)) {
+    const rule =
+      'use up to 63 lower-case letters, digits, "_" and "-", with --project-name or "name:"'
+    report.error(root.at, `"${name}" is not a name for a project: ${rule}`)
+  }
+  return { name, directory, root, lookup, computer }
+}
+
+function findFiles(computer: LocalComputer, directory: string): readonly string[] {
+  const firstOf = (names: readonly string[]): string[] =>
+    names
+      .map((name) => resolvePath(directory, name))
+      .filter((path) => computer.kindOf(path) === 'file')
+      .slice(0, 1)
+  const found = firstOf(usualNames)
+  if (found.length > 0) return [...found, ...firstOf(overrideNames)]
+  return directory === '/' ? [] : findFiles(computer, directoryOf(directory))
+}
+
+/** The place of a whole file. */
+export const placeOfFile = (
+  { workingDirectory }: LocalComputer,
+  path: string,
+  directory = directoryOf(path),
+): Place => ({
+  file: relativePath(workingDirectory, path),
+  line: 0,
+  directory,
+})
+
+/** Adds the variables of the files, or of the directory's `.env`. Variables that exist already take precedence. */
+function withVariableFiles(
+  { computer, report, lookup, directory }: Context,
+  paths: readonly string[],
+): Lookup {
+  const variables = new Map<string, string>()
+  const combined: Lookup = (name) => lookup(name) ?? variables.get(name)
+  for (const path of paths.length > 0 ? paths : [resolvePath(directory, '.env')]) {
+    const [bytes, at] = [computer.read(path), placeOfFile(computer, path)]
+    if (bytes === undefined && paths.length > 0) report.error(at, 'the file does not exist')
+    const text = bytes === undefined ? '' : fromUtf8(bytes)
+    for (const [name, value] of parseVariables(text, combined, at, report))
+      variables.set(name, value)
+  }
+  return combined
+}
+
+/** Later files override earlier ones. The relative paths of all of them begin at the context's directory. */
+function loadFiles(paths: readonly string[], context: Context): Mapping {
+  const documents = paths.flatMap((path) =>
+    readDocuments(path, context).map((root) => withIncludes(withExtends(root, context), context)),
+  )
+  const [first = mappingOf(placeOfFile(context.computer, paths[0] ?? '')), ...others] = documents
+  return others.reduce(mergeMappings, first)
+}
+
+function readDocuments(
+  path: string,
+  { computer, report, lookup, directory, depth }: Context,
+): readonly Mapping[] {
+  const at = placeOfFile(computer, path, directory)
+  const bytes = depth > depthMax ? undefined : computer.read(path)
+  if (bytes !== undefined) return parseYaml(fromUtf8(bytes), at, lookup, report).map(normalize)
+  report.error(
+    at,
+    depth > depthMax ? 'the file includes or extends itself' : 'the file does not exist',
+  )
+  return []
+}
+
+const without = (mapping: Mapping, key: string): Mapping =>
+  mappingOf(
+    mapping.at,
+    [...mapping.entries].filter(([name]) => name !== key),
+  )
+
+function withIncludes(root: Mapping, context: Context): Mapping {
+  const { report } = context
+  let merged = without(root, 'include')
+  for (const item of new Field(root, root.at, '', report).get('include').items()) {
+    // After an error, a cycle with several includes in each file would take for ever.
+    if (report.errors.length > 0) break
+    const resolve = (path: string): string => resolvePath(item.at.directory, path)
+    const paths = (item.isMapping ? item.get('path') : item).texts().map(resolve)
+    const given = item.isMapping ? item.get('project_directory').text() : undefined
+    const own = {
+      ...context,
+      directory: resolve(given ?? directoryOf(paths[0] ?? '')),
+      depth: context.depth + 1,
+    }
+    const envFiles = item.isMapping ? item.get('env_file').texts().map(resolve) : []
+    if (item.isMapping) item.rejectOtherKeys()
+    const included = loadFiles(paths, { ...own, lookup: withVariableFiles(own, envFiles) })
+    // The including file may override what it includes.
+    merged = mergeMappings({ ...without(included, 'name'), at: root.at }, merged)
+  }
+  return merged
+}
+
+function withExtends(root: Mapping, context: Context): Mapping {
+  const services = root.entries.get('services')
+  if (services?.kind !== 'mapping') return root
+  const extended = [...services.entries].map(
+    ([name, each]) => [name, extendService(each, root, context)] as const,
+  )
+  return mappingOf(root.at, [
+    ...root.entries,
+    ['services', { ...services, entries: new Map(extended) }],
+  ])
+}
+
+function extendService(service: Value, root: Mapping, context: Context): Value {
+  const written = service.kind === 'mapping' ? service.entries.get('extends') : undefined
+  if (service.kind !== 'mapping' || written === undefined) return service
+  const field = new Field(written, written.at, 'extends', context.report)
+  const [name = '', file] = [field.get('service').text(), field.get('file').text()]
+  field.rejectOtherKeys()
+  const path = file === undefined ? undefined : resolvePath(written.at.directory, file)
+  const deeper = {
+    ...context,
+    depth: context.depth + 1,
+    ...(path && { directory: directoryOf(path) }),
+  }
+  const [baseRoot] = path === undefined ? [root] : readDocuments(path, deeper)
+  const services = baseRoot?.entries.get('services')
+  const base = services?.kind === 'mapping' ? services.entries.get(name) : undefined
+  if (baseRoot === undefined || base === undefined || deeper.depth > depthMax) {
+    field.error(
+      base === undefined
+        ? `${file ?? 'this file'} has no service ${name}`
+        : `${name} extends itself`,
+    )
+    return without(service, 'extends')
+  }
+  const extended = extendService(base, baseRoot, deeper)
+  if (extended.kind !== 'mapping') return without(service, 'extends')
+  return { ...mergeMappings(extended, without(service, 'extends')), at: service.at }
+}

@@ -1,0 +1,359 @@
+/**
+ * The keys of a service that give it files: `volumes`, `volumes_from`, `configs` and `secrets`.
+ *
+ * A relative path never means a path of the machine that runs the container. If it has files, they are uploaded.
+ * Otherwise it is a place for the container's data, and becomes a volume.
+ */
+import type { BlobSource, FileAccess } from '../../base/blobs.ts'
+import { toHex, utf8 } from '../../base/bytes.ts'
+import { sha1 } from '../../base/sha1.ts'
+import type { LoadedProject } from './load.ts'
+import { relativePath, resolvePath } from './paths.ts'
+import { addFlag, instanceTemplate, joinFields, type ServiceContext } from './plan.ts'
+import type { Field } from './values.ts'
+
+interface Mount {
+  readonly field: Field
+  readonly type: 'volume' | 'bind' | 'tmpfs'
+  /** Empty for an anonymous volume. */
+  readonly source: string
+  readonly target: string
+  readonly isReadOnly: boolean
+  /** The other options of `--volume`, such as `z` and `nocopy`. For a tmpfs, those of `--tmpfs`. */
+  readonly options: readonly string[]
+}
+
+/** People put these into a directory that is otherwise empty, because Git does not keep empty directories. */
+const placeholderFile =
+  /^(?:\.git(?:keep|ignore)|\.keep|\.placeholder|\.empty|\.DS_Store|readme(?:\.md|\.txt)?)$/i
+/** Every machine has these paths, and they hold no data of a service. */
+const systemPath =
+  /^\/(?:$|(?:dev|etc|proc|run|sys|tmp|usr|lib|var\/(?:run|log|lib\/docker))(?:\/|$))/
+const depthMax = 16
+
+export function readMounts(context: ServiceContext): void {
+  const { service, plan } = context
+  const mounts = mountsOf(context, plan.name, service, 0)
+  // A later mount replaces an earlier one with the same target.
+  const byTarget = new Map(mounts.map((mount) => [resolvePath('/', mount.target), mount]))
+  for (const mount of byTarget.values()) addMount(context, mount)
+  for (const kind of ['configs', 'secrets'] as const) {
+    for (const item of service.get(kind).items()) addConfigOrSecret(context, kind, item)
+  }
+}
+
+/** `volumes_from` copies the other service's mounts. The volumes of its image are not known here. */
+function mountsOf(
+  context: ServiceContext,
+  name: string,
+  service: Field,
+  depth: number,
+): readonly Mount[] {
+  const inherited = service
+    .get('volumes_from')
+    .items()
+    .flatMap((item) => {
+      const [other = '', mode] = (item.text() ?? '').replace(/^service:/, '').split(':')
+      const otherService = context.root.get('services').get(other)
+      if (!otherService.isSet || depth > depthMax)
+        return item.error('name another service of this project') ?? []
+      item.warn(
+        `only the mounts under "volumes" of ${other} are shared, not the volumes of its image`,
+      )
+      const mounts = mountsOf(context, other, otherService, depth + 1)
+      return mounts.map((mount) => ({ ...mount, isReadOnly: mount.isReadOnly || mode === 'ro' }))
+    })
+  const own = service
+    .get('volumes')
+    .items()
+    .flatMap((item) => (item.isMapping ? longMount(item) : shortMount(item)) ?? [])
+  const instance = name === context.plan.name ? instanceTemplate : '1'
+  // With a name, an anonymous volume survives updates, as it does with Docker Compose.
+  const withName = (mount: Mount): Mount =>
+    mount.type === 'volume' && mount.source === ''
+      ? { ...mount, source: `${anonymousMark}${name}-${instance}_${slugOf(mount.target)}` }
+      : mount
+  return [...inherited, ...own.map(withName)]
+}
+
+/** No declared volume has a name that begins with this. */
+const anonymousMark = ':'
+
+function shortMount(field: Field): Mount | undefined {
+  const parts = (field.text() ?? '').split(':')
+  const [source = '', target = '', optionText = ''] = parts.length === 1 ? ['', ...parts] : parts
+  if (parts.length > 3 || parts.includes('')) {
+    return field.error(
+      `expected SOURCE:TARGET[:OPTIONS], not "${parts.join(':')}". Is a variable empty?`,
+    )
+  }
+  const written = optionText.split(',')
+  const options = written.filter((each) => /^(?:z|Z|nocopy|r?shared|r?slave|r?private)$/.test(each))
+  // The last three have a meaning only on macOS.
+  const unknown = written.find(
+    (each) => !options.includes(each) && !/^(?:|ro|rw|cached|delegated|consistent)$/.test(each),
+  )
+  if (unknown !== undefined) field.warn(`"${unknown}" is no option of a volume, and has no effect`)
+  const type = /^[./~]/.test(source) ? 'bind' : 'volume'
+  return { field, type, source, target, isReadOnly: written.includes('ro'), options }
+}
+
+function longMount(field: Field): Mount | undefined {
+  const type = field.get('type').choice(['volume', 'bind', 'tmpfs'] as const)
+  const [bind, volume, tmpfs] = [field.get('bind'), field.get('volume'), field.get('tmpfs')]
+  const [size, mode] = [tmpfs.get('size').text(), tmpfs.get('mode').mode()]
+  const options = [
+    ...bind.get('propagation').texts(),
+    ...bind.get('selinux').texts(),
+    ...(volume.get('nocopy').boolean() === true ? ['nocopy'] : []),
+    ...(size === undefined ? [] : [`size=${size.replace(/i?b$/i, '')}`]),
+    ...(mode === undefined ? [] : [`mode=${mode.toString(8)}`]),
+  ]
+  // These two change nothing on Linux, where a missing path is created anyway.
+  field.get('consistency')
+  bind.get('create_host_path')
+  volume.get('subpath').isUnsupported('mount the whole volume, or declare another one')
+  const [source = '', target = ''] = [field.get('source').text(), field.get('target').text()]
+  const isReadOnly = field.get('read_only').boolean() === true
+  for (const each of [field, bind, volume, tmpfs]) each.rejectOtherKeys()
+  if (!field.get('type').isSet) field.error('"type" is missing')
+  return type && { field, type, source, target, isReadOnly, options }
+}
+
+function addMount(context: ServiceContext, mount: Mount): void {
+  const { field, type, source, target, isReadOnly, options } = mount
+  if (type === 'bind') addPath(context, mount, field.at.directory)
+  else if (type === 'tmpfs') {
+    const all = [...(isReadOnly ? ['ro'] : []), ...options]
+    addFlag(context, field, 'tmpfs', all.length === 0 ? target : `${target}:${all.join()}`)
+  } else if (source.startsWith(anonymousMark)) {
+    addVolumeFlag(context, mount, `${context.project.name}_${source.slice(anonymousMark.length)}`)
+  } else addDeclaredVolume(context, mount)
+}
+
+function addVolumeFlag(
+  context: ServiceContext,
+  { field, target, isReadOnly, options }: Mount,
+  source: string,
+): void {
+  const all = [...(isReadOnly ? ['ro'] : []), ...options]
+  addFlag(
+    context,
+    field,
+    'volume',
+    [source, target, ...(all.length === 0 ? [] : [all.join()])].join(':'),
+  )
+}
+
+/** The name that the engine knows, for a volume, network, config or secret of the top level. */
+export function declaredName(
+  project: string,
+  key: string,
+  declared: Field,
+): { name: string; isExternal: boolean } {
+  const external = declared.get('external')
+  const isExternal = external.isMapping || external.boolean() === true
+  const given =
+    declared.get('name').text() ?? (external.isMapping ? external.get('name').text() : undefined)
+  return { name: given ?? (isExternal ? key : `${project}_${key}`), isExternal }
+}
+
+/** The declaration of `key` at the top level. Undefined, with an error at `use`, when there is none. */
+export function declarationOf(
+  { root }: ServiceContext,
+  section: string,
+  key: string,
+  use: Field,
+): Field | undefined {
+  const found = root
+    .get(section)
+    .entries()
+    .find(([name]) => name === key)
+  return (
+    found?.[1] ?? use.error(`${key} is not declared. Add it under "${section}" at the top level`)
+  )
+}
+
+function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
+  const { field, source, target, isReadOnly, options } = mount
+  const declared = declarationOf(context, 'volumes', source, field)
+  if (declared === undefined) return
+  const { name, isExternal } = declaredName(context.project.name, source, declared)
+  const [driver = 'local', driverOptions] = [
+    declared.get('driver').text(),
+    declared.get('driver_opts'),
+  ]
+  const labels = declared.get('labels').pairs()
+  declared.rejectOtherKeys()
+  if (isExternal && !context.options.existingVolumes.has(name)) {
+    declared.warn(`the cluster does not know the volume ${name}, so it starts empty`)
+  }
+  const device = driverOptions.get('device').text()
+  if (
+    driver === 'local' &&
+    device !== undefined &&
+    /\bbind\b/.test(driverOptions.get('o').text() ?? '')
+  ) {
+    addPath(context, { ...mount, source: device, options: [] }, declared.at.directory)
+  } else if (driver === 'local' && !driverOptions.isSet && labels.length === 0) {
+    addVolumeFlag(context, mount, name)
+  } else {
+    const fields = [
+      ...['type=volume', `source=${name}`, `target=${target}`, `volume-driver=${driver}`],
+      ...(isReadOnly ? ['readonly'] : []),
+      ...(options.includes('nocopy') ? ['volume-nocopy'] : []),
+      ...driverOptions.pairs().map((pair) => `volume-opt=${pair}`),
+      ...labels.map((pair) => `volume-label=${pair}`),
+    ]
+    addFlag(context, field, 'mount', joinFields(fields))
+  }
+}
+
+/** The path on the user's computer. Undefined for a path of the machine that runs the container. */
+function localPath(
+  { directory, computer }: LoadedProject,
+  base: string,
+  written: string,
+): string | undefined {
+  const path = resolvePath(base, written.replace(/^~(?=\/|$)/, computer.homeDirectory))
+  // `${PWD}/conf` is absolute, but means the same as `./conf`.
+  const isInProject = directory !== '/' && `${path}/`.startsWith(`${directory}/`)
+  return !written.startsWith('/') || isInProject ? path : undefined
+}
+
+/** The path as people know it, and the same on every computer: `./conf`, `../data`, `~/.config`. */
+function labelOf({ directory, computer }: LoadedProject, path: string, written: string): string {
+  if (written.startsWith('~')) return `~/${relativePath(computer.homeDirectory, path)}`
+  return relativePath(directory, path).replace(/^(?!\.\.?(?:\/|$))/, './')
+}
+
+function addPath(context: ServiceContext, mount: Mount, base: string): void {
+  const { project, options, plan } = context
+  const { field, source, target, isReadOnly } = mount
+  const path = localPath(project, base, source)
+  if (path === undefined) {
+    if (!systemPath.test(source)) {
+      field.warn(
+        `${source} is a path of the machine that runs the service, and does not move with it. For data, use a volume`,
+      )
+    }
+    return addVolumeFlag(context, mount, source)
+  }
+  const { computer } = project
+  const label = labelOf(project, path, source)
+  const volume = `${project.name}_${slugOf(label)}`
+  const kind = computer.kindOf(path)
+  const isChosen = options.volumePaths.some(
+    (each) => resolvePath(computer.workingDirectory, each) === path,
+  )
+  const hasFiles =
+    kind === 'file' ||
+    (kind === 'directory' && !computer.list(path).every((name) => placeholderFile.test(name)))
+  if (kind === 'other')
+    return field.error(`${label} is a socket or a device, and cannot be uploaded`)
+  if (hasFiles && !isChosen && !options.existingVolumes.has(volume)) {
+    if (!isReadOnly)
+      field.warn(
+        `${label} is uploaded. What the container writes there is not kept when the files change or the service moves. Add :ro if it only reads`,
+      )
+    const blob: BlobSource = { kind: 'path', origin: `${project.name} ${label}`, path }
+    plan.blobMounts.push({ source: blob, label, at: field.at, target, isReadOnly })
+    return undefined
+  }
+  if (hasFiles && !isChosen)
+    field.warn(`${label} is not uploaded, because it is the volume ${volume} since an earlier "up"`)
+  else if (kind === undefined && (isReadOnly || /[^/]\.[a-z]{2,5}$/.test(label))) {
+    field.warn(`${label} does not exist, so the container gets an empty directory`)
+  }
+  const volumeOptions = mount.options.filter((each) => !/shared|slave|private/.test(each))
+  return addVolumeFlag(context, { ...mount, options: volumeOptions }, volume)
+}
+
+/** A part of a volume's name, for a path. The hash keeps `./a/b` and `./a-b` apart. */
+function slugOf(path: string): string {
+  const readable = path
+    .replaceAll(/[^a-zA-Z0-9]+/g, '-')
+    .replaceAll(/^-|-$/g, '')
+    .slice(-60)
+  return `${readable}-${toHex(sha1(utf8(path))).slice(0, 6)}`
+}
+
+function addConfigOrSecret(
+  context: ServiceContext,
+  kind: 'configs' | 'secrets',
+  item: Field,
+): void {
+  const { project, plan } = context
+  const key = (item.isMapping ? item.get('source') : item).text() ?? ''
+  const written = (item.isMapping ? item.get('target').text() : undefined) ?? key
+  const target = resolvePath(kind === 'secrets' ? '/run/secrets' : '/', written)
+  const access = accessOf(item)
+  const declared = declarationOf(context, kind, key, item)
+  if (declared === undefined) return
+  const { name, isExternal } = declaredName(project.name, key, declared)
+  const content = contentOf(context, declared, isExternal)
+  const origin = `${project.name} config ${key}`
+  const options = joinFields([
+    `target=${target}`,
+    `uid=${access.uid}`,
+    `gid=${access.gid}`,
+    `mode=${access.mode.toString(8).padStart(4, '0')}`,
+  ])
+  if (isExternal) {
+    if (kind === 'configs')
+      declared.warn(
+        `the service waits until this is stored as a secret: jangada secret set ${name}`,
+      )
+    addFlag(context, item, 'secret', `${name},${options}`)
+  } else if (content !== undefined && kind === 'configs') {
+    plan.blobMounts.push({
+      source: { ...content, origin, access },
+      label: `the config ${key}`,
+      at: item.at,
+      target,
+      isReadOnly: true,
+    })
+  } else if (content !== undefined) {
+    const value = content.kind === 'text' ? utf8(content.text) : project.computer.read(content.path)
+    if (value === undefined) declared.error('a secret must be one file')
+    else plan.secrets.push({ name: key, value, options })
+  }
+}
+
+function accessOf(item: Field): FileAccess {
+  if (!item.isMapping) return { mode: 0o444, uid: 0, gid: 0 }
+  const [uid = 0, gid = 0] = [item.get('uid').count(), item.get('gid').count()]
+  const mode = (item.get('mode').mode() ?? 0o444) & 0o777
+  item.rejectOtherKeys()
+  return { mode, uid, gid }
+}
+
+function contentOf(
+  { project }: ServiceContext,
+  declared: Field,
+  isExternal: boolean,
+): { kind: 'path'; path: string } | { kind: 'text'; text: string } | undefined {
+  const [file, variable, text] = ['file', 'environment', 'content'].map((key) =>
+    declared.get(key).text(),
+  )
+  declared.get('labels').hasNoEffect('configs and secrets have no labels')
+  for (const key of ['driver', 'driver_opts', 'template_driver'])
+    declared.get(key).isUnsupported('use file, environment or content')
+  declared.rejectOtherKeys()
+  if (isExternal) return undefined
+  if (text !== undefined) return { kind: 'text', text }
+  if (variable !== undefined) {
+    const value = project.lookup(variable)
+    return value === undefined
+      ? declared.error(`the variable ${variable} is not set`)
+      : { kind: 'text', text: value }
+  }
+  if (file === undefined) return declared.error('expected file, environment, content or external')
+  const path = resolvePath(
+    declared.at.directory,
+    file.replace(/^~(?=\/)/, project.computer.homeDirectory),
+  )
+  return project.computer.kindOf(path) === undefined
+    ? declared.error(`the file ${file} does not exist`)
+    : { kind: 'path', path }
+}

@@ -1,0 +1,208 @@
+/** The keys of a service that connect it: networks, names, ports, and the namespaces of other services. */
+import { parsePublish } from '../units/docker-values.ts'
+import { parseNetworkCreate } from '../units/network-create.ts'
+import { declarationOf, declaredName } from './mounts.ts'
+import {
+  addFlag,
+  containerNameOf,
+  joinFields,
+  type NetworkPlan,
+  type ServiceContext,
+} from './plan.ts'
+import type { Field } from './values.ts'
+
+/** Stack files name these as external networks, because Swarm has no `network_mode`. */
+const builtInNetworks = ['host', 'bridge', 'none']
+
+export function readNetworks(context: ServiceContext): void {
+  const { service } = context
+  const [mode, networks] = [service.get('network_mode'), service.get('networks')]
+  const aliases = aliasesOf(context)
+  const hasMode = (mode.text() ?? '') !== ''
+  if (hasMode && networks.isSet) networks.error('a service with network_mode has no networks')
+  if (hasMode) addMode(context, mode, 'network')
+  else {
+    const joined =
+      networks.entries().length > 0
+        ? networks.entries()
+        : [['default', networks.get('default')] as const]
+    const priorityOf = ([, field]: (typeof joined)[number]): number =>
+      Number(field.get('priority').text() ?? 0)
+    for (const [key, field] of joined.toSorted((a, b) => priorityOf(b) - priorityOf(a))) {
+      joinNetwork(context, key, field, aliases)
+    }
+  }
+  addMode(context, service.get('pid'), 'pid')
+  addMode(context, service.get('ipc'), 'ipc')
+  for (const item of service.get('extra_hosts').items()) {
+    const entry = (item.text() ?? '').replace('=', ':').replace(/:\[(.*)\]$/, ':$1')
+    addFlag(context, item, 'add-host', entry)
+  }
+  service.get('external_links').hasNoEffect('put both services on a network with the same "name"')
+  readPorts(context)
+}
+
+/** The names under which other containers find the service. Docker adds the container's host name. */
+function aliasesOf({ root, service, plan }: ServiceContext): readonly string[] {
+  const links = root
+    .get('services')
+    .entries()
+    .flatMap(([, other]) => other.get('links').texts())
+  const linkAliases = links.flatMap((link) =>
+    link.startsWith(`${plan.name}:`) ? link.slice(plan.name.length + 1) : [],
+  )
+  const names = [plan.name, ...service.get('container_name').texts(), ...linkAliases]
+  // In Swarm, this name has the addresses of all instances, as the plain name has here.
+  return service.get('deploy').isSet ? [...names, `tasks.${plan.name}`] : names
+}
+
+/** `network_mode`, `pid` and `ipc`, which may name the container of another service. */
+function addMode(context: ServiceContext, field: Field, flag: 'network' | 'pid' | 'ipc'): void {
+  const { root, project, plan } = context
+  const mode = field.text() ?? ''
+  const [, kind, name] = /^(service|container):(.*)$/.exec(mode) ?? []
+  if (name === undefined) return mode === '' ? undefined : addFlag(context, field, flag, mode)
+  const [other] =
+    root
+      .get('services')
+      .entries()
+      .find(
+        ([key, each]) => (kind === 'service' ? key : each.get('container_name').text()) === name,
+      ) ?? []
+  if (other === undefined)
+    return field.error(`this project has no ${kind} ${name}. Move that service into this file`)
+  plan.dependencies.push({ service: other, kind: 'started', isBound: true })
+  return addFlag(context, field, flag, `container:${containerNameOf(project.name, other, '1')}`)
+}
+
+function joinNetwork(
+  context: ServiceContext,
+  key: string,
+  use: Field,
+  aliases: readonly string[],
+): void {
+  const { root, project, plan } = context
+  const declared =
+    key === 'default' ? root.get('networks').get(key) : declarationOf(context, 'networks', key, use)
+  const [ip, ip6] = [use.get('ipv4_address').text(), use.get('ipv6_address').text()]
+  const fields = [
+    ...[...new Set([...aliases, ...use.get('aliases').texts()])].map((alias) => `alias=${alias}`),
+    ...(ip ? [`ip=${ip}`] : []),
+    ...(ip6 ? [`ip6=${ip6}`] : []),
+    ...use
+      .get('driver_opts')
+      .pairs()
+      .map((pair) => `driver-opt=${pair}`),
+  ]
+  for (const each of ['gw_priority', 'interface_name', 'link_local_ips', 'mac_address']) {
+    use.get(each).hasNoEffect('engines before Docker 25 cannot set it for a network')
+  }
+  use.rejectOtherKeys()
+  if (declared === undefined) return
+  const { name, isExternal } = declaredName(project.name, key, declared)
+  if (builtInNetworks.includes(name)) return addFlag(context, use, 'network', name)
+  if (isExternal && (ip ?? ip6) !== undefined) {
+    use.warn(`a fixed address needs a subnet. Create the network ${name} with one on the machines`)
+  }
+  plan.networks.push(
+    readDeclaration(declared, name, sharedNameOf(project.name, key, declared) !== undefined),
+  )
+  addFlag(context, use, 'network', joinFields([`name=${name}`, ...fields]))
+}
+
+/** The name of a network that other projects can use: it is external, or has a name of its own. */
+export function sharedNameOf(project: string, key: string, declared: Field): string | undefined {
+  const { name } = declaredName(project, key, declared)
+  return name === `${project}_${key}` || builtInNetworks.includes(name) ? undefined : name
+}
+
+function readDeclaration(declared: Field, name: string, isShared: boolean): NetworkPlan {
+  const driver = declared.get('driver').text() ?? 'bridge'
+  // All containers of a project are on one machine, so a bridge connects them as an overlay network would.
+  const isOverlay = driver === 'overlay'
+  if (isOverlay) declared.get('driver_opts').hasNoEffect('the network is a bridge on one machine')
+  const ipam = declared.get('ipam')
+  const words = [
+    ...(driver === 'bridge' || isOverlay ? [] : [`--driver=${driver}`]),
+    ...(declared.get('internal').boolean() === true ? ['--internal'] : []),
+    ...(declared.get('enable_ipv6').boolean() === true ? ['--ipv6'] : []),
+    ...ipam.get('config').items().flatMap(rangeFlags),
+    ...(isOverlay
+      ? []
+      : declared
+          .get('driver_opts')
+          .pairs()
+          .map((pair) => `--opt=${pair}`)),
+    ...declared
+      .get('labels')
+      .pairs()
+      .map((pair) => `--label=${pair}`),
+    name,
+  ]
+  // Any container can attach to a bridge.
+  declared.get('attachable')
+  if (declared.get('enable_ipv4').boolean() === false)
+    declared.get('enable_ipv4').isUnsupported('remove it')
+  ipam.get('driver').choice(['default'])
+  ipam.get('options').hasNoEffect("Docker's own address management has no options")
+  for (const each of [declared, ipam]) each.rejectOtherKeys()
+  const refusal = parseNetworkCreate(words)
+  if (typeof refusal === 'string') declared.error(refusal)
+  return { name, words, isShared }
+}
+
+function rangeFlags(range: Field): readonly string[] {
+  const flags = ['subnet', 'ip_range', 'gateway'].flatMap((key) =>
+    range
+      .get(key)
+      .texts()
+      .map((value) => `--${key.replace('_', '-')}=${value}`),
+  )
+  range.get('aux_addresses').isUnsupported('keep these addresses out of ip_range')
+  range.rejectOtherKeys()
+  return flags
+}
+
+function readPorts(context: ServiceContext): void {
+  const { service, plan } = context
+  for (const item of service.get('ports').items()) {
+    const text = item.isMapping ? longPort(item) : (item.text() ?? '')
+    const published = parsePublish(text)
+    addFlag(context, item, 'publish', text)
+    if (published === undefined) continue
+    const {
+      container: {
+        range: [from, to],
+        protocol,
+      },
+      host,
+      hostIp,
+    } = published
+    const rangeText = (first: number): string =>
+      from === to ? `${first}` : `${first}-${first + to - from}`
+    const hostText = typeof host === 'number' && host > 0 ? rangeText(host) : 'any'
+    plan.ports.push(
+      `${hostIp === '' ? '' : `${hostIp}:`}${hostText}->${rangeText(from)}/${protocol}`,
+    )
+    if (/^(?:127\.|::1$)/.test(hostIp))
+      item.warn(`${hostIp} is the machine that runs the service, not this computer`)
+  }
+}
+
+function longPort(port: Field): string {
+  const [ip, published = '', target = '', protocol = 'tcp'] = [
+    'host_ip',
+    'published',
+    'target',
+    'protocol',
+  ].map((key) => port.get(key).text())
+  // A port is published on the machine of its container in either mode. The other two keys are only for people.
+  for (const key of ['mode', 'name', 'app_protocol']) port.get(key)
+  port.rejectOtherKeys()
+  const address = ip === undefined ? '' : `${ip.includes(':') ? `[${ip}]` : ip}:`
+  return `${address}${published}:${target}/${protocol}`
+}
+
+/** Whether only one container on a machine can have these ports, which are those of `ServicePlan.ports`. */
+export const hasFixedPort = (ports: readonly string[]): boolean =>
+  ports.some((port) => !port.includes('any->'))

@@ -1,0 +1,24 @@
+/** POSIX paths. The core may not import `node:path`. */
+
+/** The absolute path without `.` and `..`. `directory` is absolute, and is not used if `path` is. */
+export function resolvePath(directory: string, path: string): string {
+  const parts: string[] = []
+  for (const part of `${path.startsWith('/') ? '' : directory}/${path}`.split('/')) {
+    if (part === '..') parts.pop()
+    else if (part !== '' && part !== '.') parts.push(part)
+  }
+  return `/${parts.join('/')}`
+}
+
+export const directoryOf = (path: string): string => resolvePath(path, '..')
+
+export const baseName = (path: string): string => path.slice(path.lastIndexOf('/') + 1)
+
+/** The way from `directory` to `path`, both absolute: `.`, `conf/app.ini` or `../data`. */
+export function relativePath(directory: string, path: string): string {
+  const partsOf = (text: string): string[] => text.split('/').filter((part) => part !== '')
+  const [from, to] = [partsOf(directory), partsOf(path)]
+  let shared = 0
+  while (shared < from.length && from[shared] === to[shared]) shared += 1
+  return [...from.slice(shared).map(() => '..'), ...to.slice(shared)].join('/') || '.'
+}

@@ -1,0 +1,161 @@
+/** The plan of a project: what its services become, and what the client must upload and build for them. */
+import type { BlobSource } from '../../base/blobs.ts'
+import type { StartCondition } from '../../base/placement-rules.ts'
+import { newDraft } from '../units/docker-draft.ts'
+import { longFlag } from '../units/docker-flags.ts'
+import type { RestartPolicy } from '../units/types.ts'
+import type { LoadedProject } from './load.ts'
+import type { Field, Place, Report } from './values.ts'
+
+export interface ProjectPlan {
+  readonly name: string
+  /** The value of `Group=`: the project's name, or that of a network which it shares with other projects. */
+  readonly group: string
+  readonly services: readonly ServicePlan[]
+}
+
+/** A service, with everything that its unit file needs except the results of uploads and builds. */
+export interface ServicePlan {
+  readonly name: string
+  readonly at: Place
+  replicas: number | 'global'
+  /** The name of an image, or how to build it. */
+  image: string | BuildPlan
+  readonly flags: Flag[]
+  command: readonly string[]
+  readonly blobMounts: BlobMountPlan[]
+  readonly secrets: SecretPlan[]
+  readonly networks: NetworkPlan[]
+  readonly dependencies: Dependency[]
+  /** The published ports as `docker ps` shows them. */
+  readonly ports: string[]
+  restart: {
+    readonly policy: RestartPolicy
+    readonly delayMs?: number
+    readonly attemptsMax?: number
+  }
+  stopTimeoutSeconds: number
+  /** The labels that the machine must have. */
+  readonly labels: Map<string, string>
+  /** The name or id of the only machine that may run the service. */
+  machine: string | undefined
+  reservedCpus: string | undefined
+}
+
+/** A flag of `docker run`, without its dashes. */
+export interface Flag {
+  readonly name: string
+  /** Undefined for a flag without a value. */
+  readonly value: string | undefined
+}
+
+export interface BuildPlan {
+  /** The service with the key `build`. Other services may use its image. */
+  readonly service: string
+  readonly context: BlobSource
+  readonly args: Readonly<Record<string, string>>
+  readonly labels: Readonly<Record<string, string>>
+  readonly target: string
+  readonly baseImages: readonly string[]
+  readonly usesCache: boolean
+  readonly pullsAlways: boolean
+}
+
+export interface BlobMountPlan {
+  readonly source: BlobSource
+  /** The path relative to the project, or the name of a config. */
+  readonly label: string
+  readonly at: Place
+  readonly target: string
+  readonly isReadOnly: boolean
+}
+
+export interface SecretPlan {
+  /** Unique within the project. */
+  readonly name: string
+  readonly value: Uint8Array
+  /** The options of `--secret`. */
+  readonly options: string
+}
+
+export interface NetworkPlan {
+  /** The words after `docker network create`. */
+  readonly words: readonly string[]
+  /** Other projects may use the network, so it is not created anew when its settings differ. */
+  readonly isShared: boolean
+  readonly name: string
+}
+
+export interface Dependency {
+  readonly service: string
+  readonly kind: StartCondition['kind']
+  /** The service uses a namespace of the other's container, and so restarts with it. */
+  readonly isBound?: true
+}
+
+export interface PlanOptions {
+  readonly profiles: readonly string[]
+  /** The services to plan, with their dependencies. Empty: all services of the active profiles. */
+  readonly services: readonly string[]
+  /** Paths that become volumes even if they exist, relative to the working directory. */
+  readonly volumePaths: readonly string[]
+  /** The volumes that the cluster has. A path that has become a volume stays one. */
+  readonly existingVolumes: ReadonlySet<string>
+}
+
+/** What the readers of a service's keys share. */
+export interface ServiceContext {
+  readonly project: LoadedProject
+  readonly options: PlanOptions
+  readonly report: Report
+  /** The top level of the Compose file. */
+  readonly root: Field
+  /** The keys of the service. */
+  readonly service: Field
+  readonly plan: ServicePlan
+}
+
+/** Swarm's templates, with the specifiers of unit files that replace them. */
+export const templateSpecifiers: Readonly<Record<string, string>> = {
+  'Node.Hostname': '%H',
+  'Node.ID': '%m',
+  'Service.Name': '%p',
+  'Task.Name': '%N',
+  'Task.Slot': '%i',
+}
+export const templatePattern =
+  /\{\{\s*\.(Node\.Hostname|Node\.ID|Service\.Name|Task\.Name|Task\.Slot)\s*\}\}/g
+/** The flags in which Swarm replaces templates, and `--name`. */
+export const templateFlags: ReadonlySet<string> = new Set([
+  'hostname',
+  'env',
+  'volume',
+  'mount',
+  'name',
+])
+export const instanceTemplate = '{{.Task.Slot}}'
+
+/** Adds a flag, or reports at `field` why `docker run` would refuse it. */
+export function addFlag(
+  { plan }: ServiceContext,
+  field: Field,
+  name: string,
+  value?: string,
+): void {
+  const handling = longFlag(name)?.handling
+  const context = { variable: () => undefined, read: () => ({ kind: 'later' }) as const }
+  const sample = value?.replaceAll(templatePattern, 'x') ?? 'true'
+  const refusal =
+    handling?.kind === 'refused' ? handling.reason : handling?.apply(newDraft(), sample, context)
+  if (refusal !== undefined) field.error(refusal)
+  else if (!plan.flags.some((each) => each.name === name && each.value === value))
+    plan.flags.push({ name, value })
+}
+
+/** The fields of `--mount`, `--network` and similar flags. */
+export const joinFields = (fields: readonly string[]): string =>
+  fields.map((field) => (/[",]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field)).join(',')
+
+/** The `--name` of a service's container. */
+export const containerNameOf = (project: string, service: string, instance: string): string =>
+  `${project}-${service}-${instance}`

@@ -1,0 +1,305 @@
+/** The keys of a service that describe its process: command, variables, health check, and those that are one flag. */
+import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { parseDuration } from '../units/docker-values.ts'
+import { isVariableName } from '../units/environment.ts'
+import { placeOfFile } from './load.ts'
+import { resolvePath } from './paths.ts'
+import { addFlag, joinFields, type ServiceContext } from './plan.ts'
+import type { Field } from './values.ts'
+import { parseVariables } from './variables.ts'
+
+/** By key: the flag that gets the key's value, or each value of its list. */
+const valueFlags: Readonly<Record<string, string>> = {
+  cap_add: 'cap-add',
+  cap_drop: 'cap-drop',
+  cgroup: 'cgroupns',
+  cgroup_parent: 'cgroup-parent',
+  cpu_period: 'cpu-period',
+  cpu_quota: 'cpu-quota',
+  cpu_rt_period: 'cpu-rt-period',
+  cpu_rt_runtime: 'cpu-rt-runtime',
+  cpu_shares: 'cpu-shares',
+  cpus: 'cpus',
+  cpuset: 'cpuset-cpus',
+  device_cgroup_rules: 'device-cgroup-rule',
+  dns: 'dns',
+  dns_opt: 'dns-option',
+  dns_search: 'dns-search',
+  domainname: 'domainname',
+  expose: 'expose',
+  group_add: 'group-add',
+  hostname: 'hostname',
+  mac_address: 'mac-address',
+  mem_limit: 'memory',
+  mem_reservation: 'memory-reservation',
+  mem_swappiness: 'memory-swappiness',
+  memswap_limit: 'memory-swap',
+  oom_score_adj: 'oom-score-adj',
+  pids_limit: 'pids-limit',
+  runtime: 'runtime',
+  security_opt: 'security-opt',
+  shm_size: 'shm-size',
+  stop_signal: 'stop-signal',
+  tmpfs: 'tmpfs',
+  user: 'user',
+  userns_mode: 'userns',
+  uts: 'uts',
+  working_dir: 'workdir',
+}
+
+const booleanFlags: Readonly<Record<string, string>> = {
+  init: 'init',
+  oom_kill_disable: 'oom-kill-disable',
+  privileged: 'privileged',
+  read_only: 'read-only',
+  stdin_open: 'interactive',
+  tty: 'tty',
+}
+
+/** By key: the flag that gets each entry as `key=value`. */
+const mappingFlags: Readonly<Record<string, string>> = {
+  labels: 'label',
+  storage_opt: 'storage-opt',
+  sysctls: 'sysctl',
+}
+
+const onlyWindows = 'only Windows has it'
+/** By key: why it has no effect. */
+const keysWithoutEffect: Readonly<Record<string, string>> = {
+  annotations: 'use labels',
+  attach: '"up" attaches to no container. To see the output: jangada compose logs',
+  cpu_count: onlyWindows,
+  cpu_percent: onlyWindows,
+  credential_spec: onlyWindows,
+  develop: 'there is no "watch". Run "up" again after a change',
+  isolation: onlyWindows,
+}
+
+/** By key: what to do instead. */
+const unsupportedKeys: Readonly<Record<string, string>> = {
+  label_file: 'write the labels under "labels"',
+  models: 'run the model as a service',
+  post_start: 'let the command of the container do this, or a service that depends on this one',
+  pre_stop: 'let the container do this when it gets its stop signal',
+  provider: 'run it as a service with an image',
+  use_api_socket: 'mount /var/run/docker.sock',
+}
+
+export function readProcess(context: ServiceContext): void {
+  const { service } = context
+  for (const [key, flag] of Object.entries(valueFlags)) addValues(context, service.get(key), flag)
+  for (const [key, flag] of Object.entries(booleanFlags)) {
+    if (service.get(key).boolean() === true) addFlag(context, service.get(key), flag)
+  }
+  for (const [key, flag] of Object.entries(mappingFlags)) addPairs(context, service.get(key), flag)
+  for (const [key, why] of Object.entries(keysWithoutEffect)) service.get(key).hasNoEffect(why)
+  for (const [key, instead] of Object.entries(unsupportedKeys))
+    service.get(key).isUnsupported(instead)
+  readCommand(context)
+  readEnvironment(context)
+  readHealthCheck(context)
+  readLimits(context)
+  readDevices(context)
+  readLogging(context)
+}
+
+/** An empty value, which usually comes from a variable that is not set, means the default. */
+export function addValues(context: ServiceContext, field: Field, flag: string): void {
+  for (const item of field.items()) {
+    const value = item.text()
+    if (value !== undefined && value !== '') addFlag(context, item, flag, value)
+  }
+}
+
+export function addPairs(context: ServiceContext, field: Field, flag: string): void {
+  for (const [key, entry] of field.entries())
+    addFlag(context, entry, flag, `${key}=${entry.text() ?? ''}`)
+}
+
+/** A duration such as `1m30s`. */
+export function durationMs(field: Field): number | undefined {
+  const text = field.text()
+  if (text === undefined) return undefined
+  const ns = parseDuration(text)
+  return ns === undefined
+    ? field.error(`expected a duration such as 1m30s, not "${text}"`)
+    : ns / 1e6
+}
+
+/** `docker run` takes only the first word of an entry point, so the others come before the command. */
+function readCommand(context: ServiceContext): void {
+  const { service, plan } = context
+  const entrypoint = service.get('entrypoint')
+  const [program = '', ...words] = wordsOf(entrypoint)
+  if (entrypoint.isSet) addFlag(context, entrypoint, 'entrypoint', program)
+  plan.command = [...words, ...wordsOf(service.get('command'))]
+}
+
+const shellWord = /(?:"(?:[^"\\]|\\.)*"|'[^']*'|\\.|[^\s"'\\;&|<>])+/sy
+
+/** Splits a text as a shell does, but nothing is expanded. */
+function wordsOf(field: Field): readonly string[] {
+  if (field.value?.kind !== 'scalar') return field.texts()
+  const text = field.text() ?? ''
+  const words: string[] = []
+  for (let at = text.search(/\S|$/); at < text.length; at += text.slice(at).search(/\S|$/)) {
+    shellWord.lastIndex = at
+    const word = shellWord.exec(text)?.[0]
+    if (word === undefined) {
+      const character = text[at] as string
+      if (/["'\\]/.test(character)) field.error('a quote is not closed')
+      else
+        field.warn(`no shell reads this command, so it ends before "${character}". Write sh -c '…'`)
+      return words
+    }
+    at += word.length
+    words.push(word.replaceAll(/"((?:[^"\\]|\\.)*)"|'([^']*)'|\\(.)/gs, unquote))
+  }
+  return words
+}
+
+const unquote = (
+  _all: string,
+  doubleQuoted?: string,
+  singleQuoted?: string,
+  escaped?: string,
+): string => doubleQuoted?.replaceAll(/\\(.)/gs, '$1') ?? singleQuoted ?? escaped ?? ''
+
+/** The variables of `env_file` often are passwords, so they become a secret and do not appear in the unit file. */
+function readEnvironment(context: ServiceContext): void {
+  const { service, project, plan } = context
+  const fromFiles = new Map(
+    service
+      .get('env_file')
+      .items()
+      .flatMap((item) => [...readVariableFile(context, item)]),
+  )
+  for (const [name, field] of service.get('environment').entries()) {
+    const value = field.text() ?? project.lookup(name)
+    fromFiles.delete(name)
+    if (value !== undefined) addFlag(context, field, 'env', `${name}=${value}`)
+  }
+  const lines: string[] = []
+  for (const [name, value] of fromFiles) {
+    // The format of the secret has no names such as `discovery.type`.
+    if (isVariableName(name)) lines.push(`${name}="${value.replaceAll(/["\\`$]/g, '\\$&')}"\n`)
+    else addFlag(context, service.get('env_file'), 'env', `${name}=${value}`)
+  }
+  if (lines.length === 0) return
+  plan.secrets.push({
+    name: `${plan.name}-env`,
+    value: utf8(lines.join('')),
+    options: 'type=env-file',
+  })
+}
+
+function readVariableFile(
+  { project, report }: ServiceContext,
+  item: Field,
+): ReadonlyMap<string, string> {
+  const written = (item.isMapping ? item.get('path') : item).text() ?? ''
+  const isRequired = !item.isMapping || item.get('required').boolean() !== false
+  const isRaw = item.isMapping && item.get('format').choice(['raw']) === 'raw'
+  if (item.isMapping) item.rejectOtherKeys()
+  const path = resolvePath(item.at.directory, written)
+  const bytes = project.computer.read(path)
+  if (bytes === undefined && isRequired)
+    item.error(`the file ${written} does not exist. Create it, or write "required: false"`)
+  const text = bytes === undefined ? '' : fromUtf8(bytes)
+  if (!isRaw)
+    return parseVariables(text, project.lookup, placeOfFile(project.computer, path), report)
+  return new Map(
+    [...text.matchAll(/^([^#=\s]+)=(.*)$/gm)].map(([, name = '', value = '']) => [name, value]),
+  )
+}
+
+function readHealthCheck(context: ServiceContext): void {
+  const check = context.service.get('healthcheck')
+  const test = check.get('test')
+  const words = test.value?.kind === 'scalar' ? ['CMD-SHELL', ...test.texts()] : test.texts()
+  const isDisabled = check.get('disable').boolean() === true || words[0] === 'NONE'
+  const settings = ['interval', 'timeout', 'retries', 'start_period'].map(
+    (key) => [key, check.get(key)] as const,
+  )
+  check.get('start_interval').hasNoEffect('the check runs at its usual interval from the start')
+  check.rejectOtherKeys()
+  if (isDisabled) return addFlag(context, check, 'no-healthcheck')
+  if (words[0] === 'CMD' || words[0] === 'CMD-SHELL')
+    addFlag(context, test, 'health-cmd', JSON.stringify(words))
+  else if (words.length > 0) test.error('the list must begin with CMD, CMD-SHELL or NONE')
+  for (const [key, field] of settings) addValues(context, field, `health-${key.replace('_', '-')}`)
+}
+
+function readLimits(context: ServiceContext): void {
+  const { service } = context
+  for (const [name, limit] of service.get('ulimits').entries()) {
+    const values = limit.isMapping ? [limit.get('soft'), limit.get('hard')] : [limit]
+    addFlag(context, limit, 'ulimit', `${name}=${values.map((each) => each.text()).join(':')}`)
+  }
+  const blkio = service.get('blkio_config')
+  addValues(context, blkio.get('weight'), 'blkio-weight')
+  for (const key of [
+    'weight_device',
+    'device_read_bps',
+    'device_write_bps',
+    'device_read_iops',
+    'device_write_iops',
+  ]) {
+    const [flag, amount] =
+      key === 'weight_device'
+        ? ['blkio-weight-device', 'weight']
+        : [key.replaceAll('_', '-'), 'rate']
+    for (const item of blkio.get(key).items()) {
+      addFlag(context, item, flag, `${item.get('path').text()}:${item.get(amount).text()}`)
+    }
+  }
+  blkio.rejectOtherKeys()
+}
+
+function readDevices(context: ServiceContext): void {
+  const { service } = context
+  for (const item of service.get('devices').items()) {
+    const parts = item.isMapping
+      ? ['source', 'target', 'permissions'].map((key) => item.get(key))
+      : [item]
+    addFlag(context, item, 'device', parts.flatMap((part) => part.text() ?? []).join(':'))
+  }
+  for (const item of service.get('gpus').items()) addGpus(context, item)
+}
+
+/** `request` is `all`, or has the keys of a device in `deploy.resources.reservations`. */
+export function addGpus(context: ServiceContext, request: Field): void {
+  if (!request.isMapping) return addFlag(context, request, 'gpus', request.text())
+  const [driver, count] = [request.get('driver').text(), request.get('count').text()]
+  const ids = request.get('device_ids').texts()
+  const capabilities = request
+    .get('capabilities')
+    .texts()
+    .filter((each) => each !== 'gpu')
+  const options = request.get('options').pairs()
+  request.rejectOtherKeys()
+  const fields = [
+    ids.length > 0 ? `device=${ids.join()}` : `count=${count ?? 'all'}`,
+    ...(driver === undefined ? [] : [`driver=${driver}`]),
+    ...(capabilities.length === 0 ? [] : [`capabilities=${capabilities.join()}`]),
+    ...(options.length === 0 ? [] : [`options=${options.join()}`]),
+  ]
+  addFlag(context, request, 'gpus', joinFields(fields))
+  request.warn(
+    'the cluster does not know which machines have a GPU. Label them, and name the label in deploy.placement.constraints',
+  )
+}
+
+/** The drivers from which every engine can read the output back. */
+const readableLogDrivers = ['json-file', 'local', 'journald']
+
+function readLogging(context: ServiceContext): void {
+  const logging = context.service.get('logging')
+  const driver = logging.get('driver')
+  addValues(context, driver, 'log-driver')
+  addPairs(context, logging.get('options'), 'log-opt')
+  logging.rejectOtherKeys()
+  if (driver.isSet && !readableLogDrivers.includes(driver.text() ?? '')) {
+    driver.warn('"jangada compose logs" may not be able to read the output of this service')
+  }
+}

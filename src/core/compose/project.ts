@@ -1,0 +1,225 @@
+/**
+ * Plans a Compose project: chooses its services, reads each of them, and checks that they can run together.
+ *
+ * All services run on one machine, as one group, on Docker networks of their own. Only global services run elsewhere
+ * too. `docs/compose.md` describes what each key means.
+ */
+import { unitsOfService } from '../../base/projects.ts'
+import { parseUnit } from '../units/unit.ts'
+import { readImage } from './build.ts'
+import { readDeploy, readPullPolicy } from './deploy.ts'
+import type { LoadedProject } from './load.ts'
+import { readMounts } from './mounts.ts'
+import { hasFixedPort, readNetworks, sharedNameOf } from './networks.ts'
+import {
+  addFlag,
+  containerNameOf,
+  instanceTemplate,
+  type PlanOptions,
+  type ProjectPlan,
+  type ServiceContext,
+  type ServicePlan,
+} from './plan.ts'
+import { readProcess } from './process.ts'
+import { placeholders, unitFileOf } from './unit-file.ts'
+import { Field, type Report } from './values.ts'
+
+/** The default of `stop_grace_period`. */
+const stopTimeoutSeconds = 10
+
+/** The plan is usable only if `report` has no errors afterwards. */
+export function planProject(
+  project: LoadedProject,
+  options: PlanOptions,
+  report: Report,
+): ProjectPlan {
+  const root = new Field(project.root, project.root.at, '', report)
+  const names = chooseServices(project, root, options)
+  const services = names.map((name) => readService({ project, options, report, root }, name))
+  // `version` has had no meaning since Compose 2.
+  for (const key of ['version', 'name', 'networks', 'volumes', 'configs', 'secrets']) root.get(key)
+  root.get('models').isUnsupported('run the model as a service')
+  if (root.get('services').isSet) root.rejectOtherKeys()
+  else root.error('the file has no "services"')
+  const fieldOf = ({ name }: ServicePlan): Field => root.get('services').get(name)
+  for (const service of services) keepUsableDependencies(service, services, fieldOf(service))
+  checkOneMachine(services, fieldOf)
+  const plan = { name: project.name, group: groupOf(project.name, services, root), services }
+  if (report.errors.length === 0)
+    for (const service of services) checkUnitFile(plan, service, fieldOf(service))
+  return plan
+}
+
+/** The names of the chosen services and of all that they need, each after its dependencies. */
+function chooseServices(
+  { lookup }: LoadedProject,
+  root: Field,
+  options: PlanOptions,
+): readonly string[] {
+  const all = new Map(root.get('services').entries())
+  const profiles = [...options.profiles, ...(lookup('COMPOSE_PROFILES')?.split(',') ?? [])]
+  const isActive = (service: Field): boolean => {
+    const own = service.get('profiles').texts()
+    return own.length === 0 || profiles.includes('*') || own.some((each) => profiles.includes(each))
+  }
+  const chosen = new Set<string>()
+  const add = (name: string, use: Field, path: readonly string[]): void => {
+    const service = all.get(name)
+    if (service === undefined) return use.error(`the project has no service ${name}`)
+    if (path.includes(name))
+      return use.error(`the services depend on each other: ${[...path, name].join(' → ')}`)
+    if (chosen.has(name)) return undefined
+    for (const [other, field] of neededServices(service)) {
+      const isOptional = field.isMapping && field.get('required').boolean() === false
+      const candidate = all.get(other)
+      if (!isOptional || (candidate !== undefined && isActive(candidate)))
+        add(other, field, [...path, name])
+    }
+    chosen.add(name)
+    return undefined
+  }
+  const active = [...all].flatMap(([name, service]) => (isActive(service) ? name : []))
+  for (const name of options.services.length > 0 ? options.services : active)
+    add(name, root.get('services'), [])
+  return [...chosen]
+}
+
+function neededServices(service: Field): readonly (readonly [string, Field])[] {
+  const named = (field: Field, pattern: RegExp): (readonly [string, Field])[] =>
+    field.items().flatMap(
+      (item) =>
+        pattern
+          .exec(item.text() ?? '')
+          ?.slice(1)
+          .map((name) => [name, item] as const) ?? [],
+    )
+  return [
+    ...service.get('depends_on').entries(),
+    ...named(service.get('links'), /^([^:]+)/),
+    ...['network_mode', 'pid', 'ipc'].flatMap((key) => named(service.get(key), /^service:(.*)$/)),
+  ]
+}
+
+function readService(shared: Omit<ServiceContext, 'service' | 'plan'>, name: string): ServicePlan {
+  const { project, root } = shared
+  const service = root.get('services').get(name)
+  const plan: ServicePlan = {
+    name,
+    at: service.at,
+    replicas: 1,
+    image: '',
+    flags: [],
+    command: [],
+    blobMounts: [],
+    secrets: [],
+    networks: [],
+    dependencies: [],
+    ports: [],
+    restart: { policy: 'no' },
+    stopTimeoutSeconds,
+    labels: new Map(),
+    machine: undefined,
+    reservedCpus: undefined,
+  }
+  const context = { ...shared, service, plan }
+  if (!/^[a-zA-Z0-9][\w.-]{0,127}$/.test(name))
+    service.error('the name of a service has only letters, digits, "_", "." and "-"')
+  addFlag(context, service, 'name', containerNameOf(project.name, name, instanceTemplate))
+  // Proxies and dashboards read these two labels.
+  addFlag(context, service, 'label', `com.docker.compose.project=${project.name}`)
+  addFlag(context, service, 'label', `com.docker.compose.service=${name}`)
+  for (const read of [readImage, readPullPolicy, readNetworks, readMounts, readProcess, readDeploy])
+    read(context)
+  service.get('profiles')
+  service.rejectOtherKeys()
+  return plan
+}
+
+/** Removes the dependencies on services that do not run, or that do not run on the same machines. */
+function keepUsableDependencies(
+  service: ServicePlan,
+  all: readonly ServicePlan[],
+  field: Field,
+): void {
+  const usable = service.dependencies.filter(({ service: name, isBound }) => {
+    const other = all.find((each) => each.name === name)
+    const isEverywhere = other?.replicas === 'global'
+    if (isBound && (isEverywhere || service.replicas === 'global')) {
+      field.error(`a global service cannot share a namespace, as ${service.name} and ${name} do`)
+    }
+    if (other === undefined || other.replicas === 0) return false
+    if (service.replicas !== 'global' || isEverywhere) return true
+    return (
+      field.warn(`a global service does not wait for ${name}, which runs on one machine`) ?? false
+    )
+  })
+  service.dependencies.splice(0, Infinity, ...usable)
+}
+
+function checkOneMachine(
+  services: readonly ServicePlan[],
+  fieldOf: (service: ServicePlan) => Field,
+): void {
+  const grouped = services.filter(({ replicas }) => replicas !== 'global' && replicas > 0)
+  const required = new Map<string, { readonly value: string; readonly by: string }>()
+  for (const service of grouped) {
+    const { name, replicas, labels, machine, ports } = service
+    const constraints = [...labels].map(
+      ([label, value]) => [`node.labels.${label}`, value] as const,
+    )
+    for (const [key, value] of machine === undefined
+      ? constraints
+      : [...constraints, ['the machine', machine] as const]) {
+      const other = required.get(key) ?? { value, by: name }
+      required.set(key, other)
+      if (other.value === value) continue
+      fieldOf(service).error(
+        `a project runs on one machine, but ${key} must be ${value} for ${name} and ${other.value} for ${other.by}`,
+      )
+    }
+    if (replicas === 1) continue
+    if (hasFixedPort(ports)) {
+      fieldOf(service).error(
+        `${replicas} replicas cannot publish the same port, because a project runs on one machine. Put a proxy before them`,
+      )
+    } else fieldOf(service).warn(`all ${replicas} replicas run on the same machine`)
+  }
+  if (grouped.length === 0) return
+  for (const service of services.filter(
+    ({ replicas, networks }) => replicas === 'global' && networks.length > 0,
+  )) {
+    fieldOf(service).warn(
+      'networks do not connect machines. Only one container of this global service can reach the other services by name',
+    )
+  }
+}
+
+/** Projects that share a network can reach each other only on one machine, so they are one group. */
+function groupOf(project: string, services: readonly ServicePlan[], root: Field): string {
+  const grouped = services.filter(({ replicas }) => replicas !== 'global')
+  const shared = grouped.flatMap(({ networks }) =>
+    networks.flatMap(({ name, isShared }) => (isShared ? name : [])),
+  )
+  const declared = root
+    .get('networks')
+    .entries()
+    .flatMap(([key, field]) => {
+      const name = sharedNameOf(project, key, field)
+      return name === undefined ? [] : [{ name, field }]
+    })
+  // The group does not depend on the chosen services, so that "up SERVICE" does not move a service away from the others.
+  const [first, ...others] = declared
+  for (const { name, field } of others.filter((each) => shared.includes(each.name))) {
+    field.warn(
+      `the project runs beside the projects that use ${first?.name}. Those that use ${name} may be on other machines`,
+    )
+  }
+  return first?.name ?? project
+}
+
+function checkUnitFile(project: ProjectPlan, service: ServicePlan, field: Field): void {
+  const replicas = service.replicas === 'global' ? 'global' : 1
+  const [unit = ''] = unitsOfService(project.name, { name: service.name, replicas })
+  const parsed = parseUnit(unit, unitFileOf(project, service, placeholders), { isNew: true })
+  if (!parsed.ok) for (const { reason } of parsed.problems) field.error(reason)
+}

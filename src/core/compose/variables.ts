@@ -1,0 +1,105 @@
+/**
+ * Variables in Compose files, and the files that define them (`.env`, `env_file`). Source: "Interpolation" and "Env_file
+ * format" in the Compose specification.
+ */
+import type { Place, Report } from './values.ts'
+
+export type Lookup = (name: string) => string | undefined
+
+/** Replaces `$NAME`, `${NAME}` and `${NAME:-default}` with its relatives. `$$` is a dollar sign. */
+export function interpolate(text: string, lookup: Lookup, at: Place, report: Report): string {
+  let result = ''
+  let from = 0
+  for (let dollar = text.indexOf('$'); dollar >= 0; dollar = text.indexOf('$', from)) {
+    result += text.slice(from, dollar)
+    const rest = text.slice(dollar + 1)
+    const expression = rest.startsWith('{') ? bracedAt(rest) : /^[A-Za-z_]\w*/.exec(rest)?.[0]
+    if (expression !== undefined) {
+      result += evaluate(expression.replace(/^\{(.*)\}$/s, '$1'), lookup, at, report)
+    } else {
+      if (rest.startsWith('{')) report.error(at, '"${" is not closed. For a dollar sign, write $$')
+      result += '$'
+    }
+    from = dollar + 1 + (expression?.length ?? (rest.startsWith('$') ? 1 : 0))
+  }
+  return result + text.slice(from)
+}
+
+/** The beginning of `text`, up to the brace that closes its first one. */
+function bracedAt(text: string): string | undefined {
+  let depth = 0
+  for (const { 0: brace, index } of text.matchAll(/[{}]/g)) {
+    depth += brace === '{' ? 1 : -1
+    if (depth === 0) return text.slice(0, index + 1)
+  }
+  return undefined
+}
+
+function evaluate(expression: string, lookup: Lookup, at: Place, report: Report): string {
+  const [, name, colon, operator, argument = ''] =
+    /^([A-Za-z_]\w*)(?:(:?)([-?+])(.*))?$/s.exec(expression) ?? []
+  if (name === undefined) {
+    report.error(at, `\${${expression}} is not a variable. For a dollar sign, write $$`)
+    return ''
+  }
+  const value = lookup(name)
+  const isMissing = value === undefined || (colon === ':' && value === '')
+  const expandArgument = (): string => interpolate(argument, lookup, at, report)
+  if (operator === '+') return isMissing ? '' : expandArgument()
+  if (!isMissing) return value
+  if (operator === '-') return expandArgument()
+  if (operator === '?') {
+    const why = argument === '' ? '' : `: ${expandArgument()}`
+    report.error(at, `the variable ${name} must be set, in the shell or in .env${why}`)
+  } else report.warn(at, `the variable ${name} is not set, so it is empty`)
+  return ''
+}
+
+const assignment =
+  /(?:export[ \t]+)?([\w.[\]-]+)[ \t]*(?:[=:][ \t]*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\n]*))|(?=\n|$))/sy
+const escapes: Readonly<Record<string, string>> = {
+  n: '\n',
+  r: '\r',
+  t: '\t',
+  '"': '"',
+  '\\': '\\',
+  $: '$$',
+}
+
+/**
+ * Parses a file of variables. A value may use other variables: those of `lookup`, or else earlier ones of the file. A
+ * name without a value takes it from `lookup`.
+ */
+export function parseVariables(
+  written: string,
+  lookup: Lookup,
+  file: Place,
+  report: Report,
+): Map<string, string> {
+  const text = written.replace(/^\uFEFF/, '').replaceAll('\r\n', '\n')
+  const variables = new Map<string, string>()
+  const skipped = /(?:\s+|#[^\n]*)*/y
+  for (let from = 0; ; from = assignment.lastIndex) {
+    skipped.lastIndex = from
+    assignment.lastIndex = from + (skipped.exec(text)?.[0].length ?? 0)
+    if (assignment.lastIndex >= text.length) return variables
+    const at = { ...file, line: text.slice(0, assignment.lastIndex).split('\n').length }
+    const [, name, doubleQuoted, singleQuoted, plain] = assignment.exec(text) ?? []
+    // The message does not quote the line, which may hold a password.
+    if (name === undefined || /^["']/.test(plain ?? '')) {
+      report.error(at, name === undefined ? 'expected NAME=value' : 'a quote is not closed')
+      return variables
+    }
+    const expand = (value: string): string =>
+      interpolate(value, (other) => lookup(other) ?? variables.get(other), at, report)
+    const unescaped = doubleQuoted?.replaceAll(
+      /\\(.)/gs,
+      (all, letter: string) => escapes[letter] ?? all,
+    )
+    const expandable = unescaped ?? plain?.replace(/[ \t]#.*$/, '').trimEnd()
+    const value =
+      singleQuoted?.replaceAll("\\'", "'") ??
+      (expandable === undefined ? lookup(name) : expand(expandable))
+    if (value !== undefined) variables.set(name, value)
+  }
+}

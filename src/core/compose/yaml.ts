@@ -1,0 +1,135 @@
+/** Reads the YAML of a Compose file into values, with its anchors resolved and its variables replaced. */
+import * as yaml from 'yaml'
+import {
+  type Mapping,
+  mappingOf,
+  type Place,
+  type Report,
+  type Scalar,
+  type Value,
+} from './values.ts'
+import { interpolate, type Lookup } from './variables.ts'
+
+/** A few aliases that refer to each other can stand for billions of values. */
+const valuesMax = 200_000
+const depthMax = 100
+
+interface Context {
+  readonly document: yaml.Document
+  readonly lineAt: (offset: number) => number
+  readonly file: Place
+  readonly lookup: Lookup
+  readonly report: Report
+  valueCount: number
+}
+
+/** Returns one mapping for each document of the file. Returns none after a syntax error. */
+export function parseYaml(
+  text: string,
+  file: Place,
+  lookup: Lookup,
+  report: Report,
+): readonly Mapping[] {
+  const lineCounter = new yaml.LineCounter()
+  const lineAt = (offset: number): number => lineCounter.linePos(offset).line
+  // With this schema every value is a text. `toScalar` reads numbers as Docker Compose does.
+  const options = { lineCounter, schema: 'failsafe', prettyErrors: false, uniqueKeys: false }
+  const documents = [...yaml.parseAllDocuments(text, options)]
+  const [error] = documents.flatMap(({ errors }) => errors)
+  if (error !== undefined) {
+    report.error(
+      { ...file, line: lineAt(error.pos[0]) },
+      `this is not valid YAML: ${error.message}`,
+    )
+    return []
+  }
+  return documents.flatMap((document) => {
+    const context = { document, lineAt, file, lookup, report, valueCount: 0 }
+    const root = toValue(document.contents, { ...file, line: 1 }, context, 0)
+    if (root.kind === 'mapping') return [root]
+    if (root.kind === 'list' || root.text !== null)
+      report.error(root.at, 'expected keys such as "services"')
+    return []
+  })
+}
+
+/** `at` is the place of the value's key, which is where people look for a value of several lines. */
+function toValue(written: unknown, at: Place, context: Context, depth: number): Value {
+  const node = yaml.isAlias(written) ? written.resolve(context.document) : written
+  context.valueCount += 1
+  if (context.valueCount > valuesMax || depth > depthMax) {
+    context.report.error(context.file, 'the file is too large after its aliases are replaced')
+    return { kind: 'scalar', at, text: null }
+  }
+  if (yaml.isAlias(written) && node === undefined) {
+    context.report.error(at, `the anchor &${written.source} is not defined before this line`)
+  }
+  const { tag } = yaml.isNode(node) ? node : { tag: undefined }
+  const common = {
+    at,
+    ...((tag === '!reset' || tag === '!override') &&
+      ({ tag: tag === '!reset' ? 'reset' : 'override' } as const)),
+  }
+  if (yaml.isMap(node)) return { ...toMapping(node, at, context, depth), ...common }
+  if (yaml.isSeq(node)) {
+    const items = node.items.map((item) =>
+      toValue(item, placeOf(item, at, context), context, depth + 1),
+    )
+    return { kind: 'list', items, ...common }
+  }
+  return {
+    kind: 'scalar',
+    ...(yaml.isScalar(node) ? toScalar(node, at, context) : { text: null }),
+    ...common,
+  }
+}
+
+function placeOf(node: unknown, fallback: Place, { lineAt }: Context): Place {
+  const offset = yaml.isNode(node) ? node.range?.[0] : undefined
+  return offset === undefined ? fallback : { ...fallback, line: lineAt(offset) }
+}
+
+function toMapping(node: yaml.YAMLMap, at: Place, context: Context, depth: number): Mapping {
+  const own = new Map<string, Value>()
+  const inherited: (readonly [string, Value])[] = []
+  for (const pair of node.items) {
+    const key = String(yaml.isAlias(pair.key) ? pair.key.resolve(context.document) : pair.key)
+    const value = toValue(pair.value, placeOf(pair.key, at, context), context, depth + 1)
+    if (own.has(key)) context.report.error(value.at, `the key ${key} appears twice`)
+    if (key !== '<<') own.set(key, value)
+    else {
+      // An earlier mapping takes precedence over a later one.
+      for (const each of value.kind === 'list' ? value.items : [value]) {
+        if (each.kind === 'mapping') inherited.unshift(...each.entries)
+        else context.report.error(value.at, '<< needs an alias of keys with values')
+      }
+    }
+  }
+  return mappingOf(at, [...inherited, ...own])
+}
+
+function toScalar(
+  node: yaml.Scalar,
+  at: Place,
+  { lookup, report }: Context,
+): Pick<Scalar, 'text' | 'isNumber'> {
+  const text = typeof node.value === 'string' ? node.value : ''
+  if (node.type === 'PLAIN' && node.tag !== 'tag:yaml.org,2002:str') {
+    if (/^(?:|~|null|Null|NULL)$/.test(text)) return { text: null }
+    if (/^(?:true|True|TRUE|false|False|FALSE)$/.test(text)) return { text: text.toLowerCase() }
+    const number = numberOf(text)
+    if (number !== undefined) return { text: String(number), isNumber: true }
+  }
+  return { text: interpolate(text, lookup, at, report) }
+}
+
+/** As in YAML 1.1, a leading zero means octal. A number that would lose digits stays a text. */
+function numberOf(text: string): number | undefined {
+  const digits = text.replace(/^0([0-7]+)$/, '0o$1')
+  if (!/^(?:0o[0-7]+|0x[0-9a-fA-F]+|[-+]?(?:0|[1-9]\d*)(?:\.\d+)?)$/.test(digits)) return undefined
+  return digits.length <= 15 ? Number(digits) : undefined
+}
+
+/** Writes each dollar sign twice, so that the text is a Compose file with the same values. */
+export const toYaml = (data: unknown): string =>
+  yaml.stringify(data, { lineWidth: 0, version: '1.1' }).replaceAll('$', '$$$$')

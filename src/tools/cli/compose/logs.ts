@@ -1,0 +1,116 @@
+/** The commands that reach into the containers of a project: `logs` and `exec`. */
+import { utf8 } from '../../../base/bytes.ts'
+import { describeError, isJangadaError } from '../../../base/errors.ts'
+import { unitsOfService } from '../../../base/projects.ts'
+import { defineCommand, usageError, wordsAfterDashes } from '../command.ts'
+import { openNode } from '../node-client.ts'
+import { text, wholeNumber } from '../options.ts'
+import { runInContainer } from '../units/exec.ts'
+import { linesMax, outputLines } from '../units/logs.ts'
+import {
+  chooseServices,
+  projectNameOf,
+  readRevision,
+  readState,
+  servicesPositional,
+  withProjectOptions,
+} from './project.ts'
+import { containerName } from './ps.ts'
+
+export const logs = defineCommand({
+  command: 'logs [services..]',
+  describe: 'Print the output of services',
+  builder: (yargs) =>
+    withProjectOptions(yargs)
+      .positional('services', servicesPositional)
+      .options({
+        follow: { type: 'boolean', describe: 'Keep printing new output; also -f, after "logs"' },
+        tail: {
+          alias: 'n',
+          default: linesMax,
+          ...wholeNumber(
+            `Lines to print from the end of each container's output (at most ${linesMax})`,
+            0,
+            linesMax,
+          ),
+        },
+        'log-prefix': {
+          type: 'boolean',
+          default: true,
+          describe: 'Begin each line with the container; --no-log-prefix omits it',
+        },
+      }),
+  handler: async (args) => {
+    const { environment, follow = false, json } = args
+    const [node, project] = [openNode(args), await projectNameOf(args)]
+    const services = chooseServices(await readRevision(node, project), args.services)
+    const { units } = await readState(node, project)
+    const rows = units.filter(
+      ({ service, machine }) => machine !== null && services.some(({ name }) => name === service),
+    )
+    const labelOf = ({ name, machineName }: (typeof rows)[number]): string =>
+      `${containerName(project, name)}${name.includes('@') ? '' : `@${machineName}`}`
+    const width = Math.max(0, ...rows.map((row) => labelOf(row).length))
+    const print = async (row: (typeof rows)[number]): Promise<void> => {
+      // Only a global service has several containers with the same unit.
+      const machine = row.name.includes('@') ? undefined : (row.machine ?? undefined)
+      const request = { environment, node, follow, previous: false, lines: args.tail, machine }
+      const prefix = args['log-prefix'] ? `${labelOf(row).padEnd(width)} | ` : ''
+      try {
+        for await (const line of outputLines(request, row.name)) {
+          const printed = json
+            ? JSON.stringify({ unit: row.name, service: row.service, line })
+            : `${prefix}${line}`
+          await environment.stdoutBytes(utf8(`${printed}\n`))
+        }
+      } catch (error) {
+        if (!isJangadaError(error)) throw error
+        if (!environment.signal.aborted)
+          environment.stderr(`${labelOf(row)}: ${describeError(error)}\n`)
+      }
+    }
+    if (follow) await Promise.all(rows.map(print))
+    else for (const row of rows) await print(row)
+  },
+})
+
+export const exec = defineCommand({
+  command: 'exec <service>',
+  describe: 'Run a command in a container of a service',
+  builder: (yargs) =>
+    withProjectOptions(yargs)
+      .usage('$0 compose exec <service> <command..>\n\nRun a command in a container of a service')
+      .positional('service', {
+        type: 'string',
+        demandOption: true,
+        describe: 'Name of the service',
+      })
+      .options({
+        index: {
+          default: 1,
+          ...wholeNumber('Number of the container, if the service has several'),
+        },
+        machine: text('Id or name of the machine, for a global service'),
+        T: { type: 'boolean', describe: 'Give the command no terminal' },
+        i: { type: 'boolean', hidden: true },
+        t: { type: 'boolean', hidden: true },
+      })
+      .example([
+        ['$0 compose exec web sh', 'A shell'],
+        ['$0 compose exec -T db pg_dump -U app > app.sql', ''],
+      ]),
+  handler: async (args) => {
+    const { environment, machine, json, index } = args
+    const command = wordsAfterDashes(args)
+    if (command.length === 0)
+      throw usageError('the command is missing', 'jangada compose exec SERVICE COMMAND')
+    const project = await projectNameOf(args)
+    const [service] = chooseServices(await readRevision(openNode(args), project), [args.service])
+    const unit = service && unitsOfService(project, service)[index - 1]
+    if (unit === undefined)
+      throw usageError(`${args.service} has no container number ${index}`, 'jangada compose ps')
+    const hasTerminal =
+      environment.terminal.isInputTty && environment.isOutputTty && !json && !args.T
+    args.setExitCode(await runInContainer(args, { unit, machine, command, hasTerminal }))
+  },
+})

@@ -1,0 +1,184 @@
+/** Gives the cluster what the services of a plan need: files, secrets and built images. */
+import { blobImageName, blobOfImage, type BlobSource } from '../../../base/blobs.ts'
+import { toBase64, toHex, utf8 } from '../../../base/bytes.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { sha1 } from '../../../base/sha1.ts'
+import { resolvePath } from '../../../core/compose/paths.ts'
+import type {
+  BlobMountPlan,
+  BuildPlan,
+  ProjectPlan,
+  SecretPlan,
+} from '../../../core/compose/plan.ts'
+import { type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
+import type { MachinesAnswer } from '../../../node/api/answers.ts'
+import type { BuildLine, ServiceRecord } from '../../../node/api/projects/answers.ts'
+import type { PackedBlob, ProjectFiles } from '../../../ports/blobs.ts'
+import { sizeText } from '../format.ts'
+import type { NodeClient } from '../node-client.ts'
+import { splitLines } from '../units/logs.ts'
+import { problemText, projectPath } from './project.ts'
+
+/** A larger directory is usually the data of a database that once ran on this computer. */
+const uploadBytesMax = 16 * 2 ** 20
+/** The limit of the cluster. */
+const secretBytesMax = 65_536
+
+export interface PrepareOptions {
+  readonly node: NodeClient
+  readonly files: ProjectFiles
+  /** The services of the current revision. Their images are used again if their builds have the same inputs. */
+  readonly current: readonly ServiceRecord[]
+  /** Paths that are uploaded whatever their size, relative to the working directory. */
+  readonly uploadPaths: readonly string[]
+  readonly rebuilds: boolean
+  readonly progress: (line: string) => void
+}
+
+type Built = NonNullable<ServiceRecord['build']>
+
+/** Resolves with the services as the cluster records them. No unit changes yet. */
+export async function prepareServices(
+  plan: ProjectPlan,
+  options: PrepareOptions,
+): Promise<readonly ServiceRecord[]> {
+  const { services } = plan
+  const machineIdOf = await machineIds(plan, options.node)
+  // Everything is checked before the first slow step.
+  const packed = new Map<BlobMountPlan, PackedBlob>()
+  for (const mount of services.flatMap(({ blobMounts }) => blobMounts))
+    packed.set(mount, await packMount(mount, options))
+  const secrets = services.flatMap((service) => service.secrets).map(requireSize)
+  const digests = new Map<BlobMountPlan, string>()
+  for (const [mount, blob] of packed)
+    digests.set(mount, await upload(blob, await blob.digest(), mount.label, options))
+  const builds = new Map<string, Built>()
+  for (const { image } of services) {
+    if (typeof image !== 'string' && !builds.has(image.service))
+      builds.set(image.service, await build(plan.name, image, options))
+  }
+  const secretNames = new Map<SecretPlan, string>()
+  for (const secret of secrets)
+    secretNames.set(secret, await storeSecret(plan.name, secret, options.node))
+  const resolved: Resolved = {
+    digestOf: (mount) => digests.get(mount) ?? '',
+    secretNameOf: (secret) => secretNames.get(secret) ?? '',
+    imageOf: ({ service }) => builds.get(service)?.image ?? '',
+    machineIdOf,
+  }
+  return services.map((service) => {
+    const { name, replicas, ports, image } = service
+    const built = typeof image === 'string' ? undefined : builds.get(image.service)
+    return {
+      name,
+      replicas,
+      ports,
+      file: unitFileOf(plan, service, resolved),
+      ...(built && { build: built }),
+    }
+  })
+}
+
+async function machineIds(
+  { services }: ProjectPlan,
+  node: NodeClient,
+): Promise<Resolved['machineIdOf']> {
+  const pinned = services.filter(({ machine }) => machine !== undefined)
+  const { machines } =
+    pinned.length === 0 ? { machines: [] } : await node.get<MachinesAnswer>('/v1/machines')
+  const idOf = (wanted = ''): string | undefined =>
+    machines.find(({ id, name }) => name === wanted || id === wanted)?.id
+  const lost = pinned.find(({ machine }) => idOf(machine) === undefined)
+  if (lost === undefined) return (machine) => idOf(machine) ?? ''
+  const reason = `services.${lost.name}: the cluster has no machine ${lost.machine}`
+  throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...lost.at, reason }), {
+    hint: 'jangada machines',
+  })
+}
+
+async function packMount(
+  { source, label, at }: BlobMountPlan,
+  { files, uploadPaths }: PrepareOptions,
+): Promise<PackedBlob> {
+  const hint = `to upload it anyway: --upload ${label}; to start with an empty volume in its place: --volume ${label}`
+  const refuse = (reason: string): never => {
+    throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...at, reason }), { hint })
+  }
+  const blob = await files.pack(source).catch((error: unknown) => refuse((error as Error).message))
+  const isChosen =
+    source.kind === 'path' &&
+    uploadPaths.some((each) => resolvePath(files.workingDirectory, each) === source.path)
+  if (blob.bytes <= uploadBytesMax || isChosen) return blob
+  return refuse(
+    `${label} has ${sizeText(blob.bytes)}, and may be the data of a service that ran on this computer`,
+  )
+}
+
+function requireSize(secret: SecretPlan): SecretPlan {
+  if (secret.value.length <= secretBytesMax) return secret
+  throw new JangadaError(
+    'JGD_TOO_LARGE',
+    `the secret ${secret.name} has more than ${sizeText(secretBytesMax)}`,
+    {
+      hint: 'mount a larger file as a config',
+    },
+  )
+}
+
+const hasBlob = async (node: NodeClient, digest: string): Promise<boolean> =>
+  (await node.get<{ exists: boolean }>(`/v1/blobs/${digest}`)).exists
+
+async function upload(
+  blob: PackedBlob,
+  digest: string,
+  label: string,
+  { node, progress }: PrepareOptions,
+): Promise<string> {
+  if (await hasBlob(node, digest)) return digest
+  progress(`Uploading ${label} (${sizeText(blob.bytes)})`)
+  await node.upload(`/v1/blobs/${digest}`, blob.archive(), 'PUT')
+  return digest
+}
+
+async function storeSecret(
+  project: string,
+  { name, value }: SecretPlan,
+  node: NodeClient,
+): Promise<string> {
+  const body = { name: name.replaceAll(/[^\w.-]/g, '-').slice(-48), value: toBase64(value) }
+  return (await node.call<{ name: string }>('POST', `${projectPath(project)}/secrets`, body)).name
+}
+
+async function build(project: string, plan: BuildPlan, options: PrepareOptions): Promise<Built> {
+  const { node, files, current, rebuilds, progress } = options
+  const { service, context: source, ...settings } = plan
+  const blob = await files.pack(source satisfies BlobSource)
+  const context = await blob.digest()
+  const inputs = toHex(
+    sha1(utf8(JSON.stringify([context, settings.args, settings.labels, settings.target]))),
+  )
+  const earlier = rebuilds
+    ? undefined
+    : current.find((each) => each.build?.inputs === inputs)?.build
+  if (earlier !== undefined && (await hasBlob(node, blobOfImage(earlier.image) ?? '')))
+    return earlier
+  await upload(blob, context, `the build context of ${service}`, options)
+  progress(`Building ${service}`)
+  for await (const text of splitLines(await node.stream('/v1/builds', { ...settings, context }))) {
+    const line = JSON.parse(text) as BuildLine
+    if ('output' in line) progress(`  ${line.output}`)
+    else if ('error' in line)
+      throw JangadaError.fromBody({
+        ...line.error,
+        message: `cannot build ${service}: ${line.error.message}`,
+      })
+    else {
+      const name = `${project}-${service}`
+        .toLowerCase()
+        .replaceAll(/[^a-z0-9]+/g, '-')
+        .replace(/-$/, '')
+      return { inputs, image: blobImageName(name, line.digest) }
+    }
+  }
+  throw new JangadaError('JGD_UNREACHABLE', `the connection broke during the build of ${service}`)
+}

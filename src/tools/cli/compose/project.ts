@@ -1,0 +1,124 @@
+/** The options that all `compose` commands share, and how the commands find their project. */
+import type { Argv, InferredOptionTypes } from 'yargs'
+import { JangadaError } from '../../../base/errors.ts'
+import { type LoadedProject, loadProject } from '../../../core/compose/load.ts'
+import { type Problem, Report } from '../../../core/compose/values.ts'
+import type {
+  DeploymentAnswer,
+  ProjectRow,
+  ProjectsAnswer,
+  RevisionAnswer,
+  ServiceRecord,
+} from '../../../node/api/projects/answers.ts'
+import type { ProjectFiles } from '../../../ports/blobs.ts'
+import { type GlobalArguments, usageError } from '../command.ts'
+import { encodeUrlPart, type NodeClient } from '../node-client.ts'
+import { text, texts } from '../options.ts'
+import type { CommandOutput } from '../output-filter.ts'
+
+/** They may stand before or after the subcommand. */
+export const projectOptions = {
+  file: { alias: 'f', ...texts('Compose file; later ones override earlier ones [$COMPOSE_FILE]') },
+  'project-name': {
+    alias: 'p',
+    ...text('Name of the project; by default that of its directory [$COMPOSE_PROJECT_NAME]'),
+  },
+  'project-directory': text('Directory against which relative paths are resolved'),
+  'env-file': texts('File with variables for the Compose file, instead of .env'),
+  profile: texts('Also use the services of this profile [$COMPOSE_PROFILES]'),
+} as const
+
+export type ProjectArguments = GlobalArguments & InferredOptionTypes<typeof projectOptions>
+
+/** The group `compose` has declared the options. This only tells the compiler. */
+export const withProjectOptions = (yargs: Argv<GlobalArguments>): Argv<ProjectArguments> =>
+  yargs as Argv<ProjectArguments>
+
+export const servicesPositional = {
+  type: 'string',
+  array: true,
+  default: [] as string[],
+  defaultDescription: 'all',
+  describe: 'Names of services',
+} as const
+
+export interface LocalProject {
+  readonly loaded: LoadedProject
+  readonly files: ProjectFiles
+  /** The caller adds to it, and then calls `requireValid`. */
+  readonly report: Report
+}
+
+/** Rejects with JGD_USAGE when there is no Compose file. */
+export async function readProject(args: ProjectArguments): Promise<LocalProject> {
+  const files = await args.environment.projectFiles()
+  const report = new Report()
+  const options = {
+    files: args.file ?? [],
+    envFiles: args['env-file'] ?? [],
+    projectName: args['project-name'],
+    projectDirectory: args['project-directory'],
+  }
+  const loaded = loadProject(options, files, report)
+  if (loaded !== undefined) return { loaded, files, report }
+  throw usageError(
+    'there is no compose.yaml in this directory or above it',
+    'name the file with --file, or a running project with --project-name',
+  )
+}
+
+/** The name of the project. With `--project-name`, no file is needed. Missing variables do not matter here. */
+export const projectNameOf = async (args: ProjectArguments): Promise<string> =>
+  args['project-name'] ?? (await readProject(args)).loaded.name
+
+export const problemText = ({ file, line, reason }: Problem): string =>
+  `${file}${line === 0 ? '' : `:${line}`}: ${reason}`
+
+/** Prints the warnings. Throws JGD_COMPOSE_INVALID with all errors. */
+export function requireValid({ stderr }: CommandOutput, { errors, warnings }: Report): void {
+  stderr(warnings.map((warning) => `warning: ${problemText(warning)}`))
+  if (errors[0] === undefined) return
+  throw new JangadaError('JGD_COMPOSE_INVALID', problemText(errors[0]), {
+    hint: '"jangada docs compose" says what each key means in a cluster',
+    details: { problems: errors },
+  })
+}
+
+export const projectPath = (project: string): string => `/v1/projects/${encodeUrlPart(project)}`
+
+export const readRevision = (
+  node: NodeClient,
+  project: string,
+  number?: number,
+): Promise<RevisionAnswer> =>
+  node.get(`${projectPath(project)}/revision${number === undefined ? '' : `?number=${number}`}`)
+
+/** Changes all units of the project at once. `start` names the services that must run afterwards. */
+export const deploy = (
+  node: NodeClient,
+  project: string,
+  deployment: { services: readonly ServiceRecord[]; start: readonly string[]; basedOn: number },
+): Promise<DeploymentAnswer> => node.call('PUT', projectPath(project), deployment)
+
+/** Rejects with JGD_NOT_FOUND. */
+export async function readState(node: NodeClient, project: string): Promise<ProjectRow> {
+  const [row] = (await node.get<ProjectsAnswer>(`/v1/projects?name=${encodeUrlPart(project)}`))
+    .projects
+  if (row !== undefined) return row
+  throw new JangadaError('JGD_NOT_FOUND', `the project ${project} does not exist`, {
+    hint: '"jangada compose ls" lists the projects; "jangada compose up" creates one',
+  })
+}
+
+/** The services with these names, or all of them. Throws JGD_NOT_FOUND. */
+export function chooseServices(
+  { services }: RevisionAnswer,
+  names: readonly string[],
+): readonly ServiceRecord[] {
+  const unknown = names.find((name) => !services.some((service) => service.name === name))
+  if (unknown === undefined)
+    return services.filter(({ name }) => names.length === 0 || names.includes(name))
+  throw new JangadaError('JGD_NOT_FOUND', `the project has no service ${unknown}`, {
+    hint: `its services are ${services.map(({ name }) => name).join(', ')}`,
+  })
+}

@@ -1,0 +1,62 @@
+import { hasFixedPort } from '../../../core/compose/networks.ts'
+import type { ServiceRecord } from '../../../node/api/projects/answers.ts'
+import { defineCommand, usageError } from '../command.ts'
+import { openNode } from '../node-client.ts'
+import {
+  chooseServices,
+  deploy,
+  projectNameOf,
+  readRevision,
+  withProjectOptions,
+} from './project.ts'
+import { finishDeployment, waitOptions } from './wait.ts'
+
+/** Applies arguments of the form `web=3`. Throws JGD_USAGE and JGD_NOT_FOUND. */
+export function withReplicas(
+  services: readonly ServiceRecord[],
+  assignments: readonly string[],
+): readonly ServiceRecord[] {
+  const counts = new Map<string, number>()
+  for (const assignment of assignments) {
+    const [, name, count] = /^([^=]+)=(\d{1,6})$/.exec(assignment) ?? []
+    if (name === undefined) throw usageError(`expected SERVICE=NUMBER, not "${assignment}"`)
+    const [service] = chooseServices({ number: 0, services }, [name])
+    if (service?.replicas === 'global')
+      throw usageError(`${name} is global: it runs once on every machine`)
+    if (Number(count) > 1 && hasFixedPort(service?.ports ?? [])) {
+      throw usageError(
+        `the containers of ${name} run on one machine, and cannot publish the same port`,
+        'remove its ports, and put a proxy before it',
+      )
+    }
+    counts.set(name, Number(count))
+  }
+  return services.map((service) => ({
+    ...service,
+    replicas: counts.get(service.name) ?? service.replicas,
+  }))
+}
+
+export const scale = defineCommand({
+  command: 'scale <counts..>',
+  describe: 'Set the number of containers of services',
+  builder: (yargs) =>
+    withProjectOptions(yargs)
+      .positional('counts', {
+        type: 'string',
+        array: true,
+        demandOption: true,
+        describe: 'SERVICE=NUMBER',
+      })
+      .options(waitOptions)
+      .example('$0 compose scale worker=8', '')
+      .epilogue('The next "up" sets the numbers of the file again.'),
+  handler: async (args) => {
+    const [node, project] = [openNode(args), await projectNameOf(args)]
+    const current = await readRevision(node, project)
+    const services = withReplicas(current.services, args.counts)
+    const start = args.counts.map((assignment) => assignment.replace(/=.*$/, ''))
+    const answer = await deploy(node, project, { services, start, basedOn: current.number })
+    await finishDeployment(args, node, { project, answer, services, start })
+  },
+})

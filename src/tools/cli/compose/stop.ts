@@ -1,0 +1,155 @@
+/** The commands that stop the containers of a project, or start them again: `down`, `stop`, `start` and `restart`. */
+import { unitsOfService } from '../../../base/projects.ts'
+import type { UnitsAnswer } from '../../../node/api/answers.ts'
+import type { DeploymentAnswer } from '../../../node/api/projects/answers.ts'
+import { defineCommand, usageError } from '../command.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
+import { printJson } from '../output.ts'
+import { requestState } from '../unit-changes/change-units.ts'
+import { pollMs } from '../unit-changes/options.ts'
+import {
+  chooseServices,
+  deploy,
+  type ProjectArguments,
+  projectNameOf,
+  projectPath,
+  readRevision,
+  servicesPositional,
+  withProjectOptions,
+} from './project.ts'
+import { containerName } from './ps.ts'
+import { finishDeployment, waitOptions } from './wait.ts'
+
+type WaitArguments = ProjectArguments & { readonly wait: boolean; readonly 'wait-timeout': number }
+
+/** Resolves with true when no machine that answers has a container of these units. */
+async function waitUntilStopped(
+  args: WaitArguments,
+  node: NodeClient,
+  project: string,
+  units: readonly string[],
+): Promise<boolean> {
+  const { environment, json } = args
+  const remaining = new Set(units)
+  const endMs = environment.monotonicMs() + args['wait-timeout'] * 1000
+  for (;;) {
+    const { units: rows } = await node.get<UnitsAnswer>('/v1/units')
+    for (const unit of remaining) {
+      const own = rows.filter(({ name }) => name === unit)
+      const hasContainer = own.some(
+        ({ sub, active, containerId }) =>
+          sub !== 'lost' && (active !== 'inactive' || containerId !== undefined),
+      )
+      if (hasContainer) continue
+      remaining.delete(unit)
+      const text = own.some(({ sub }) => sub === 'lost')
+        ? 'stops when its machine is back'
+        : 'stopped'
+      if (!json) environment.stderr(`${containerName(project, unit)}: ${text}\n`)
+    }
+    if (remaining.size === 0) return true
+    if (environment.signal.aborted || environment.monotonicMs() >= endMs) break
+    await environment.sleep(pollMs)
+  }
+  environment.stderr(`these have not stopped yet: ${[...remaining].join(', ')}\n`)
+  args.setExitCode(1)
+  return false
+}
+
+export const down = defineCommand({
+  command: 'down',
+  describe: 'Stop and remove the containers, networks and secrets of a project',
+  builder: (yargs) =>
+    withProjectOptions(yargs)
+      .options({
+        'remove-orphans': {
+          type: 'boolean',
+          describe: 'Has no effect: all services of the project are removed',
+        },
+        volumes: { alias: 'v', type: 'boolean', hidden: true },
+        ...waitOptions,
+      })
+      .epilogue('Volumes stay on their machine. The next "up" places the project there again.'),
+  handler: async (args) => {
+    if (args.volumes) {
+      throw usageError(
+        'the cluster never deletes data',
+        'run "down" without --volumes; then see: jangada volumes forget --help',
+      )
+    }
+    const [node, project] = [openNode(args), await projectNameOf(args)]
+    const answer = await node.call<DeploymentAnswer>('DELETE', projectPath(project))
+    if (args.wait)
+      await waitUntilStopped(
+        args,
+        node,
+        project,
+        answer.units.map(({ name }) => name),
+      )
+    if (args.json) printJson(args.environment, answer)
+  },
+})
+
+async function stopServices(
+  args: WaitArguments & { services: string[] },
+  node: NodeClient,
+  project: string,
+): Promise<readonly string[]> {
+  const services = chooseServices(await readRevision(node, project), args.services)
+  const units = services.flatMap((service) => unitsOfService(project, service))
+  // A loaded unit keeps its machine, so the project comes back where it was.
+  for (const unit of units) await requestState(node, unit, 'loaded')
+  if (args.wait) await waitUntilStopped(args, node, project, units)
+  return units
+}
+
+async function startServices(
+  args: WaitArguments & { services: string[] },
+  node: NodeClient,
+  project: string,
+): Promise<void> {
+  // Ctrl-C ends a wait, but must not leave the services of a restart stopped.
+  const uninterrupted = openNode({
+    ...args,
+    environment: { ...args.environment, signal: new AbortController().signal },
+  })
+  const current = await readRevision(uninterrupted, project)
+  const { services, number } = current
+  const start = chooseServices(current, args.services).map(({ name }) => name)
+  const answer = await deploy(uninterrupted, project, { services, start, basedOn: number })
+  await finishDeployment(args, node, { project, answer, services, start })
+}
+
+const withServices = (yargs: Parameters<typeof withProjectOptions>[0]) =>
+  withProjectOptions(yargs).positional('services', servicesPositional).options(waitOptions)
+
+export const stop = defineCommand({
+  command: 'stop [services..]',
+  describe: 'Stop services until "start" or "up"',
+  builder: withServices,
+  handler: async (args) => {
+    const units = await stopServices(args, openNode(args), await projectNameOf(args))
+    if (args.json) printJson(args.environment, { units })
+  },
+})
+
+export const start = defineCommand({
+  command: 'start [services..]',
+  describe: 'Start services that were stopped or have failed',
+  builder: withServices,
+  handler: async (args) => startServices(args, openNode(args), await projectNameOf(args)),
+})
+
+export const restart = defineCommand({
+  command: 'restart [services..]',
+  describe: 'Stop services and start them in new containers',
+  builder: withServices,
+  handler: async (args) => {
+    const [node, project] = [openNode(args), await projectNameOf(args)]
+    try {
+      await stopServices({ ...args, wait: true }, node, project)
+    } finally {
+      await startServices(args, node, project)
+    }
+  },
+})

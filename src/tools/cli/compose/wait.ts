@@ -1,0 +1,180 @@
+/** Waits until the containers of a deployment are ready, and prints each step. */
+import type { UnitRow, WhyAnswer } from '../../../node/api/answers.ts'
+import type {
+  DeployedUnit,
+  DeploymentAnswer,
+  ServiceRecord,
+} from '../../../node/api/projects/answers.ts'
+import { noMachineCode } from '../environment.ts'
+import { encodeUrlPart, type NodeClient } from '../node-client.ts'
+import { wholeNumber } from '../options.ts'
+import { printJson } from '../output.ts'
+import { pollMs } from '../unit-changes/options.ts'
+import { type ProjectArguments, readState } from './project.ts'
+import { containerName, printContainers, statusText } from './ps.ts'
+
+/** A container that has restarted this often during the wait is not going to stay up. */
+const restartsMax = 8
+/** The leader places a unit within milliseconds, if a machine may run it. */
+const unplacedMsMax = 2000
+/** A container that exits immediately is reported as running for a moment. */
+const steadyMs = 1000
+
+export const waitOptions = {
+  wait: {
+    type: 'boolean',
+    default: true,
+    describe: 'Wait until the services run and are healthy; --no-wait returns immediately',
+  },
+  'wait-timeout': {
+    default: 300,
+    ...wholeNumber('Seconds to wait while nothing changes (default 300)'),
+  },
+} as const
+
+type WaitArguments = ProjectArguments & { readonly wait: boolean; readonly 'wait-timeout': number }
+type Outcome = 'ready' | 'waiting' | 'failed'
+
+interface Rollout {
+  readonly project: string
+  readonly answer: DeploymentAnswer
+  readonly services: readonly ServiceRecord[]
+  /** The services that must run. */
+  readonly start: readonly string[]
+}
+
+/** Waits as the options say, prints the containers, and sets the exit code. */
+export async function finishDeployment(
+  args: WaitArguments,
+  node: NodeClient,
+  rollout: Rollout,
+): Promise<void> {
+  const { environment, json, setExitCode } = args
+  const { project, answer, services, start } = rollout
+  const changed = answer.units.filter(({ change }) => change !== 'none')
+  if (!json)
+    environment.stderr(
+      changed.map((unit) => `${containerName(project, unit.name)}: ${unit.change}`),
+    )
+  const units = answer.units.filter(
+    ({ change, service }) => change !== 'removed' && start.includes(service),
+  )
+  if (args.wait) setExitCode(await new RolloutWait(args, node, project, units).run())
+  const state = await readState(node, project)
+  if (json) printJson(environment, { ...state, changes: answer.units })
+  else if (args.wait)
+    printContainers({ environment, legend: true, full: false, fields: undefined }, state, services)
+}
+
+class RolloutWait {
+  readonly #args: WaitArguments
+  readonly #node: NodeClient
+  readonly #project: string
+  readonly #units: readonly DeployedUnit[]
+  /** By unit: its last status, and its number of restarts when the wait began. */
+  readonly #seen = new Map<string, { readonly text: string; readonly restarts: number }>()
+  #changedMs: number
+
+  constructor(
+    args: WaitArguments,
+    node: NodeClient,
+    project: string,
+    units: readonly DeployedUnit[],
+  ) {
+    this.#args = args
+    this.#node = node
+    this.#project = project
+    this.#units = units
+    this.#changedMs = args.environment.monotonicMs()
+  }
+
+  /** Resolves with the exit code. */
+  async run(): Promise<number> {
+    const { environment } = this.#args
+    const steadyAfterMs = this.#units.every(({ change }) => change === 'none') ? 0 : steadyMs
+    while (!environment.signal.aborted) {
+      const { units: allRows } = await readState(this.#node, this.#project)
+      const units = this.#units.map((unit) => {
+        // While a unit moves, its row on the lost machine says nothing.
+        const own = allRows.filter(({ name }) => name === unit.name)
+        const rows = own.some(({ sub }) => sub !== 'lost')
+          ? own.filter(({ sub }) => sub !== 'lost')
+          : own
+        return { unit, rows, outcome: this.#update(unit, rows) }
+      })
+      const unchangedMs = environment.monotonicMs() - this.#changedMs
+      const waiting = units.filter(({ outcome }) => outcome === 'waiting')
+      const failed = units.find(({ outcome }) => outcome === 'failed')
+      if (failed !== undefined && unchangedMs >= steadyAfterMs)
+        return this.#giveUp(failed.unit, 'has failed')
+      if (failed === undefined && waiting.length === 0 && unchangedMs >= steadyAfterMs) return 0
+      const unplaced = waiting.find(({ rows }) =>
+        rows.every(({ machine, sub }) => machine === null || sub === 'lost'),
+      )
+      if (
+        unplaced !== undefined &&
+        unchangedMs >= unplacedMsMax &&
+        (await this.#explain(unplaced.unit))
+      )
+        return noMachineCode
+      if (waiting[0] !== undefined && unchangedMs >= this.#args['wait-timeout'] * 1000) {
+        return this.#giveUp(waiting[0].unit, 'is not ready in time')
+      }
+      await environment.sleep(pollMs)
+    }
+    environment.stderr('interrupted; the services still start\n')
+    return 1
+  }
+
+  #update(unit: DeployedUnit, rows: readonly UnitRow[]): Outcome {
+    const { environment, json } = this.#args
+    const current = rows.filter(({ hash }) => hash === unit.hash)
+    const seen = this.#seen.get(unit.name)
+    const restarts = Math.max(0, ...current.map((row) => row.restarts))
+    const text = [...new Set(current.map(statusText))].join('; ')
+    if (text !== '' && text !== seen?.text) {
+      this.#seen.set(unit.name, { text, restarts: seen?.restarts ?? restarts })
+      this.#changedMs = environment.monotonicMs()
+      // The progress of a pull changes twice a second.
+      const isNews = text.replaceAll(/[\d.]+/g, '') !== seen?.text.replaceAll(/[\d.]+/g, '')
+      const isKnown = seen === undefined && unit.change === 'none'
+      if (isNews && !isKnown && !json)
+        environment.stderr(`${containerName(this.#project, unit.name)}: ${text}\n`)
+    }
+    if (restarts - (seen?.restarts ?? restarts) >= restartsMax) return 'failed'
+    const outcomes = current.map(outcomeOf)
+    if (outcomes.includes('failed')) return 'failed'
+    return current.length > 0 && current.length === rows.length && !outcomes.includes('waiting')
+      ? 'ready'
+      : 'waiting'
+  }
+
+  #giveUp({ name, service }: DeployedUnit, what: string): number {
+    this.#args.environment.stderr([
+      `${containerName(this.#project, name)} ${what}: ${this.#seen.get(name)?.text ?? 'unknown'}`,
+      `next: jangada compose logs ${service}; to go back: jangada compose rollback`,
+    ])
+    return 1
+  }
+
+  /** Prints why no machine may run the unit. Resolves with false if that will change without an operator. */
+  async #explain({ name }: DeployedUnit): Promise<boolean> {
+    const { machines } = await this.#node.get<WhyAnswer>(`/v1/units/${encodeUrlPart(name)}/why`)
+    if (machines.some(({ verdict, isTemporary }) => verdict === 'possible' || isTemporary))
+      return false
+    this.#args.environment.stderr([
+      `no machine can run ${containerName(this.#project, name)} now. It starts as soon as one can.`,
+      ...machines.slice(0, 5).map((machine) => `  ${machine.name}: ${machine.reason}`),
+      `next: jangada why ${name}`,
+    ])
+    return true
+  }
+}
+
+function outcomeOf(row: UnitRow): Outcome {
+  const { active, sub, health, load } = row
+  const cannotStart = load === 'error' || sub === 'image-pull-backoff' || sub === 'start-limit-hit'
+  if (active === 'failed' || health === 'unhealthy' || cannotStart) return 'failed'
+  // Until the end of a unit is recorded, it would run again after a power cut.
+  return row.ended === true || (active === 'active' && health !== 'starting') ? 'ready' : 'waiting'
+}

@@ -1,0 +1,195 @@
+/**
+ * Plans public Compose files as `jangada compose up` would, and counts the reasons for refusals. `DIR/files.txt` lists
+ * the files, and the first part of each path is its repository. Every repository counts as much as any other.
+ *
+ * With `JANGADA_COMPOSE` set to the binary of Docker Compose, files that Compose itself refuses are left out, and for
+ * the others the image, command, variables, labels and health check of each container are compared with Compose's.
+ */
+import { spawnSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import path from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
+import { fromUtf8 } from '../../src/base/bytes.ts'
+import type { MachineId } from '../../src/base/ids.ts'
+import { loadProject } from '../../src/core/compose/load.ts'
+import type { ProjectPlan, ServicePlan } from '../../src/core/compose/plan.ts'
+import { planProject } from '../../src/core/compose/project.ts'
+import { placeholders, unitFileOf } from '../../src/core/compose/unit-file.ts'
+import { Report } from '../../src/core/compose/values.ts'
+import { containerFor } from '../../src/core/units/container.ts'
+import { parseEnvironmentFile } from '../../src/core/units/environment.ts'
+import { parseUnit } from '../../src/core/units/unit.ts'
+import { projectFiles } from '../../src/platform/project-files.ts'
+
+interface Outcome {
+  readonly file: string
+  readonly errors: readonly string[]
+  /** The file asks for several machines, and gets one. */
+  readonly isConfined: boolean
+  readonly differences: readonly string[]
+}
+
+interface ReferenceService {
+  readonly image?: string
+  readonly build?: unknown
+  readonly entrypoint?: readonly string[] | null
+  readonly command?: readonly string[] | null
+  readonly environment?: Readonly<Record<string, string | null>>
+  readonly labels?: Readonly<Record<string, string>>
+  readonly healthcheck?: { readonly test?: readonly string[]; readonly disable?: boolean }
+}
+type Reference = Readonly<Record<string, ReferenceService>>
+
+const project = 'corpus'
+const variables = { HOME: '/home/user' }
+
+/** Undefined when Docker Compose refuses the file. */
+function referenceOf(program: string, file: string): Reference | undefined {
+  const cwd = path.dirname(file)
+  const args = ['-p', project, '-f', file, 'config', '--format', 'json']
+  const { status, stdout } = spawnSync(program, args, {
+    cwd,
+    env: { ...variables, PWD: cwd },
+    encoding: 'utf8',
+  })
+  // Compose writes each dollar sign twice, so that its output is a valid Compose file.
+  return status === 0
+    ? ((JSON.parse(stdout.replaceAll('$$', '$')) as { services?: Reference }).services ?? {})
+    : undefined
+}
+
+function differencesOf(
+  plan: ProjectPlan,
+  service: ServicePlan,
+  expected: ReferenceService = {},
+): string[] {
+  const parsed = parseUnit(
+    `${project}-${service.name}@1.service`,
+    unitFileOf(plan, service, placeholders),
+  )
+  const facts = {
+    machineId: '{{.Node.ID}}' as MachineId,
+    hostname: '{{.Node.Hostname}}',
+    address: '',
+    files: new Map(),
+  }
+  const result = parsed.ok ? containerFor(parsed.spec, facts) : undefined
+  if (result?.kind !== 'ready') return []
+  const { Image, Entrypoint = [], Cmd = [], Env = [], Labels = {}, Healthcheck } = result.container
+  const fromFiles = service.secrets.filter(({ options }) => options === 'type=env-file')
+  const ownVariables = [
+    ...fromFiles.flatMap(({ value }) =>
+      parseEnvironmentFile(fromUtf8(value)).map((pair) => pair.join('=')),
+    ),
+    ...Env,
+  ]
+  const expectedVariables = Object.entries(expected.environment ?? {}).flatMap(([name, value]) =>
+    value === null ? [] : `${name}=${value}`,
+  )
+  const pairs = {
+    image: typeof service.image === 'string' ? [Image, expected.image] : [],
+    command: [
+      [...Entrypoint.filter(Boolean), ...Cmd],
+      [...(expected.entrypoint ?? []).filter(Boolean), ...(expected.command ?? [])],
+    ],
+    environment: [
+      ownVariables.filter((each) => !expectedVariables.includes(each)),
+      expectedVariables.filter((each) => !ownVariables.includes(each)),
+    ],
+    labels: [
+      [],
+      Object.entries(expected.labels ?? {}).filter(([name, value]) => Labels[name] !== value),
+    ],
+    healthcheck: [
+      Healthcheck?.Test,
+      expected.healthcheck?.disable ? ['NONE'] : expected.healthcheck?.test,
+    ],
+  }
+  return Object.entries(pairs)
+    .filter(([, [own, other]]) => !isDeepStrictEqual(own, other))
+    .map(([key, values]) => `${service.name}.${key}: ${JSON.stringify(values).slice(0, 300)}`)
+}
+
+function outcomeOf(
+  directory: string,
+  file: string,
+  program: string | undefined,
+): Outcome | undefined {
+  const absolute = path.resolve(directory, file)
+  const reference = program === undefined ? undefined : referenceOf(program, absolute)
+  if (program !== undefined && reference === undefined) return undefined
+  const report = new Report()
+  const computer = {
+    ...projectFiles(path.dirname(absolute)),
+    variables,
+    homeDirectory: variables.HOME,
+  }
+  const loaded = loadProject(
+    { files: [absolute], envFiles: [], projectName: project },
+    computer,
+    report,
+  )
+  const options = {
+    profiles: [],
+    services: [],
+    volumePaths: [],
+    existingVolumes: new Set<string>(),
+  }
+  const plan =
+    loaded && report.errors.length === 0 ? planProject(loaded, options, report) : undefined
+  const errors = report.errors.map(({ reason }) => reason)
+  // `docker compose config` accepts such a name, but no engine does.
+  if (
+    reference !== undefined &&
+    errors.some((reason) => reason.includes('not the name of an image'))
+  )
+    return undefined
+  const isComparable = plan !== undefined && reference !== undefined && errors.length === 0
+  return {
+    file,
+    errors,
+    isConfined: report.warnings.some(({ reason }) =>
+      /replicas run on the same|do not connect machines|update_config/.test(reason),
+    ),
+    differences: isComparable
+      ? plan.services.flatMap((each) => differencesOf(plan, each, reference[each.name]))
+      : [],
+  }
+}
+
+/** The reason without the names of this file. */
+const kindOf = (reason: string): string =>
+  reason
+    .replace(/^(services|networks|volumes|secrets|configs)\.[^.:]+/, '$1.*')
+    .replaceAll(/"[^"]*"|\S*\/\S+|\b[A-Z_]{4,}\b|\d+/g, '…')
+
+export function composeReport(directory: string, isListed: boolean): string {
+  const files = readFileSync(path.join(directory, 'files.txt'), 'utf8').split('\n').filter(Boolean)
+  const outcomes = files.flatMap(
+    (file) => outcomeOf(directory, file, process.env['JANGADA_COMPOSE']) ?? [],
+  )
+  const repositories = [...Map.groupBy(outcomes, ({ file }) => file.split('/')[0]).values()]
+  const share = (isCounted: (outcome: Outcome) => boolean): string => {
+    const sum = repositories.reduce(
+      (total, all) => total + all.filter(isCounted).length / all.length,
+      0,
+    )
+    return `${((100 * sum) / repositories.length).toFixed(1).padStart(5)} %  ${String(outcomes.filter(isCounted).length).padStart(4)}`
+  }
+  const kinds = new Set(outcomes.flatMap(({ errors }) => errors.map(kindOf)))
+  const details = outcomes.flatMap(({ file, errors, differences }) =>
+    [...errors, ...differences].map((text) => `${file}: ${text}`),
+  )
+  return [
+    ...(isListed ? details : []),
+    ...[...kinds]
+      .map((kind) => `${share(({ errors }) => errors.map(kindOf).includes(kind))}  ${kind}`)
+      .toSorted()
+      .toReversed(),
+    `${outcomes.length} of ${files.length} files, from ${repositories.length} repositories`,
+    `${share(({ errors }) => errors.length === 0)}  are accepted`,
+    `${share(({ errors, isConfined }) => errors.length === 0 && !isConfined)}  are accepted, and ask for neither several machines nor rolling updates`,
+    `${share(({ differences }) => differences.length > 0)}  differ from Docker Compose`,
+    '',
+  ].join('\n')
+}

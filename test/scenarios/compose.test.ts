@@ -1,0 +1,201 @@
+/** Compose projects on three hosts with real engines. The commands are typed on n1, which alone has the files. */
+import t from 'tap'
+import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
+import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
+import { until } from '../../src/tools/rack/until.ts'
+import { startRack } from './rack-fixture.ts'
+
+t.setTimeout(900_000)
+
+// n3 is admitted as a worker: it has no copy of the blobs, and may read only those of its units.
+const rack = await startRack(t, { hosts: 3, cluster: { workers: ['n3'] } })
+const image = 'image: "busybox:jangada", stop_grace_period: 0s'
+const wait = (what: string) => ({ what, timeoutMs: 90_000, pollMs: 250 })
+
+/** A directory on n1 with a Compose file. */
+function project(name: string) {
+  const directory = `/run/projects/${name}`
+  const shell = (script: string, input = '') =>
+    rack.exec('n1', ['sh', '-c', `mkdir -p ${directory} && cd ${directory} && ${script}`], {
+      input,
+    })
+  const run = async (line: string): Promise<string> => {
+    const { code, stdout, stderr } = await shell(`${line} 2>&1`)
+    if (code !== 0) throw new Error(`${line} ended with ${code}: ${stdout}${stderr}`)
+    return stdout
+  }
+  const containers = async (): Promise<ProjectRow['units']> =>
+    (JSON.parse(await run('jangada compose ps --json')) as ProjectRow).units
+  return {
+    run,
+    shell,
+    containers,
+    write: (file: string, text: string) =>
+      shell(`mkdir -p $(dirname ${file}) && cat > ${file}`, text),
+    host: async (): Promise<string> => (await containers())[0]?.machineName ?? '',
+  }
+}
+
+const jangada = (...words: string[]): Promise<string> => rack.sh('n1', [jangadaPath, ...words])
+
+/** Resolves with the page once it matches. */
+const page = (host: string, port: number, pattern: RegExp): Promise<string> =>
+  until(rack.clock, wait(`${host}:${port} answers ${pattern}`), async () => {
+    const url = `http://${rack.host(host).address}:${port}/`
+    const { stdout } = await rack.exec('n1', ['curl', '-s', '-m', '2', url])
+    return pattern.test(stdout) ? stdout : undefined
+  })
+
+await jangada('metadata', 'n2', 'zone=far')
+await jangada('metadata', 'n3', 'zone=far')
+const far = 'deploy: {placement: {constraints: [node.labels.zone == far]}}'
+
+await t.test('services start in order, find each other by name, and keep their data', async (t) => {
+  const shop = project('shop')
+  await shop.write(
+    'compose.yaml',
+    `services:
+  store: {${image}, container_name: one-store, networks: [back], volumes: ["./data:/d"], ${far},
+    command: "sh -c 'echo x >>/d/index.html; sleep 1; exec httpd -fp 9000 -h /d'",
+    healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1:9000/"], interval: 500ms, retries: 60}}
+  migrate: {${image}, networks: [back], volumes: ["log:/log"], depends_on: {store: {condition: service_healthy}},
+    command: "sh -c 'wget -qO- http://one-store:9000/ >>/log/migrations'"}
+  web: {${image}, restart: always, networks: [front, back], ports: ["8080:80"], volumes: ["log:/log:ro"],
+    depends_on: {migrate: {condition: service_completed_successfully}},
+    command: "sh -c 'while :; do wget -qO /tmp/index.html http://store:9000/; sleep 1; done & exec httpd -fp 80 -h /tmp'"}
+networks: {front: , back: {internal: true}}
+volumes: {log: }`,
+  )
+  const output = await shop.run('jangada compose up -d')
+  t.match(output, /store-1: running \(healthy\)[^]*web-1: running/)
+  const host = await shop.host()
+  t.match(output, new RegExp(`web-1 +${host} +${rack.host(host).address}:8080->80/tcp +running`))
+  t.equal(await page(host, 8080, /x/), 'x\n')
+  t.equal(await shop.run('ls'), 'compose.yaml\n', 'no directory appears beside the file')
+  t.notMatch(
+    await shop.run('jangada compose up'),
+    /created|replaced|started/,
+    'a second "up" changes nothing',
+  )
+
+  await rack.powerOff(host)
+  await until(rack.clock, wait('the machine is lost'), async () =>
+    (await shop.containers()).some(({ sub }) => sub === 'lost') ? true : undefined,
+  )
+  t.match(await jangada('why', 'shop-store@1'), /its volume shop_data-\w+ is on/)
+  await rack.powerOn(host)
+  await waitForNode(rack, host)
+  t.equal(await page(host, 8080, /x\nx/), 'x\nx\n', 'the data has survived')
+  t.equal(
+    await shop.run('jangada compose exec web cat /log/migrations'),
+    'x\n',
+    'the migration has run once',
+  )
+  await shop.run('jangada compose down')
+  t.match(await jangada('volumes'), /shop_log/, 'the volumes stay')
+})
+
+await t.test('files, variables, secrets and a built image move with the project', async (t) => {
+  const site = project('site')
+  await site.write('www/index.html', 'first page\n')
+  await site.write('site.env', 'GREETING="hello $(there)"\n')
+  await site.write('pin.txt', 'canary-4711')
+  await site.write(
+    'compose.yaml',
+    `services:
+  site: {${image}, command: httpd -fp 80 -h /www, ports: ["8081:80"], env_file: site.env, ${far},
+    volumes: ["./www:/www:ro"], configs: [{source: robots, target: /etc/robots.txt, mode: 0440}], secrets: [pin]}
+  app: {build: {context: ./app, args: {WORD: "\${WORD:-first}"}}, stop_grace_period: 0s, command: "sh -c 'cat /word; sleep 99999'"}
+configs: {robots: {content: "Disallow: \${HIDE:-/}"}}
+secrets: {pin: {file: ./pin.txt}}`,
+  )
+  await site.write(
+    'app/Dockerfile',
+    'FROM busybox:jangada\nARG WORD\nRUN --mount=type=cache,target=/c echo $WORD >/word\n',
+  )
+  t.match(await site.run('jangada compose up'), /Building app\n[^]*RUN --mount/)
+  const before = await site.host()
+  await jangada('drain', before)
+  const host = await site.host()
+  t.same(new Set((await site.containers()).map(({ machineName }) => machineName)), new Set([host]))
+  t.not(host, before)
+  t.equal(await page(host, 8081, /page/), 'first page\n')
+  const inside = 'echo $GREETING; stat -c %A /etc/robots.txt; cat /etc/robots.txt /run/secrets/pin'
+  t.equal(
+    await site.run(`jangada compose exec site sh -c '${inside}'`),
+    'hello $(there)\n-r--r-----\nDisallow: /canary-4711',
+  )
+  t.notMatch(await jangada('cat', 'site-site@1'), /canary|hello/)
+  t.match(await site.run('jangada compose logs app'), 'app-1 | first\n')
+  await jangada('undrain', before)
+
+  await site.write('www/index.html', 'second page\n')
+  const update = await site.run('jangada compose up')
+  t.match(update, 'site-1: replaced')
+  t.notMatch(update, /Building|app-1: replaced/, 'only the service with the changed file restarts')
+  t.equal(await page(host, 8081, /page/), 'second page\n')
+  t.match(await site.run('WORD=second jangada compose up'), 'app-1: replaced')
+  t.match(await site.run('jangada compose logs app'), 'app-1 | second\n')
+
+  await site.run('jangada compose rollback --to 1')
+  await rack.powerOff(host)
+  t.equal(
+    await page(before, 8081, /page/),
+    'first page\n',
+    'the first revision runs on the other machine',
+  )
+  await rack.powerOn(host)
+  await waitForNode(rack, host)
+  await site.run('jangada compose down')
+  t.notMatch(await jangada('secret', 'ls'), 'site_', 'the secrets are removed with the project')
+})
+
+await t.test('a service shares the network of another, and restarts with it', async (t) => {
+  const vpn = project('vpn')
+  await vpn.write(
+    'compose.yaml',
+    `services:
+  tunnel: {${image}, restart: always, command: sleep 99999, ports: ["8090:80"]}
+  site: {${image}, command: "sh -c 'echo up >/tmp/index.html; exec httpd -fp 80 -h /tmp'", network_mode: "service:tunnel"}
+  worker: {${image}, command: "sh -c 'wget -qO- http://tunnel/ && sleep 99999'", restart: on-failure, depends_on: [site]}`,
+  )
+  await vpn.run('jangada compose up')
+  const host = await vpn.host()
+  await page(host, 8090, /up/)
+  const idsOf = async (service: string): Promise<(string | undefined)[]> =>
+    (await vpn.containers())
+      .filter((row) => row.service === service)
+      .map(({ containerId }) => containerId)
+  const [[tunnel = ''], [site]] = [await idsOf('tunnel'), await idsOf('site')]
+  await rack.sh(host, ['docker', 'kill', tunnel])
+  await until(rack.clock, wait('site has a new container'), async () => {
+    const [id] = await idsOf('site')
+    return id !== undefined && id !== site ? true : undefined
+  })
+  await page(host, 8090, /up/)
+  await vpn.run('jangada compose scale worker=2')
+  t.equal((await idsOf('worker')).length, 2)
+  await vpn.run('jangada compose restart worker')
+  await vpn.run('jangada compose down')
+  await until(rack.clock, wait('the unused network is removed'), async () =>
+    (await rack.sh(host, ['docker', 'network', 'ls'])).includes('vpn_default') ? undefined : true,
+  )
+})
+
+await t.test('"up" says what has failed', async (t) => {
+  const broken = project('broken')
+  await broken.write(
+    'compose.yaml',
+    `services:\n  job: {${image}, command: "sh -c 'echo no database; exit 3'"}`,
+  )
+  t.match(await broken.shell('jangada compose up'), {
+    code: 1,
+    stderr: /job-1 has failed: failed: exit code 3/,
+  })
+  await broken.write('Dockerfile', 'FROM busybox:jangada\nRUN echo no compiler; exit 7\n')
+  await broken.write('compose.yaml', 'services: {job: {build: .}}')
+  t.match(await broken.shell('jangada compose up'), {
+    code: 1,
+    stderr: /no compiler[^]*cannot build job: .*7/,
+  })
+})
