@@ -53,6 +53,7 @@ t.test('TLS 1.3 on loopback', async (t) => {
   const makeIdentity = identities(nodeCrypto())
   streamsContract(t, (t): StreamsFixture => ({
     run: (promise) => promise,
+    silenceReason: 'slow',
     silentAddress: () => silentServer(t),
     machine: async (kind) => {
       const identity = await makeIdentity(kind)
@@ -73,6 +74,7 @@ t.test('simulated', async (t) => {
     let count = 0
     return {
       run: (promise) => time.runUntilSettled(promise, 60_000),
+      silenceReason: 'timeout',
       silentAddress: async () => {
         endpoints.network.powerOff('host-without-power')
         return { host: 'host-without-power', port: 1 }

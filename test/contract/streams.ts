@@ -22,7 +22,9 @@ export interface StreamsFixture {
    * another cluster's CA.
    */
   machine(identity: 'ours' | 'foreign'): Promise<StreamsMachine>
-  /** An address at which a server accepts connections and never answers. */
+  /** `slow` if the silent address accepts connections, and `timeout` if its machine is off. */
+  readonly silenceReason: 'slow' | 'timeout'
+  /** An address that never answers. */
   silentAddress(): Promise<{ host: string; port: number }>
   /**
    * Resolves like `promise`. With simulated streams, it also advances the simulated time until
@@ -307,7 +309,7 @@ async function testUnreachable(t: Test, fixture: StreamsFixture): Promise<void> 
     timeoutMs: 50,
     handlers: ignoringHandlers,
   })
-  await t.rejects(fixture.run(silent), { name: 'StreamError', reason: 'timeout' })
+  await t.rejects(fixture.run(silent), { name: 'StreamError', reason: fixture.silenceReason })
 }
 
 async function answersTcp(t: Test, fixture: StreamsFixture): Promise<void> {
