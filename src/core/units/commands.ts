@@ -262,7 +262,16 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
     const action = readPull(words, templates)
     return typeof action === 'string' ? refuseCommand(action) : { kind: 'step', action }
   }
-  if (subcommand === 'network' && words[0] === 'create') return readNetwork(phase, words.slice(1))
+  if (subcommand === 'network' && words[0] === 'create') {
+    // The agent does not expand these words again, so they must not get the values of a sample machine.
+    const specifier = (letter: string) =>
+      /[mH]/.test(letter) ? unknownValue : context.resolver.specifier(letter)
+    const resolver = { ...context.resolver, specifier }
+    return readNetwork(
+      phase,
+      templates.slice(1).map((word) => expandValue(word, resolver)),
+    )
+  }
   if (subcommand === 'kill' || subcommand === 'rm' || subcommand === 'stop') {
     return readOwnAction(subcommand, words, templates, context)
   }

@@ -137,13 +137,14 @@ t.test('understood flags are accepted and do not change the container', async (t
 
 t.test('values that depend on one machine, cannot work or are reserved are refused', async (t) => {
   for (const args of [
-    ['--network', 'container:db'],
-    ['--ipc=container:db'],
-    ['--pid', 'container:db'],
+    ['--network', 'container:'],
+    ['--network', 'container:db', '--publish', '80:80'],
     ['--device', '/dev/snd*'],
     ['-v', './data:/data'],
     ['--env-file', 'web.env'],
-    ['--network', 'a', '--network', 'b'],
+    ['--network', 'a', '--network', 'host'],
+    ['--network', 'a', '--network', 'name=a,alias=b'],
+    ['--network', 'name=a,ip=10.0.0'],
     ['--ip', '10.0.0.1'],
     ['--label', 'jangada.unit=other.service'],
   ]) {

@@ -87,6 +87,7 @@ t.test('the unit file from CoreOS becomes a container on a machine', async (t) =
       HostConfig: { PortBindings: { '80/tcp': [{ HostIp: '10.0.0.4', HostPort: '80' }] } },
     },
     secrets: [],
+    blobMounts: [],
     hiddenValues: [],
     unsafeEmptyVariables: [],
   })
@@ -161,7 +162,7 @@ t.test('a unit may run only docker commands for its own container', async (t) =>
   t.match(exec('ExecStartPre=docker rm web other'), /docker rm other/)
   t.match(
     exec('ExecStartPre=docker cp web x'),
-    /the supported commands are docker pull, kill, rm and stop/,
+    /the supported commands are docker pull, kill, rm, stop and network create/,
   )
   t.match(exec('ExecStartPre=docker pull Bad/Name'), /not a valid image name/)
   t.match(exec('ExecStop=docker pull b'), /only ExecStartPre= can pull/)
