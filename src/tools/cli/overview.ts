@@ -29,8 +29,7 @@ Set up a cluster
   user                      Manage users and their certificates
   image, profiles           Manage system images, and how machines boot them
   subnets, leases           Manage DHCP settings, addresses and reservations
-  registry                  Manage credentials for container registries
-  secret                    Manage secrets that units use
+  secret, registry          Manage secrets, and credentials for registries
 
 Operate the cluster
   status, events            Show the status and recent events

@@ -73,6 +73,10 @@ class RolloutWait {
   readonly #units: readonly DeployedUnit[]
   /** By unit: its last status, and its number of restarts when the wait began. */
   readonly #seen = new Map<string, { readonly text: string; readonly restarts: number }>()
+  /** By unit: its last status that had a reason. A container that restarts has none most of the time. */
+  readonly #problems = new Map<string, string>()
+  /** The lines without their numbers. A pull or a restart loop would print the same line again and again. */
+  readonly #printed = new Set<string>()
   #changedMs: number
 
   constructor(
@@ -127,7 +131,7 @@ class RolloutWait {
   }
 
   #update(unit: DeployedUnit, rows: readonly UnitRow[]): Outcome {
-    const { environment, json } = this.#args
+    const { environment } = this.#args
     const current = rows.filter(({ hash }) => hash === unit.hash)
     const seen = this.#seen.get(unit.name)
     const restarts = Math.max(0, ...current.map((row) => row.restarts))
@@ -135,11 +139,8 @@ class RolloutWait {
     if (text !== '' && text !== seen?.text) {
       this.#seen.set(unit.name, { text, restarts: seen?.restarts ?? restarts })
       this.#changedMs = environment.monotonicMs()
-      // The progress of a pull changes twice a second.
-      const isNews = text.replaceAll(/[\d.]+/g, '') !== seen?.text.replaceAll(/[\d.]+/g, '')
-      const isKnown = seen === undefined && unit.change === 'none'
-      if (isNews && !isKnown && !json)
-        environment.stderr(`${containerName(this.#project, unit.name)}: ${text}\n`)
+      if (current.some(({ sub }) => sub === 'auto-restart')) this.#problems.set(unit.name, text)
+      if (seen !== undefined || unit.change !== 'none') this.#print(unit, text)
     }
     if (restarts - (seen?.restarts ?? restarts) >= restartsMax) return 'failed'
     const outcomes = current.map(outcomeOf)
@@ -149,9 +150,19 @@ class RolloutWait {
       : 'waiting'
   }
 
+  #print({ name }: DeployedUnit, text: string): void {
+    const { environment, json } = this.#args
+    const key = `${name} ${text.replaceAll(/[\d.]+/g, '')}`
+    if (json || this.#printed.has(key)) return
+    this.#printed.add(key)
+    environment.stderr(`${containerName(this.#project, name)}: ${text}\n`)
+  }
+
   #giveUp({ name, service }: DeployedUnit, what: string): number {
+    const last = this.#seen.get(name)?.text ?? 'unknown'
+    const status = last.includes(': ') ? last : (this.#problems.get(name) ?? last)
     this.#args.environment.stderr([
-      `${containerName(this.#project, name)} ${what}: ${this.#seen.get(name)?.text ?? 'unknown'}`,
+      `${containerName(this.#project, name)} ${what}: ${status}`,
       `next: jangada compose logs ${service}; to go back: jangada compose rollback`,
     ])
     return 1

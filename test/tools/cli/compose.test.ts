@@ -1,0 +1,105 @@
+/** `jangada compose` against a node whose agents are simulated. `scenarios/compose` has real engines. */
+import { writeFileSync } from 'node:fs'
+import path from 'node:path'
+import t, { type Test } from 'tap'
+import { projectFiles } from '../../../src/platform/project-files.ts'
+import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
+import { makeTestCluster, simulateAgents } from './fixture.ts'
+
+/** The project `shop`. Time passes only while a command sleeps. */
+async function shop(t: Test, outcome?: Parameters<typeof simulateAgents>[2]) {
+  const { node, jangada } = await makeTestCluster(t)
+  simulateAgents(t, node, outcome)
+  const directory = t.testdir()
+  let nowMs = 0
+  return {
+    jangada,
+    write: (...services: readonly string[]): void => {
+      const lines = ['name: shop', 'services:', ...services.map((each) => `  ${each}`)]
+      writeFileSync(path.join(directory, 'compose.yaml'), lines.join('\n'))
+    },
+    compose: (line: string) =>
+      jangada(`compose ${line}`, {
+        projectFiles: async () => projectFiles(directory),
+        monotonicMs: () => nowMs,
+        sleep: async (ms) => {
+          nowMs += ms
+          await new Promise(setImmediate)
+        },
+      }),
+  }
+}
+
+const web = 'web: {image: "web:1", ports: ["8080:80"]}'
+const db = 'db: {image: "db:1"}'
+
+t.test('"up" replaces only what has changed, and "rollback" brings it back', async (t) => {
+  const { write, compose, jangada } = await shop(t)
+  write(web, db)
+  t.match(await compose('up -d'), {
+    code: 0,
+    out: /web-1 +n1 +10\.77\.0\.1:8080->80\/tcp +running/,
+  })
+  write(web.replace('web:1', 'web:2'), db)
+  const { err } = await compose('up')
+  t.match(err, 'web-1: replaced')
+  t.notMatch(err, 'db-1')
+  t.match(await compose('rollback'), {
+    code: 0,
+    err: /revision 2 to .* revision 1\nweb-1: replaced/,
+  })
+  t.match((await jangada('cat shop-web@1')).out, 'web:1')
+  t.match((await compose('ls')).out, /shop +3 .* n1 +running\(2\)/)
+})
+
+t.test('a service that is no longer in the file runs until the user removes it', async (t) => {
+  const { write, compose } = await shop(t)
+  write(web, db)
+  await compose('up')
+  write(web)
+  t.match(await compose('up'), { err: /db is no longer in the file/, out: /db-1 .*running/ })
+  t.notMatch((await compose('up --remove-orphans')).out, 'db-1')
+})
+
+t.test('a file with a mistake changes nothing, and the error names its line', async (t) => {
+  const { write, compose } = await shop(t)
+  write(db, 'web: {image: "web:1", prots: ["80:80"]}')
+  t.match(await compose('up'), { code: 1, err: /compose\.yaml:4: .*prots/ })
+  t.match((await compose('ls --json')).out, /"projects": ?\[\]/)
+})
+
+t.test('"scale" refuses containers that would need the same port', async (t) => {
+  const { write, compose } = await shop(t)
+  write(web, db)
+  await compose('up')
+  t.match(await compose('scale web=2'), { code: 2, err: /cannot publish the same port/ })
+  t.match(await compose('scale cache=2'), { code: 1, err: /no service cache[^]*db, web/ })
+  t.match(await compose('scale db=2'), { code: 0, out: /db-2 .*running/ })
+})
+
+t.test('"up" fails when a service fails, and says what to do next', async (t) => {
+  const { write, compose } = await shop(t, (name) => (name.includes('db') ? 'fails' : 'runs'))
+  write(web, db)
+  t.match(await compose('up'), { code: 1, err: /db-1 has failed.*\nnext: jangada compose logs db/ })
+})
+
+t.test('"down" never deletes data', async (t) => {
+  const { write, compose } = await shop(t)
+  write(db)
+  await compose('up')
+  t.match(await compose('down -v'), { code: 2, err: /never deletes data/ })
+  t.match((await compose('ps')).out, /db-1 .*running/)
+})
+
+t.test('command lines have the meaning that they have in Docker Compose', async (t) => {
+  const cases = {
+    'compose -f a.yaml logs -f web': 'compose -f a.yaml logs --follow web',
+    'compose -p logs up -f a.yaml': 'compose -p logs up -f a.yaml',
+    'compose exec -T --index 2 db psql -U app': 'compose exec -T --index 2 db -- psql -U app',
+    'compose exec db -- ls -l': 'compose exec db -- ls -l',
+    'logs -f compose': 'logs -f compose',
+  }
+  for (const [typed, parsed] of Object.entries(cases)) {
+    t.equal(normalizeComposeArguments(typed.split(' ')).join(' '), parsed)
+  }
+})
