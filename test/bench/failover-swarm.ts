@@ -30,7 +30,7 @@ const readyTimeoutMs = 180_000
  * Each host has its own registry on the loopback address, because an engine uses no other registry
  * without TLS.
  */
-const image = '127.0.0.1:5000/busybox:jangada'
+export const swarmImage = '127.0.0.1:5000/busybox:jangada'
 const serviceName = (at: number): string => `swarm${at}`
 
 /** Call this when Jangada's units and agents are stopped. */
@@ -40,15 +40,7 @@ export async function swarmCuts(
   progress: (line: string) => void,
 ): Promise<readonly SwarmCut[]> {
   const hosts = hostNames(rack)
-  for (const host of hosts) {
-    // Swarm mode refuses engines with live-restore.
-    await rack.setEngineSettings(host, { 'live-restore': false })
-    await rack.powerOff(host)
-    await rack.powerOn(host)
-    await rack.hostUp(host)
-    await serveRegistry(rack, host)
-  }
-  await makeSwarm(rack, hosts)
+  await startSwarm(rack)
   const [first = ''] = hosts
   for (let at = 1; at <= serviceCount; at += 1) await createService(rack, first, serviceName(at))
   await untilContainersRun(rack, hosts, serviceCount)
@@ -64,7 +56,17 @@ export async function swarmCuts(
   return outcomes
 }
 
-async function makeSwarm(rack: Rack, hosts: readonly string[]): Promise<void> {
+/** Restarts the hosts, and makes each of them a manager. */
+export async function startSwarm(rack: Rack): Promise<void> {
+  const hosts = hostNames(rack)
+  for (const host of hosts) {
+    // Swarm mode refuses engines with live-restore.
+    await rack.setEngineSettings(host, { 'live-restore': false })
+    await rack.powerOff(host)
+    await rack.powerOn(host)
+    await rack.hostUp(host)
+    await serveRegistry(rack, host)
+  }
   const [first = '', ...others] = hosts
   const address = (host: string): string => rack.host(host).address
   await rack.sh(first, ['docker', 'swarm', 'init', '--advertise-addr', address(first)])
@@ -85,7 +87,7 @@ const createService = (rack: Rack, host: string, service: string): Promise<strin
   rack.sh(host, [
     ...['docker', 'service', 'create', '--detach', '--quiet', '--name', service],
     ...['--container-label', `jangada.unit=${service}`, '--restart-delay', '0s'],
-    ...['--stop-grace-period', '1s', image, 'sleep', '100000'],
+    ...['--stop-grace-period', '1s', swarmImage, 'sleep', '100000'],
   ])
 
 async function cutOnce(rack: Rack, hosts: readonly string[], cut: number): Promise<SwarmCut> {

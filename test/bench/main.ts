@@ -10,6 +10,7 @@ import { describeError } from '../../src/base/errors.ts'
 import { runOrThrow } from '../../src/tools/rack/processes.ts'
 import { benchStability } from './stability.ts'
 import { benchBoot } from './boot/boot.ts'
+import { benchCompose } from './compose.ts'
 import { benchConsensus, consensusLines } from './consensus/consensus.ts'
 import { benchStoreSize, storeSizeLines } from './consensus/store-size.ts'
 import { benchFailover, benchFailoverAgainst } from './failover.ts'
@@ -25,6 +26,7 @@ import { benchSettled } from './settled/settled.ts'
 
 const repository = path.join(import.meta.dirname, '../..')
 const usage = `usage: npm run bench -- failover [--cuts N] [--swarm-cuts N | --baseline BINARY] [--json]
+       npm run bench -- compose [--runs N] [--json]
        npm run bench -- footprint [--json]
        npm run bench -- leader-loss [--cuts N] [--json]
        npm run bench -- stability [--minutes N] [--json]
@@ -73,6 +75,8 @@ async function measure(
   switch (name) {
     case 'failover':
       return { json, ...ofFigures(await failover(values, printProgress)) }
+    case 'compose':
+      return { json, ...ofFigures(await benchCompose(count(values.runs), printProgress)) }
     case 'leader-loss':
       return { json, ...ofFigures(await benchLeaderLoss(count(values.cuts), printProgress)) }
     case 'stability':

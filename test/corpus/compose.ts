@@ -5,7 +5,7 @@
  * With `JANGADA_COMPOSE` set to the binary of Docker Compose, files that Compose itself refuses are left out, and for
  * the others the image, command, variables, labels and health check of each container are compared with Compose's.
  */
-import { spawnSync } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -20,6 +20,7 @@ import { containerFor } from '../../src/core/units/container.ts'
 import { parseEnvironmentFile } from '../../src/core/units/environment.ts'
 import { parseUnit } from '../../src/core/units/unit.ts'
 import { projectFiles } from '../../src/platform/project-files.ts'
+import { project, referenceOf, type ReferenceService, variables } from './compose-reference.ts'
 
 interface Outcome {
   readonly file: string
@@ -27,35 +28,6 @@ interface Outcome {
   /** The file asks for several machines, and gets one. */
   readonly isConfined: boolean
   readonly differences: readonly string[]
-}
-
-interface ReferenceService {
-  readonly image?: string
-  readonly build?: unknown
-  readonly entrypoint?: readonly string[] | null
-  readonly command?: readonly string[] | null
-  readonly environment?: Readonly<Record<string, string | null>>
-  readonly labels?: Readonly<Record<string, string>>
-  readonly healthcheck?: { readonly test?: readonly string[]; readonly disable?: boolean }
-}
-type Reference = Readonly<Record<string, ReferenceService>>
-
-const project = 'corpus'
-const variables = { HOME: '/home/user' }
-
-/** Undefined when Docker Compose refuses the file. */
-function referenceOf(program: string, file: string): Reference | undefined {
-  const cwd = path.dirname(file)
-  const args = ['-p', project, '-f', file, 'config', '--format', 'json']
-  const { status, stdout } = spawnSync(program, args, {
-    cwd,
-    env: { ...variables, PWD: cwd },
-    encoding: 'utf8',
-  })
-  // Compose writes each dollar sign twice, so that its output is a valid Compose file.
-  return status === 0
-    ? ((JSON.parse(stdout.replaceAll('$$', '$')) as { services?: Reference }).services ?? {})
-    : undefined
 }
 
 function differencesOf(
@@ -152,7 +124,7 @@ function outcomeOf(
       /replicas run on the same|do not connect machines|update_config/.test(reason),
     ),
     differences: isComparable
-      ? plan.services.flatMap((each) => differencesOf(plan, each, reference[each.name]))
+      ? plan.services.flatMap((each) => differencesOf(plan, each, reference.services[each.name]))
       : [],
   }
 }
@@ -163,11 +135,20 @@ const kindOf = (reason: string): string =>
     .replace(/^(services|networks|volumes|secrets|configs)\.[^.:]+/, '$1.*')
     .replaceAll(/"[^"]*"|\S*\/\S+|\b[A-Z_]{4,}\b|\d+/g, '…')
 
-export function composeReport(directory: string, isListed: boolean): string {
+export function readComposeCorpus(directory: string, program?: string): readonly Outcome[] {
   const files = readFileSync(path.join(directory, 'files.txt'), 'utf8').split('\n').filter(Boolean)
-  const outcomes = files.flatMap(
-    (file) => outcomeOf(directory, file, process.env['JANGADA_COMPOSE']) ?? [],
-  )
+  return files.flatMap((file) => outcomeOf(directory, file, program) ?? [])
+}
+
+/** Chooses the same accepted files each time, by the hashes of their paths. */
+export function sampleOf(outcomes: readonly Outcome[], count: number): readonly string[] {
+  return outcomes
+    .flatMap(({ file, errors }) => (errors.length === 0 ? file : []))
+    .toSorted((a, b) => hash('sha256', a).localeCompare(hash('sha256', b)))
+    .slice(0, count)
+}
+
+export function composeReport(outcomes: readonly Outcome[], isListed: boolean): string {
   const repositories = [...Map.groupBy(outcomes, ({ file }) => file.split('/')[0]).values()]
   const share = (isCounted: (outcome: Outcome) => boolean): string => {
     const sum = repositories.reduce(
@@ -186,7 +167,7 @@ export function composeReport(directory: string, isListed: boolean): string {
       .map((kind) => `${share(({ errors }) => errors.map(kindOf).includes(kind))}  ${kind}`)
       .toSorted()
       .toReversed(),
-    `${outcomes.length} of ${files.length} files, from ${repositories.length} repositories`,
+    `${outcomes.length} files, from ${repositories.length} repositories`,
     `${share(({ errors }) => errors.length === 0)}  are accepted`,
     `${share(({ errors, isConfined }) => errors.length === 0 && !isConfined)}  are accepted, and ask for neither several machines nor rolling updates`,
     `${share(({ differences }) => differences.length > 0)}  differ from Docker Compose`,

@@ -17,15 +17,22 @@ const { values, positionals } = parseArgs({
 const [kind, directory, ...rest] = positionals
 const filesMax = Number(values.most)
 if (kind === 'compose' && directory !== undefined && rest.length === 0) {
-  const { composeReport } = await import('./compose.ts')
-  process.stdout.write(composeReport(directory, values.list))
+  const { composeReport, readComposeCorpus, sampleOf } = await import('./compose.ts')
+  const program = process.env['JANGADA_COMPOSE']
+  const outcomes = readComposeCorpus(directory, program)
+  process.stdout.write(composeReport(outcomes, values.list))
+  if (values.start) {
+    if (program === undefined) throw new Error('set JANGADA_COMPOSE to the path of Docker Compose')
+    const { startComposeFiles } = await import('./compose-starts.ts')
+    process.stdout.write(await startComposeFiles(directory, sampleOf(outcomes, filesMax), program))
+  }
 } else if (kind !== 'fleet' || directory === undefined || rest.length > 0 || !(filesMax > 0)) {
   process.stderr.write(
     'usage: npm run corpus -- fleet DIR [--most N] [--list] [--start]\n' +
-      '       npm run corpus -- compose DIR [--list]\n' +
-      '  --most N  count at most N files of each directory in DIR\n' +
+      '       npm run corpus -- compose DIR [--list] [--start [--most N]]\n' +
+      '  --most N  count at most N files of each directory in DIR; compose: start only N files\n' +
       '  --list    name every file with its outcome\n' +
-      '  --start   compare with systemd and start every container on a real engine; needs root\n',
+      '  --start   compare with systemd or Docker Compose, and start every container on a real engine; needs root\n',
   )
   process.exitCode = 2
 } else {

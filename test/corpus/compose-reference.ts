@@ -1,0 +1,58 @@
+/** Reads a Compose file with Docker Compose itself, which needs no engine for that. */
+import { spawnSync } from 'node:child_process'
+import path from 'node:path'
+
+type ByName<T> = Readonly<Record<string, T>>
+
+/** The keys of `docker compose config --format json` that are compared. */
+export interface Reference {
+  readonly services: ByName<ReferenceService>
+  readonly secrets?: ByName<{ readonly name: string; readonly external?: boolean }>
+  readonly volumes?: ByName<{ readonly driver_opts?: object }>
+  readonly configs?: Reference['secrets']
+}
+
+export interface ReferenceService {
+  readonly image?: string
+  readonly container_name?: string
+  readonly user?: string
+  readonly entrypoint?: readonly string[] | null
+  readonly command?: readonly string[] | null
+  readonly environment?: ByName<string | null>
+  readonly labels?: ByName<string>
+  readonly healthcheck?: { readonly test?: readonly string[]; readonly disable?: boolean }
+  readonly depends_on?: ByName<{ readonly condition: string }>
+  readonly network_mode?: string
+  readonly networks?: ByName<{ readonly aliases?: readonly string[] } | null>
+  readonly ports?: readonly {
+    readonly host_ip?: string
+    readonly published?: string
+    readonly target: number
+    readonly protocol: string
+  }[]
+  readonly volumes?: readonly {
+    readonly type: string
+    readonly source?: string
+    readonly target: string
+    readonly read_only?: boolean
+  }[]
+  readonly deploy?: {
+    readonly replicas?: number
+    readonly placement?: { readonly constraints?: readonly string[] }
+  }
+}
+
+export const project = 'corpus'
+/** The environment of the user who runs a file. */
+export const variables = { HOME: '/home/user' }
+
+/** Undefined when Docker Compose refuses the file. */
+export function referenceOf(program: string, file: string): Reference | undefined {
+  const cwd = path.dirname(file)
+  const args = ['-p', project, '-f', file, 'config', '--format', 'json']
+  const env = { ...variables, PWD: cwd }
+  const { status, stdout } = spawnSync(program, args, { cwd, env, encoding: 'utf8' })
+  if (status !== 0) return undefined
+  // Compose writes each dollar sign twice, so that its output is a valid Compose file.
+  return { services: {}, ...(JSON.parse(stdout.replaceAll('$$', '$')) as Partial<Reference>) }
+}

@@ -1,0 +1,236 @@
+/**
+ * Runs public Compose files on a real engine, and checks that they behave as Docker Compose reads them: names resolve
+ * only on shared networks, ports answer, services start in order, and volumes survive `down` and `up`.
+ *
+ * The images of the files are not available. So an override file gives each service a stub, which answers with the name
+ * of its service on each of its ports. The override also removes what only the author's images and machines have: health
+ * commands, names of users and groups, placement constraints, and options of volume drivers. Paths of the machine are moved
+ * below `/run`, because a host of the rack shares most other directories with this computer.
+ */
+import { cp, rm, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { describeError } from '../../src/base/errors.ts'
+import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
+import { jangadaPath } from '../../src/tools/rack/cluster.ts'
+import { busyboxImage } from '../../src/tools/rack/images.ts'
+import type { Rack } from '../../src/tools/rack/rack.ts'
+import { withRack } from '../bench/rack.ts'
+import {
+  type Reference,
+  referenceOf,
+  type ReferenceService,
+  variables,
+} from './compose-reference.ts'
+
+const host = 'n1'
+const copyDirectory = '/run/corpus'
+/** Each stub also answers on this port plus the position of its service, even if the service publishes none. */
+const firstStubPort = 61_000
+
+/** Resolves with one line for each file that misbehaves, and a summary. `program` is Docker Compose. */
+export function startComposeFiles(
+  directory: string,
+  files: readonly string[],
+  program: string,
+): Promise<string> {
+  return withRack({ hosts: 1 }, async (rack) => {
+    const problems: string[] = []
+    const counts = { names: 0, ports: 0, dependencies: 0, volumes: 0 }
+    for (const [at, file] of files.entries()) {
+      const reference = referenceOf(program, path.resolve(directory, file)) ?? { services: {} }
+      const run = new StubRun(rack, `p${at}`, reference, counts)
+      const problem = await run.check(directory, file).then(() => undefined, describeError)
+      process.stderr.write(`${at + 1} of ${files.length}: ${file}: ${problem ?? 'ok'}\n`)
+      if (problem !== undefined)
+        problems.push(`${file}: ${problem.split('\n').slice(-2).join(' ')}`)
+      await run.remove()
+    }
+    const checked = Object.entries(counts).map(([what, count]) => `${count} ${what}`)
+    const summary = `${files.length - problems.length} of ${files.length} files behave as written`
+    return [...problems, `${summary}. Checked: ${checked.join(', ')}`, ''].join('\n')
+  })
+}
+
+class StubRun {
+  readonly #rack: Rack
+  readonly #project: string
+  readonly #reference: Reference
+  readonly #counts: Record<'names' | 'ports' | 'dependencies' | 'volumes', number>
+  /** The id of the first container of each service. */
+  #containers = new Map<string, string>()
+
+  constructor(
+    rack: Rack,
+    project: string,
+    reference: Reference,
+    counts: Record<'names' | 'ports' | 'dependencies' | 'volumes', number>,
+  ) {
+    this.#rack = rack
+    this.#project = project
+    this.#reference = reference
+    this.#counts = counts
+  }
+
+  /** Rejects with the first difference from the file. */
+  async check(directory: string, file: string): Promise<void> {
+    const [repository = ''] = file.split('/')
+    const copy = `/proc/${await this.#rack.initPid(host)}/root${copyDirectory}`
+    await rm(copy, { recursive: true, force: true })
+    await cp(path.join(directory, repository), path.join(copy, repository), { recursive: true })
+    await writeFile(
+      path.join(copy, 'stubs.yaml'),
+      stubsOf(this.#reference, path.resolve(directory)),
+    )
+    const { secrets = {}, configs = {} } = this.#reference
+    for (const { name, external } of [...Object.values(secrets), ...Object.values(configs)]) {
+      if (external) await this.#rack.sh(host, [jangadaPath, 'secret', 'set', name], { input: 'x' })
+    }
+    await this.#up(file)
+    await this.#checkOrder()
+    await this.#checkNames()
+    await this.#checkPorts()
+    await this.#inVolumes((marker) => `touch '${marker}'`)
+    await this.#compose('down')
+    await this.#up(file)
+    this.#counts.volumes += await this.#inVolumes((marker) => `ls '${marker}'`)
+  }
+
+  async remove(): Promise<void> {
+    await this.#compose('down').catch(() => undefined)
+  }
+
+  #compose(...words: string[]): Promise<string> {
+    const command = ['env', `HOME=${variables.HOME}`, jangadaPath, 'compose', '-p', this.#project]
+    return this.#rack.sh(host, [...command, ...words], { timeoutMs: 300_000 })
+  }
+
+  async #up(file: string): Promise<void> {
+    const files = [file, 'stubs.yaml'].flatMap((each) => ['-f', path.join(copyDirectory, each)])
+    await this.#compose(...files, 'up', '--wait-timeout', '30')
+    const { units } = JSON.parse(await this.#compose('ps', '--json')) as ProjectRow
+    this.#containers = new Map(units.map(({ service, containerId = '' }) => [service, containerId]))
+  }
+
+  /** The services whose stubs keep running. */
+  #running(): readonly (readonly [string, ReferenceService])[] {
+    return Object.entries(this.#reference.services).filter(
+      ([name, { deploy }]) => !isJob(this.#reference, name) && deploy?.replicas !== 0,
+    )
+  }
+
+  #inside(service: string, script: string): Promise<string> {
+    const container = this.#containers.get(service) ?? ''
+    return this.#rack.sh(host, ['docker', 'exec', '-u', '0', container, '/bin/sh', '-c', script])
+  }
+
+  async #checkOrder(): Promise<void> {
+    const timeOf = async (service: string, field: string): Promise<number> => {
+      const words = ['inspect', '-f', `{{.State.${field}}}`, this.#containers.get(service) ?? '']
+      return Date.parse((await this.#rack.sh(host, ['docker', ...words])).trim())
+    }
+    for (const [name, { depends_on: dependencies = {} }] of this.#running()) {
+      for (const other of Object.keys(dependencies).filter((each) => this.#containers.has(each))) {
+        const field = isJob(this.#reference, other) ? 'FinishedAt' : 'StartedAt'
+        if ((await timeOf(other, field)) > (await timeOf(name, 'StartedAt'))) {
+          throw new Error(`${name} has started before ${other}`)
+        }
+        this.#counts.dependencies += 1
+      }
+    }
+  }
+
+  async #checkNames(): Promise<void> {
+    const services = this.#running().filter(([, { networks }]) => networks !== undefined)
+    for (const [name, { networks = {} }] of services) {
+      const cases = services.flatMap(([other, service]) => {
+        const port = stubPortOf(this.#reference, other)
+        const shared = Object.entries(service.networks ?? {}).filter(([key]) => key in networks)
+        const aliases = shared.flatMap(([, settings]) => settings?.aliases ?? [])
+        // Several services may have the same alias, but only one of them answers on this port.
+        const own = aliases.filter((alias) => isUniqueAlias(this.#reference, alias))
+        return [other, service.container_name ?? other, ...own].map((each) => ({
+          command: `echo "${each}=$(/bin/timeout 2 /bin/nc ${each} ${port} 2>/dev/null)"`,
+          expected: `${each}=${shared.length > 0 ? other : ''}`,
+        }))
+      })
+      const lines = await this.#inside(name, cases.map(({ command }) => command).join('\n'))
+      const wrong = cases.find(({ expected }) => !lines.split('\n').includes(expected))
+      if (wrong !== undefined) throw new Error(`${name} does not see ${wrong.expected}`)
+      this.#counts.names += new Set(cases.map(({ expected }) => expected)).size
+    }
+  }
+
+  async #checkPorts(): Promise<void> {
+    for (const [name, service] of this.#running()) {
+      for (const { published, host_ip: ip = '0.0.0.0' } of tcpPortsOf(service)) {
+        if (!/^[1-9]\d*$/.test(published ?? '') || service.network_mode === 'host') continue
+        const address = ip === '0.0.0.0' ? this.#rack.host(host).address : ip
+        const url = `telnet://${address}:${published}`
+        const { stdout } = await this.#rack.exec(host, ['curl', '-s', '-m', '5', url])
+        if (stdout.trim() !== name) throw new Error(`${name} does not answer on port ${published}`)
+        this.#counts.ports += 1
+      }
+    }
+  }
+
+  /** Runs a command for a file in each writable volume. Resolves with the number of volumes. */
+  async #inVolumes(commandFor: (marker: string) => string): Promise<number> {
+    let count = 0
+    for (const [name, { volumes = [] }] of this.#running()) {
+      const commands = volumes
+        .filter(({ type, read_only: isReadOnly }) => type === 'volume' && !isReadOnly)
+        .map(({ target }) => `/bin/${commandFor(`${target}/marker-${this.#project}`)}`)
+      if (commands.length > 0) await this.#inside(name, commands.join(' && '))
+      count += commands.length
+    }
+    return count
+  }
+}
+
+const isJob = ({ services }: Reference, name: string): boolean =>
+  Object.values(services).some(
+    (each) => each.depends_on?.[name]?.condition === 'service_completed_successfully',
+  )
+
+const isUniqueAlias = ({ services }: Reference, alias: string): boolean =>
+  Object.entries(services).filter(
+    ([name, { networks = {} }]) =>
+      name === alias || Object.values(networks).some((each) => each?.aliases?.includes(alias)),
+  ).length === 1
+
+const stubPortOf = ({ services }: Reference, name: string): number =>
+  firstStubPort + Object.keys(services).indexOf(name)
+
+const tcpPortsOf = ({ ports = [] }: ReferenceService) =>
+  ports.filter(({ protocol }) => protocol === 'tcp')
+
+/** The text of the override file. */
+function stubsOf(reference: Reference, corpus: string): string {
+  const services = Object.entries(reference.services).map(([name, service]) => {
+    const targets = tcpPortsOf(service).map(({ target }) => target)
+    const listeners = [...new Set([stubPortOf(reference, name), ...targets])].map(
+      (port) => `/bin/nc -ll -p ${port} -e /bin/echo ${name} &`,
+    )
+    const script = isJob(reference, name) ? 'exit 0' : `${listeners.join(' ')} wait`
+    const machinePaths = (service.volumes ?? []).flatMap(({ type, source = '', target }) =>
+      type === 'bind' && !source.startsWith(corpus) ? `/run/paths${source}:${target}` : [],
+    )
+    const check = '{test: [CMD, /bin/true], interval: 2s}'
+    const lines = [
+      ...[`image: ${busyboxImage}`, 'pull_policy: never', 'stop_grace_period: 0s'],
+      ...['build', 'command', 'group_add'].map((key) => `${key}: !reset null`),
+      `volumes: ${JSON.stringify(machinePaths)}`,
+      `entrypoint: [/bin/sh, -c, "${script}"]`,
+      `healthcheck: ${isJob(reference, name) ? '!reset null' : `!override ${check}`}`,
+      ...(/[a-z]/.test(service.user ?? '') ? ['user: !reset null'] : []),
+      ...(service.deploy?.placement?.constraints
+        ? ['deploy: {placement: {constraints: !reset null}}']
+        : []),
+    ]
+    return [`  "${name}":`, ...lines.map((line) => `    ${line}`)]
+  })
+  const volumes = Object.entries(reference.volumes ?? {}).flatMap(([name, volume]) =>
+    volume.driver_opts ? `"${name}": {driver_opts: !reset null}` : [],
+  )
+  return ['services:', ...services.flat(), `volumes: {${volumes.join(', ')}}`, ''].join('\n')
+}
