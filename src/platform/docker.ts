@@ -175,7 +175,7 @@ class DockerEngine implements Containers {
     // A copy, because an event may remove facts from `#inspected` during the inspections below. The caller
     // lists the containers again after each event, and then the removed facts are read again.
     const known = new Map(this.#inspected)
-    const unknown = rows.filter(({ Id, State }) => known.get(Id)?.state !== State)
+    const unknown = rows.filter((row) => !agreesWith(row, known.get(row.Id)))
     for (let at = 0; at < unknown.length; at += parallelRequestsMax) {
       const batch = unknown.slice(at, at + parallelRequestsMax)
       await Promise.all(
@@ -596,6 +596,15 @@ const healthStates: ReadonlySet<string> = new Set<ContainerHealth['status']>([
   'healthy',
   'unhealthy',
 ])
+
+/**
+ * Events are lost while the agent reconnects to a busy engine, so a listing must show that facts are outdated. It has
+ * the health only in a text for people, such as `Up 2 seconds (health: starting)`.
+ */
+function agreesWith({ State, Status }: Docker.ContainerInfo, facts?: ContainerFacts): boolean {
+  const health = /(starting|healthy|unhealthy)\)$/.exec(Status)?.[1]
+  return facts?.state === State && (health === undefined || facts.health?.status === health)
+}
 
 /** The engine reports the status `none` for a container without a health check. */
 function readHealth(

@@ -22,6 +22,8 @@ class ScriptedEngine {
    */
   readonly delayed = new Set<string>()
   readonly signals: string[] = []
+  /** The result of the health checks of all containers. Undefined: they have no check. */
+  health: 'starting' | 'healthy' | 'unhealthy' | undefined
   /** The time that it takes to send a signal. The container ends 100 ms later. */
   signalMs = 0
   /**
@@ -93,9 +95,11 @@ class ScriptedEngine {
       this.#eventsVersion = version
       response.flushHeaders()
     } else if (pathname.endsWith('/containers/json')) {
-      json(ids.map((each) => ({ Id: each, State: 'running' })))
+      const health = this.health?.replace('starting', 'health: starting')
+      const Status = `Up 2 seconds${health === undefined ? '' : ` (${health})`}`
+      json(ids.map((each) => ({ Id: each, State: 'running', Status })))
     } else if (what === 'json') {
-      if (!this.delayed.has(id)) return json(running(id))
+      if (!this.delayed.has(id)) return json(running(id, this.health))
       this.#delayedAnswers.push(() => json(running(id)))
       this.#onDelayed()
     } else if (pathname.endsWith('/images/create')) {
@@ -109,11 +113,15 @@ class ScriptedEngine {
   }
 }
 
-const running = (id: string) => ({
+const running = (id: string, health?: string) => ({
   Id: id,
   Name: `/${id.slice(0, 4)}`,
   Image: 'sha256:0',
-  State: { Status: 'running', StartedAt: '2026-01-01T00:00:00Z' },
+  State: {
+    Status: 'running',
+    StartedAt: '2026-01-01T00:00:00Z',
+    ...(health && { Health: { Status: health } }),
+  },
   Config: { Image: 'app', Labels: {} },
   HostConfig: {},
 })
@@ -156,6 +164,14 @@ t.test('a container with an event during the inspection of another is still list
     [first, second],
   )
   stop.abort()
+})
+
+t.test('a change of health is seen although its event was lost', async (t) => {
+  const { scriptedEngine, engine } = await startEngine(t)
+  for (const status of ['starting', 'healthy', 'unhealthy', 'healthy'] as const) {
+    scriptedEngine.health = status
+    t.equal((await engine.list('label', 'x'))[0]?.health?.status, status)
+  }
 })
 
 t.test('an engine may be upgraded, and later downgraded, while its agent runs', async (t) => {
