@@ -1,6 +1,9 @@
 /** Implements `ports/ImageArchives` with a Docker engine. */
 import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
 import type Docker from 'dockerode'
+import { extract, type Pack, pack } from 'tar-stream'
 import { dockerfileEntry } from '../base/blobs.ts'
 import { JangadaError } from '../base/errors.ts'
 import type { BuildOptions, ImageArchives } from '../ports/blobs.ts'
@@ -26,7 +29,11 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
     load: async (archive, name, signal) => {
       let id: string | undefined
       const request = { path: '/images/load?', options: { quiet: true }, signal }
-      for await (const { stream = '', error } of upload(connection, request, archive)) {
+      for await (const { stream = '', error } of upload(
+        connection,
+        request,
+        withoutImageNames(archive),
+      )) {
         if (error !== undefined)
           throw new JangadaError('JGD_IMAGE_PULL', `cannot load ${name}: ${error}`)
         id ??= /^Loaded image ID: (\S+)/.exec(stream)?.[1]
@@ -39,6 +46,69 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
       await connection.change((docker) => docker.getImage(loaded).tag(parts))
     },
   }
+}
+
+/** A layer or a configuration, in the archives of Docker 25 and later, and in those before. */
+const imagePartPattern = /^(?:blobs\/sha256\/[0-9a-f]{64}|[0-9a-f]{64}(?:\.json|\/layer\.tar))$/
+/** Before Docker 25, a layer that occurs twice in an image is a link. */
+const layerLinkPattern = /^\.\.\/[0-9a-f]{64}\/layer\.tar$/
+const manifestName = 'manifest.json'
+const manifestBytesMax = 2 ** 20
+
+/**
+ * The engine gives a loaded image the names that its archive lists, and takes them from other images. Any `deploy`
+ * token may upload a blob, and must not replace the image of a privileged unit. So the engine gets a new archive, with
+ * only the layers, the configuration and a manifest without names. Throws JGD_IMAGE_PULL, and the errors of `archive`.
+ */
+export async function* withoutImageNames(
+  archive: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  const [input, output] = [extract(), pack()]
+  const reading = pipeline(Readable.from(archive, { objectMode: false }), input)
+  Promise.all([reading, copyImageParts(input, output)])
+    .then(([, manifest]) => {
+      output.entry({ name: manifestName }, manifestWithoutNames(manifest))
+      output.finalize()
+    })
+    .catch((error: unknown) => output.destroy(error as Error))
+  try {
+    yield* Readable.from(output) as AsyncIterable<Uint8Array>
+  } finally {
+    input.destroy()
+  }
+}
+
+/** Resolves with the text of the manifest, which is not copied. */
+async function copyImageParts(input: ReturnType<typeof extract>, output: Pack): Promise<string> {
+  let manifest = ''
+  for await (const entry of input) {
+    const { name, type, size, linkname } = entry.header
+    const isPart = imagePartPattern.test(name)
+    if (isPart && type === 'file') await pipeline(entry, output.entry({ name, size }))
+    else if (name === manifestName && size <= manifestBytesMax)
+      manifest = await text(Readable.from(entry))
+    else {
+      if (isPart && type === 'symlink' && layerLinkPattern.test(linkname ?? '')) {
+        output.entry({ name, type, linkname }, '')
+      }
+      entry.resume()
+    }
+  }
+  return manifest
+}
+
+function manifestWithoutNames(manifest: string): string {
+  const isPart = (name: unknown): boolean => typeof name === 'string' && imagePartPattern.test(name)
+  try {
+    const images = JSON.parse(manifest) as [{ Config: unknown; Layers: unknown[] | null }]
+    const [{ Config, Layers }] = images
+    if (images.length === 1 && [Config, ...(Layers ?? [])].every(isPart)) {
+      return JSON.stringify([{ Config, Layers }])
+    }
+  } catch {
+    // The text has another form.
+  }
+  throw new JangadaError('JGD_IMAGE_PULL', 'the blob is not the archive of one image')
 }
 
 /**
