@@ -1,5 +1,16 @@
 /** Implements `ports/BlobDirectories` with one directory for each blob. */
-import { chmod, chown, lstat, mkdir, open, readdir, rename, rm, symlink } from 'node:fs/promises'
+import {
+  chmod,
+  chown,
+  lstat,
+  mkdir,
+  open,
+  readdir,
+  rename,
+  rm,
+  statfs,
+  symlink,
+} from 'node:fs/promises'
 import path from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
@@ -15,8 +26,14 @@ const marker = 'unpacked'
 /** Without set-user-id, set-group-id and the sticky bit. */
 const permissionBits = 0o777
 
+/** The log of a member may be on the same disk. Machines without a disk have little space to spare. */
+const defaultReservedBytes = 64 * 2 ** 20
+
 /** `directory` must be absolute, and the same for this process and for the container engine. */
-export function blobDirectories(directory: string): BlobDirectories {
+export function blobDirectories(
+  directory: string,
+  reservedBytes = defaultReservedBytes,
+): BlobDirectories {
   const temporaryOf = (digest: string): string => path.join(directory, `${digest}.part`)
   return {
     list: async () => (await namesIn(directory)).filter(isSha256),
@@ -26,7 +43,7 @@ export function blobDirectories(directory: string): BlobDirectories {
       await rm(temporary, { recursive: true, force: true })
       await mkdir(temporary, { recursive: true, mode: 0o700 })
       try {
-        await unpackInto(temporary, archive)
+        await unpackInto(temporary, archive, reservedBytes)
         await writeDurably(path.join(temporary, marker), [])
         await rename(temporary, path.join(directory, digest))
       } finally {
@@ -62,28 +79,44 @@ const invalidArchive = (reason: string): JangadaError =>
  * An entry is created only in a directory that an earlier entry has created, and never replaces another one. So
  * nothing is written through a link. The mounted entry itself is no link, because the engine would follow it.
  */
-async function unpackInto(root: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
+async function unpackInto(
+  root: string,
+  archive: AsyncIterable<Uint8Array>,
+  reservedBytes: number,
+): Promise<void> {
   const entries = extract()
   const reading = pipeline(Readable.from(archive, { objectMode: false }), entries)
   // The loop below gets the same error.
   reading.catch(() => undefined)
   const directories = new Set<string>()
-  let count = 0
+  const names = new Set<string>()
   for await (const entry of entries) {
     const { header } = entry
     const name = header.name.replace(/\/$/, '')
     const isTop = name === mountEntries.content && header.type !== 'symlink'
     const isInside = directories.has(path.dirname(name)) && path.normalize(name) === name
+    if (names.has(name)) throw invalidArchive(`it has the path ${name} twice`)
     if (isTop || isInside) {
+      await requireSpace(root, header.size + reservedBytes)
       await createEntry(path.join(root, name), header, entry as AsyncIterable<Uint8Array>)
-      count += 1
+      names.add(name)
     } else if (name !== mountEntries.origin) throw invalidArchive(`it has the path ${name}`)
-    if (count > blobEntriesMax) throw invalidArchive(`it has more than ${blobEntriesMax} files`)
+    if (names.size > blobEntriesMax)
+      throw invalidArchive(`it has more than ${blobEntriesMax} files`)
     if (header.type === 'directory' && name !== mountEntries.origin) directories.add(name)
     entry.resume()
   }
   await reading
-  if (count === 0) throw invalidArchive('it has no files')
+  if (names.size === 0) throw invalidArchive('it has no files')
+}
+
+async function requireSpace(root: string, bytes: number): Promise<void> {
+  const { bavail, bsize } = await statfs(root)
+  if (bavail * bsize >= bytes) return
+  throw new JangadaError(
+    'JGD_DISK_FULL',
+    `the disk of ${path.dirname(root)} has no room for the files`,
+  )
 }
 
 async function createEntry(
