@@ -24,6 +24,8 @@ export class BlobFiles {
   readonly #newSha256: NewSha256
   #preparation: Promise<void> | undefined
   #receivedCount = 0
+  /** The bytes of all transfers together since the last check of the free space. */
+  #uncheckedBytes = 0
 
   constructor(disk: Disk, newSha256: NewSha256) {
     this.#disk = disk
@@ -95,28 +97,32 @@ export class BlobFiles {
   async #write(file: DiskFile, chunks: AsyncIterable<Uint8Array>): Promise<string> {
     const digest = this.#newSha256()
     let [end, syncedEnd] = [0, 0]
-    await this.#requireSpace(end)
+    await this.#requireSpace()
     for await (const chunk of chunks) {
       digest.update(chunk)
       await file.write(end, chunk)
       end += chunk.length
+      if (end > blobBytesMax) {
+        throw new JangadaError(
+          'JGD_TOO_LARGE',
+          `a blob can have at most ${blobBytesMax / 2 ** 30} GiB`,
+        )
+      }
+      this.#uncheckedBytes += chunk.length
+      if (this.#uncheckedBytes >= syncEveryBytes) await this.#requireSpace()
       if (end - syncedEnd < syncEveryBytes) continue
       await file.sync()
       syncedEnd = end
-      await this.#requireSpace(end)
     }
     await file.sync()
     return digest.digestHex()
   }
 
-  async #requireSpace(writtenBytes: number): Promise<void> {
-    if (writtenBytes > blobBytesMax) {
-      throw new JangadaError(
-        'JGD_TOO_LARGE',
-        `a blob can have at most ${blobBytesMax / 2 ** 30} GiB`,
-      )
+  async #requireSpace(): Promise<void> {
+    if ((await this.#disk.freeBytes()) >= reservedBytes) {
+      this.#uncheckedBytes = 0
+      return
     }
-    if ((await this.#disk.freeBytes()) >= reservedBytes) return
     throw new JangadaError(
       'JGD_DISK_FULL',
       `the disk of the state directory must keep ${reservedBytes / 2 ** 20} MiB free`,

@@ -3,11 +3,12 @@
  * their digests, in the records of the projects.
  *
  * Every member keeps every blob that a project refers to, so a machine finds a blob as long as the cluster has a
- * quorum. A project is deployed only after two members have each of its blobs (`replicate`). The other members, and
- * new ones, copy them soon after. Machines without a member read a blob when a unit needs it, and keep no copy.
+ * quorum. Before a project is deployed, two members get each of its blobs, or one if no second member can take it
+ * (`replicate`). The other members, and new ones, copy them soon after. Machines without a member read a blob when a
+ * unit needs it, and keep no copy.
  */
 import * as Type from 'typebox'
-import { describeError, JangadaError } from '../../base/errors.ts'
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
 import { placements, projects, units } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -23,11 +24,14 @@ import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
 import { BlobFiles } from './blob-files.ts'
+import { DigestQueues } from './digest-queues.ts'
 
 /** A blob survives the loss of one machine. */
 const copiesMin = 2
 const checkEveryMs = 10_000
-/** A blob that no project refers to is removed after this time. Until then, a deployment may be about to use it. */
+/** A copy that fails may have sent gigabytes first, for example to a disk that is too small. */
+const copyPauseMsMax = 300_000
+/** A blob that no project and no unit refers to is removed after this time. Until then, a deployment may be about to use it. */
 const unusedMsMax = 3_600_000
 const answerTimeoutMs = 5000
 /** The largest blob takes nine minutes at the speed of `readSlowly`. */
@@ -59,9 +63,11 @@ export class Blobs {
   readonly #options: BlobsOptions
   readonly #files: BlobFiles
   readonly #transfers = new TransferLimit(transfersMax)
-  /** The copies to this node that are in progress, by digest. */
-  readonly #copies = new Map<string, Promise<unknown>>()
-  /** Since when no project has referred to each blob on this node, on the monotonic clock. */
+  /** The copies to this node, and the removals from it. */
+  readonly #changes = new DigestQueues()
+  /** The blobs of projects that this member could not copy at its last attempt. */
+  readonly #failedCopies = new Map<string, { readonly pauseMs: number; readonly retryMs: number }>()
+  /** Since when nothing has used or asked for each blob on this node, on the monotonic clock. */
   readonly #unusedSinceMs = new Map<string, number>()
 
   constructor(options: BlobsOptions) {
@@ -80,9 +86,9 @@ export class Blobs {
     return digest
   }
 
-  /** Whether this node or a member that answers has the blob. */
+  /** Whether this node or a member that answers has the blob. That machine then keeps it for `unusedMsMax`. */
   async exists(digest: string): Promise<boolean> {
-    if (await this.#files.has(digest)) return true
+    if (await this.#hasAndHolds(digest)) return true
     for (const machine of this.#otherMembers) {
       if (await this.#ask(machine, 'blob.has', digest, answerTimeoutMs)) return true
     }
@@ -122,7 +128,7 @@ export class Blobs {
       for (const machine of sources) {
         signal.throwIfAborted()
         try {
-          return await use(this.#verified(this.#readFrom(machine, digest, signal), digest))
+          return await use(this.#readFrom(machine, digest, signal))
         } catch (error) {
           errors.push(error)
         }
@@ -154,7 +160,7 @@ export class Blobs {
       this.#keep(checkRequest(body).digest, [peer.machineId])
     return {
       calls: new Map([
-        ['blob.has', (body) => this.#files.has(checkRequest(body).digest)],
+        ['blob.has', (body) => this.#hasAndHolds(checkRequest(body).digest)],
         ['blob.keep', keep],
       ]),
       streamingCalls: new Map([
@@ -176,33 +182,69 @@ export class Blobs {
     const stored = await this.#files.list()
     if (!isMember && stored.length === 0) return
     const used = await readUsedBlobs(store(), 'local')
-    if (isMember) for (const digest of used) await this.#keep(digest, [])
+    await this.#removeUnused(stored, used)
+    if (isMember) await this.#copyMissing(used, new Set(stored))
+  }
+
+  async #removeUnused(stored: readonly string[], used: ReadonlySet<string>): Promise<void> {
+    const { store, clock } = this.#options
     const nowMs = clock.monotonicMs()
-    for (const digest of stored) {
+    const expired = stored.filter((digest) => {
       const sinceMs = used.has(digest) ? nowMs : (this.#unusedSinceMs.get(digest) ?? nowMs)
       this.#unusedSinceMs.set(digest, sinceMs)
-      if (nowMs - sinceMs < unusedMsMax) continue
-      // This node's copy of the records may be old, and a deployment may ask for the blob meanwhile.
-      const isUsed = (await readUsedBlobs(store(), 'linearizable')).has(digest)
-      if (!isUsed && this.#unusedSinceMs.delete(digest)) await this.#files.remove(digest)
+      return nowMs - sinceMs >= unusedMsMax
+    })
+    if (expired.length === 0) return
+    // This node's copy of the records may be old. The units are too many to read at every check.
+    const needed = new Set([
+      ...(await readUsedBlobs(store(), 'linearizable')),
+      ...(await listRecords(store(), units, 'local')).flatMap(
+        ({ value }) => unitFileOf(value).blobs,
+      ),
+    ])
+    for (const digest of expired) {
+      await this.#changes.run(digest, async () => {
+        // The entry is gone if a client or a deployment has asked for the blob meanwhile.
+        if (this.#unusedSinceMs.delete(digest) && !needed.has(digest))
+          await this.#files.remove(digest)
+      })
     }
   }
 
-  /** Resolves with true when this node has the blob, after it has tried to copy it from `sources` and the members. */
-  async #keep(digest: string, sources: readonly string[]): Promise<boolean> {
-    const { log, signal } = this.#options
+  async #copyMissing(used: ReadonlySet<string>, stored: ReadonlySet<string>): Promise<void> {
+    const { clock } = this.#options
+    const missing = used.difference(stored)
+    for (const digest of this.#failedCopies.keys()) {
+      if (!missing.has(digest)) this.#failedCopies.delete(digest)
+    }
+    for (const digest of missing) {
+      const failed = this.#failedCopies.get(digest)
+      if (failed !== undefined && clock.monotonicMs() < failed.retryMs) continue
+      if (await this.#keep(digest, [])) continue
+      const pauseMs = Math.min(copyPauseMsMax, failed ? 2 * failed.pauseMs : checkEveryMs)
+      this.#failedCopies.set(digest, { pauseMs, retryMs: clock.monotonicMs() + pauseMs })
+    }
+  }
+
+  #hasAndHolds(digest: string): Promise<boolean> {
     this.#unusedSinceMs.delete(digest)
-    await this.#copies.get(digest)
-    if (await this.#files.has(digest)) return true
-    const machines = [...new Set([...sources, ...this.#otherMembers])]
-    const copy = this.read(digest, (chunks) => this.#files.receive(chunks), signal, machines)
-      .catch((error: unknown) =>
-        log.debug('cannot copy a blob', { digest, cause: describeError(error) }),
-      )
-      .finally(() => this.#copies.delete(digest))
-    this.#copies.set(digest, copy)
-    await copy
     return this.#files.has(digest)
+  }
+
+  /** Resolves with true when this node has the blob, after it has tried to copy it from `sources` and the members. */
+  #keep(digest: string, sources: readonly string[]): Promise<boolean> {
+    const { log, signal } = this.#options
+    return this.#changes.run(digest, async () => {
+      if (await this.#hasAndHolds(digest)) return true
+      const machines = [...new Set([...sources, ...this.#otherMembers])]
+      try {
+        await this.read(digest, (chunks) => this.#files.receive(chunks), signal, machines)
+        return true
+      } catch (error) {
+        if (!signal.aborted) log.warn('cannot copy a blob', { digest, cause: describeError(error) })
+        return false
+      }
+    })
   }
 
   /** Resolves with false also when the machine does not answer. */
@@ -225,14 +267,27 @@ export class Blobs {
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     if (machine === this.#options.machineId) {
-      yield* this.#files.read(digest)
+      yield* this.#readOwn(digest)
       return
     }
     const calls = await this.#options.connect(machine)
     try {
-      yield* onlyBytes(calls.streamingCall('blob.read', { digest }, signal))
+      yield* this.#verified(onlyBytes(calls.streamingCall('blob.read', { digest }, signal)), digest)
     } finally {
       calls.close()
+    }
+  }
+
+  /** Removes a damaged file. Otherwise it would count as a copy, and neither a member nor a client would replace it. */
+  async *#readOwn(digest: string): AsyncGenerator<Uint8Array> {
+    try {
+      yield* this.#verified(this.#files.read(digest), digest)
+    } catch (error) {
+      if (isJangadaError(error, 'JGD_DIGEST_MISMATCH')) {
+        this.#options.log.warn('removing a blob that is damaged on this disk', { digest })
+        await this.#files.remove(digest)
+      }
+      throw error
     }
   }
 
@@ -270,7 +325,7 @@ export class Blobs {
       throw new JangadaError('JGD_FORBIDDEN', `no unit on this machine uses the blob ${digest}`)
     }
     yield* this.#transfers.send(peer.machineId, () =>
-      readSlowly(this.#files.read(digest), clock, signal),
+      readSlowly(this.#readOwn(digest), clock, signal),
     )
   }
 }

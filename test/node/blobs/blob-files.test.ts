@@ -1,0 +1,22 @@
+import t from 'tap'
+import { SeededRandom } from '../../../src/base/random.ts'
+import { BlobFiles } from '../../../src/node/blobs/blob-files.ts'
+import { newSha256 } from '../../../src/platform/digest.ts'
+import { SimulatedDisk } from '../../sim/disk.ts'
+
+const mebibyte = 2 ** 20
+
+t.test('many small uploads at once leave the space that the log needs', async (t) => {
+  const disk = new SimulatedDisk(new SeededRandom(1), { capacityBytes: 260 * mebibyte })
+  const files = new BlobFiles(disk.mount(), newSha256)
+  async function* upload(byte: number): AsyncGenerator<Uint8Array> {
+    for (let n = 0; n < 4; n += 1) yield new Uint8Array(mebibyte).fill(byte)
+  }
+  const results = await Promise.allSettled([1, 2, 3, 4, 5, 6].map((n) => files.receive(upload(n))))
+  t.match(
+    results.find(({ status }) => status === 'rejected'),
+    { reason: { code: 'JGD_DISK_FULL' } },
+  )
+  t.ok(disk.usedBytes <= 12 * mebibyte)
+  t.same(disk.names('blobs/incoming'), [])
+})

@@ -1,0 +1,180 @@
+import t from 'tap'
+import { concat, fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
+import { SeededRandom } from '../../../src/base/random.ts'
+import { projects, units } from '../../../src/core/records/keyspace.ts'
+import { Blobs } from '../../../src/node/blobs/blobs.ts'
+import type { CallContext, CallStream } from '../../../src/node/wire/calls.ts'
+import { newSha256, sha256OfText } from '../../../src/platform/digest.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedDisk } from '../../sim/disk.ts'
+import { LocalStore } from '../../support/local-store.ts'
+import { ids, placement, silentLog, unitFile } from '../api/fixture.ts'
+
+const minuteMs = 60_000
+const content = 'the files of a project'
+const digest = sha256OfText(content)
+const worker = ids.n3
+
+async function* chunksOf(text: string): AsyncGenerator<Uint8Array> {
+  yield utf8(text)
+}
+
+const project = (...blobs: string[][]) => {
+  const revisions = blobs.map((each, number) => ({
+    number,
+    createdMs: 1,
+    blobs: each,
+    secrets: [],
+  }))
+  return projects.put({ v: 1, name: 'shop', revisions }, 'shop')
+}
+
+function unitWithBlob() {
+  const [name, file] = ['a.service', unitFile(`--mount type=blob,src=${digest},dst=/a busybox`)]
+  return units.put({ v: 1, name, file, hash: 'h', desired: 'inactive', submittedMs: 1 }, name)
+}
+
+/** The members a, b and c, the machine d without a member, and a restricted worker. */
+class Cluster {
+  readonly #random = new SeededRandom(1)
+  readonly time = new SimulatedTime(this.#random)
+  readonly store = new LocalStore()
+  readonly stop = new AbortController()
+  readonly down = new Set<string>()
+  readonly #nodes = new Map(['a', 'b', 'c', 'd', worker].map((id) => [id, this.#start(id)]))
+  members = ['a', 'b', 'c']
+  connectionCount = 0
+
+  get holders(): string[] {
+    const has = (disk: SimulatedDisk): boolean =>
+      disk.names('').includes('blobs') && disk.names('blobs').includes(digest)
+    return [...this.#nodes].filter(([, { disk }]) => has(disk)).map(([id]) => id)
+  }
+
+  node(id: string): { blobs: Blobs; disk: SimulatedDisk } {
+    const node = this.#nodes.get(id)
+    if (node !== undefined && !this.down.has(id)) return node
+    throw new JangadaError('JGD_UNREACHABLE', `${id} is down`)
+  }
+
+  upload(id: string): Promise<string> {
+    return this.node(id).blobs.receive(chunksOf(content), digest)
+  }
+
+  read(id: string): Promise<string> {
+    const collect = async (chunks: AsyncIterable<Uint8Array>): Promise<string> =>
+      fromUtf8(concat(await Array.fromAsync(chunks)))
+    return this.node(id).blobs.read(digest, collect, this.stop.signal)
+  }
+
+  #start(machineId: string): { blobs: Blobs; disk: SimulatedDisk } {
+    const disk = new SimulatedDisk(this.#random)
+    const blobs = new Blobs({
+      machineId,
+      disk: disk.mount(),
+      newSha256,
+      store: () => this.store,
+      members: () => this.members,
+      isRestrictedWorker: (peer) => peer.machineId === worker,
+      connect: async (to) => this.#connect(machineId, to),
+      clock: new SimulatedClock(this.time, this.#random),
+      log: silentLog,
+      signal: this.stop.signal,
+    })
+    void blobs.run()
+    return { blobs, disk }
+  }
+
+  #connect(machineId: string, to: string): CallStream {
+    this.connectionCount += 1
+    const { calls, streamingCalls } = this.node(to).blobs.methods()
+    const context = { peer: { machineId } } as CallContext
+    return {
+      call: (method: string, body: unknown) => calls.get(method)?.(body, context),
+      streamingCall: (method: string, body: unknown, signal: AbortSignal) =>
+        streamingCalls.get(method)?.(body, context, signal),
+      close: () => undefined,
+    } as unknown as CallStream
+  }
+}
+
+t.test('an upload with other bytes leaves nothing behind', async (t) => {
+  const { blobs, disk } = new Cluster().node('a')
+  await t.rejects(blobs.receive(chunksOf('other'), digest), { code: 'JGD_DIGEST_MISMATCH' })
+  t.same([disk.names('blobs'), disk.names('blobs/incoming')], [['incoming'], []])
+  await t.rejects(blobs.replicate(digest), { code: 'JGD_NOT_FOUND' })
+})
+
+t.test('two members get a blob before a deployment, and all others after it', async (t) => {
+  const cluster = new Cluster()
+  cluster.down.add('a')
+  await cluster.upload('d')
+  await cluster.node('d').blobs.replicate(digest)
+  t.same(cluster.holders, ['b', 'c', 'd'], 'a machine without a member does not count')
+  cluster.store.put(project([digest]))
+  cluster.down.clear()
+  cluster.down.add('b')
+  cluster.node('c').disk.corrupt(`blobs/${digest}`, 0)
+  cluster.members = ['a', 'b', 'c', 'd']
+  await cluster.time.runFor(minuteMs)
+  cluster.down.add('a').add('d')
+  t.equal(await cluster.read('c'), content, 'the damaged copy was replaced')
+  t.same(cluster.holders, ['a', 'b', 'c', 'd'])
+  cluster.stop.abort()
+  t.equal(cluster.time.pending, 0, 'no timer survives the stop')
+})
+
+t.test('a worker reads only the blobs of the units that are placed on it', async (t) => {
+  const cluster = new Cluster()
+  await cluster.upload('b')
+  cluster.store.put(unitWithBlob(), placement('a.service', ids.n2))
+  await t.rejects(cluster.read(worker), { code: 'JGD_FORBIDDEN' })
+  cluster.store.put(placement('a.service', worker))
+  t.equal(await cluster.read(worker), content)
+  t.same(cluster.holders, ['b'], 'the worker keeps no copy')
+})
+
+t.test('a blob is removed an hour after the last revision with it, by a quorum only', async (t) => {
+  const cluster = new Cluster()
+  await cluster.upload('a')
+  cluster.store.put(project([digest], []))
+  await cluster.time.runFor(70 * minuteMs)
+  cluster.store.put(project([]))
+  await cluster.time.runFor(59 * minuteMs)
+  cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: false }
+  await cluster.time.runFor(5 * minuteMs)
+  t.same(cluster.holders, ['a', 'b', 'c'])
+  cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: true }
+  await cluster.time.runFor(minuteMs)
+  t.same(cluster.holders, [])
+})
+
+t.test('a blob stays while a unit outside of all projects uses it', async (t) => {
+  const cluster = new Cluster()
+  await cluster.upload('a')
+  cluster.store.put(unitWithBlob())
+  await cluster.time.runFor(70 * minuteMs)
+  t.same(cluster.holders, ['a'])
+})
+
+t.test('a client that is told not to upload a blob has another hour to deploy it', async (t) => {
+  for (const asked of ['a', 'b']) {
+    const cluster = new Cluster()
+    await cluster.upload('a')
+    await cluster.time.runFor(59 * minuteMs)
+    t.ok(await cluster.node(asked).blobs.exists(digest))
+    await cluster.time.runFor(5 * minuteMs)
+    t.same(cluster.holders, ['a'], `the client asked ${asked}`)
+  }
+})
+
+t.test('members ask less and less often for a blob that nobody has', async (t) => {
+  const cluster = new Cluster()
+  cluster.store.put(project([digest]))
+  await cluster.time.runFor(30 * minuteMs)
+  t.ok(cluster.connectionCount < 100, `${cluster.connectionCount} connections`)
+  await cluster.upload('a')
+  await cluster.time.runFor(6 * minuteMs)
+  t.same(cluster.holders, ['a', 'b', 'c'])
+})

@@ -1,0 +1,61 @@
+import t from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
+import { Builds } from '../../../src/node/blobs/builds.ts'
+import { makeNode } from '../api/fixture.ts'
+
+const request = {
+  context: 'a'.repeat(64),
+  args: {},
+  labels: {},
+  target: '',
+  baseImages: [],
+  usesCache: true,
+  pullsAlways: false,
+}
+
+/** `finish` ends each build, with the id of its image. */
+function buildsWith(finish: () => Promise<string>): Builds {
+  return new Builds({
+    blobs: { read: (_, use) => use(undefined as never), receive: async () => 'the digest' },
+    archives: {
+      async *build() {
+        yield 'step 1'
+        return await finish()
+      },
+      save: () => undefined as never,
+    },
+    images: {
+      imageId: async () => 'id',
+      pull: async () => undefined,
+      removeImage: async () => undefined,
+    },
+  })
+}
+
+t.test('a build answers with its output, and then with its blob or its error', async (t) => {
+  const linesOf = async (finish: () => Promise<string>): Promise<unknown[]> => {
+    const { ask } = await makeNode({ builds: buildsWith(finish) })
+    const { text } = await ask('POST', '/v1/builds', request)
+    return text
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line))
+  }
+  t.same(await linesOf(async () => 'id'), [{ output: 'step 1' }, { digest: 'the digest' }])
+  t.match(
+    await linesOf(() => Promise.reject(new JangadaError('JGD_BUILD_FAILED', 'exit code 2'))),
+    [{ output: 'step 1' }, { error: { code: 'JGD_BUILD_FAILED' } }],
+  )
+})
+
+t.test('a third build is refused until one has ended', async (t) => {
+  const end = Promise.withResolvers<string>()
+  const builds = buildsWith(() => end.promise)
+  const run = (): Promise<string> =>
+    builds.run(request, async () => undefined, new AbortController().signal)
+  const running = [run(), run()]
+  await t.rejects(run(), { code: 'JGD_OVERLOADED' })
+  end.resolve('id')
+  await Promise.all(running)
+  t.equal(await run(), 'the digest')
+})
