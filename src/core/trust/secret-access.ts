@@ -3,7 +3,7 @@ import { JangadaError } from '../../base/errors.ts'
 import type { SecretRecord } from '../records/schemas.ts'
 import { coversName } from './token-limits.ts'
 
-type Secret = Pick<SecretRecord, 'name' | 'units'>
+type Secret = Pick<SecretRecord, 'name' | 'units' | 'project'>
 
 /** Undefined when the unit may use the secret. */
 export const secretUseRefusal = (unit: string, secret: Secret): JangadaError | undefined =>
@@ -12,14 +12,17 @@ export const secretUseRefusal = (unit: string, secret: Secret): JangadaError | u
 /**
  * Like `secretUseRefusal`, for a unit that is submitted with a limited token. Such a token gives no access to
  * what belongs to other teams. So an administrator must have allowed the secret for the unit by name. Without
- * this rule, a team could also submit a unit that waits for a secret that another team will create.
+ * this rule, a team could also submit a unit that waits for a secret that another team will create. The pattern
+ * of a project's secret does not count, because no administrator has chosen it.
  */
 export const limitedTokenSecretRefusal = (
   unit: string,
   name: string,
   secret: Secret | undefined,
 ): JangadaError | undefined =>
-  secret?.units !== undefined && coversName(secret, unit) ? undefined : notAllowedError(unit, name)
+  secret?.units !== undefined && secret.project === undefined && coversName(secret, unit)
+    ? undefined
+    : notAllowedError(unit, name)
 
 const notAllowedError = (unit: string, name: string): JangadaError =>
   new JangadaError('JGD_FORBIDDEN', `${unit} may not use the secret ${name}`, {

@@ -61,6 +61,16 @@ t.test('a unit cannot name units outside the limits of its token by any pattern'
   t.ok(accepted > 1000, `${accepted} patterns were accepted`)
 })
 
+t.test('a limited token uses only groups and networks with its names, and no blobs', async (t) => {
+  const problemOf = (group: string, more: object = {}) =>
+    findLimitProblem({ units: ['a.service', 'a-*'] }, { ...unit({ group }), ...more })?.message
+  t.equal(problemOf('a', { networks: ['a', 'a-back'] }), undefined)
+  t.match(problemOf('b'), /the group b may have other units/)
+  t.match(problemOf('a', { networks: ['a-back', 'b-back'] }), /the network b-back may have/)
+  t.match(problemOf('a', { blobs: ['0'.repeat(64)] }), /a blob may hold the files of other units/)
+  t.ok(findLimitProblem({ machines: {} }, unit({ group: 'a' })), 'a token without unit names')
+})
+
 t.test('the rights of a token have one form in lists and events', async (t) => {
   t.equal(rightsText({}), '')
   t.equal(

@@ -45,7 +45,9 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     url: '/v1/blobs/:digest',
     access: 'deploy',
     bodyFormat: 'bytes',
-    schema: { summary: 'Stores a blob. It is removed after an hour, unless a project uses it' },
+    schema: {
+      summary: 'Stores a blob. It is removed after an hour, unless a project or a unit uses it',
+    },
     handler: async ({ params: { digest }, body }) => {
       const chunks = uploadOf(body)
       if (chunks === undefined) throw badRequest('send the blob as application/octet-stream')

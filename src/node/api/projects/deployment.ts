@@ -13,9 +13,11 @@ import {
   type ServiceRecord,
 } from '../../../core/records/project-schemas.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { UnitRecord } from '../../../core/records/schemas.ts'
+import type { SecretRecord, UnitRecord } from '../../../core/records/schemas.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
+import { faultOfTransaction } from '../../../core/store/check.ts'
 import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'
+import { parseOptions, unitHash } from '../../../core/units/options.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -24,9 +26,10 @@ import {
   readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import type { Rights } from '../rights.ts'
+import { requireMaySubmit, type Rights } from '../rights.ts'
 import {
   decideDesired,
   decideDestroy,
@@ -70,16 +73,35 @@ export function usesOf(
   if (new Set(services.map(({ name }) => name)).size < services.length) {
     throw badRequest('two services have the same name')
   }
-  const specs = services.map(({ name, replicas, file }) => {
-    const [unit = ''] = unitsOfService(project, {
-      name,
-      replicas: replicas === 'global' ? replicas : 1,
-    })
-    return parseNewFile(unit, { text: file, fileName: unit }).spec
-  })
+  const specs = services.map((service) => parseService(project, service).spec)
   return {
     blobs: [...new Set(specs.flatMap((spec) => spec.blobs))],
     secrets: [...new Set(specs.flatMap((spec) => spec.secrets))],
+  }
+}
+
+/** Parses the file as that of the service's first unit. */
+function parseService(
+  project: string,
+  { name, replicas, file }: ServiceRecord,
+): ReturnType<typeof parseNewFile> {
+  const [unit = ''] = unitsOfService(project, {
+    name,
+    replicas: replicas === 'global' ? replicas : 1,
+  })
+  return parseNewFile(unit, { text: file, fileName: unit })
+}
+
+/** A service without units is checked too, because a user with more rights may scale it up. */
+function requireMaySubmitIdle(
+  rights: Rights,
+  { project, services }: Deployment,
+  before: readonly ServiceRecord[],
+): void {
+  for (const service of services.filter(({ replicas }) => replicas === 0)) {
+    if (before.some(({ name, file }) => name === service.name && file === service.file)) continue
+    const parsed = parseService(project, service)
+    requireMaySubmit(rights, parsed, parsed.spec.name)
   }
 }
 
@@ -107,6 +129,7 @@ export async function decideDeployment(
       },
     )
   }
+  requireMaySubmitIdle(context.rights, deployment, current.services)
   const unitDecisions = await decideUnits(context, deployment, current.services)
   const answer = { number: current.number, units: unitDecisions.map(({ value }) => value) }
   const guard = unchanged(projects.key(project), current.stored)
@@ -122,7 +145,7 @@ export async function decideDeployment(
   ]
   const revisions = all.slice(-revisionsKept)
   const dropped = all.slice(0, -revisionsKept)
-  return combine({ ...answer, number }, unitDecisions, {
+  const decision = combine({ ...answer, number }, unitDecisions, {
     compare: [guard],
     then: [
       projects.put({ v: 1, name: project, revisions }, project),
@@ -132,23 +155,25 @@ export async function decideDeployment(
         String(number),
       ),
       ...dropped.map((each) => deleteKey(projectRevisions.key(project, String(each.number)))),
-      ...(await deleteSecrets(
-        context,
-        project,
-        revisions.flatMap((each) => each.secrets),
-      )),
       deploymentEvent(context, project, { ...answer, number }),
     ],
   })
+  const kept = revisions.flatMap((each) => each.secrets)
+  return withDeletions(decision, await findUnusedSecrets(context, project, kept, answer.units))
 }
 
-/** Destroys the units of a project, and deletes its revisions and its secrets. Volumes stay. */
+/** Destroys the units of a project, and deletes its revisions. Volumes stay. `decideSecretRemoval` comes next. */
 export async function decideRemoval(
   context: Context,
   project: string,
 ): Promise<Decision<DeploymentAnswer>> {
   const current = await readProject(context, project)
-  if (current.stored === undefined) throw unknownProjectError(project)
+  if (current.stored === undefined) {
+    // A first deployment that has failed leaves only its secrets.
+    const unused = await findUnusedSecrets(context, project, [], [])
+    if (unused.length === 0) throw unknownProjectError(project)
+    return { value: { number: 0, units: [] }, compare: [], then: [] }
+  }
   const nothing = { project, services: [], start: [] }
   const unitDecisions = await decideUnits(context, nothing, current.services)
   const message = `the project ${project} was removed`
@@ -157,10 +182,23 @@ export async function decideRemoval(
     then: [
       deleteKey(current.stored.key),
       { kind: 'delete', ...projectRevisions.under(project) },
-      ...(await deleteSecrets(context, project, [])),
       putEvent(context, { kind: 'project.removed', severity: 'info', message }),
     ],
   })
+}
+
+/** Deletes as many secrets of a removed project as one transaction can. The value says whether some are left. */
+export async function decideSecretRemoval(
+  context: ApiContext,
+  project: string,
+): Promise<Decision<boolean>> {
+  const exists = (await readRecord(context.store, projects, project)) !== undefined
+  const unused = exists ? [] : await findUnusedSecrets(context, project, [], [])
+  const value = unused.length > maxOperationsPerTransaction
+  return withDeletions(
+    { value, compare: [unchanged(projects.key(project), undefined)], then: [] },
+    unused,
+  )
 }
 
 export const unknownProjectError = (name: string): JangadaError =>
@@ -181,10 +219,13 @@ async function decideUnits(
   const decisions: UnitDecision[] = []
   for (const [name, service] of newUnits) {
     const found = await findUnit(context, context.rights, requireName(name))
-    if (found !== undefined && !oldUnits.has(name)) {
+    const old = oldUnits.get(name)
+    const isOwn = (unit: UnitRecord): boolean =>
+      old !== undefined && (hasFileOf(unit, old) || hasFileOf(unit, service))
+    if (found !== undefined && !isOwn(found.value)) {
       throw new JangadaError(
         'JGD_UNIT_EXISTS',
-        `${name} exists, and does not belong to the project ${project}`,
+        `${name} exists, and the project ${project} has not deployed its file`,
         {
           hint: 'choose another name with --project-name, or destroy that unit',
         },
@@ -195,13 +236,25 @@ async function decideUnits(
     )
   }
   for (const [name, service] of oldUnits) {
-    if (newUnits.has(name) || (await readLocalRecord(context.store, units, name)) === undefined)
-      continue
-    const decision = await decideDestroy(context, context.rights, requireName(name))
-    const { hash } = decision.value
-    decisions.push({ ...decision, value: { name, service: service.name, hash, change: 'removed' } })
+    const found = newUnits.has(name) ? undefined : await readLocalRecord(context.store, units, name)
+    if (found === undefined || !hasFileOf(found.value, service)) continue
+    const { then } = await decideDestroy(context, context.rights, requireName(name))
+    const value = {
+      name,
+      service: service.name,
+      hash: found.value.hash,
+      change: 'removed',
+    } as const
+    decisions.push({ value, compare: [unchanged(found.key, found)], then })
   }
   return decisions
+}
+
+/** A name alone does not prove that a unit is the project's: after `jangada destroy`, anybody may take the name. */
+function hasFileOf(unit: UnitRecord, { file }: ServiceRecord): boolean {
+  if (unit.file === file) return true
+  const parsed = parseOptions(file)
+  return parsed.ok && hasContent(unit, unitHash(parsed.options))
 }
 
 async function decideUnit(
@@ -232,16 +285,36 @@ async function decideUnit(
   return { ...decision, then, value: then.length === 0 ? same : { ...same, change: 'started' } }
 }
 
-/** Deletes the secrets that the project has stored, except `kept`. */
-async function deleteSecrets(
+/** The secrets that the project has stored, except `kept` and those that units other than `ownUnits` use. */
+async function findUnusedSecrets(
   { store }: ApiContext,
   project: string,
   kept: readonly string[],
-): Promise<Operation[]> {
+  ownUnits: readonly DeployedUnit[],
+): Promise<readonly Stored<SecretRecord>[]> {
   const all = await listRecords(store, secrets, 'local')
-  return all
-    .filter(({ value }) => value.project === project && !kept.includes(value.name))
-    .map(({ key }) => deleteKey(key))
+  const found = all.filter(({ value }) => value.project === project && !kept.includes(value.name))
+  if (found.length === 0) return []
+  const ownNames = new Set(ownUnits.map(({ name }) => name))
+  const used = new Set(
+    (await listRecords(store, units, 'local'))
+      .filter(({ value }) => !ownNames.has(value.name))
+      .flatMap(({ value }) => unitFileOf(value).secrets),
+  )
+  return found.filter(({ value }) => !used.has(value.name))
+}
+
+/** Also deletes those of the secrets for which the transaction has room. A later one deletes the others. */
+function withDeletions<T>(
+  { value, compare, then }: Decision<T>,
+  unused: readonly Stored<SecretRecord>[],
+): Decision<T> {
+  const deleted = unused.slice(0, maxOperationsPerTransaction - then.length)
+  return {
+    value,
+    compare: [...compare, ...deleted.map((each) => unchanged(each.key, each))],
+    then: [...then, ...deleted.map(({ key }) => deleteKey(key))],
+  }
 }
 
 const deleteKey = (key: string): Operation => ({ kind: 'delete', key })
@@ -274,9 +347,14 @@ function combine(
       hint: 'first remove the services that are no longer needed, then add the new ones',
     })
   }
-  return {
-    value,
-    compare: [...unitDecisions.flatMap((each) => each.compare), ...own.compare],
-    then,
-  }
+  const compare = [...unitDecisions.flatMap((each) => each.compare), ...own.compare]
+  const fault = faultOfTransaction({ compare, then, otherwise: [] })
+  if (fault === undefined) return { value, compare, then }
+  throw new JangadaError(
+    'JGD_TOO_LARGE',
+    `the files of the changed units are too large: ${fault}`,
+    {
+      hint: 'deploy fewer services or replicas at once',
+    },
+  )
 }

@@ -22,13 +22,19 @@ import type { UnitRow } from '../answers.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { rightsOf } from '../rights.ts'
+import { type Rights, rightsOf } from '../rights.ts'
 import { type Route, route } from '../route.ts'
 import { stalenessOf, unitRows } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
-import type { ProjectRow, ProjectsAnswer, RevisionAnswer } from './answers.ts'
+import type { DeploymentAnswer, ProjectRow, ProjectsAnswer, RevisionAnswer } from './answers.ts'
 import { blobsOf } from './blobs.ts'
-import { decideDeployment, decideRemoval, unknownProjectError, usesOf } from './deployment.ts'
+import {
+  decideDeployment,
+  decideRemoval,
+  decideSecretRemoval,
+  unknownProjectError,
+  usesOf,
+} from './deployment.ts'
 
 const deploymentSchema = Type.Object({
   services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
@@ -86,9 +92,7 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     access: 'deploy',
     schema: { summary: 'Destroys the units of a project, and deletes its revisions and secrets' },
     handler: ({ params: { name }, caller }) =>
-      commitAndAwaitLocal(context.store, () =>
-        decideRemoval({ ...context, rights: rightsOf(caller) }, requireProjectName(name)),
-      ),
+      removeProject(context, rightsOf(caller), requireProjectName(name)),
   }),
   route({
     method: 'POST',
@@ -107,6 +111,21 @@ function requireProjectName(name: string): string {
     `"${name}" is not a name for a project`,
     'use up to 63 lower-case letters, digits, "_" and "-"',
   )
+}
+
+async function removeProject(
+  context: ApiContext,
+  rights: Rights,
+  project: string,
+): Promise<DeploymentAnswer> {
+  const { store } = context
+  const answer = await commitAndAwaitLocal(store, () =>
+    decideRemoval({ ...context, rights }, project),
+  )
+  for (let hasMore = true; hasMore;) {
+    hasMore = await commitAndAwaitLocal(store, () => decideSecretRemoval(context, project))
+  }
+  return answer
 }
 
 async function listProjects(

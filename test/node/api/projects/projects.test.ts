@@ -1,0 +1,228 @@
+import t from 'tap'
+import { toBase64, utf8 } from '../../../../src/base/bytes.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import { clusterSettings, secrets, units } from '../../../../src/core/records/keyspace.ts'
+import type { ServiceRecord } from '../../../../src/core/records/project-schemas.ts'
+import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
+import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
+import { createToken } from '../../../../src/node/enrol/tokens.ts'
+import { type Answer, makeNode, type Node, unitFile } from '../fixture.ts'
+
+type Client = Pick<Node, 'ask'>
+
+const digest = 'a'.repeat(64)
+const withHostMount = unitFile('-v /srv:/data busybox true')
+const codeOf = ({ value }: Answer): string | undefined => value?.error?.code
+const service = (name: string, file = unitFile(), replicas = 1): ServiceRecord => ({
+  name,
+  file,
+  replicas,
+  ports: [],
+})
+const withSecret = (name: string): string => unitFile(`--secret ${name} busybox true`)
+
+const deploy = (
+  { ask }: Client,
+  basedOn: number,
+  services: readonly ServiceRecord[],
+  project = 'shop',
+): Promise<Answer> =>
+  ask('PUT', `/v1/projects/${project}`, { services, basedOn, start: services.map((s) => s.name) })
+
+const storeSecret = async ({ ask }: Client, value: string, project = 'shop'): Promise<string> =>
+  (
+    await ask('POST', `/v1/projects/${project}/secrets`, {
+      name: 'key',
+      value: toBase64(utf8(value)),
+    })
+  ).value.name
+
+const unitNames = async ({ store }: Node): Promise<string[]> =>
+  (await listRecords(store, units, 'local')).map(({ value }) => value.name)
+const secretNames = async ({ store }: Node): Promise<string[]> =>
+  (await listRecords(store, secrets, 'local')).map(({ value }) => value.name)
+
+async function clientWith(
+  node: Node,
+  scope: 'monitor' | 'read' | 'deploy',
+  rights: { units?: string[] } = {},
+): Promise<Client> {
+  const request = { scope, roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...rights } as const
+  const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
+  return {
+    ask: (method, path, body) => node.ask(method, path, body, { listener: 'tls', bearer: text }),
+  }
+}
+
+t.test('a deployment changes only the units that differ, and keeps five revisions', async (t) => {
+  const node = await makeNode()
+  await deploy(node, 0, [service('db'), service('old'), service('web')])
+  const web = (n: number): ServiceRecord => service('web', unitFile(`busybox echo ${n}`), 2)
+  t.match((await deploy(node, 1, [service('db'), web(2)])).value, {
+    number: 2,
+    units: [
+      { name: 'shop-db@1.service', change: 'none' },
+      { name: 'shop-web@1.service', change: 'replaced' },
+      { name: 'shop-web@2.service', change: 'created' },
+      { name: 'shop-old@1.service', change: 'removed' },
+    ],
+  })
+  t.equal((await deploy(node, 2, [service('db'), web(2)])).value.number, 2, 'no new revision')
+  t.equal(codeOf(await deploy(node, 1, [])), 'JGD_CONFLICT', 'the client has missed a revision')
+  for (let n = 2; n < 6; n += 1) await deploy(node, n, [web(n + 1)])
+  t.equal(codeOf(await node.ask('GET', '/v1/projects/shop/revision?number=1')), 'JGD_NOT_FOUND')
+  const second = await node.ask('GET', '/v1/projects/shop/revision?number=2')
+  t.same(second.value.services, [service('db'), web(2)])
+  await node.ask('DELETE', '/v1/projects/shop')
+  t.same(await unitNames(node), [])
+  t.same((await node.ask('GET', '/v1/projects')).value.projects, [])
+})
+
+t.test('a refused deployment changes nothing', async (t) => {
+  const missing = (): Promise<never> => Promise.reject(new JangadaError('JGD_NOT_FOUND', 'no blob'))
+  const node = await makeNode({ blobs: { exists: missing, receive: missing, replicate: missing } })
+  await node.ask('PUT', '/v1/units/shop-taken@1.service', { file: unitFile() })
+  const { revision } = node.store.store
+  const large = unitFile('busybox true', `# ${'x'.repeat(78)}\n`.repeat(120))
+  const refusals = [
+    ['JGD_UNIT_EXISTS', service('taken')],
+    ['JGD_BAD_REQUEST', service('web')],
+    ['JGD_TOO_MANY', service('many', unitFile(), 200)],
+    ['JGD_TOO_LARGE', service('large', large, 199)],
+    ['JGD_NOT_FOUND', service('files', unitFile(`--mount type=blob,src=${digest},dst=/a busybox`))],
+  ] as const
+  for (const [code, bad] of refusals) {
+    t.equal(codeOf(await deploy(node, 0, [service('web'), bad])), code, bad.name)
+  }
+  t.equal(node.store.store.revision, revision)
+})
+
+t.test('projects wait until all members support them', async (t) => {
+  const node = await makeNode()
+  const settings = await readRecord(node.store, clusterSettings, 'cluster')
+  if (settings === undefined) throw new Error('the cluster has no settings')
+  node.store.put(clusterSettings.put({ ...settings.value, featureLevel: 4 }, 'cluster'))
+  t.equal(codeOf(await deploy(node, 0, [service('web')])), 'JGD_FEATURE_LEVEL')
+  const stored = await node.ask('POST', '/v1/projects/shop/secrets', { name: 'a', value: 'YQ==' })
+  t.equal(codeOf(stored), 'JGD_FEATURE_LEVEL')
+})
+
+t.test('a project leaves a unit alone that has taken the name of one of its own', async (t) => {
+  const node = await makeNode()
+  const name = 'shop-eu-db@1.service'
+  await deploy(node, 0, [service('eu-db')])
+  await node.ask('DELETE', `/v1/units/${name}`)
+  const file = unitFile('postgres')
+  await deploy(node, 0, [service('db', file)], 'shop-eu')
+  t.equal(codeOf(await deploy(node, 1, [service('eu-db')])), 'JGD_UNIT_EXISTS')
+  t.equal((await node.ask('DELETE', '/v1/projects/shop')).status, 200)
+  t.equal((await readRecord(node.store, units, name))?.value.file, file)
+})
+
+t.test('a token without the right deploys no privileged file in any way', async (t) => {
+  const node = await makeNode()
+  const client = await clientWith(node, 'deploy')
+  const agent = service('agent', withHostMount)
+  t.equal(codeOf(await deploy(client, 0, [agent])), 'JGD_FORBIDDEN')
+  t.equal(
+    codeOf(await deploy(client, 0, [{ ...agent, replicas: 0 }], 'trap')),
+    'JGD_FORBIDDEN',
+    'an administrator who scales the service would start it',
+  )
+  await deploy(node, 0, [agent])
+  t.equal(codeOf(await deploy(client, 1, [{ ...agent, replicas: 2 }])), 'JGD_FORBIDDEN')
+  t.equal((await deploy(client, 1, [agent, service('web')])).status, 200, 'the file is the same')
+  t.equal((await deploy(client, 2, [{ ...agent, replicas: 0 }])).status, 200, 'it may be stopped')
+  t.equal(codeOf(await deploy(client, 3, [agent])), 'JGD_FORBIDDEN', 'a rollback')
+})
+
+t.test('projects, blobs and builds need the scope, and a token without limits', async (t) => {
+  const node = await makeNode()
+  await deploy(node, 0, [service('web')])
+  const monitor = await clientWith(node, 'monitor')
+  const reader = await clientWith(node, 'read')
+  const limited = await clientWith(node, 'deploy', { units: ['shop*'] })
+  for (const path of ['/v1/projects', '/v1/projects/shop/revision']) {
+    t.equal((await reader.ask('GET', path)).status, 200, path)
+    for (const { ask } of [monitor, limited]) t.equal((await ask('GET', path)).status, 403, path)
+  }
+  for (const [method, path] of [
+    ['PUT', '/v1/projects/shop'],
+    ['DELETE', '/v1/projects/shop'],
+    ['POST', '/v1/projects/shop/secrets'],
+    ['GET', `/v1/blobs/${digest}`],
+    ['PUT', `/v1/blobs/${digest}`],
+    ['POST', '/v1/builds'],
+  ] as const) {
+    for (const { ask } of [reader, limited]) t.equal((await ask(method, path)).status, 403, path)
+  }
+})
+
+t.test('a secret keeps its name while its value is the same, in its own project', async (t) => {
+  const node = await makeNode()
+  const name = await storeSecret(node, 'one')
+  t.equal(await storeSecret(node, 'one'), name)
+  t.not(await storeSecret(node, 'two'), name)
+  t.not(await storeSecret(node, 'one', 'blog'), name)
+  await node.ask('PUT', '/v1/secrets/shop_key.admin', { value: 'guess' })
+  t.not(await storeSecret(node, 'guess'), 'shop_key.admin')
+  const comparison = { name: 'shop_key.admin', value: utf8('guess') }
+  t.notOk(await node.context.secretMatches(comparison), 'other secrets cannot be guessed')
+})
+
+t.test('a limited token cannot use the secret of a project with a similar name', async (t) => {
+  const node = await makeNode()
+  const file = withSecret(await storeSecret(node, 'one'))
+  const { ask } = await clientWith(node, 'deploy', { units: ['shop-eu-*'] })
+  t.equal(codeOf(await ask('PUT', '/v1/units/shop-eu-web.service', { file })), 'JGD_FORBIDDEN')
+})
+
+t.test('a limited token reaches no network or group of a project', async (t) => {
+  const { ask } = await clientWith(await makeNode(), 'deploy', { units: ['web*'] })
+  const submit = (name: string, file: string): Promise<Answer> =>
+    ask('PUT', `/v1/units/${name}`, { file })
+  for (const file of [
+    unitFile('--network shop_default busybox'),
+    unitFile('--network web --network shop_default busybox'),
+    unitFile('--network container:shop-db-1 busybox'),
+    unitFile('busybox', 'ExecStartPre=/usr/bin/docker network create shop_default\n'),
+    unitFile('busybox', '[X-Fleet]\nGroup=shop\n'),
+    unitFile(`blob.jangada.invalid/web:${digest}`),
+  ]) {
+    t.equal(codeOf(await submit('web.service', file)), 'JGD_FORBIDDEN', file)
+  }
+  const own = unitFile('--network web busybox', '[X-Fleet]\nGroup=web\n')
+  t.equal((await submit('web.service', own)).status, 201)
+})
+
+t.test('a secret stays while a kept revision or another unit uses it', async (t) => {
+  const node = await makeNode()
+  const [own, shared] = [await storeSecret(node, 'one'), await storeSecret(node, 'two')]
+  await node.ask('PUT', '/v1/units/shop-backup.service', { file: withSecret(shared) })
+  await deploy(node, 0, [service('web', withSecret(own))])
+  for (let n = 1; n < 5; n += 1) await deploy(node, n, [service(`web${n}`)])
+  t.same(await secretNames(node), [own, shared].toSorted())
+  await deploy(node, 5, [service('web', withSecret(shared))])
+  t.same(await secretNames(node), [shared])
+  await node.ask('DELETE', '/v1/projects/shop')
+  t.same(await secretNames(node), [shared])
+  await node.ask('DELETE', '/v1/units/shop-backup.service')
+  t.equal((await node.ask('DELETE', '/v1/projects/shop')).status, 200, 'only the secret is left')
+  t.same(await secretNames(node), [])
+  t.equal(codeOf(await node.ask('DELETE', '/v1/projects/shop')), 'JGD_NOT_FOUND')
+})
+
+t.test('the largest project can be changed and removed, with many secrets', async (t) => {
+  const node = await makeNode()
+  const addSecrets = (): void => {
+    for (let n = 0; n < 300; n += 1) {
+      const name = `shop_key.${n}`
+      node.store.put(secrets.put({ v: 1, name, sealed: '', changedMs: 1, project: 'shop' }, name))
+    }
+  }
+  addSecrets()
+  t.equal((await deploy(node, 0, [service('web', unitFile(), 200)])).status, 200)
+  addSecrets()
+  t.equal((await node.ask('DELETE', '/v1/projects/shop')).value.units?.length, 200)
+  t.same([await unitNames(node), await secretNames(node)], [[], []])
+})
