@@ -9,6 +9,7 @@ import type { ContainerFacts } from '../../ports/containers.ts'
 import type { Images } from '../../ports/images.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Blobs } from '../blobs/blobs.ts'
+import { DigestQueues } from '../blobs/digest-queues.ts'
 
 const firstRetryMs = 1000
 const retryMsMax = 15_000
@@ -33,8 +34,10 @@ export interface UnitBlobsOptions {
 
 export class UnitBlobs {
   readonly #options: UnitBlobsOptions
-  /** Directories are changed one after the other, because several units may mount the same blob. Never rejects. */
-  #lastChange: Promise<unknown> = Promise.resolve()
+  /** Several units may mount the same blob. */
+  readonly #changes = new DigestQueues()
+  /** Downloads run one after the other, because a member sends only two files to a machine at once. Never rejects. */
+  #lastDownload: Promise<unknown> = Promise.resolve()
   /** Unused blobs that stay, because a container has written to them. */
   readonly #changedBlobs = new Set<string>()
 
@@ -82,9 +85,13 @@ export class UnitBlobs {
     try {
       for (const { digest } of blobMounts) {
         this.#changedBlobs.delete(digest)
-        await this.#change(async () => {
+        await this.#changes.run(digest, async () => {
           if ((await blobs.directories.list()).includes(digest)) return
-          await blobs.read(digest, (archive) => blobs.directories.unpack(digest, archive), signal)
+          const download = this.#lastDownload.then(() =>
+            blobs.read(digest, (archive) => blobs.directories.unpack(digest, archive), signal),
+          )
+          this.#lastDownload = download.catch(() => undefined)
+          await download
         })
       }
       return undefined
@@ -95,39 +102,35 @@ export class UnitBlobs {
 
   /** Resolves with false when something is left to remove later. Never rejects. */
   removeUnused(): Promise<boolean> {
-    return this.#change(() => this.#removeUnused()).catch((error: unknown) => {
+    return this.#removeUnused().catch((error: unknown) => {
       this.#options.log.debug('cannot remove unused blobs', { cause: describeError(error) })
       return false
     })
   }
 
   async #removeUnused(): Promise<boolean> {
-    const { blobs, specs, listedContainers, log } = this.#options
-    const unpacked = await blobs.directories.list()
-    const [placed, containers] = [specs(), listedContainers()]
-    if (placed === undefined || containers === undefined) return unpacked.length === 0
-    const needed = new Set(placed.flatMap((spec) => spec.blobs))
-    const mounted = new Set(containers.flatMap(({ hostPaths = [] }) => hostPaths))
     let isComplete = true
-    for (const digest of unpacked) {
-      const path = blobs.directories.pathOf(digest)
-      if (needed.has(digest) || this.#changedBlobs.has(digest)) continue
-      if (mounted.has(path)) isComplete = false
-      else if (!(await blobs.directories.removeUnchanged(digest))) {
-        this.#changedBlobs.add(digest)
-        log.info(
-          'keeping files that no unit mounts any more, because a container has written there',
-          { path },
-        )
-      }
+    for (const digest of await this.#options.blobs.directories.list()) {
+      if (!(await this.#changes.run(digest, () => this.#removeIfUnused(digest)))) isComplete = false
     }
     return isComplete
   }
 
-  #change<T>(change: () => Promise<T>): Promise<T> {
-    const done = this.#lastChange.then(change)
-    this.#lastChange = done.catch(() => undefined)
-    return done
+  /** Resolves with false when the blob has to be checked again later. */
+  async #removeIfUnused(digest: string): Promise<boolean> {
+    const { blobs, specs, listedContainers, log } = this.#options
+    const [placed, containers] = [specs(), listedContainers()]
+    if (placed === undefined || containers === undefined) return false
+    if (this.#changedBlobs.has(digest) || placed.some((spec) => spec.blobs.includes(digest)))
+      return true
+    const path = blobs.directories.pathOf(digest)
+    if (containers.some(({ hostPaths = [] }) => hostPaths.includes(path))) return false
+    if (await blobs.directories.removeUnchanged(digest)) return true
+    this.#changedBlobs.add(digest)
+    log.info('keeping files that no unit mounts any more, because a container has written there', {
+      path,
+    })
+    return true
   }
 }
 

@@ -6,6 +6,7 @@
 import type { NetworkSpec } from '../../base/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
 import { type CreatedNetwork, createdNetworks } from '../../core/units/network-create.ts'
+import { namedNetworks } from '../../core/units/privileged-settings.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
 import type { Log } from '../../ports/log.ts'
 import type { NetworkFacts, Networks } from '../../ports/networks.ts'
@@ -73,10 +74,13 @@ export class UnitNetworks {
     const specs = this.#options.specs()
     if (specs === undefined) return false
     const needed = new Set(specs.flatMap(createdNetworks).map(({ network }) => network.Name))
+    const unneeded = all.filter((each) => this.#isOwn(each) && !needed.has(each.name))
+    if (unneeded.length === 0) return true
+    // A unit that only joins a network could not create it again for its next start.
+    const joined = new Set(specs.flatMap((spec) => namedNetworks({ spec, options: [] })))
     let isComplete = true
-    for (const each of all) {
-      if (!this.#isOwn(each) || needed.has(each.name)) continue
-      if (!(await this.#options.networks.remove(each.id))) isComplete = false
+    for (const { id, name } of unneeded) {
+      if (joined.has(name) || !(await this.#options.networks.remove(id))) isComplete = false
     }
     return isComplete
   }
