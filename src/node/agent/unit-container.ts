@@ -2,6 +2,7 @@
  * Builds the request body with which the engine creates the container of a unit: reads the environment files,
  * and adds labels and variables.
  */
+import { blobOfImage } from '../../base/blobs.ts'
 import type { ContainerSpec } from '../../base/container-spec.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
@@ -92,7 +93,7 @@ export async function resolveContainer(
   for (let round = 0; round < fileRoundsMax; round += 1) {
     const facts = { machineId, hostname: host.hostname(), address: address(), files }
     const result = containerFor(spec, facts)
-    if (result.kind === 'ready') return result
+    if (result.kind === 'ready') return requireListedBlobs(result, spec)
     if (result.kind === 'problem') {
       const reasons = result.problems.map(({ reason }) => reason).join('; ')
       throw new JangadaError('JGD_UNIT_UNSUPPORTED', reasons)
@@ -104,6 +105,16 @@ export async function resolveContainer(
   throw new JangadaError(
     'JGD_UNIT_UNSUPPORTED',
     'its environment files refer to each other in a cycle',
+  )
+}
+
+/** The rights of tokens and workers, and the removal of unused blobs, rely on the blobs in `spec`. */
+function requireListedBlobs(ready: ReadyContainer, { blobs }: UnitSpec): ReadyContainer {
+  const used = [blobOfImage(ready.container.Image), ...ready.blobMounts.map(({ digest }) => digest)]
+  if (used.every((digest) => digest === undefined || blobs.includes(digest))) return ready
+  throw new JangadaError(
+    'JGD_UNIT_UNSUPPORTED',
+    'a blob cannot depend on the machine or on an environment file',
   )
 }
 

@@ -1,0 +1,17 @@
+import t from 'tap'
+import { resolveContainer } from '../../../src/node/agent/unit-container.ts'
+import { parseNewFile } from '../../../src/node/api/units/decisions.ts'
+import { ids, unitFile } from '../api/fixture.ts'
+
+const digest = 'a'.repeat(64)
+
+function resolve(image: string): ReturnType<typeof resolveContainer> {
+  const { spec } = parseNewFile('a.service', { text: unitFile(image), fileName: 'a' })
+  const host = { hostname: () => 'blob' } as never
+  return resolveContainer({ host, machineId: ids.n1, address: () => '10.77.0.1' }, spec)
+}
+
+t.test('a unit gets no blob that was not visible when its file was checked', async (t) => {
+  await t.resolves(resolve(`blob.jangada.invalid/web:${digest}`))
+  await t.rejects(resolve(`%H.jangada.invalid/web:${digest}`), { code: 'JGD_UNIT_UNSUPPORTED' })
+})
