@@ -2,7 +2,8 @@
  * `jangada snapshot restore` creates a new cluster that begins with a saved state. The new cluster has its
  * own id, CA and keys, so no machine of the old cluster accepts it as its own. The records about the
  * old cluster's machines are left out, and so are its tokens, users and secrets. Everything else is restored,
- * such as units and settings. The labels of a machine apply again when a machine with the same id joins.
+ * such as units and settings. The labels of a machine apply again when a machine with the same id joins. Projects are
+ * restored, but a snapshot does not have their blobs: their units wait until `jangada compose up` uploads them again.
  */
 import { type ClusterId, memberId } from '../../base/ids.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
@@ -68,6 +69,15 @@ function savedLabels(store: Store): Operation[] {
   })
 }
 
+function countBlobs(store: Store): number {
+  const digests = [...keysUnder(store, keyspace.projects.prefix)].flatMap((key) => {
+    const item = store.get(key)
+    const project = item && keyspace.projects.read(item)?.value
+    return project?.revisions.flatMap(({ blobs }) => blobs) ?? []
+  })
+  return new Set(digests).size
+}
+
 /**
  * Reads the snapshot and prepares the restore. Nothing is written before `makeLog`. Rejects like
  * `readSnapshotFile`.
@@ -82,6 +92,8 @@ export async function planRestore(path: string): Promise<RestorePlan> {
     name,
     deletePrefix(store, prefix),
   ])
+  const blobCount = countBlobs(store)
+  if (blobCount > 0) counts.push(['files and images of projects', blobCount])
   return {
     report,
     settings,

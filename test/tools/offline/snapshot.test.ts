@@ -11,6 +11,7 @@ import {
   labels,
   machines,
   members,
+  projects,
   tokens,
 } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas.ts'
@@ -57,6 +58,14 @@ for (const [name, overrides] of [
   const record = { ...machineRecord(name), ...(overrides && { overrides }) }
   await store.transact({ compare: [], then: [machines.put(record, record.id)], otherwise: [] })
 }
+const revisions = [1, 2].map((number) => ({
+  number,
+  createdMs: 1,
+  blobs: ['a'.repeat(64)],
+  secrets: [],
+}))
+const project = projects.put({ v: 1, name: 'shop', revisions }, 'shop')
+await store.transact({ compare: [], then: [project], otherwise: [] })
 const saver = new SnapshotSaver(() => clusterId(old.clusterId), clock)
 
 t.test('a snapshot has all writes from before the save, and none from during it', async (t) => {
@@ -151,7 +160,7 @@ t.test('an interrupted transfer leaves no file', async (t) => {
 
 t.test('a restored snapshot is another cluster with the same state', async (t) => {
   const { makeLog, report, settings, notRestored } = await planRestore(at('a.snapshot'))
-  t.match(notRestored, { members: 1, tokens: 1, admissions: 1 })
+  t.match(notRestored, { members: 1, tokens: 1, admissions: 1, 'files and images of projects': 1 })
   const { voters, admission } = settings
   const restoredCluster = await initCluster({ ...machineIn(at('new')), voters, admission }, makeLog)
   t.not(restoredCluster.clusterId, old.clusterId)
@@ -168,6 +177,7 @@ t.test('a restored snapshot is another cluster with the same state', async (t) =
   t.same([await countOf(members.range), await countOf(tokens.range)], [1, 1])
   t.equal(await countOf(admissions.range), 1)
   t.equal(await countOf(machines.range), 0)
+  t.equal(await countOf(projects.range), 1)
   const waiting = await restored.store.range(labels.range, 'linearizable')
   t.match(
     waiting.items.map((item) => labels.read(item)?.value),
