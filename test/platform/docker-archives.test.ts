@@ -1,5 +1,5 @@
 import { Readable } from 'node:stream'
-import { text } from 'node:stream/consumers'
+import { buffer, text } from 'node:stream/consumers'
 import t from 'tap'
 import { extract } from 'tar-stream'
 import { withoutImageNames } from '../../src/platform/docker-archives.ts'
@@ -15,7 +15,7 @@ const manifestOf = (...images: readonly object[]): TarEntry => ({
 /** The texts and link targets that the engine gets, by name. */
 async function filter(archive: AsyncIterable<Uint8Array>): Promise<Record<string, string>> {
   const entries = extract()
-  entries.end(Buffer.concat(await Array.fromAsync(withoutImageNames(archive))))
+  entries.end(await buffer(withoutImageNames(archive)))
   const found: Record<string, string> = {}
   for await (const entry of entries) {
     found[entry.header.name] = (await text(Readable.from(entry))) || (entry.header.linkname ?? '')
@@ -56,7 +56,7 @@ t.test('an archive without exactly one image is refused', async (t) => {
 
 t.test('an error of the source is passed on, in the middle of a layer too', async (t) => {
   const layer = { name: `${a}/layer.tar`, text: 'x'.repeat(5000) }
-  const bytes = Buffer.concat(await Array.fromAsync(tarOf(manifestOf(image), layer)))
+  const bytes = await buffer(tarOf(manifestOf(image), layer))
   for (const end of [0, 4000, bytes.length]) {
     async function* broken(): AsyncGenerator<Uint8Array> {
       yield bytes.subarray(0, end)

@@ -177,7 +177,7 @@ export class Blobs {
   }
 
   async #check(): Promise<void> {
-    const { machineId, members, store, clock } = this.#options
+    const { machineId, members, store } = this.#options
     const isMember = members().includes(machineId)
     const stored = await this.#files.list()
     if (!isMember && stored.length === 0) return

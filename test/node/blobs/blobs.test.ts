@@ -1,5 +1,6 @@
+import { text as readText } from 'node:stream/consumers'
 import t from 'tap'
-import { concat, fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { projects, units } from '../../../src/core/records/keyspace.ts'
@@ -63,9 +64,7 @@ class Cluster {
   }
 
   read(id: string): Promise<string> {
-    const collect = async (chunks: AsyncIterable<Uint8Array>): Promise<string> =>
-      fromUtf8(concat(await Array.fromAsync(chunks)))
-    return this.node(id).blobs.read(digest, collect, this.stop.signal)
+    return this.node(id).blobs.read(digest, readText, this.stop.signal)
   }
 
   #start(machineId: string): { blobs: Blobs; disk: SimulatedDisk } {
