@@ -64,11 +64,21 @@ export function endedBoundUnit(
   })
 }
 
+/** The units on this machine that a name in `DependsOn=` stands for. A template stands for its instances. */
+export function launchedUnits(unit: string, { views }: LocalUnits): readonly UnitView[] {
+  const instancePrefix = unit.endsWith('@.service') ? unit.replace(/\.service$/, '') : undefined
+  return views.filter(
+    ({ name, desired }) =>
+      desired?.desiredState === 'launched' &&
+      (instancePrefix === undefined ? name === unit : name.startsWith(instancePrefix)),
+  )
+}
+
 /**
  * Whether `from` depends on `to`, directly or through other units. Units that depend on each other start
  * together.
  */
-function dependsOn(from: string, to: string, localUnits: LocalUnits): boolean {
+export function dependsOn(from: string, to: string, localUnits: LocalUnits): boolean {
   const visited = new Set<string>()
   const queue = [from]
   for (let next = queue.pop(); next !== undefined; next = queue.pop()) {
@@ -76,7 +86,10 @@ function dependsOn(from: string, to: string, localUnits: LocalUnits): boolean {
     visited.add(next)
     const rules = localUnits.rules.get(next)
     if (rules === undefined) continue
-    const edges = [...rules.after, ...rules.requires, ...rules.bindsTo]
+    const awaited = (rules.startConditions ?? []).flatMap(({ unit }) =>
+      launchedUnits(unit, localUnits).map(({ name }) => name),
+    )
+    const edges = [...rules.after, ...rules.requires, ...rules.bindsTo, ...awaited]
     if (edges.includes(to)) return true
     queue.push(...edges)
   }

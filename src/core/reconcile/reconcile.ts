@@ -33,6 +33,7 @@ import {
 } from './history.ts'
 import { unmetCondition } from './start-conditions.ts'
 import { remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
+import { waitForTurn } from './rolling-update.ts'
 import type {
   Action,
   ContainerToRemove,
@@ -240,8 +241,9 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
     )
   }
   const surplus = view.containers.filter((each) => isRunning(each) && each !== view.current)
-  const pulling = pullNewImageFirst(view, desired, surplus, nowMs)
-  if (pulling !== undefined) return pulling
+  const postponed =
+    pullNewImageFirst(view, desired, surplus, nowMs) ?? updateInTurn(view, localUnits, nowMs)
+  if (postponed !== undefined) return postponed
   if (surplus.length > 0) {
     return removeContainers(
       view,
@@ -252,6 +254,16 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
   return view.current === undefined
     ? decideWhileNotRunning(view, desired, localUnits, nowMs)
     : decideWhileRunning(view, desired, localUnits)
+}
+
+/** Keeps the container of a changed unit running until it is the unit's turn in a rolling update. */
+function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision | undefined {
+  const rule = localUnits.rules.get(view.name)?.update
+  const wait = rule && waitForTurn(view, rule, localUnits, nowMs)
+  if (wait === undefined) return undefined
+  const { unit, reconcileAtMs } = wait
+  const unitState = unitStates.waitingForTurn(view, unit)
+  return reconcileAtMs === undefined ? { unitState } : { unitState, reconcileAtMs }
 }
 
 /** Keeps the container of a changed unit running until the image that its new file names has been pulled. */
@@ -346,7 +358,7 @@ function decideWhileNotRunning(
   const { startConditions = [] } = lastRun === undefined ? fileState.rules : {}
   const waitReason =
     reasonToWait(name, localUnits.rules.get(name) ?? fileState.rules, localUnits) ??
-    unmetCondition(startConditions, localUnits.views)
+    unmetCondition(view, startConditions, localUnits)
   if (waitReason !== undefined) return { unitState: unitStates.waiting(view, waitReason) }
   const restarts = history.restarts + (lastRun === undefined ? 0 : 1)
   const leftovers = view.containers.filter(isRemovable).map(({ id }) => id)

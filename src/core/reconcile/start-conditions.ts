@@ -1,28 +1,36 @@
 /**
  * `DependsOn=`: a unit waits with its first start until other units on its machine have started, are healthy or have
  * completed. Source: `depends_on` in the Compose specification. As there, a restart does not wait again, and a unit
- * keeps running when its dependency ends.
+ * keeps running when its dependency ends. Units that depend on each other start together.
+ *
+ * After a reboot the units start in their order again. But a unit that has run on this machine does not wait for a
+ * dependency that only an operator can start.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { StartCondition } from '../../base/placement-rules.ts'
+import { dependsOn, launchedUnits, type LocalUnits } from './dependencies.ts'
 import type { UnitView } from './history.ts'
+import { isFailedRun } from './restart.ts'
 
-/** Describes the first condition that does not hold; undefined when all of them hold. */
+/** Describes the first condition that keeps the unit from starting; undefined when it may start. */
 export function unmetCondition(
+  { name, desired, containers }: UnitView,
   conditions: readonly StartCondition[],
-  views: readonly UnitView[],
+  localUnits: LocalUnits,
 ): string | undefined {
+  const hasRunHere = containers.some(
+    ({ owner, state }) => owner.hash === desired?.hash && state !== 'created',
+  )
   for (const { unit, kind } of conditions) {
-    const instancePrefix = unit.endsWith('@.service') ? unit.replace(/\.service$/, '') : undefined
-    const dependencies = views.filter(
-      ({ name, desired }) =>
-        desired?.desiredState === 'launched' &&
-        (instancePrefix === undefined ? name === unit : name.startsWith(instancePrefix)),
-    )
-    if (dependencies.length === 0) return `needs ${unit}, which is not launched on this machine`
-    for (const view of dependencies) {
-      const reason = reasonToWaitFor(view, kind)
-      if (reason !== undefined) return reason
+    const dependencies = launchedUnits(unit, localUnits)
+    if (dependencies.length === 0 && !hasRunHere)
+      return `needs ${unit}, which is not launched on this machine`
+    for (const other of dependencies) {
+      const reason = reasonToWaitFor(other, kind)
+      if (reason === undefined || dependsOn(other.name, name, localUnits)) continue
+      if (other.desired?.ended === undefined) return reason
+      if (!hasRunHere)
+        return `${reason}, but that unit has ended. Next: run "jangada start ${other.name}"`
     }
   }
   return undefined
@@ -44,9 +52,11 @@ function reasonToWaitFor(
       }
       return current?.health?.status === 'healthy' ? undefined : `waits until ${name} is healthy`
     case 'completed': {
+      const ignoreFailure =
+        desired?.fileState.kind === 'ready' && desired.fileState.rules.ignoreFailure
       const hasSucceeded =
         desired?.ended?.active === 'inactive' ||
-        (result?.kind === 'exited' && result.exitCode === 0)
+        (result?.kind === 'exited' && !isFailedRun(result, ignoreFailure))
       return hasSucceeded ? undefined : `waits until ${name} has completed successfully`
     }
     default:

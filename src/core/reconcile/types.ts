@@ -18,6 +18,14 @@ export interface StopRule {
   readonly graceMs: number | undefined
 }
 
+/** How the changed instances of a template on one machine are replaced. */
+export interface UpdateRule {
+  /** The most instances that may be unavailable because of an update. At least 1. */
+  readonly parallelism: number
+  /** A new container counts as available when it has run for this long, and is healthy. */
+  readonly delayMs: number
+}
+
 /** The settings of a unit file that decide when the container starts and restarts. */
 export interface UnitRules {
   readonly restart: RestartPolicy
@@ -35,6 +43,8 @@ export interface UnitRules {
   readonly mayBeAbsent?: readonly string[]
   /** They must hold before the first start on this machine. */
   readonly startConditions?: readonly StartCondition[]
+  /** Undefined: all instances are replaced at once. */
+  readonly update?: UpdateRule | undefined
   /** The container name in the unit file. The `links` of other units refer to it. */
   readonly containerName?: string | undefined
   /** Names of containers that must run on this machine first. */

@@ -148,6 +148,12 @@ export function pullingNewImage(view: UnitView): UnitState {
   }
 }
 
+/** The old container of a changed unit keeps running until `other` has been replaced. */
+export const waitingForTurn = (view: UnitView, other: string): UnitState => ({
+  ...waiting(view, `its earlier content keeps running until ${other} is ready`),
+  ...containerFields(view.containers.find(isRunning)),
+})
+
 export const waiting = (view: UnitView, message: string): UnitState => ({
   ...preparing(view),
   sub: 'waiting',

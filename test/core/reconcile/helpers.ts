@@ -31,6 +31,7 @@ export interface PlacementOptions {
   readonly hash?: string
   readonly desired?: 'loaded' | 'launched'
   readonly isLeaving?: boolean
+  readonly ended?: DesiredUnit['ended']
   readonly rules?: Partial<UnitRules>
 }
 
@@ -55,6 +56,7 @@ export class TestMachine {
       hash: options.hash ?? 'hash-1',
       desiredState: options.desired ?? 'launched',
       isLeaving: options.isLeaving ?? false,
+      ended: options.ended,
       fileState: { kind: 'ready', rules: { ...anyRules, ...options.rules } },
     })
   }

@@ -1,0 +1,52 @@
+/**
+ * `UpdateParallelism=`: the changed instances of a template on this machine are replaced a few at a time. An instance
+ * keeps its earlier container while too many others are unavailable. So an update pauses by itself when the new
+ * containers fail, and it needs no state of its own. Source: `maxUnavailable` of a Deployment in Kubernetes.
+ */
+import { type LocalUnits, launchedUnits } from './dependencies.ts'
+import { isRunning, type UnitView } from './history.ts'
+import type { UpdateRule } from './types.ts'
+
+export interface UpdateWait {
+  /** The instance that has to become available first. */
+  readonly unit: string
+  /** When an instance will have run for long enough. Undefined if time alone changes nothing. */
+  readonly reconcileAtMs: number | undefined
+}
+
+/** Undefined when the earlier container of the unit may stop now. */
+export function waitForTurn(
+  view: UnitView,
+  { parallelism, delayMs }: UpdateRule,
+  localUnits: LocalUnits,
+  nowMs: number,
+): UpdateWait | undefined {
+  if (!runsEarlierFile(view)) return undefined
+  const instances = launchedUnits(view.name.replace(/@.*/s, '@.service'), localUnits)
+  const earlier = instances.filter(runsEarlierFile)
+  const unavailable = instances
+    .filter((each) => !earlier.includes(each))
+    .map((each) => ({ name: each.name, atMs: steadySinceMs(each) + delayMs }))
+    .filter(({ atMs }) => atMs > nowMs)
+  const ahead = [...unavailable, ...earlier.slice(0, Math.max(0, earlier.indexOf(view)))]
+  if (ahead[0] === undefined || ahead.length < parallelism) return undefined
+  const atMs = Math.min(...unavailable.map((each) => each.atMs))
+  return { unit: ahead[0].name, reconcileAtMs: atMs === Infinity ? undefined : atMs }
+}
+
+/** A container that is not healthy serves nobody, so its replacement need not wait. */
+const runsEarlierFile = ({ current, containers, history }: UnitView): boolean =>
+  current === undefined &&
+  containers.some(
+    (each) =>
+      isRunning(each) &&
+      each.health?.status !== 'unhealthy' &&
+      history?.stoppedOnPurpose.includes(each.id) !== true,
+  )
+
+/** When the healthy container of an instance has started. Infinity if the instance has none. */
+function steadySinceMs({ current, history, desired }: UnitView): number {
+  if (desired?.ended?.active === 'inactive') return -Infinity
+  const isHealthy = current !== undefined && (current.health?.status ?? 'healthy') === 'healthy'
+  return isHealthy ? (history?.running?.sinceMs ?? Infinity) : Infinity
+}

@@ -1,0 +1,118 @@
+/** `UpdateParallelism=`: the changed instances of a template are replaced a few at a time. */
+import fc from 'fast-check'
+import t from 'tap'
+import { readLabels } from '../../../src/core/reconcile/labels.ts'
+import type { Health } from '../../../src/core/reconcile/types.ts'
+import { TestMachine } from './helpers.ts'
+
+const names = [1, 2, 3, 4].map((number) => `web@${number}.service`)
+const delayMs = 5000
+
+class Service extends TestMachine {
+  readonly #parallelism: number
+
+  /** All instances have run the file `a` for long enough. */
+  constructor(parallelism: number) {
+    super()
+    this.#parallelism = parallelism
+    this.deploy('a')
+    this.wait()
+  }
+
+  change(name: string, hash: string): void {
+    const update = { parallelism: this.#parallelism, delayMs }
+    this.place(name, { hash, rules: { restart: 'no', update } })
+  }
+
+  deploy(hash: string): void {
+    for (const name of names) this.change(name, hash)
+    this.settle()
+  }
+
+  wait(): void {
+    this.nowMs += delayMs
+    this.settle()
+  }
+
+  setHealth(name: string, status: Health): void {
+    const id = this.idOf(name)
+    this.containers = this.containers.map((each) =>
+      each.id === id ? { ...each, health: { status, output: '' } } : each,
+    )
+  }
+
+  /** The file that each instance runs, or `-`. */
+  get files(): string {
+    const owners = this.containers.flatMap(({ state, labels }) =>
+      state === 'running' ? (readLabels(labels) ?? []) : [],
+    )
+    return names.map((name) => owners.find(({ unit }) => unit === name)?.hash ?? '-').join('')
+  }
+}
+
+t.test('the next instances are replaced when the new ones have run for the delay', async (t) => {
+  const service = new Service(2)
+  service.deploy('b')
+  t.equal(service.files, 'bbaa')
+  t.match(service.message('web@3.service'), /keeps running until web@1.service is ready/)
+  t.equal(service.last?.nextReconcileMs, service.nowMs + delayMs)
+  service.wait()
+  t.equal(service.files, 'bbbb')
+})
+
+t.test('an update waits for the health check, also across a restart of the agent', async (t) => {
+  const service = new Service(1)
+  service.deploy('b')
+  service.setHealth('web@1.service', 'starting')
+  service.restartAgent()
+  service.settle()
+  service.wait()
+  t.equal(service.files, 'baaa')
+  service.setHealth('web@1.service', 'healthy')
+  service.settle()
+  t.equal(service.files, 'bbaa')
+})
+
+t.test('an update pauses at a failure, and a rollback restarts only that instance', async (t) => {
+  const service = new Service(1)
+  const untouched = names.slice(1).map((name) => service.idOf(name))
+  service.deploy('b')
+  service.exit(service.idOf('web@1.service'), 1)
+  service.wait()
+  service.wait()
+  t.equal(service.files, '-aaa')
+  service.deploy('a')
+  t.equal(service.files, 'aaaa')
+  t.same(
+    names.slice(1).map((name) => service.idOf(name)),
+    untouched,
+  )
+})
+
+t.test('an unhealthy container is replaced immediately, and holds the others back', async (t) => {
+  const service = new Service(1)
+  service.setHealth('web@3.service', 'unhealthy')
+  service.deploy('b')
+  t.equal(service.files, 'aaba')
+})
+
+t.test('an update never takes more instances away than its parallelism', async (t) => {
+  // The changes of the instances, the actions and the time come in any order.
+  const steps = fc.array(fc.tuple(fc.constantFrom('change', 'act', 'wait'), fc.nat(3)), {
+    maxLength: 60,
+    size: 'max',
+  })
+  const property = fc.property(fc.integer({ min: 1, max: 3 }), steps, (parallelism, all) => {
+    const service = new Service(parallelism)
+    for (const [step, at] of all) {
+      if (step === 'change') service.change(names[at] ?? '', 'b')
+      if (step === 'wait') service.nowMs += delayMs / 2
+      for (const action of step === 'act' ? service.reconcile() : []) service.carryOut(action)
+      if (service.files.replaceAll('-', '').length < names.length - parallelism) return false
+    }
+    service.deploy('b')
+    names.forEach(() => service.wait())
+    return service.files === 'bbbb'
+  })
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 300, seed: 1 }))
+})
