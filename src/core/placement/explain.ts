@@ -56,7 +56,24 @@ export class Explainer {
    * display name of a machine.
    */
   why(unit: SchedulerUnit, nameOf?: (machine: MachineId) => string): MachineReason[] {
-    return reasonsFor(this.#cluster, machineOfOldCopy(unit, this.#snapshot), unit, nameOf)
+    return reasonsFor(this.#cluster, this.#oldCopyObstacle(unit), unit, nameOf)
+  }
+
+  /** A unit waits for its own earlier container. A group without a home waits for those of all its units. */
+  #oldCopyObstacle(unit: SchedulerUnit): Obstacle | undefined {
+    const obstacleFor = (each: SchedulerUnit): Obstacle | undefined => {
+      const where = machineOfOldCopy(each, this.#snapshot)
+      return where && { kind: 'oldCopy', where }
+    }
+    const { groups } = this.#cluster
+    const { group } = unit.rules
+    const own = obstacleFor(unit)
+    if (own !== undefined || group === undefined || groups.homesOf(group).length > 0) return own
+    for (const member of groups.membersOf(group)) {
+      const cause = member.endedOn === undefined ? obstacleFor(member) : undefined
+      if (cause !== undefined) return { kind: 'groupMember', member: member.name, cause }
+    }
+    return undefined
   }
 }
 
@@ -79,18 +96,16 @@ export const withoutFaults = (snapshot: Snapshot): Snapshot => ({
   }),
 })
 
-/** `oldCopyMachine`: the machine with an old container that must stop before the unit may start elsewhere. */
+/** `oldCopy`: an old container that must stop before the unit may start elsewhere. */
 function reasonsFor(
   cluster: SchedulerState,
-  oldCopyMachine: MachineId | undefined,
+  oldCopy: Obstacle | undefined,
   unit: SchedulerUnit,
   nameOf?: (machine: MachineId) => string,
 ): MachineReason[] {
   const describe = (obstacle: Obstacle): string =>
     describeObstacle(obstacle, nameOf, { unit, cluster })
   const waits = temporaryObstacles(cluster)
-  const oldCopy =
-    oldCopyMachine === undefined ? undefined : ({ kind: 'oldCopy', where: oldCopyMachine } as const)
   const lost = [...cluster.machines.values()].filter(({ machine }) => machine.status === 'lost')
   const ordered = [...cluster.candidates.toSorted(rankingFor(unit, cluster)), ...lost]
   const best = ordered.find((each) => obstacleOf(unit, each, cluster) === undefined)

@@ -26,7 +26,7 @@ import type { Preemption } from './preemption.ts'
 import { ObstacleCache } from './index/obstacle-cache.ts'
 import { isCausedByNeighbours, obstacleAfterChange, obstacleOf } from './constraints/list.ts'
 import { victimsOf } from './constraints/replaces.ts'
-import { bestFor, lostMachineOf } from './search.ts'
+import { bestFor, lostMachineOf, newHomeAtVolume } from './search.ts'
 import { Retention } from './retention.ts'
 import type { Decision, ObstacleCounts, Plan, UnplaceReason } from './decisions.ts'
 import type { SchedulerUnit, Snapshot } from './types.ts'
@@ -156,7 +156,10 @@ class PlanBuilder {
       const kind = fence?.isLeaving === true ? 'stopped' : isWanted ? 'machineGone' : 'notWanted'
       if (this.#decideRemoval(name, machine, { kind })) this.#cluster.forget(name, machine)
     })
-    yield* inParts(this.#cluster.groups.takeChanged(), (group) => this.#reunite(group))
+    yield* inParts(this.#cluster.groups.takeChanged(), (group) => {
+      const home = this.#retention.bestHome(group)
+      if (home !== undefined) this.#reunite(group, home)
+    })
     const onSeveralMachines = yield* sortInParts(
       [...this.#cluster.unitSets.onSeveralMachines],
       byPlacementOrder,
@@ -167,10 +170,14 @@ class PlanBuilder {
     yield* this.#removeAllBroken()
   }
 
-  #reunite(group: string): void {
-    for (const { unit, machine, home } of this.#retention.placementsAwayFromHome(group)) {
-      const obstacle = { kind: 'groupElsewhere', group, home } as const
-      this.#unplace(unit, machine, { kind: 'obstacle', obstacle })
+  /** Takes the units of a group off all machines but `home`, except machines that they are leaving anyway. */
+  #reunite(group: string, home: MachineId): void {
+    const { groups } = this.#cluster
+    const obstacle = { kind: 'groupElsewhere', group, home } as const
+    for (const unit of groups.membersOf(group)) {
+      for (const machine of groups.staysOn(unit).toSorted()) {
+        if (machine !== home) this.#unplace(unit, machine, { kind: 'obstacle', obstacle })
+      }
     }
   }
 
@@ -323,31 +330,66 @@ class PlanBuilder {
     let hasPlaced = false
     const queue = yield* this.#cluster.unitSets.needingMachine.queue()
     for (let unit = queue.next(); unit !== undefined && !this.#isFull; unit = queue.next()) {
-      if (yield* this.#placeWithGroup(unit)) hasPlaced = true
+      const { group } = unit.rules
+      const placing =
+        group === undefined ? this.#placeAtRate(unit) : this.#placeWithGroup(unit, group)
+      if (yield* placing) hasPlaced = true
       yield undefined
     }
     return hasPlaced
   }
 
-  /**
-   * Returns true when a machine was found for the unit. The other units of its group follow immediately, so that
-   * no other unit takes their capacity.
-   */
-  *#placeWithGroup(unit: SchedulerUnit): Generator<undefined, boolean> {
-    const { groups, unitSets } = this.#cluster
-    const { group } = unit.rules
-    const hasHome = (): boolean => group !== undefined && groups.homesOf(group).length > 0
-    const hadHome = hasHome()
-    if (this.#movesLeft < 1 && !hadHome && lostMachineOf(unit, this.#cluster) !== undefined) {
+  /** Like `#placeOne`, within the limit for the units of lost machines. */
+  *#placeAtRate(unit: SchedulerUnit): Generator<undefined, boolean> {
+    if (this.#movesLeft < 1 && lostMachineOf(unit, this.#cluster) !== undefined) {
       this.#unplaced.set(unit.name, { rateLimited: 1 })
       return false
     }
-    if (!(yield* this.#placeOne(unit))) return false
-    if (group === undefined || hadHome || !hasHome()) return true
-    for (const member of groups.membersOf(group)) {
+    return yield* this.#placeOne(unit)
+  }
+
+  /**
+   * Returns true when the plan has placed or stopped a unit of the group. The first unit chooses the home. The others
+   * follow immediately, so that no other unit takes their capacity.
+   */
+  *#placeWithGroup(unit: SchedulerUnit, group: string): Generator<undefined, boolean> {
+    const { groups, unitSets } = this.#cluster
+    const hasHome = (): boolean => groups.homesOf(group).length > 0
+    const newHome = hasHome() ? newHomeAtVolume(group, this.#cluster) : undefined
+    if (newHome !== undefined) {
+      this.#reunite(group, newHome)
+      yield* this.#removeAllBroken()
+    }
+    if (hasHome()) return yield* this.#placeOne(unit)
+    if (this.#waitsForFencedMember(unit, group)) {
+      this.#unplaced.set(unit.name, { oldCopy: 1 })
+      return newHome !== undefined
+    }
+    if (!(yield* this.#placeAtRate(unit))) return newHome !== undefined
+    for (const member of hasHome() ? groups.membersOf(group) : []) {
       if (unitSets.needingMachine.has(member)) yield* this.#placeOne(member)
     }
     return true
+  }
+
+  /**
+   * Whether a unit of a group without a home must wait for another unit with `Fencing=stop`. The fenced units stop
+   * first, and only if all of them may. Then one plan places the group. A unit that has left its machine does not wait
+   * for those that are still there, because `MinAvailable=` may keep them there until it runs again.
+   */
+  #waitsForFencedMember(unit: SchedulerUnit, group: string): boolean {
+    const { groups, oldCopies } = this.#cluster
+    const readyMachinesOf = ({ name }: SchedulerUnit): MachineId[] =>
+      [...this.#cluster.machinesOf(name)].filter((id) => this.#retention.statusOf(id) === 'ready')
+    const hasLeft = readyMachinesOf(unit).length === 0
+    const stopsFirst = oldCopies.machinesOf(unit.name).size > 0
+    return groups.membersOf(group).some((member) => {
+      if (member === unit || member.endedOn !== undefined) return false
+      return [...oldCopies.machinesOf(member.name)].some((id) => {
+        if (!readyMachinesOf(member).includes(id)) return !stopsFirst
+        return !hasLeft && !(stopsFirst && this.#mayStopFirst(member, id))
+      })
+    })
   }
 
   *result(): Generator<undefined, Plan> {

@@ -1,5 +1,6 @@
 /** Decides which placements of a unit stay and which are removed, while a plan is made. */
 import type { MachineId } from '../../base/ids.ts'
+import { hasVolumes } from './constraints/group.ts'
 import type { SchedulerState } from './scheduler-state.ts'
 import type { SchedulerUnit } from './types.ts'
 
@@ -47,46 +48,57 @@ export class Retention {
     machineIds: readonly MachineId[],
   ): MachineId | undefined {
     if (this.isRunning(unit, target) && this.#hasGroupArrived(unit, target)) return undefined
+    return this.#awaitsReplacementOn(unit, machineIds)
+  }
+
+  /** False while a unit of the group waits on a machine that it leaves, and does not run on `target`. */
+  #hasGroupArrived({ rules: { group } }: SchedulerUnit, target: MachineId): boolean {
+    if (group === undefined) return true
+    return this.#cluster.groups
+      .membersOf(group)
+      .every(
+        (member) =>
+          this.isRunning(member, target) ||
+          this.#awaitsReplacementOn(member, [...this.#cluster.machinesOf(member.name)]) ===
+            undefined,
+      )
+  }
+
+  #awaitsReplacementOn(
+    unit: SchedulerUnit,
+    machineIds: readonly MachineId[],
+  ): MachineId | undefined {
     return machineIds.find(
       (id) =>
         this.leaveMode(unit, id) === 'replacing' && !this.#downPlacements.has(`${id}/${unit.name}`),
     )
   }
 
-  #hasGroupArrived({ rules: { group } }: SchedulerUnit, target: MachineId): boolean {
-    if (group === undefined) return true
-    return this.#cluster.groups.membersOf(group).every((member) => {
-      const machineIds = this.#cluster.machinesOf(member.name)
-      const isMoving = machineIds.size > 1 && machineIds.has(target)
-      return !isMoving || this.isRunning(member, target)
-    })
-  }
-
   /**
-   * The placements that keep a group from being on one machine, for example after a drain was cancelled halfway. The
-   * group stays where its volumes are, or else where most of its units run. No unit leaves its volumes.
+   * The machine on which a group stays. A group has several homes after a cancelled drain, after the return of a lost
+   * machine, or when a placed unit joins it.
    */
-  placementsAwayFromHome(
-    group: string,
-  ): readonly { unit: SchedulerUnit; machine: MachineId; home: MachineId }[] {
-    const { groups } = this.#cluster
-    const placements = groups
-      .membersOf(group)
-      .flatMap((unit) => groups.staysOn(unit).map((machine) => ({ unit, machine })))
-    const hasVolumes = ({ needs }: SchedulerUnit): boolean => needs.volumes !== undefined
-    const scores = groups.homesOf(group).map((id) => {
-      const units = placements.flatMap(({ unit, machine }) => (machine === id ? unit : []))
-      const withVolumes = units.filter(hasVolumes).length
-      const running = units.filter((unit) => this.isRunning(unit, id)).length
-      return { id, withVolumes, running, placed: units.length }
+  bestHome(group: string): MachineId | undefined {
+    const { groups, changedPlacements, movingPlacements } = this.#cluster
+    const homes = groups.homesOf(group)
+    if (homes.length <= 1) return homes[0]
+    const members = groups.membersOf(group)
+    const ranked = homes.map((id) => {
+      const units = members.filter((unit) => groups.staysOn(unit).includes(id))
+      // A unit with a new file restarts anyway, so its move interrupts no work.
+      const unchanged = units.filter(({ name }) => !changedPlacements.has(`${id}/${name}`))
+      // Each score only breaks ties left by the previous ones. The highest wins.
+      const scores = [
+        unchanged.filter(hasVolumes).length,
+        -members.filter(({ name }) => movingPlacements.has(name, id)).length,
+        units.filter((unit) => this.isRunning(unit, id)).length,
+        unchanged.length,
+        units.filter(hasVolumes).length,
+        units.length,
+      ]
+      return { id, scores }
     })
-    const [best] = scores.toSorted(
-      (a, b) => b.withVolumes - a.withVolumes || b.running - a.running || b.placed - a.placed,
-    )
-    if (best === undefined) return []
-    return placements
-      .filter(({ unit, machine }) => machine !== best.id && !hasVolumes(unit))
-      .map((placement) => ({ ...placement, home: best.id }))
+    return ranked.toSorted((a, b) => byHighestScores(a.scores, b.scores))[0]?.id
   }
 
   /**
@@ -114,3 +126,6 @@ export class Retention {
     return this.#cluster.machines.get(id)?.machine.status
   }
 }
+
+const byHighestScores = (a: readonly number[], b: readonly number[]): number =>
+  b.map((score, at) => score - (a[at] ?? 0)).find((difference) => difference !== 0) ?? 0

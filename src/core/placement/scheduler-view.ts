@@ -22,7 +22,9 @@ export interface SchedulerView {
   readonly groups: {
     /** The wanted units with this `Group=`, sorted by name. */
     membersOf(group: string): readonly SchedulerUnit[]
-    /** The machines on which these units are placed and can stay, sorted. Units that have ended do not count. */
+    /** The units with this `Group=` that are not wanted and have volumes, sorted by name. */
+    unloadedWithVolumes(group: string): readonly SchedulerUnit[]
+    /** The machines on which the wanted units are placed and can stay, sorted. Units that have ended do not count. */
     homesOf(group: string): readonly MachineId[]
   }
   unit(name: UnitName): SchedulerUnit | undefined

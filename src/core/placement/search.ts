@@ -5,6 +5,7 @@
  */
 import { matchesMachineId, isMachineId, type MachineId } from '../../base/ids.ts'
 import type { Capacity } from '../../base/resources.ts'
+import { obstacleForWholeGroup } from './constraints/list.ts'
 import { BitSet } from './index/bit-set.ts'
 import { rankingFor, acceptsFirstFit } from './ranking.ts'
 import type { MachineState } from './scheduler-view.ts'
@@ -68,6 +69,27 @@ function homesOfGroup(
   const homes = cluster.groups.homesOf(group)
   if (homes.length === 0 && endedOn === undefined) return undefined
   return homes.flatMap((id) => cluster.machines.get(id) ?? [])
+}
+
+/**
+ * The machine to which a group moves, because a unit that waits has a volume there and not at the group's home.
+ * Undefined if no such machine may run the whole group.
+ */
+export function newHomeAtVolume(group: string, cluster: SchedulerState): MachineId | undefined {
+  const homes = cluster.groups.homesOf(group)
+  for (const unit of cluster.groups.membersOf(group)) {
+    if (!cluster.unitSets.needingMachine.has(unit)) continue
+    const holders = volumeMachinesFor(unit, cluster) ?? []
+    if (holders.some(({ machine }) => homes.includes(machine.id))) continue
+    const found = holders
+      .toSorted(rankingFor(unit, cluster))
+      .find(
+        (state) =>
+          !state.units.has(unit.name) && obstacleForWholeGroup(unit, state, cluster) === undefined,
+      )
+    if (found !== undefined) return found.machine.id
+  }
+  return undefined
 }
 
 /** For a full id: that machine, even if it does not exist. For a short id: all machines that it matches. */

@@ -13,7 +13,7 @@ import { inParts, runWithoutPause } from '../../base/parts.ts'
 import { oldCopiesIn, withoutStoppingUnits } from './constraints/fencing.ts'
 import { Replacements } from './constraints/replaces.ts'
 import type { ReservingUnit } from './scheduler-view.ts'
-import type { MachineContents } from './constraints/constraint.ts'
+import type { GroupContents, MachineContents } from './constraints/constraint.ts'
 import { allConstraints } from './constraints/list.ts'
 import type { Decision } from './decisions.ts'
 import type {
@@ -128,11 +128,13 @@ function* planViolations(
     if (unitsByMachine.get(machine)?.has(unit) !== true) leaving.add(machine, { name: unit, needs })
   })
   const volumes = yield* volumesIn(snapshot, cluster)
+  const groups = yield* groupsIn(snapshot, cluster)
   for (const decision of decisions) {
     yield undefined
     if (decision.kind !== 'place') {
       const from = decision.kind === 'move' ? decision.from : decision.machine
       volumes.cancelCreation(decision.unit, from)
+      groups.leave(decision.unit, from)
       if (decision.kind !== 'move') leaving.recordDecision(decision, unitsByMachine.get(from))
       if (decision.kind !== 'move' || !decision.keepsOldPlacement)
         unitsByMachine.get(from)?.delete(decision.unit)
@@ -151,8 +153,10 @@ function* planViolations(
       units: [...put(unitsByMachine, machine.id, unit).values()],
       leaving: leaving.othersOn(unit, machine.id),
       isVolumeElsewhere: (volume) => volumes.isElsewhere(volume, machine.id),
+      group: groups.contentsFor(unit, (volume) => volumes.isElsewhere(volume, machine.id)),
     }
     violations.push(...violationsAt(contents, unit, { isNew: true }))
+    groups.stay(unit.name, machine.id)
     for (const volume of unit.needs.volumes ?? []) volumes.create(volume, machine.id)
   }
   return violations
@@ -334,6 +338,65 @@ class VolumeLocations {
     for (const [key] of pendingUnits) where.add(key.slice(0, key.indexOf('/')))
     return where.size > 0 && !where.has(machine)
   }
+}
+
+/** The units of each group, and the machines on which they can stay. */
+class GroupLocations {
+  readonly #members = new Map<string, SchedulerUnit[]>()
+  /** Lists the units that give their group a home: those that are wanted and have not ended. */
+  readonly #staysOn = new Map<UnitName, Set<MachineId>>()
+  /** A partial snapshot has all machines of a volume only if it has a record of the volume. */
+  readonly recordedVolumes = new Set<string>()
+
+  add(unit: SchedulerUnit): void {
+    const { group } = unit.rules
+    if (group === undefined) return
+    const members = this.#members.get(group) ?? []
+    members.push(unit)
+    this.#members.set(group, members)
+    if (unit.wanted && unit.endedOn === undefined) this.#staysOn.set(unit.name, new Set())
+  }
+
+  get isEmpty(): boolean {
+    return this.#members.size === 0
+  }
+
+  stay(unit: UnitName, machine: MachineId): void {
+    this.#staysOn.get(unit)?.add(machine)
+  }
+
+  leave(unit: UnitName, machine: MachineId): void {
+    this.#staysOn.get(unit)?.delete(machine)
+  }
+
+  contentsFor(
+    { rules: { group } }: SchedulerUnit,
+    isVolumeElsewhere: (volume: string) => boolean,
+  ): GroupContents | undefined {
+    if (group === undefined) return undefined
+    const members = this.#members.get(group) ?? []
+    return {
+      homes: new Set(members.flatMap(({ name }) => [...(this.#staysOn.get(name) ?? [])])),
+      volumeElsewhere: members
+        .flatMap(({ needs }) => needs.volumes ?? [])
+        .find((volume) => this.recordedVolumes.has(volume) && isVolumeElsewhere(volume)),
+    }
+  }
+}
+
+function* groupsIn(
+  snapshot: Snapshot,
+  { machines }: Cluster,
+): Generator<undefined, GroupLocations> {
+  const groups = new GroupLocations()
+  yield* inParts(snapshot.units, (unit) => groups.add(unit))
+  if (groups.isEmpty) return groups
+  yield* inParts(snapshot.volumes ?? [], ({ name }) => groups.recordedVolumes.add(name))
+  yield* inParts(withoutStoppingUnits(snapshot).placements, ({ unit, machine: id, isMoving }) => {
+    const { status, drain } = machines.get(id) ?? {}
+    if (status === 'ready' && drain === 'none' && isMoving !== true) groups.stay(unit, id)
+  })
+  return groups
 }
 
 function* volumesIn(

@@ -94,6 +94,15 @@ export interface MachineContents {
   readonly leaving: readonly ReservingUnit[]
   /** Whether the volume is on other machines only. Always false unless the unit is newly placed. */
   readonly isVolumeElsewhere: (volume: string) => boolean
+  /** The unit's group just before the unit is placed. Undefined unless a unit with `Group=` is newly placed. */
+  readonly group?: GroupContents | undefined
+}
+
+export interface GroupContents {
+  /** The machines on which units of the group can stay. Units that have ended do not count. */
+  readonly homes: ReadonlySet<MachineId>
+  /** A volume of any unit of the group that is on other machines only. */
+  readonly volumeElsewhere: string | undefined
 }
 
 /**

@@ -5,6 +5,7 @@
  * home is new, or its machine is lost or being drained. Then a machine gets a unit only if it may run the whole group,
  * and `plan.ts` places the other units directly after the first one. Units that have ended do not make a machine the
  * home. They follow the others, so that a unit on the new machine still finds that its dependency has completed.
+ * An unloaded unit reserves nothing, but its volumes still decide where the group may go.
  */
 import { assertPresent } from '../../../base/assert.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
@@ -13,6 +14,7 @@ import type { MachineState, SchedulerView } from '../scheduler-view.ts'
 import type { SchedulerUnit } from '../types.ts'
 import { capacity, type CapacityObstacle, capacityObstacle } from './capacity.ts'
 import type { Constraint } from './constraint.ts'
+import { volumes } from './volumes.ts'
 
 interface OtherObstacle {
   readonly kind: string
@@ -52,7 +54,7 @@ export function groupConstraint(
       if (homes.length > 0 || unit.endedOn !== undefined) {
         return { kind: 'groupElsewhere', group, home: homes[0] }
       }
-      return wholeGroupObstacle(memberRules, { unit, group }, state, cluster)
+      return wholeGroupObstacle(memberRules, unit, state, cluster)
     },
     describe(obstacle, { nameOf }) {
       if (obstacle.kind === 'groupElsewhere') {
@@ -74,18 +76,27 @@ export function groupConstraint(
     isTemporary: (obstacle) =>
       obstacle.kind !== 'groupElsewhere' &&
       ruleOf(obstacle.cause).isTemporary?.(obstacle.cause) === true,
-    // The verifier sees one machine at a time, and so cannot see that a group is split. A split is no lasting
-    // damage: the next plan reunites the group.
-    violation: () => undefined,
+    violation(_, { machine, group }) {
+      if (group === undefined || group.homes.has(machine.id)) return undefined
+      if (group.homes.size > 0) return 'its group is on another machine'
+      return group.volumeElsewhere && `${group.volumeElsewhere} of its group is on another machine`
+    },
   }
 }
 
-function wholeGroupObstacle(
+/** The reason why the machine may not run the other units of the unit's group together with it. */
+export function wholeGroupObstacle(
   memberRules: readonly Constraint<OtherObstacle>[],
-  { unit, group }: { readonly unit: SchedulerUnit; readonly group: string },
+  unit: SchedulerUnit,
   state: MachineState,
   cluster: SchedulerView,
 ): GroupObstacle | undefined {
+  const { group } = unit.rules
+  if (group === undefined) return undefined
+  for (const member of cluster.groups.unloadedWithVolumes(group)) {
+    const cause = volumes.obstacle(member, state, cluster)
+    if (cause !== undefined) return { kind: 'groupMember', member: member.name, cause }
+  }
   const others = cluster.groups
     .membersOf(group)
     .filter(({ name }) => name !== unit.name && !state.units.has(name))
@@ -110,6 +121,10 @@ const totalNeeds = (units: readonly SchedulerUnit[]): Needs => ({
   ports: units.flatMap(({ needs }) => needs.ports),
 })
 
+export const hasVolumes = ({ needs }: SchedulerUnit): boolean => (needs.volumes?.length ?? 0) > 0
+
+const byName = (a: SchedulerUnit, b: SchedulerUnit): number => (a.name < b.name ? -1 : 1)
+
 interface Member {
   readonly unit: SchedulerUnit
   /** The machines on which the unit is placed and can stay. */
@@ -126,15 +141,20 @@ interface Group {
 /** The wanted units of each group, and where they are. Invariant: a listed group has at least one member. */
 export class Groups {
   readonly #groups = new Map<string, Group>()
+  /** By group: its unloaded units that have volumes. No map is empty. */
+  readonly #unloaded = new Map<string, Map<UnitName, SchedulerUnit>>()
   readonly #changed = new Set<string>()
+
+  /** Sorted by name. */
+  unloadedWithVolumes(name: string): readonly SchedulerUnit[] {
+    return [...(this.#unloaded.get(name)?.values() ?? [])].toSorted(byName)
+  }
 
   /** Sorted by name. */
   membersOf(name: string): readonly SchedulerUnit[] {
     const group = this.#groups.get(name)
     if (group === undefined) return []
-    group.sortedUnits ??= [...group.members.values()]
-      .map(({ unit }) => unit)
-      .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+    group.sortedUnits ??= [...group.members.values()].map(({ unit }) => unit).toSorted(byName)
     return group.sortedUnits
   }
 
@@ -169,7 +189,12 @@ export class Groups {
 
   set(unit: SchedulerUnit, staysOn: readonly MachineId[]): void {
     const { group: name } = unit.rules
-    if (name === undefined || !unit.wanted) return
+    if (name === undefined) return
+    if (!unit.wanted) {
+      const unloaded = this.#unloaded.get(name) ?? new Map<UnitName, SchedulerUnit>()
+      if (hasVolumes(unit)) this.#unloaded.set(name, unloaded.set(unit.name, unit))
+      return
+    }
     const group: Group = this.#groups.get(name) ?? { members: new Map() }
     if (group.members.get(unit.name)?.unit !== unit) group.sortedUnits = undefined
     group.members.set(unit.name, { unit, staysOn })
@@ -179,8 +204,11 @@ export class Groups {
   }
 
   delete({ name, rules }: SchedulerUnit): void {
-    const group = this.#groups.get(rules.group ?? '')
-    if (rules.group === undefined || group?.members.delete(name) !== true) return
+    if (rules.group === undefined) return
+    const unloaded = this.#unloaded.get(rules.group)
+    if (unloaded?.delete(name) === true && unloaded.size === 0) this.#unloaded.delete(rules.group)
+    const group = this.#groups.get(rules.group)
+    if (group?.members.delete(name) !== true) return
     group.sortedUnits = group.homes = undefined
     if (group.members.size > 0) this.#changed.add(rules.group)
     else this.#groups.delete(rules.group)

@@ -15,7 +15,7 @@ import { crashLoop } from './crash-loop.ts'
 import { drain } from './drain.ts'
 import { engineReady } from './engine-ready.ts'
 import { fencing } from './fencing.ts'
-import { groupConstraint } from './group.ts'
+import { groupConstraint, wholeGroupObstacle } from './group.ts'
 import { machineId } from './machine-id.ts'
 import { machineLost } from './machine-lost.ts'
 import { machineMetadata } from './machine-metadata.ts'
@@ -24,6 +24,17 @@ import { maxPerMachine } from './max-per-machine.ts'
 import { readonlyFilesystem } from './readonly-filesystem.ts'
 import { replaces } from './replaces.ts'
 import { volumes } from './volumes.ts'
+
+/** The crash loop rule is not listed: a unit that pauses does not keep the other units of its group waiting. */
+const memberRules = [
+  machineId,
+  machineMetadata,
+  conflicts,
+  replaces,
+  maxPerMachine,
+  volumes,
+  fencing,
+]
 
 const constraints = {
   machineLost,
@@ -39,8 +50,7 @@ const constraints = {
   readonlyFilesystem,
   volumes,
   fencing,
-  // A unit that pauses after a crash loop does not keep the other units of its group waiting.
-  group: groupConstraint([machineId, machineMetadata, conflicts, maxPerMachine, volumes, fencing]),
+  group: groupConstraint(memberRules),
   // Last: capacity is the obstacle only if the machine meets all other rules. Preemption relies on this.
   capacity,
 }
@@ -81,6 +91,15 @@ export const obstacleBesidesCapacity = (
 ): Obstacle | undefined =>
   firstObstacle(permanentConstraints, unit, state, cluster) ??
   firstObstacle(placementConstraintsBesidesCapacity, unit, state, cluster)
+
+/** Like `obstacleOf`, as if the unit's group had no home: the machine must take the whole group. */
+export const obstacleForWholeGroup = (
+  unit: SchedulerUnit,
+  state: MachineState,
+  cluster: SchedulerView,
+): Obstacle | undefined =>
+  obstacleOf({ ...unit, rules: { ...unit.rules, group: undefined } }, state, cluster) ??
+  wholeGroupObstacle(memberRules, unit, state, cluster)
 
 function firstObstacle(
   checked: readonly AnyConstraint[],

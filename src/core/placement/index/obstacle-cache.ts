@@ -243,8 +243,11 @@ export class ObstacleCache {
   #keyOf(unit: SchedulerUnit): string {
     const { group } = unit.rules
     if (group === undefined) return this.#keyOfOne(unit)
-    const members = this.#cluster.groups.membersOf(group)
-    return [unit.name, ...members.map((each) => `${each.name} ${this.#keyOfOne(each)}`)].join('\n')
+    const { groups } = this.#cluster
+    const keys = [...groups.membersOf(group), ...groups.unloadedWithVolumes(group)].map(
+      (each) => `${each.name} ${each.wanted} ${this.#keyOfOne(each)}`,
+    )
+    return [unit.name, ...keys].join('\n')
   }
 
   #keyOfOne(unit: SchedulerUnit): string {

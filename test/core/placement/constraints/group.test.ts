@@ -1,0 +1,311 @@
+/** `Group=`: the units of a group are placed and moved together, and stay with their volumes. */
+import { deepStrictEqual, ok } from 'node:assert/strict'
+import * as fc from 'fast-check'
+import t from 'tap'
+import type { PlacementRules } from '../../../../src/base/placement-rules.ts'
+import { type Needs, noNeeds } from '../../../../src/base/resources.ts'
+import { plan } from '../../../../src/core/placement/plan.ts'
+import type {
+  SchedulerPlacement,
+  SchedulerUnit,
+  Snapshot,
+} from '../../../../src/core/placement/types.ts'
+import { afterPlan, checkPlan } from '../../../../src/core/placement/verify.ts'
+import { applyPlan, gib, id, machine, rebalance, threeMachines, unit, whyUnit } from '../fixture.ts'
+import { compareSchedulers, histories, machineArbitrary, unitArbitrary } from '../histories.ts'
+
+const member = (name: string, needs: Partial<Needs> = {}, rules: Partial<PlacementRules> = {}) =>
+  unit(`${name}.service`, { group: 'shop', ...rules }, true, needs)
+
+const on = (n: number, { name }: SchedulerUnit, more: Partial<SchedulerPlacement> = {}) => ({
+  unit: name,
+  machine: id(n),
+  ...more,
+})
+
+const decisionsOf = (snapshot: Snapshot): string[] =>
+  plan(snapshot).decisions.map(
+    (each) =>
+      `${each.kind} ${each.unit.replace('.service', '')} ${Number.parseInt(each.machine, 16)}`,
+  )
+
+const reasonOn = (n: number, snapshot: Snapshot, target: SchedulerUnit): string | undefined =>
+  whyUnit(snapshot, target, (each) => `n${Number.parseInt(each, 16)}`).find(
+    (each) => each.machine === id(n),
+  )?.text
+
+const [app, db] = [member('app'), member('db')]
+const dbWithData = member('db', { volumes: ['data'] })
+const fencedDb = member('db', {}, { fencing: 'stop' })
+const dataOn = (n: number) => [{ name: 'data', machine: id(n) }]
+const draining = machine(1, {}, 'ready', 'replacing')
+const lost = machine(1, {}, 'lost')
+const mayRun = { fence: { isLeaving: false, hasStopped: false } }
+const stopped = { fence: { isLeaving: true, hasStopped: true } }
+const running = { isRunning: true }
+const bothOn = (...numbers: number[]) => ({ 'app.service': numbers, 'db.service': numbers })
+
+t.test('a new group goes to a machine that may run all its units', async (t) => {
+  const machines = [machine(1), machine(2), machine(3, { disk: 'ssd' })]
+  const units = [app, member('db', {}, { metadata: { disk: ['ssd'] } })]
+  const snapshot = { machines, units, placements: [] }
+  t.same(applyPlan(snapshot).where, bothOn(3))
+  t.match(reasonOn(1, snapshot, app), /^db.service of its group may not run there/)
+})
+
+t.test('a group avoids a machine on which another unit would replace a member', async (t) => {
+  const other = unit('other.service', { replaces: ['db.service'] })
+  const filler = unit('filler.service')
+  const units = [app, db, other, filler]
+  const placements = [on(1, other), on(2, filler)]
+  t.match(applyPlan({ machines: [machine(1), machine(2)], units, placements }).where, bothOn(2))
+})
+
+t.test('no unit of a group is placed if the whole group fits nowhere', async (t) => {
+  const big = member('app', { memoryBytes: 3 * gib })
+  const units = [big, member('db', { memoryBytes: 2 * gib })]
+  const snapshot = { machines: threeMachines, units, placements: [] }
+  t.same(decisionsOf(snapshot), [])
+  t.match(reasonOn(1, snapshot, big), /^its group shop does not fit: it needs 5120 MiB/)
+})
+
+t.test('no other unit takes the capacity between two units of a group', async (t) => {
+  const half = { memoryBytes: 2 * gib }
+  const units = [member('app', half), unit('between.service', {}, true, half), member('db', half)]
+  t.same(applyPlan({ machines: [machine(1)], units, placements: [] }).where, bothOn(1))
+})
+
+t.test('a later unit that does not fit waits, and the others keep running', async (t) => {
+  const [first, later] = ['app', 'db'].map((name) => member(name, { memoryBytes: 3 * gib }))
+  const snapshot = { machines: threeMachines, units: [first!, later!], placements: [on(2, app)] }
+  t.same(decisionsOf(snapshot), [])
+  t.equal(reasonOn(1, snapshot, later!), 'its group shop is on n2')
+  t.match(reasonOn(2, snapshot, later!), /^it needs 3072 MiB/)
+})
+
+t.test('a group is neither preempted nor rebalanced', async (t) => {
+  const low = ['app', 'db'].map((name) => member(name, { memoryBytes: 2 * gib }, { priority: 1 }))
+  const placements = low.map((each) => on(1, each))
+  const high = unit('high.service', { priority: 99 }, true, { memoryBytes: gib })
+  t.same(decisionsOf({ machines: [machine(1)], units: [...low, high], placements }), [])
+  t.same(rebalance({ machines: threeMachines, units: low, placements }, 10), [])
+})
+
+t.test('a group leaves a lost machine in one plan, even at the rate limit', async (t) => {
+  const placements = [on(1, app), on(1, db)]
+  const snapshot = { machines: [lost, machine(2), machine(3)], units: [app, db], placements }
+  t.same(decisionsOf({ ...snapshot, movesMax: 1 }), ['move app 2', 'move db 2'])
+  t.same(decisionsOf({ ...snapshot, movesMax: 0 }), [])
+})
+
+for (const [fate, first] of Object.entries({ lost: [lost], drained: [draining], removed: [] })) {
+  const snapshotWith = (owner: SchedulerUnit): Snapshot => ({
+    machines: [...first, machine(2)],
+    units: [app, owner],
+    placements: first.length === 0 ? [] : [on(1, app), ...(owner.wanted ? [on(1, owner)] : [])],
+    volumes: dataOn(1),
+  })
+  const owners = {
+    runs: dbWithData,
+    'has ended': { ...dbWithData, endedOn: id(1) },
+    'is unloaded': { ...dbWithData, wanted: false },
+  }
+  for (const [state, owner] of Object.entries(owners)) {
+    t.test(
+      `a group waits for a ${fate} machine with the volume of a unit that ${state}`,
+      async (t) => {
+        const snapshot = snapshotWith(owner)
+        t.same(decisionsOf(snapshot), [])
+        t.match(reasonOn(2, snapshot, app), /db.service of its group .* its volume data is on n1/)
+      },
+    )
+  }
+}
+
+t.test('a group moves to the volume of a unit that is added later', async (t) => {
+  const cache = member('cache', { volumes: ['new'] })
+  const units = [app, cache, dbWithData]
+  const snapshot = { machines: threeMachines, units, placements: [on(2, app)], volumes: dataOn(3) }
+  t.same(applyPlan(snapshot).where, { ...bothOn(3), 'cache.service': [3] })
+})
+
+t.test('a group keeps running while it cannot move to the volume of a later unit', async (t) => {
+  const snapshot = { units: [app, dbWithData], placements: [on(2, app)], volumes: dataOn(1) }
+  t.same(decisionsOf({ ...snapshot, machines: [lost, machine(2)] }), [])
+  t.same(decisionsOf({ ...snapshot, machines: [draining, machine(2)] }), [])
+  const units = [member('app', { memoryBytes: 5 * gib }), dbWithData]
+  t.same(decisionsOf({ ...snapshot, units, machines: threeMachines }), [])
+})
+
+t.test('a unit whose new file names a group moves, and the group keeps running', async (t) => {
+  const placements = [on(1, app, { needsBeforeChange: noNeeds }), on(2, db)]
+  t.same(decisionsOf({ machines: threeMachines, units: [app, db], placements }), [
+    'unplace app 1',
+    'place app 2',
+  ])
+})
+
+t.test('a unit waits if its volume and its group cannot be on one machine', async (t) => {
+  const joining = member('app', { volumes: ['files'] })
+  const { where, after } = applyPlan({
+    machines: threeMachines,
+    units: [joining, dbWithData],
+    placements: [on(1, joining, { needsBeforeChange: noNeeds }), on(2, db)],
+    volumes: [{ name: 'files', machine: id(1) }, ...dataOn(2)],
+  })
+  t.same(where, { 'db.service': [2] })
+  t.equal(reasonOn(1, after, joining), 'its group shop is on n2')
+  t.equal(reasonOn(2, after, joining), 'its volume files is on n1')
+})
+
+t.test('a drained machine keeps a group until all its units run elsewhere', async (t) => {
+  const cluster = { machines: [draining, machine(2), machine(3)], units: [app, db] }
+  const old = [on(1, app), on(1, db)]
+  t.same(applyPlan({ ...cluster, placements: old }).where, bothOn(1, 2))
+  const whereWith = (...added: SchedulerPlacement[]) =>
+    applyPlan({ ...cluster, placements: [...old, ...added] }).where
+  t.same(whereWith(on(2, app, running), on(2, db)), bothOn(1, 2))
+  t.same(whereWith(on(2, app, running)), bothOn(1, 2), 'the last plan was committed in part')
+  t.same(whereWith(on(2, app, running), on(2, db, running)), bothOn(2))
+})
+
+t.test('after a cancelled drain a group stays where most of its units run', async (t) => {
+  const placements = [on(1, app, running), on(1, db), on(2, app, running), on(2, db, running)]
+  t.same(applyPlan({ machines: threeMachines, units: [app, db], placements }).where, bothOn(2))
+})
+
+t.test('a group that has begun to leave a lost machine does not move back', async (t) => {
+  const placements = [on(1, app, { isMoving: true }), on(2, app), on(1, db)]
+  t.same(applyPlan({ machines: threeMachines, units: [app, db], placements }).where, {
+    'app.service': [1, 2],
+    'db.service': [2],
+  })
+})
+
+t.test('a unit that has ended follows its group, unless all units have ended', async (t) => {
+  const job = { ...db, endedOn: id(1) }
+  const snapshot = { machines: [lost, machine(2)], placements: [on(1, app), on(1, job)] }
+  t.same(decisionsOf({ ...snapshot, units: [app, job] }), ['move app 2', 'move db 2'])
+  t.same(decisionsOf({ ...snapshot, units: [{ ...app, endedOn: id(1) }, job] }), [])
+})
+
+t.test('a group on a lost machine waits until its fenced unit has stopped', async (t) => {
+  const cluster = { machines: [lost, machine(2)], units: [app, fencedDb] }
+  const waiting = { ...cluster, placements: [on(1, app), on(1, db, mayRun)] }
+  t.same(decisionsOf(waiting), [])
+  t.match(reasonOn(2, waiting, app), /db.service of its group .* on n1 has certainly stopped/)
+  const fenced = on(1, db, { fence: { isLeaving: false, hasStopped: true } })
+  t.same(decisionsOf({ ...cluster, placements: [on(1, app), fenced] }), ['move app 2', 'move db 2'])
+})
+
+t.test('in a drain the fenced unit stops first, and then the whole group is placed', async (t) => {
+  const cluster = { machines: [draining, machine(2)], units: [app, fencedDb] }
+  t.same(decisionsOf({ ...cluster, placements: [on(1, app), on(1, db, mayRun)] }), [
+    'stopFirst db 1',
+  ])
+  t.same(decisionsOf({ ...cluster, placements: [on(1, app), on(1, db, stopped)] }), [
+    'unplace db 1',
+    'place app 2',
+    'place db 2',
+  ])
+})
+
+/** Plans until nothing changes. After each plan, units that were told to stop have stopped and all others run. */
+function settle(start: Snapshot, afterEachPlan?: (snapshot: Snapshot) => void): Snapshot {
+  let snapshot = start
+  for (let round = 0; round < 40; round += 1) {
+    const placements = snapshot.placements.map((each) => {
+      const { rules } = snapshot.units.find(({ name }) => name === each.unit) ?? {}
+      const isLost = snapshot.machines.some((m) => m.id === each.machine && m.status === 'lost')
+      const isLeaving = each.fence?.isLeaving === true
+      const fence = { isLeaving, hasStopped: isLeaving || isLost }
+      return { ...each, isRunning: !isLost, ...(rules?.fencing === 'stop' && { fence }) }
+    })
+    snapshot = { ...snapshot, placements, leaving: [] }
+    const { decisions } = plan(snapshot)
+    if (decisions.length === 0) return snapshot
+    deepStrictEqual(checkPlan(snapshot, decisions), [])
+    snapshot = afterPlan(snapshot, decisions)
+    afterEachPlan?.(snapshot)
+  }
+  throw new Error('the plans do not end')
+}
+
+const drainWith = (minAvailable: number): Snapshot => {
+  const instances = [1, 2].map((n) => member(`db@${n}`, {}, { fencing: 'stop', minAvailable }))
+  const units = [app, member('cache', {}, { fencing: 'stop' }), ...instances]
+  return { machines: [draining, machine(2)], units, placements: units.map((each) => on(1, each)) }
+}
+const machinesOf = ({ placements }: Snapshot) => [...new Set(placements.map((p) => p.machine))]
+
+t.test('a drain moves the fenced instances of a group one by one, and ends', async (t) => {
+  const after = settle(drainWith(1), ({ placements }) => {
+    t.ok(placements.some((each) => each.unit.startsWith('db@') && each.fence?.isLeaving === false))
+  })
+  t.same(machinesOf(after), [id(2)])
+  t.equal(after.placements.length, 4)
+})
+
+t.test('a whole group stays if MinAvailable= keeps one of its units from leaving', async (t) => {
+  t.same(machinesOf(settle(drainWith(2))), [id(1)])
+})
+
+t.test('the verifier refuses a unit away from its group or from a volume of it', async (t) => {
+  const rulesBroken = (snapshot: Omit<Snapshot, 'machines'>, first = machine(1)) =>
+    checkPlan({ ...snapshot, machines: [first, machine(2)] }, [
+      { kind: 'place', unit: app.name, machine: id(2) },
+    ]).map(({ rule }) => rule)
+  const units = [app, db]
+  t.same(rulesBroken({ units, placements: [on(1, db)] }), ['group'])
+  t.same(rulesBroken({ units, placements: [on(2, db)] }), [])
+  t.same(rulesBroken({ units, placements: [on(1, db)] }, draining), [])
+  t.same(rulesBroken({ units, placements: [on(1, db, { isMoving: true })] }), [])
+  t.same(rulesBroken({ units: [app, dbWithData], placements: [], volumes: dataOn(1) }), ['group'])
+})
+
+/** Most units are in one of two groups. A unit file cannot have `Group=` and the keys that are reset here. */
+const unitInGroups: fc.Arbitrary<SchedulerUnit> = fc
+  .tuple(unitArbitrary, fc.constantFrom('shop', 'shop', 'blog', undefined))
+  .map(([each, group]) => {
+    if (group === undefined) return each
+    return { ...each, rules: { ...each.rules, group, global: false, machineOf: [], replaces: [] } }
+  })
+
+t.test('with groups, a scheduler that keeps its state makes the plans of a new one', async (t) => {
+  let decisions = 0
+  fc.assert(
+    fc.property(histories(unitInGroups), (history) => {
+      decisions += compareSchedulers(history).decisions
+    }),
+    { numRuns: 400, seed: 1 },
+  )
+  t.ok(decisions > 400, 'there were decisions to compare')
+})
+
+t.test('after any change the plans end, and each group has at most one home', async () => {
+  const cluster = fc.record({
+    machines: fc.uniqueArray(machineArbitrary, { selector: (each) => each.id, minLength: 2 }),
+    units: fc.uniqueArray(unitInGroups, { selector: (each) => each.name, minLength: 4 }),
+  })
+  fc.assert(
+    fc.property(cluster, cluster, (before, changed) => {
+      const { placements } = settle({ ...before, placements: [] })
+      const { machines, units } = changed
+      const unfenced = placements.map(({ fence: _fence, ...placement }) => placement)
+      const after = settle({ machines, units, placements: unfenced })
+      for (const group of ['shop', 'blog']) {
+        const isActive = ({ unit: name, isMoving }: SchedulerPlacement): boolean =>
+          isMoving !== true &&
+          units.some((u) => u.name === name && u.rules.group === group && u.endedOn === undefined)
+        const homes = machines.filter(
+          (m) =>
+            m.status === 'ready' &&
+            m.drain === 'none' &&
+            after.placements.some((each) => each.machine === m.id && isActive(each)),
+        )
+        ok(homes.length <= 1, `${group} is on ${homes.length} machines`)
+      }
+    }),
+    { numRuns: 400, seed: 1 },
+  )
+})
