@@ -264,7 +264,7 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
   }
   if (subcommand === 'network' && words[0] === 'create') {
     // The agent does not expand these words again, so they must not get the values of a sample machine.
-    const specifier = (letter: string) =>
+    const specifier: typeof context.resolver.specifier = (letter) =>
       /[mH]/.test(letter) ? unknownValue : context.resolver.specifier(letter)
     const resolver = { ...context.resolver, specifier }
     return readNetwork(

@@ -1,4 +1,4 @@
-/** The keys of `[X-Fleet]` for units that run together: `Group=` and `DependsOn=`. */
+/** The keys of `[X-Fleet]` for units that run together: their group, and the order of starts and updates. */
 import {
   type StartCondition,
   startConditionKinds,
@@ -8,12 +8,19 @@ import type { Report } from './diagnostics.ts'
 import { parseUnitName } from './names.ts'
 import { type FleetRules, valuesOf } from './placement.ts'
 import { valuesOfKey } from './service.ts'
-import type { LocatedOption, ParsedUnitName } from './types.ts'
+import { parseTimeSpan } from './time-span.ts'
+import type { LocatedOption, ParsedUnitName, UnitSpec } from './types.ts'
 
-export const groupKeys: readonly string[] = ['Group', 'DependsOn']
+export const groupKeys: readonly string[] = [
+  'Group',
+  'DependsOn',
+  'UpdateParallelism',
+  'UpdateDelay',
+]
 
 /** The agent checks each of them at every reconciliation while the unit waits. */
 const conditionsMax = 256
+const updateDelayMsMax = 3_600_000
 
 export function readGroup(
   options: readonly LocatedOption[],
@@ -54,6 +61,27 @@ export function readStartConditions(
     report(given[0]?.line ?? 0, `DependsOn=: a unit can have at most ${conditionsMax} values`)
   }
   return conditions
+}
+
+export function readUpdateRule(
+  options: readonly LocatedOption[],
+  report: Report,
+): UnitSpec['update'] {
+  const [count, delay] = ['UpdateParallelism', 'UpdateDelay'].map((key) =>
+    valuesOfKey(options, 'X-Fleet', key).at(-1),
+  )
+  if (count === undefined && delay === undefined) return undefined
+  if (count !== undefined && !/^[1-9]\d{0,5}$/.test(count.value)) {
+    report(
+      count.line,
+      `UpdateParallelism=${count.value}: expected a number of instances, at least 1`,
+    )
+  }
+  const delayMs = parseTimeSpan(delay?.value ?? '5s') ?? Infinity
+  if (delay !== undefined && delayMs > updateDelayMsMax) {
+    report(delay.line, `UpdateDelay=${delay.value}: expected a time of at most 1 h`)
+  }
+  return { parallelism: Number(count?.value ?? 1), delayMs }
 }
 
 function parseCondition(value: string, name: ParsedUnitName): StartCondition | string {

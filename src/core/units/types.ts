@@ -192,6 +192,8 @@ export interface UnitSpec extends ParsedUnitName {
   readonly links: readonly string[]
   readonly dependencies: Dependencies
   readonly startConditions: readonly StartCondition[]
+  /** `UpdateParallelism=` and `UpdateDelay=`. Undefined when the file has neither. */
+  readonly update: { readonly parallelism: number; readonly delayMs: number } | undefined
   /** In order. For a repeated name the later value wins. Environment files override all of these. */
   readonly environment: readonly { readonly name: string; readonly value: TextTemplate }[]
   readonly environmentFiles: readonly EnvironmentFile[]

@@ -13,7 +13,7 @@ import { parseUnitName } from './names.ts'
 import { parseOptions } from './options.ts'
 import { readPlacement } from './placement.ts'
 import type { RunLine } from './docker-run.ts'
-import { readGroup, readStartConditions } from './group.ts'
+import { readGroup, readStartConditions, readUpdateRule } from './group.ts'
 import { readFencing } from './fencing.ts'
 import {
   nameKeyOfFlag,
@@ -195,6 +195,7 @@ function readSettings(
     remainsAfterExit: service.readRemainAfterExit(options, report),
     dependencies: service.readDependencies(options, name, diagnostics),
     startConditions: readStartConditions(options, name, report),
+    update: readUpdateRule(options, report),
     environment,
     environmentFiles,
     placement: {

@@ -220,4 +220,5 @@ const rulesOf = (spec: UnitSpec): UnitRules => ({
   containerName: spec.containerName,
   links: spec.links,
   startConditions: spec.startConditions,
+  update: spec.update,
 })
