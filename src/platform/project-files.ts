@@ -74,11 +74,12 @@ async function entriesOf(source: BlobSource): Promise<readonly Entry[]> {
     // The package is CommonJS, but its types declare a default export.
     const createPatterns = dockerignore as unknown as typeof dockerignore.default
     const patterns = createPatterns({ ignorecase: false }).add(source.ignore)
-    // With an exception such as `!dist/app`, an ignored directory may have files that are needed.
-    const entersIgnored = /^\s*!/m.test(source.ignore)
     const isIgnored = (name: string): boolean => patterns.ignores(name)
     const found: Entry[] = []
-    await addDirectory(found, source.path, '', { isIgnored, entersIgnored })
+    await addDirectory(found, source.path, '', {
+      isIgnored,
+      hasException: exceptionTest(source.ignore),
+    })
     // As in Docker, root owns the files of a build.
     const files = found.map((each) => ({ ...each, header: { ...each.header, uid: 0, gid: 0 } }))
     return [textEntry(dockerfileEntry, source.dockerfile), ...files]
@@ -91,9 +92,25 @@ async function entriesOf(source: BlobSource): Promise<readonly Entry[]> {
   if (!status.isDirectory())
     return [origin, { ...top, header: { ...top.header, ...source.access } }]
   const entries = [origin, top]
-  const ignoreNothing = { isIgnored: () => false, entersIgnored: false }
+  const ignoreNothing = { isIgnored: () => false, hasException: () => false }
   await addDirectory(entries, source.path, `${mountEntries.content}/`, ignoreNothing)
   return entries
+}
+
+/**
+ * With an exception such as `!dist/app`, an ignored directory may have files that are needed. Other ignored directories
+ * are not read: they may be huge, or belong to another user.
+ */
+function exceptionTest(ignore: string): (directory: string) => boolean {
+  const exceptions = [...ignore.matchAll(/^\s*!(.*)$/gm)].map(([, pattern = '']) =>
+    path.posix.normalize(pattern.trim()).split('/').filter(Boolean),
+  )
+  const mayMatchBelow = ([part, ...parts]: string[], [name, ...names]: string[]): boolean => {
+    if (part === undefined) return false
+    if (name === undefined || part.includes('**')) return true
+    return (part === name || /[*?[\\]/.test(part)) && mayMatchBelow(parts, names)
+  }
+  return (directory) => exceptions.some((parts) => mayMatchBelow(parts, directory.split('/')))
 }
 
 /** Adds the entries below `directory`, sorted by name. Sockets, pipes and devices are left out. */
@@ -101,12 +118,12 @@ async function addDirectory(
   entries: Entry[],
   directory: string,
   prefix: string,
-  ignore: { readonly isIgnored: (name: string) => boolean; readonly entersIgnored: boolean },
+  ignore: Readonly<Record<'isIgnored' | 'hasException', (name: string) => boolean>>,
 ): Promise<void> {
   for (const child of (await readdir(directory)).toSorted()) {
     const [file, name] = [path.join(directory, child), `${prefix}${child}`]
     const isIgnored = ignore.isIgnored(name)
-    if (isIgnored && !ignore.entersIgnored) continue
+    if (isIgnored && !ignore.hasException(name)) continue
     const status = await lstat(file)
     const isPackable = status.isFile() || status.isDirectory() || status.isSymbolicLink()
     if (isPackable && !isIgnored) entries.push(await entryOf(file, name, status))
