@@ -1,7 +1,7 @@
 /** The keys `image` and `build` of a service. */
 import { fromUtf8 } from '../../base/bytes.ts'
 import { isImageReference } from '../units/docker-run.ts'
-import { resolvePath } from './paths.ts'
+import { resolvePath, resolveWithHome } from './paths.ts'
 import type { BuildPlan, ServiceContext } from './plan.ts'
 import { type Field, Report } from './values.ts'
 import { interpolate } from './variables.ts'
@@ -51,7 +51,7 @@ function readBuild(
 ): BuildPlan | undefined {
   const { computer, lookup } = project
   const written = build.get('context').text() ?? '.'
-  const path = resolvePath(build.get('context').at.directory, written)
+  const path = resolveWithHome(computer.homeDirectory, build.get('context').at.directory, written)
   const dockerfilePath = resolvePath(path, build.get('dockerfile').text() ?? 'Dockerfile')
   const readText = (file: string): string | undefined => {
     const bytes = computer.read(file)
@@ -60,7 +60,7 @@ function readBuild(
   const dockerfile =
     build.get('dockerfile_inline').text() ??
     readText(dockerfilePath) ??
-    readText(resolvePath(path, 'dockerfile'))
+    (build.get('dockerfile').isSet ? undefined : readText(resolvePath(path, 'dockerfile')))
   const args = Object.fromEntries(
     build
       .get('args')

@@ -1,4 +1,5 @@
 /** The keys of a service that say where, how often and how long it runs: `deploy`, `restart`, `scale`, `depends_on`. */
+import { parseNanoCpus } from '../units/docker-values.ts'
 import { addFlag, type ServiceContext } from './plan.ts'
 import { addGpus, addPairs, addValues, durationMs } from './process.ts'
 import type { Field } from './values.ts'
@@ -22,16 +23,32 @@ export function readDeploy(context: ServiceContext): void {
   readRestart(context, deploy.get('restart_policy'))
   // The name of a service always has the addresses of its containers, as with `dnsrr`.
   deploy.get('endpoint_mode').choice(['vip', 'dnsrr'])
-  deploy
-    .get('update_config')
-    .hasNoEffect('all containers of a changed service stop, and then the new ones start')
+  readUpdate(context, deploy.get('update_config'))
   deploy
     .get('rollback_config')
-    .hasNoEffect('nothing is rolled back automatically. Use: jangada compose rollback')
+    .hasNoEffect('a rollback follows the update_config of the revision that it deploys')
   deploy.rejectOtherKeys()
   const graceMs = durationMs(service.get('stop_grace_period'))
   if (graceMs !== undefined) plan.stopTimeoutSeconds = Math.ceil(graceMs / 1000)
   readDependencies(context)
+}
+
+/** The defaults are those of Swarm. */
+function readUpdate({ plan }: ServiceContext, update: Field): void {
+  if (!update.isSet) return
+  const parallelism = update.get('parallelism').count() ?? 1
+  const delayMs = durationMs(update.get('delay')) ?? 0
+  const monitorMs = durationMs(update.get('monitor')) ?? 5000
+  const [order, action] = [update.get('order'), update.get('failure_action')]
+  const rollsBack = action.choice(['pause', 'rollback', 'continue']) === 'rollback'
+  if (action.text() === 'continue') action.hasNoEffect('an update pauses when a container fails')
+  if (order.choice(['stop-first', 'start-first']) === 'start-first') {
+    order.hasNoEffect('each container stops before its replacement starts')
+  }
+  update.get('max_failure_ratio').hasNoEffect('one failed container fails the update')
+  update.rejectOtherKeys()
+  if (plan.replicas === 'global') update.warn('all machines update a global service at once')
+  plan.update = { parallelism, delayMs: Math.max(delayMs, monitorMs), monitorMs, rollsBack }
 }
 
 function readResources(context: ServiceContext, resources: Field): void {
@@ -42,7 +59,9 @@ function readResources(context: ServiceContext, resources: Field): void {
   addValues(context, reservations.get('memory'), 'memory-reservation')
   // A limit on processors reserves nothing in Compose, and a file often allows each service all of them.
   const hasLimit = context.plan.flags.some(({ name }) => name === 'cpus' || name === 'cpu-quota')
-  context.plan.reservedCpus = reservations.get('cpus').text() ?? (hasLimit ? '0' : undefined)
+  const cpus = reservations.get('cpus').text() || (hasLimit ? '0' : undefined)
+  if (cpus === undefined || parseNanoCpus(cpus) !== undefined) context.plan.reservedCpus = cpus
+  else reservations.get('cpus').error(`expected a number of processors, such as 0.5, not "${cpus}"`)
   for (const device of reservations.get('devices').items()) addGpus(context, device)
   reservations
     .get('generic_resources')
@@ -74,6 +93,8 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
   else if (operator === '!=')
     field.error('"!=" is not supported: label the machines that may run the service, and use "=="')
   else if (key === 'node.hostname' || key === 'node.id') plan.machine = value
+  else if (/["\\]/.test(`${key}${value}`))
+    field.error('write the label and its value without quotes and backslashes')
   else if (label !== undefined) plan.labels.set(label, value)
   else
     field.error(`${key} is not supported: use node.labels.NAME, and set it with "jangada metadata"`)
@@ -111,8 +132,11 @@ function readDependencies(context: ServiceContext): void {
     if (field.get('restart').boolean() === true) {
       field.get('restart').hasNoEffect(`the service keeps running when ${name} is updated`)
     }
-    // `project.ts` reads this key.
-    field.get('required')
+    if (
+      field.get('required').boolean() === false &&
+      (written ?? 'service_started') !== 'service_started'
+    )
+      field.warn(`if ${name} is part of the project, the service waits for it even when it fails`)
     field.rejectOtherKeys()
     plan.dependencies.push({ service: name, kind: conditions[written ?? 'service_started'] })
   }

@@ -1,9 +1,9 @@
 /** Finds the Compose files of a project, and merges them with what they include and extend. */
 import { fromUtf8 } from '../../base/bytes.ts'
 import { isProjectName } from '../../base/projects.ts'
-import { mergeMappings, normalize } from './merge.ts'
+import { mergeMappings, normalize, withoutResets } from './merge.ts'
 import { baseName, directoryOf, relativePath, resolvePath } from './paths.ts'
-import { Field, type Mapping, mappingOf, type Place, type Report, type Value } from './values.ts'
+import { Field, type Mapping, mappingOf, type Place, Report, type Value } from './values.ts'
 import { type Lookup, parseVariables } from './variables.ts'
 import { parseYaml } from './yaml.ts'
 
@@ -39,9 +39,14 @@ export interface LoadedProject {
 
 /** In the order of precedence. */
 const usualNames = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
-const overrideNames = usualNames.map((name) => name.replace('.', '.override.'))
+const overrideNames = ['compose', 'docker-compose'].flatMap((name) => [
+  `${name}.override.yml`,
+  `${name}.override.yaml`,
+])
 /** A deeper chain of `include` or `extends` is a cycle. */
 const depthMax = 32
+/** A few files that each include the next one twice would be read millions of times. */
+const readsMax = 2000
 
 interface Context {
   readonly computer: LocalComputer
@@ -49,6 +54,8 @@ interface Context {
   readonly lookup: Lookup
   readonly directory: string
   readonly depth: number
+  /** All contexts of a project share this counter. */
+  readonly reads: { count: number }
 }
 
 /** Undefined when there is no Compose file. If `report` has errors afterwards, the project is incomplete. */
@@ -59,34 +66,56 @@ export function loadProject(
 ): LoadedProject | undefined {
   const { workingDirectory, variables } = computer
   const resolve = (path: string): string => resolvePath(workingDirectory, path)
-  const named =
-    options.files.length > 0 ? options.files : (variables['COMPOSE_FILE']?.split(':') ?? [])
-  const files = named.length > 0 ? named.map(resolve) : findFiles(computer, workingDirectory)
-  if (files[0] === undefined) return undefined
-  const directory = resolve(options.projectDirectory ?? directoryOf(files[0]))
   const fromShell: Lookup = (name) =>
     (Object.hasOwn(variables, name) ? variables[name] : undefined) ??
     (name === 'PWD' ? workingDirectory : undefined)
-  const shell = { computer, report, lookup: fromShell, directory, depth: 0 }
-  const fromFiles = withVariableFiles(shell, options.envFiles.map(resolve))
-  const givenName = options.projectName ?? fromFiles('COMPOSE_PROJECT_NAME')
-  const defaultName = baseName(directory)
-    .toLowerCase()
-    .replaceAll(/[^a-z0-9_-]/g, '')
-    .replace(/^[_-]+/, '')
-  const lookup: Lookup = (name) =>
-    name === 'COMPOSE_PROJECT_NAME' ? (givenName ?? defaultName) : fromFiles(name)
-  const root = loadFiles(files, { ...shell, lookup })
+  const envFiles = options.envFiles.map(resolve)
+  const start = resolve(options.projectDirectory ?? '.')
+  const shell = {
+    computer,
+    report,
+    lookup: fromShell,
+    directory: start,
+    depth: 0,
+    reads: { count: 0 },
+  }
+  // Without --file, the `.env` of the working directory counts too, and may name the files.
+  const fromStart = options.files.length > 0 ? fromShell : withVariableFiles(shell, envFiles)
+  const named =
+    options.files.length > 0
+      ? options.files
+      : (fromStart('COMPOSE_FILE') ?? '').split(':').filter(Boolean)
+  const files = named.length > 0 ? named.map(resolve) : findFiles(computer, start)
+  if (files[0] === undefined) return undefined
+  const directory = resolve(options.projectDirectory ?? directoryOf(files[0]))
+  const fromFiles = withVariableFiles({ ...shell, directory, lookup: fromStart }, envFiles)
   const name =
-    givenName ??
-    new Field(root, root.at, '', report).get('name').text()?.toLowerCase() ??
-    defaultName
+    options.projectName ??
+    (fromFiles('COMPOSE_PROJECT_NAME') ||
+      defaultNameOf(files, { ...shell, directory, lookup: fromFiles }))
+  const lookup: Lookup = (each) => (each === 'COMPOSE_PROJECT_NAME' ? name : fromFiles(each))
+  const root = loadFiles(files, { ...shell, directory, lookup })
+  new Field(root, root.at, '', report).get('name').text()
   if (!isProjectName(name)) {
     const rule =
       'use up to 63 lower-case letters, digits, "_" and "-", with --project-name or "name:"'
     report.error(root.at, `"${name}" is not a name for a project: ${rule}`)
   }
   return { name, directory, root, lookup, computer }
+}
+
+/** The last `name` in the files, or else the name of the directory. The files may use it as a variable. */
+function defaultNameOf(paths: readonly string[], context: Context): string {
+  // The files are read again when the name is known, and their problems are reported then.
+  const report = new Report()
+  const written = paths
+    .flatMap((path) => readDocuments(path, { ...context, report }))
+    .map((root) => new Field(root, root.at, '', report).get('name').text())
+    .findLast(Boolean)
+  return (written ?? baseName(context.directory))
+    .toLowerCase()
+    .replaceAll(/[^a-z0-9_-]/g, '')
+    .replace(/^[_-]+/, '')
 }
 
 function findFiles(computer: LocalComputer, directory: string): readonly string[] {
@@ -122,8 +151,7 @@ function withVariableFiles(
     const [bytes, at] = [computer.read(path), placeOfFile(computer, path)]
     if (bytes === undefined && paths.length > 0) report.error(at, 'the file does not exist')
     const text = bytes === undefined ? '' : fromUtf8(bytes)
-    for (const [name, value] of parseVariables(text, combined, at, report))
-      variables.set(name, value)
+    parseVariables(text, lookup, at, report, variables)
   }
   return combined
 }
@@ -134,20 +162,21 @@ function loadFiles(paths: readonly string[], context: Context): Mapping {
     readDocuments(path, context).map((root) => withIncludes(withExtends(root, context), context)),
   )
   const [first = mappingOf(placeOfFile(context.computer, paths[0] ?? '')), ...others] = documents
-  return others.reduce(mergeMappings, first)
+  return withoutResets(others.reduce((merged, each) => mergeMappings(merged, each), first))
 }
 
 function readDocuments(
   path: string,
-  { computer, report, lookup, directory, depth }: Context,
+  { computer, report, lookup, directory, depth, reads }: Context,
 ): readonly Mapping[] {
   const at = placeOfFile(computer, path, directory)
-  const bytes = depth > depthMax ? undefined : computer.read(path)
+  reads.count += 1
+  const isBounded = depth <= depthMax && reads.count <= readsMax
+  const bytes = isBounded ? computer.read(path) : undefined
   if (bytes !== undefined) return parseYaml(fromUtf8(bytes), at, lookup, report).map(normalize)
-  report.error(
-    at,
-    depth > depthMax ? 'the file includes or extends itself' : 'the file does not exist',
-  )
+  if (isBounded) report.error(at, 'the file does not exist')
+  else if (depth > depthMax) report.error(at, 'the file includes or extends itself')
+  else report.error(at, `the project includes or extends files more than ${readsMax} times`)
   return []
 }
 
@@ -207,6 +236,8 @@ function extendService(service: Value, root: Mapping, context: Context): Value {
   const [baseRoot] = path === undefined ? [root] : readDocuments(path, deeper)
   const services = baseRoot?.entries.get('services')
   const base = services?.kind === 'mapping' ? services.entries.get(name) : undefined
+  // `readDocuments` has reported a file that it cannot read.
+  if (baseRoot === undefined && context.report.errors.length > 0) return without(service, 'extends')
   if (baseRoot === undefined || base === undefined || deeper.depth > depthMax) {
     field.error(
       base === undefined
@@ -217,5 +248,8 @@ function extendService(service: Value, root: Mapping, context: Context): Value {
   }
   const extended = extendService(base, baseRoot, deeper)
   if (extended.kind !== 'mapping') return without(service, 'extends')
-  return { ...mergeMappings(extended, without(service, 'extends')), at: service.at }
+  return {
+    ...mergeMappings(extended, without(service, 'extends'), `/services/${name}`),
+    at: service.at,
+  }
 }

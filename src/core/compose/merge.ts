@@ -81,29 +81,52 @@ export const normalize = within({
   volumes: within({ '*': withLabels }),
 }) as (root: Mapping) => Mapping
 
-/** These lists are one value each. Other lists are joined. */
-const commandKeys: ReadonlySet<string> = new Set(['command', 'entrypoint', 'test'])
+/** These lists of a service are one value each. Other lists are joined. */
+const commandPath = /^\/services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)$/
+/** In these mappings, a key without a value has a meaning. Elsewhere it changes nothing. */
+const variablePath = /^\/services\/[^/]*\/(?:environment|labels|build\/args)\//
 
-export function mergeMappings(base: Mapping, override: Mapping): Mapping {
+/**
+ * `path` is the place of the mappings in a Compose file, such as `/services/web`. A value with `!reset` stays in the
+ * result, because it also removes the value of a file that is merged later. `withoutResets` removes it.
+ */
+export function mergeMappings(base: Mapping, override: Mapping, path = ''): Mapping {
   const entries = new Map(base.entries)
   for (const [key, value] of override.entries) {
     const earlier = entries.get(key)
-    if (value.tag === 'reset') entries.delete(key)
-    else
-      entries.set(
-        key,
-        earlier === undefined || commandKeys.has(key) ? value : merge(earlier, value),
-      )
+    entries.set(key, earlier === undefined ? value : merge(earlier, value, `${path}/${key}`))
   }
   return { ...base, entries }
 }
 
-function merge(base: Value, override: Value): Value {
-  if (override.tag === 'override') return override
-  if (base.kind === 'mapping' && override.kind === 'mapping') return mergeMappings(base, override)
-  if (base.kind !== 'scalar' && override.kind === 'scalar' && override.text === null) return base
+function merge(base: Value, override: Value, path: string): Value {
+  if (override.tag !== undefined || commandPath.test(path)) return override
+  if (base.tag === 'reset') return { ...override, tag: 'override' }
+  if (override.kind === 'scalar' && override.text === null && !variablePath.test(path)) return base
+  if (base.kind === 'mapping' && override.kind === 'mapping')
+    return changesLogDriver(base, override, path) ? override : mergeMappings(base, override, path)
   if (base.kind !== 'list' || override.kind !== 'list') return override
-  const texts = new Set(base.items.map((item) => (item.kind === 'scalar' ? item.text : undefined)))
+  const texts = new Set(base.items.map(textOf))
   const added = override.items.filter((item) => item.kind !== 'scalar' || !texts.has(item.text))
   return { ...base, items: [...base.items, ...added] }
+}
+
+const textOf = (value: Value | undefined): string | null | undefined =>
+  value?.kind === 'scalar' ? value.text : undefined
+
+/** A log driver refuses the options of another one. */
+function changesLogDriver(base: Mapping, override: Mapping, path: string): boolean {
+  if (!/^\/services\/[^/]*\/logging$/.test(path)) return false
+  const [earlier, later] = [base, override].map(({ entries }) => textOf(entries.get('driver')))
+  return earlier !== undefined && later !== undefined && earlier !== later
+}
+
+/** Removes the values with the tag `!reset`. */
+export function withoutResets<T extends Value>(value: T): T {
+  const isKept = ({ tag }: Value): boolean => tag !== 'reset'
+  if (value.kind === 'scalar') return value
+  if (value.kind === 'list')
+    return { ...value, items: value.items.filter(isKept).map(withoutResets) }
+  const kept = [...value.entries].filter(([, each]) => isKept(each))
+  return { ...value, entries: new Map(kept.map(([key, each]) => [key, withoutResets(each)])) }
 }

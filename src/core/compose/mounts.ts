@@ -7,8 +7,8 @@
 import type { BlobSource, FileAccess } from '../../base/blobs.ts'
 import { toHex, utf8 } from '../../base/bytes.ts'
 import { sha1 } from '../../base/sha1.ts'
-import type { LoadedProject } from './load.ts'
-import { relativePath, resolvePath } from './paths.ts'
+import type { LoadedProject, LocalComputer } from './load.ts'
+import { relativePath, resolvePath, resolveWithHome } from './paths.ts'
 import { addFlag, instanceTemplate, joinFields, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
 
@@ -28,17 +28,26 @@ const placeholderFile =
   /^(?:\.git(?:keep|ignore)|\.keep|\.placeholder|\.empty|\.DS_Store|readme(?:\.md|\.txt)?)$/i
 /** Every machine has these paths, and they hold no data of a service. */
 const systemPath =
-  /^\/(?:$|(?:dev|etc|proc|run|sys|tmp|usr|lib|var\/(?:run|log|lib\/docker))(?:\/|$))/
-const depthMax = 16
+  /^\/(?:$|(?:dev|proc|run|sys|tmp|lib|etc\/(?:localtime|timezone)|var\/(?:run|log|lib\/docker))(?:\/|$))/
+/** Every machine has these too, but a service may write its data there, as in `/etc/letsencrypt`. */
+const readableSystemPath = /^\/(?:etc|usr)(?:\/|$)/
+/** A deeper tree of empty directories counts as files. The limit also ends a cycle of symbolic links. */
+const emptyDepthMax = 4
 
 export function readMounts(context: ServiceContext): void {
   const { service, plan } = context
-  const mounts = mountsOf(context, plan.name, service, 0)
+  const mounts = mountsOf(context, plan.name, service, new Set([plan.name]))
   // A later mount replaces an earlier one with the same target.
   const byTarget = new Map(mounts.map((mount) => [resolvePath('/', mount.target), mount]))
   for (const mount of byTarget.values()) addMount(context, mount)
   for (const kind of ['configs', 'secrets'] as const) {
-    for (const item of service.get(kind).items()) addConfigOrSecret(context, kind, item)
+    const items = new Map(
+      service
+        .get(kind)
+        .items()
+        .map((item) => [targetOf(kind, item), item]),
+    )
+    for (const item of items.values()) addConfigOrSecret(context, kind, item)
   }
 }
 
@@ -47,7 +56,7 @@ function mountsOf(
   context: ServiceContext,
   name: string,
   service: Field,
-  depth: number,
+  visited: Set<string>,
 ): readonly Mount[] {
   const inherited = service
     .get('volumes_from')
@@ -55,12 +64,13 @@ function mountsOf(
     .flatMap((item) => {
       const [other = '', mode] = (item.text() ?? '').replace(/^service:/, '').split(':')
       const otherService = context.root.get('services').get(other)
-      if (!otherService.isSet || depth > depthMax)
-        return item.error('name another service of this project') ?? []
+      if (!otherService.isSet) return item.error('name another service of this project') ?? []
+      if (visited.has(other)) return []
+      visited.add(other)
       item.warn(
         `only the mounts under "volumes" of ${other} are shared, not the volumes of its image`,
       )
-      const mounts = mountsOf(context, other, otherService, depth + 1)
+      const mounts = mountsOf(context, other, otherService, visited)
       return mounts.map((mount) => ({ ...mount, isReadOnly: mount.isReadOnly || mode === 'ro' }))
     })
   const own = service
@@ -71,7 +81,10 @@ function mountsOf(
   // With a name, an anonymous volume survives updates, as it does with Docker Compose.
   const withName = (mount: Mount): Mount =>
     mount.type === 'volume' && mount.source === ''
-      ? { ...mount, source: `${anonymousMark}${name}-${instance}_${slugOf(mount.target)}` }
+      ? {
+          ...mount,
+          source: `${anonymousMark}${name}-${instance}_${slugOf(resolvePath('/', mount.target))}`,
+        }
       : mount
   return [...inherited, ...own.map(withName)]
 }
@@ -93,7 +106,10 @@ function shortMount(field: Field): Mount | undefined {
   const unknown = written.find(
     (each) => !options.includes(each) && !/^(?:|ro|rw|cached|delegated|consistent)$/.test(each),
   )
-  if (unknown !== undefined) field.warn(`"${unknown}" is no option of a volume, and has no effect`)
+  if (unknown !== undefined)
+    field.warn(
+      `"${unknown}" is not an option of a volume, and has no effect. For read-only, write ro`,
+    )
   const type = /^[./~]/.test(source) ? 'bind' : 'volume'
   return { field, type, source, target, isReadOnly: written.includes('ro'), options }
 }
@@ -117,6 +133,11 @@ function longMount(field: Field): Mount | undefined {
   const isReadOnly = field.get('read_only').boolean() === true
   for (const each of [field, bind, volume, tmpfs]) each.rejectOtherKeys()
   if (!field.get('type').isSet) field.error('"type" is missing')
+  // An empty path would mean the directory of the project.
+  if (type === 'bind' && source === '')
+    return field.error('"source" is missing. Is a variable empty?')
+  if (type !== 'tmpfs' && target.includes(':'))
+    return field.error('"target" cannot contain a colon')
   return type && { field, type, source, target, isReadOnly, options }
 }
 
@@ -215,7 +236,7 @@ function localPath(
   base: string,
   written: string,
 ): string | undefined {
-  const path = resolvePath(base, written.replace(/^~(?=\/|$)/, computer.homeDirectory))
+  const path = resolveWithHome(computer.homeDirectory, base, written)
   // `${PWD}/conf` is absolute, but means the same as `./conf`.
   const isInProject = directory !== '/' && `${path}/`.startsWith(`${directory}/`)
   return !written.startsWith('/') || isInProject ? path : undefined
@@ -232,7 +253,7 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
   const { field, source, target, isReadOnly } = mount
   const path = localPath(project, base, source)
   if (path === undefined) {
-    if (!systemPath.test(source)) {
+    if (!systemPath.test(source) && !(isReadOnly && readableSystemPath.test(source))) {
       field.warn(
         `${source} is a path of the machine that runs the service, and does not move with it. For data, use a volume`,
       )
@@ -246,9 +267,7 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
   const isChosen = options.volumePaths.some(
     (each) => resolvePath(computer.workingDirectory, each) === path,
   )
-  const hasFiles =
-    kind === 'file' ||
-    (kind === 'directory' && !computer.list(path).every((name) => placeholderFile.test(name)))
+  const hasFiles = containsFiles(computer, path, 0)
   if (kind === 'other')
     return field.error(`${label} is a socket or a device, and cannot be uploaded`)
   if (hasFiles && !isChosen && !options.existingVolumes.has(volume)) {
@@ -262,11 +281,30 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
   }
   if (hasFiles && !isChosen)
     field.warn(`${label} is not uploaded, because it is the volume ${volume} since an earlier "up"`)
-  else if (kind === undefined && (isReadOnly || /[^/]\.[a-z]{2,5}$/.test(label))) {
-    field.warn(`${label} does not exist, so the container gets an empty directory`)
+  else if (!hasFiles && (isReadOnly || (kind === undefined && /[^/]\.[a-z]{2,5}$/.test(label)))) {
+    const reason = kind === undefined ? 'does not exist' : 'has no files except placeholders'
+    field.warn(`${label} ${reason}, so the container gets a volume that starts empty`)
   }
+  plan.volumePaths.push(label)
   const volumeOptions = mount.options.filter((each) => !/shared|slave|private/.test(each))
   return addVolumeFlag(context, { ...mount, options: volumeOptions }, volume)
+}
+
+/** A tree of empty directories, such as `data/db/.gitkeep`, is a place for data too. */
+function containsFiles(computer: LocalComputer, path: string, depth: number): boolean {
+  try {
+    const kind = computer.kindOf(path)
+    if (kind !== 'directory' || depth > emptyDepthMax) return kind !== undefined
+    return computer
+      .list(path)
+      .some(
+        (name) =>
+          !placeholderFile.test(name) && containsFiles(computer, `${path}/${name}`, depth + 1),
+      )
+  } catch {
+    // A database often leaves a directory that only its own user can read. The upload fails, and offers --volume.
+    return true
+  }
 }
 
 /** A part of a volume's name, for a path. The hash keeps `./a/b` and `./a-b` apart. */
@@ -278,15 +316,21 @@ function slugOf(path: string): string {
   return `${readable}-${toHex(sha1(utf8(path))).slice(0, 6)}`
 }
 
+const sourceOf = (item: Field): string => (item.isMapping ? item.get('source') : item).text() ?? ''
+
+const targetOf = (kind: 'configs' | 'secrets', item: Field): string =>
+  resolvePath(
+    kind === 'secrets' ? '/run/secrets' : '/',
+    (item.isMapping ? item.get('target').text() : undefined) || sourceOf(item),
+  )
+
 function addConfigOrSecret(
   context: ServiceContext,
   kind: 'configs' | 'secrets',
   item: Field,
 ): void {
   const { project, plan } = context
-  const key = (item.isMapping ? item.get('source') : item).text() ?? ''
-  const written = (item.isMapping ? item.get('target').text() : undefined) ?? key
-  const target = resolvePath(kind === 'secrets' ? '/run/secrets' : '/', written)
+  const [key, target] = [sourceOf(item), targetOf(kind, item)]
   const access = accessOf(item)
   const declared = declarationOf(context, kind, key, item)
   if (declared === undefined) return
@@ -304,7 +348,7 @@ function addConfigOrSecret(
       declared.warn(
         `the service waits until this is stored as a secret: jangada secret set ${name}`,
       )
-    addFlag(context, item, 'secret', `${name},${options}`)
+    addFlag(context, item, 'secret', `${joinFields([name])},${options}`)
   } else if (content !== undefined && kind === 'configs') {
     plan.blobMounts.push({
       source: { ...content, origin, access },
@@ -349,10 +393,7 @@ function contentOf(
       : { kind: 'text', text: value }
   }
   if (file === undefined) return declared.error('expected file, environment, content or external')
-  const path = resolvePath(
-    declared.at.directory,
-    file.replace(/^~(?=\/)/, project.computer.homeDirectory),
-  )
+  const path = resolveWithHome(project.computer.homeDirectory, declared.at.directory, file)
   return project.computer.kindOf(path) === undefined
     ? declared.error(`the file ${file} does not exist`)
     : { kind: 'path', path }

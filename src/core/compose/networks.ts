@@ -20,6 +20,10 @@ export function readNetworks(context: ServiceContext): void {
   const aliases = aliasesOf(context)
   const hasMode = (mode.text() ?? '') !== ''
   if (hasMode && networks.isSet) networks.error('a service with network_mode has no networks')
+  if (hasMode && service.get('links').isSet)
+    service
+      .get('links')
+      .warn('with network_mode, a link only sets the order of starts, and gives no name')
   if (hasMode) addMode(context, mode, 'network')
   else {
     const joined =
@@ -165,9 +169,16 @@ function rangeFlags(range: Field): readonly string[] {
 
 function readPorts(context: ServiceContext): void {
   const { service, plan } = context
+  const mode = plan.flags.find(({ name }) => name === 'network')?.value
+  if (mode === 'host' || mode === 'none')
+    return service.get('ports').hasNoEffect(`Docker publishes no ports on the network ${mode}`)
+  // Two files may write the same port in different forms, and the engine cannot bind it twice.
+  const seen = new Set<string | undefined>()
   for (const item of service.get('ports').items()) {
     const text = item.isMapping ? longPort(item) : (item.text() ?? '')
     const published = parsePublish(text)
+    if (published !== undefined && seen.has(JSON.stringify(published))) continue
+    seen.add(JSON.stringify(published))
     addFlag(context, item, 'publish', text)
     if (published === undefined) continue
     const {

@@ -10,6 +10,13 @@ export function resolvePath(directory: string, path: string): string {
   return `/${parts.join('/')}`
 }
 
+/** Like `resolvePath`, but `~` at the beginning means the home directory. */
+export const resolveWithHome = (home: string, directory: string, path: string): string =>
+  resolvePath(
+    directory,
+    path.replace(/^~(?=\/|$)/, () => home),
+  )
+
 export const directoryOf = (path: string): string => resolvePath(path, '..')
 
 export const baseName = (path: string): string => path.slice(path.lastIndexOf('/') + 1)

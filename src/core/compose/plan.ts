@@ -24,6 +24,8 @@ export interface ServicePlan {
   readonly flags: Flag[]
   command: readonly string[]
   readonly blobMounts: BlobMountPlan[]
+  /** The paths of the user's computer that are volumes, as in `BlobMountPlan.label`. */
+  readonly volumePaths: string[]
   readonly secrets: SecretPlan[]
   readonly networks: NetworkPlan[]
   readonly dependencies: Dependency[]
@@ -35,6 +37,17 @@ export interface ServicePlan {
     readonly attemptsMax?: number
   }
   stopTimeoutSeconds: number
+  /** From `update_config`. Without it, all containers are replaced at once. */
+  update?: {
+    /** 0: all at once. */
+    readonly parallelism: number
+    /** The next containers are replaced when the new ones have run for this long. */
+    readonly delayMs: number
+    /** `up` watches the last new container for this long. */
+    readonly monitorMs: number
+    /** `up` deploys the earlier revision again if the service fails. */
+    readonly rollsBack: boolean
+  }
   /** The labels that the machine must have. */
   readonly labels: Map<string, string>
   /** The name or id of the only machine that may run the service. */

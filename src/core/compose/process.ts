@@ -3,10 +3,10 @@ import { fromUtf8, utf8 } from '../../base/bytes.ts'
 import { parseDuration } from '../units/docker-values.ts'
 import { isVariableName } from '../units/environment.ts'
 import { placeOfFile } from './load.ts'
-import { resolvePath } from './paths.ts'
+import { resolveWithHome } from './paths.ts'
 import { addFlag, joinFields, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
-import { parseVariables } from './variables.ts'
+import { type Lookup, parseVariables } from './variables.ts'
 
 /** By key: the flag that gets the key's value, or each value of its list. */
 const valueFlags: Readonly<Record<string, string>> = {
@@ -133,16 +133,21 @@ function readCommand(context: ServiceContext): void {
   const [program = '', ...words] = wordsOf(entrypoint)
   if (entrypoint.isSet) addFlag(context, entrypoint, 'entrypoint', program)
   plan.command = [...words, ...wordsOf(service.get('command'))]
+  if (entrypoint.isSet && program === '' && plan.command.length === 0)
+    entrypoint.warn('an empty entrypoint also removes the command of the image. Add "command"')
 }
 
-const shellWord = /(?:"(?:[^"\\]|\\.)*"|'[^']*'|\\.|[^\s"'\\;&|<>])+/sy
+/** Quoted text, an escape, or `$(…)` and its form with backquotes, which stay as they are. */
+const wordPart = /"((?:[^"\\]|\\.)*)"|'([^']*)'|\\(.)|\$\([^)]*\)|`[^`]*`/gs
+const shellWord = new RegExp(`(?:${wordPart.source}|[^ \\t\\r\\n"'\\\\;&|<>])+`, 'sy')
+const nextWord = /[^ \t\r\n]|$/
 
-/** Splits a text as a shell does, but nothing is expanded. */
+/** Splits a text as Docker Compose does: much like a shell, but nothing is expanded. */
 function wordsOf(field: Field): readonly string[] {
   if (field.value?.kind !== 'scalar') return field.texts()
   const text = field.text() ?? ''
   const words: string[] = []
-  for (let at = text.search(/\S|$/); at < text.length; at += text.slice(at).search(/\S|$/)) {
+  for (let at = text.search(nextWord); at < text.length; at += text.slice(at).search(nextWord)) {
     shellWord.lastIndex = at
     const word = shellWord.exec(text)?.[0]
     if (word === undefined) {
@@ -153,28 +158,39 @@ function wordsOf(field: Field): readonly string[] {
       return words
     }
     at += word.length
-    words.push(word.replaceAll(/"((?:[^"\\]|\\.)*)"|'([^']*)'|\\(.)/gs, unquote))
+    // The number in `2>/dev/null` belongs to the redirection.
+    if (text[at] !== '>' || !/^\d+$/.test(word)) words.push(word.replaceAll(wordPart, unquote))
   }
   return words
 }
 
-const unquote = (
-  _all: string,
+function unquote(
+  all: string,
   doubleQuoted?: string,
   singleQuoted?: string,
   escaped?: string,
-): string => doubleQuoted?.replaceAll(/\\(.)/gs, '$1') ?? singleQuoted ?? escaped ?? ''
+): string {
+  if (escaped !== undefined) return unescape(escaped)
+  return (
+    doubleQuoted?.replaceAll(/\\(.)/gs, (_all, each: string) => unescape(each)) ??
+    singleQuoted ??
+    all
+  )
+}
+
+const unescape = (letter: string): string =>
+  letter === 'n' ? '\n' : letter === 't' ? '\t' : letter
 
 /** The variables of `env_file` often are passwords, so they become a secret and do not appear in the unit file. */
 function readEnvironment(context: ServiceContext): void {
   const { service, project, plan } = context
-  const fromFiles = new Map(
-    service
-      .get('env_file')
-      .items()
-      .flatMap((item) => [...readVariableFile(context, item)]),
-  )
-  for (const [name, field] of service.get('environment').entries()) {
+  const environment = service.get('environment')
+  const fromFiles = new Map<string, string>()
+  const lookup: Lookup = (name) =>
+    project.lookup(name) ?? (environment.isMapping ? environment.get(name).text() : undefined)
+  for (const item of service.get('env_file').items())
+    readVariableFile(context, item, lookup, fromFiles)
+  for (const [name, field] of environment.entries()) {
     const value = field.text() ?? project.lookup(name)
     fromFiles.delete(name)
     if (value !== undefined) addFlag(context, field, 'env', `${name}=${value}`)
@@ -183,7 +199,13 @@ function readEnvironment(context: ServiceContext): void {
   for (const [name, value] of fromFiles) {
     // The format of the secret has no names such as `discovery.type`.
     if (isVariableName(name)) lines.push(`${name}="${value.replaceAll(/["\\`$]/g, '\\$&')}"\n`)
-    else addFlag(context, service.get('env_file'), 'env', `${name}=${value}`)
+    else {
+      const field = service.get('env_file')
+      field.warn(
+        `the value of ${name} is visible in the unit file. To hide it, use only letters, digits and "_" in the name`,
+      )
+      addFlag(context, field, 'env', `${name}=${value}`)
+    }
   }
   if (lines.length === 0) return
   plan.secrets.push({
@@ -193,24 +215,27 @@ function readEnvironment(context: ServiceContext): void {
   })
 }
 
+/** Adds the variables of a file to `variables`, which has those of the files before it. */
 function readVariableFile(
   { project, report }: ServiceContext,
   item: Field,
-): ReadonlyMap<string, string> {
+  lookup: Lookup,
+  variables: Map<string, string>,
+): void {
   const written = (item.isMapping ? item.get('path') : item).text() ?? ''
   const isRequired = !item.isMapping || item.get('required').boolean() !== false
   const isRaw = item.isMapping && item.get('format').choice(['raw']) === 'raw'
   if (item.isMapping) item.rejectOtherKeys()
-  const path = resolvePath(item.at.directory, written)
+  const path = resolveWithHome(project.computer.homeDirectory, item.at.directory, written)
   const bytes = project.computer.read(path)
   if (bytes === undefined && isRequired)
     item.error(`the file ${written} does not exist. Create it, or write "required: false"`)
   const text = bytes === undefined ? '' : fromUtf8(bytes)
-  if (!isRaw)
-    return parseVariables(text, project.lookup, placeOfFile(project.computer, path), report)
-  return new Map(
-    [...text.matchAll(/^([^#=\s]+)=(.*)$/gm)].map(([, name = '', value = '']) => [name, value]),
-  )
+  if (!isRaw) parseVariables(text, lookup, placeOfFile(project.computer, path), report, variables)
+  else {
+    for (const [, name = '', value = ''] of text.matchAll(/^([^#=\s]+)=(.*)$/gm))
+      variables.set(name, value)
+  }
 }
 
 function readHealthCheck(context: ServiceContext): void {
@@ -234,6 +259,7 @@ function readLimits(context: ServiceContext): void {
   const { service } = context
   for (const [name, limit] of service.get('ulimits').entries()) {
     const values = limit.isMapping ? [limit.get('soft'), limit.get('hard')] : [limit]
+    if (limit.isMapping) limit.rejectOtherKeys()
     addFlag(context, limit, 'ulimit', `${name}=${values.map((each) => each.text()).join(':')}`)
   }
   const blkio = service.get('blkio_config')
@@ -251,6 +277,7 @@ function readLimits(context: ServiceContext): void {
         : [key.replaceAll('_', '-'), 'rate']
     for (const item of blkio.get(key).items()) {
       addFlag(context, item, flag, `${item.get('path').text()}:${item.get(amount).text()}`)
+      item.rejectOtherKeys()
     }
   }
   blkio.rejectOtherKeys()
@@ -258,12 +285,17 @@ function readLimits(context: ServiceContext): void {
 
 function readDevices(context: ServiceContext): void {
   const { service } = context
+  // A later device replaces an earlier one with the same path in the container.
+  const byTarget = new Map<string | undefined, readonly [Field, string]>()
   for (const item of service.get('devices').items()) {
     const parts = item.isMapping
       ? ['source', 'target', 'permissions'].map((key) => item.get(key))
       : [item]
-    addFlag(context, item, 'device', parts.flatMap((part) => part.text() ?? []).join(':'))
+    if (item.isMapping) item.rejectOtherKeys()
+    const text = parts.flatMap((part) => part.text() ?? []).join(':')
+    byTarget.set(text.split(':').findLast((part) => part.startsWith('/')) ?? text, [item, text])
   }
+  for (const [item, text] of byTarget.values()) addFlag(context, item, 'device', text)
   for (const item of service.get('gpus').items()) addGpus(context, item)
 }
 

@@ -44,6 +44,8 @@ export function planProject(
   const fieldOf = ({ name }: ServicePlan): Field => root.get('services').get(name)
   for (const service of services) keepUsableDependencies(service, services, fieldOf(service))
   checkOneMachine(services, fieldOf)
+  checkPorts(services, fieldOf)
+  checkNestedPaths(services, fieldOf)
   const plan = { name: project.name, group: groupOf(project.name, services, root), services }
   if (report.errors.length === 0)
     for (const service of services) checkUnitFile(plan, service, fieldOf(service))
@@ -57,7 +59,8 @@ function chooseServices(
   options: PlanOptions,
 ): readonly string[] {
   const all = new Map(root.get('services').entries())
-  const profiles = [...options.profiles, ...(lookup('COMPOSE_PROFILES')?.split(',') ?? [])]
+  const fromVariable = (lookup('COMPOSE_PROFILES') ?? '').split(',').map((each) => each.trim())
+  const profiles = options.profiles.length > 0 ? options.profiles : fromVariable
   const isActive = (service: Field): boolean => {
     const own = service.get('profiles').texts()
     return own.length === 0 || profiles.includes('*') || own.some((each) => profiles.includes(each))
@@ -111,6 +114,7 @@ function readService(shared: Omit<ServiceContext, 'service' | 'plan'>, name: str
     flags: [],
     command: [],
     blobMounts: [],
+    volumePaths: [],
     secrets: [],
     networks: [],
     dependencies: [],
@@ -179,8 +183,9 @@ function checkOneMachine(
     }
     if (replicas === 1) continue
     if (hasFixedPort(ports)) {
-      fieldOf(service).error(
-        `${replicas} replicas cannot publish the same port, because a project runs on one machine. Put a proxy before them`,
+      service.replicas = 1
+      fieldOf(service).warn(
+        `only 1 of ${replicas} replicas runs: replicas run on the same machine, and cannot publish the same port. For more, put a proxy before them`,
       )
     } else fieldOf(service).warn(`all ${replicas} replicas run on the same machine`)
   }
@@ -191,6 +196,42 @@ function checkOneMachine(
     fieldOf(service).warn(
       'networks do not connect machines. Only one container of this global service can reach the other services by name',
     )
+  }
+}
+
+/** A machine gives a port to only one unit. */
+function checkPorts(
+  services: readonly ServicePlan[],
+  fieldOf: (service: ServicePlan) => Field,
+): void {
+  const owners = new Map<string, string>()
+  for (const service of services.filter(({ replicas }) => replicas !== 0)) {
+    for (const port of service.ports.filter((each) => hasFixedPort([each]))) {
+      const hostPort = port.replace(/->.*\//, '/')
+      const owner = owners.get(hostPort)
+      if (owner === undefined) owners.set(hostPort, service.name)
+      else
+        fieldOf(service).warn(
+          `${owner} publishes ${hostPort} already, and a machine has each port once. Choose another port`,
+        )
+    }
+  }
+}
+
+/** Each path becomes a volume of its own, so the volume for `./data` does not contain the one for `./data/db`. */
+function checkNestedPaths(
+  services: readonly ServicePlan[],
+  fieldOf: (service: ServicePlan) => Field,
+): void {
+  const all = new Set(services.flatMap(({ volumePaths }) => volumePaths))
+  for (const service of services) {
+    for (const outer of service.volumePaths) {
+      const inner = [...all].find((each) => each.startsWith(`${outer}/`))
+      if (inner === undefined) continue
+      fieldOf(service).warn(
+        `${outer} and ${inner} become separate volumes, so the first does not contain the second. To share files, mount the same path`,
+      )
+    }
   }
 }
 
@@ -214,6 +255,9 @@ function groupOf(project: string, services: readonly ServicePlan[], root: Field)
       `the project runs beside the projects that use ${first?.name}. Those that use ${name} may be on other machines`,
     )
   }
+  // The name is written into the unit file without quotes.
+  if (first !== undefined && !/^[a-zA-Z0-9][\w.-]*$/.test(first.name))
+    first.field.error(`"${first.name}" is not a name for a network. Is a variable empty?`)
   return first?.name ?? project
 }
 

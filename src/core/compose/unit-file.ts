@@ -98,7 +98,7 @@ function placementSection(
   service: ServicePlan,
   resolved: Resolved,
 ): string[] {
-  const { replicas, labels, machine, dependencies, reservedCpus } = service
+  const { replicas, labels, machine, dependencies, reservedCpus, update } = service
   const conditions = dependencies.map(({ service: name, kind }) => {
     const isGlobal = project.services.find((each) => each.name === name)?.replicas === 'global'
     return `DependsOn=${project.name}-${name}${isGlobal ? '' : '@'}.service:${kind}`
@@ -113,6 +113,9 @@ function placementSection(
     ),
     ...(reservedCpus === undefined ? [] : [`Cpus=${reservedCpus}`]),
     ...new Set(conditions),
+    ...(update === undefined || update.parallelism === 0
+      ? []
+      : [`UpdateParallelism=${update.parallelism}`, `UpdateDelay=${Math.round(update.delayMs)}ms`]),
   ]
 }
 

@@ -2,9 +2,14 @@
  * Variables in Compose files, and the files that define them (`.env`, `env_file`). Source: "Interpolation" and "Env_file
  * format" in the Compose specification.
  */
-import type { Place, Report } from './values.ts'
+import { type Place, Report } from './values.ts'
 
 export type Lookup = (name: string) => string | undefined
+
+/** Each line such as `A=$A$A` doubles a value. No unit file holds a text of this length. */
+const charactersMax = 2 ** 20
+/** The most braces that are open at once. Each default within a default needs a recursive call. */
+const depthMax = 32
 
 /** Replaces `$NAME`, `${NAME}` and `${NAME:-default}` with its relatives. `$$` is a dollar sign. */
 export function interpolate(text: string, lookup: Lookup, at: Place, report: Report): string {
@@ -20,6 +25,10 @@ export function interpolate(text: string, lookup: Lookup, at: Place, report: Rep
       if (rest.startsWith('{')) report.error(at, '"${" is not closed. For a dollar sign, write $$')
       result += '$'
     }
+    if (result.length > charactersMax) {
+      report.error(at, 'the value is too long after its variables are replaced')
+      return ''
+    }
     from = dollar + 1 + (expression?.length ?? (rest.startsWith('$') ? 1 : 0))
   }
   return result + text.slice(from)
@@ -31,6 +40,7 @@ function bracedAt(text: string): string | undefined {
   for (const { 0: brace, index } of text.matchAll(/[{}]/g)) {
     depth += brace === '{' ? 1 : -1
     if (depth === 0) return text.slice(0, index + 1)
+    if (depth > depthMax) break
   }
   return undefined
 }
@@ -58,6 +68,10 @@ function evaluate(expression: string, lookup: Lookup, at: Place, report: Report)
 const assignment =
   /(?:export[ \t]+)?([\w.[\]-]+)[ \t]*(?:[=:][ \t]*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\n]*))|(?=\n|$))/sy
 const escapes: Readonly<Record<string, string>> = {
+  a: '\x07',
+  b: '\b',
+  f: '\f',
+  v: '\v',
   n: '\n',
   r: '\r',
   t: '\t',
@@ -67,17 +81,17 @@ const escapes: Readonly<Record<string, string>> = {
 }
 
 /**
- * Parses a file of variables. A value may use other variables: those of `lookup`, or else earlier ones of the file. A
- * name without a value takes it from `lookup`.
+ * Parses a file of variables. A value may use other variables: those of `lookup`, or else earlier ones. A name
+ * without a value takes it from `lookup`. `variables` has the variables of earlier files, and is the result.
  */
 export function parseVariables(
   written: string,
   lookup: Lookup,
   file: Place,
   report: Report,
+  variables = new Map<string, string>(),
 ): Map<string, string> {
   const text = written.replace(/^\uFEFF/, '').replaceAll('\r\n', '\n')
-  const variables = new Map<string, string>()
   const skipped = /(?:\s+|#[^\n]*)*/y
   for (let from = 0; ; from = assignment.lastIndex) {
     skipped.lastIndex = from
@@ -91,7 +105,7 @@ export function parseVariables(
       return variables
     }
     const expand = (value: string): string =>
-      interpolate(value, (other) => lookup(other) ?? variables.get(other), at, report)
+      expandHidden(name, value, (other) => lookup(other) ?? variables.get(other), at, report)
     const unescaped = doubleQuoted?.replaceAll(
       /\\(.)/gs,
       (all, letter: string) => escapes[letter] ?? all,
@@ -102,4 +116,25 @@ export function parseVariables(
       (expandable === undefined ? lookup(name) : expand(expandable))
     if (value !== undefined) variables.set(name, value)
   }
+}
+
+/** The messages of `interpolate` quote the text after a dollar sign, which here may be a part of a password. */
+function expandHidden(
+  name: string,
+  value: string,
+  lookup: Lookup,
+  at: Place,
+  report: Report,
+): string {
+  const hidden = new Report()
+  const result = interpolate(value, lookup, at, hidden)
+  const advice = 'To keep a dollar sign, put the value between single quotes'
+  if (hidden.errors.length > 0)
+    report.error(at, `the variables in the value of ${name} cannot be replaced. ${advice}`)
+  else if (hidden.warnings.length > 0)
+    report.warn(
+      at,
+      `the value of ${name} uses a variable that is not set, so that part is empty. ${advice}`,
+    )
+  return result
 }

@@ -13,9 +13,11 @@ import { interpolate, type Lookup } from './variables.ts'
 /** A few aliases that refer to each other can stand for billions of values. */
 const valuesMax = 200_000
 const depthMax = 100
+/** A text counts as one more value for each this many characters. */
+const charactersPerValue = 100
 
 interface Context {
-  readonly document: yaml.Document
+  readonly anchored: ReadonlyMap<yaml.Alias, yaml.Node | undefined>
   readonly lineAt: (offset: number) => number
   readonly file: Place
   readonly lookup: Lookup
@@ -43,8 +45,15 @@ export function parseYaml(
     )
     return []
   }
+  const context = {
+    anchored: resolveAliases(documents),
+    lineAt,
+    file,
+    lookup,
+    report,
+    valueCount: 0,
+  }
   return documents.flatMap((document) => {
-    const context = { document, lineAt, file, lookup, report, valueCount: 0 }
     const root = toValue(document.contents, { ...file, line: 1 }, context, 0)
     if (root.kind === 'mapping') return [root]
     if (root.kind === 'list' || root.text !== null)
@@ -53,10 +62,26 @@ export function parseYaml(
   })
 }
 
+/** `Alias.resolve` would search the whole document at each use of an alias. */
+function resolveAliases(documents: readonly yaml.Document[]): Context['anchored'] {
+  const anchors = new Map<string, yaml.Node>()
+  const anchored = new Map<yaml.Alias, yaml.Node | undefined>()
+  for (const document of documents) {
+    yaml.visit(document, {
+      Node: (_key, node) => {
+        if (yaml.isAlias(node)) anchored.set(node, anchors.get(node.source))
+        else if (node.anchor !== undefined) anchors.set(node.anchor, node)
+      },
+    })
+  }
+  return anchored
+}
+
 /** `at` is the place of the value's key, which is where people look for a value of several lines. */
 function toValue(written: unknown, at: Place, context: Context, depth: number): Value {
-  const node = yaml.isAlias(written) ? written.resolve(context.document) : written
-  context.valueCount += 1
+  const node = yaml.isAlias(written) ? context.anchored.get(written) : written
+  context.valueCount +=
+    1 + (yaml.isScalar(node) ? String(node.value).length / charactersPerValue : 0)
   if (context.valueCount > valuesMax || depth > depthMax) {
     context.report.error(context.file, 'the file is too large after its aliases are replaced')
     return { kind: 'scalar', at, text: null }
@@ -72,9 +97,11 @@ function toValue(written: unknown, at: Place, context: Context, depth: number): 
   }
   if (yaml.isMap(node)) return { ...toMapping(node, at, context, depth), ...common }
   if (yaml.isSeq(node)) {
-    const items = node.items.map((item) =>
-      toValue(item, placeOf(item, at, context), context, depth + 1),
-    )
+    const items: Value[] = []
+    for (const item of node.items) {
+      if (context.valueCount > valuesMax) break
+      items.push(toValue(item, placeOf(item, at, context), context, depth + 1))
+    }
     return { kind: 'list', items, ...common }
   }
   return {
@@ -93,7 +120,8 @@ function toMapping(node: yaml.YAMLMap, at: Place, context: Context, depth: numbe
   const own = new Map<string, Value>()
   const inherited: (readonly [string, Value])[] = []
   for (const pair of node.items) {
-    const key = String(yaml.isAlias(pair.key) ? pair.key.resolve(context.document) : pair.key)
+    if (context.valueCount > valuesMax) break
+    const key = String(yaml.isAlias(pair.key) ? context.anchored.get(pair.key) : pair.key)
     const value = toValue(pair.value, placeOf(pair.key, at, context), context, depth + 1)
     if (own.has(key)) context.report.error(value.at, `the key ${key} appears twice`)
     if (key !== '<<') own.set(key, value)
