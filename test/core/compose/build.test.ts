@@ -1,0 +1,49 @@
+import t from 'tap'
+import { compose, lines } from './helpers.ts'
+
+t.test('a build has its context, its arguments and the images that it needs', (t) => {
+  const dockerfile = `# syntax=docker/dockerfile:1
+ARG NODE=20
+FROM --platform=linux/amd64 node:\${NODE} AS Builder
+FROM builder AS tests
+FROM scratch
+COPY --from=builder /a /a
+COPY --from=busybox /bin/sh /sh`
+  const { service } = compose(
+    `services:
+      web: {image: own, build: {context: app, target: tests, args: [NODE=22, FROM_SHELL, UNSET]}}
+      worker: {image: own}`,
+    {
+      files: { 'app/Dockerfile': dockerfile, 'app/.dockerignore': '*.log' },
+      shell: { FROM_SHELL: 'a' },
+    },
+  )
+  t.strictSame(service().image, {
+    service: 'web',
+    context: { kind: 'build', path: '/home/ana/shop/app', dockerfile, ignore: '*.log' },
+    args: { NODE: '22', FROM_SHELL: 'a' },
+    baseImages: ['docker/dockerfile:1', 'node:22', 'busybox:latest'],
+    labels: {},
+    target: 'tests',
+    usesCache: true,
+    pullsAlways: false,
+  })
+  t.strictSame(service('worker').image, service().image, 'another service uses the built image')
+  t.end()
+})
+
+t.test('a build that cannot run is refused', (t) => {
+  for (const [build, message] of [
+    ['~/shop', /^$/],
+    ['lost', /the directory lost does not exist/],
+    ['{dockerfile: Production}', /Production does not exist/],
+    ['"https://example.com/a.git"', /clone the repository/],
+    ['{ssh: [default]}', /build.ssh: this is not supported: build the image elsewhere/],
+  ] as const) {
+    const { errors } = compose(`services: {web: {build: ${build}}}`, {
+      files: { dockerfile: 'FROM a' },
+    })
+    t.match(lines(errors), message, build)
+  }
+  t.end()
+})

@@ -1,0 +1,65 @@
+import t from 'tap'
+import { compose, lines, web } from './helpers.ts'
+
+t.test('restart and restart_policy say what follows an exit', (t) => {
+  for (const [keys, expected] of [
+    ['', { policy: 'no' }],
+    ['restart: no', { policy: 'no' }],
+    ['restart: unless-stopped', { policy: 'always' }],
+    ['restart: "on-failure:3"', { policy: 'on-failure', attemptsMax: 3 }],
+    ['deploy: {restart_policy: {delay: 2s}}', { policy: 'always', delayMs: 2000 }],
+    ['restart: always, deploy: {restart_policy: {condition: none}}', { policy: 'no' }],
+  ] as const)
+    t.strictSame(web(keys).service().restart, expected, keys)
+  t.end()
+})
+
+t.test('depends_on becomes conditions for the start', (t) => {
+  const { unitFile } = compose(`services:
+    web: {image: a, depends_on: {db: {condition: service_healthy}, job: {condition: service_completed_successfully}, agent: null, idle: null}}
+    db: {image: a}
+    job: {image: a}
+    agent: {image: a, deploy: {mode: global}}
+    idle: {image: a, scale: 0}`)
+  t.same(unitFile().match(/(?<=^DependsOn=).*/gm), [
+    'shop-db@.service:healthy',
+    'shop-job@.service:completed',
+    'shop-agent.service:started',
+  ])
+  t.end()
+})
+
+t.test('an optional dependency counts only if its profile is active', (t) => {
+  const text = `services:
+    web: {image: a, depends_on: {db: {condition: service_healthy, required: false}}}
+    db: {image: a, profiles: [db]}`
+  t.same(compose(text).service().dependencies, [])
+  const { service, warnings } = compose(text, { profiles: ['db'] })
+  t.same(service().dependencies, [{ service: 'db', kind: 'healthy' }])
+  t.match(lines(warnings), /waits for it even when it fails/)
+  t.end()
+})
+
+t.test('placement and reservations become rules of the unit', (t) => {
+  const rulesOf = (keys: string): unknown =>
+    /\[X-Fleet\]\n(.*?)\n\n/s.exec(web(`deploy: {${keys}}`).unitFile())?.[1]?.split('\n')
+  t.same(rulesOf('mode: global'), ['Global=true'])
+  t.same(rulesOf('placement: {constraints: [node.labels.disk == ssd]}'), [
+    'Group=shop',
+    'MachineMetadata="disk=ssd"',
+  ])
+  t.same(
+    rulesOf('resources: {limits: {cpus: 4}}'),
+    ['Group=shop', 'Cpus=0'],
+    'a limit reserves nothing',
+  )
+  t.same(rulesOf('resources: {reservations: {cpus: "0.5"}}'), ['Group=shop', 'Cpus=0.5'])
+  t.end()
+})
+
+t.test('only one replica runs if the service publishes a fixed port', (t) => {
+  const [fixed, any] = [web('scale: 3, ports: ["80:80"]'), web('scale: 3, ports: [80]')]
+  t.same([fixed.service().replicas, any.service().replicas], [1, 3])
+  t.match(lines(fixed.warnings), /only 1 of 3 replicas runs/)
+  t.end()
+})

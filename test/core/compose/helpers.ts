@@ -1,0 +1,130 @@
+/** Plans a Compose project from files in memory, and follows a service into its unit and its container. */
+import { utf8 } from '../../../src/base/bytes.ts'
+import type { ContainerSpec } from '../../../src/base/container-spec.ts'
+import type { MachineId } from '../../../src/base/ids.ts'
+import { unitsOfService } from '../../../src/base/projects.ts'
+import {
+  type LoadOptions,
+  loadProject,
+  type LocalComputer,
+} from '../../../src/core/compose/load.ts'
+import { resolvePath } from '../../../src/core/compose/paths.ts'
+import type { PlanOptions, ProjectPlan, ServicePlan } from '../../../src/core/compose/plan.ts'
+import { planProject } from '../../../src/core/compose/project.ts'
+import { placeholders, unitFileOf } from '../../../src/core/compose/unit-file.ts'
+import { type Problem, Report, toPlainData } from '../../../src/core/compose/values.ts'
+import { containerFor } from '../../../src/core/units/container.ts'
+import { parseUnit } from '../../../src/core/units/unit.ts'
+
+export interface Setup extends Partial<PlanOptions> {
+  /** By path, relative to `/home/ana/shop`. A path that ends in `/` is an empty directory. */
+  readonly files?: Readonly<Record<string, string>>
+  readonly shell?: Readonly<Record<string, string>>
+  readonly load?: Partial<LoadOptions>
+  /** `list` throws for this directory. */
+  readonly unreadable?: string
+}
+
+const directory = '/home/ana/shop'
+
+function computerOf({ files = {}, shell = {}, unreadable }: Setup): LocalComputer {
+  const texts = new Map(
+    Object.entries(files).map(([path, text]) => [
+      `${resolvePath(directory, path)}${path.endsWith('/') ? '/' : ''}`,
+      text,
+    ]),
+  )
+  const below = (path: string): string[] =>
+    [...texts.keys()].flatMap((each) =>
+      each.startsWith(`${path}/`) ? each.slice(path.length + 1) : [],
+    )
+  return {
+    variables: shell,
+    workingDirectory: directory,
+    homeDirectory: '/home/ana',
+    read: (path) => (texts.has(path) ? utf8(texts.get(path) ?? '') : undefined),
+    kindOf: (path) => (texts.has(path) ? 'file' : below(path).length > 0 ? 'directory' : undefined),
+    list: (path) => {
+      if (unreadable !== undefined && path === resolvePath(directory, unreadable))
+        throw new Error('EACCES')
+      return [...new Set(below(path).map((rest) => rest.replace(/\/.*/, '')))].filter(Boolean)
+    },
+  }
+}
+
+export interface Outcome {
+  /** Each as `file:line: reason`. */
+  readonly errors: readonly string[]
+  readonly warnings: readonly string[]
+  /** The services after all merges, as plain data. */
+  readonly merged: Readonly<Record<string, Readonly<Record<string, unknown>>>>
+  readonly plan: ProjectPlan
+  readonly service: (name?: string) => ServicePlan
+  /** The values of this flag of `docker run`. */
+  readonly flags: (flag: string, name?: string) => readonly (string | undefined)[]
+  readonly unitFile: (name?: string) => string
+  readonly container: (name?: string) => ContainerSpec
+}
+
+const textOf = ({ file, line, reason }: Problem): string => `${file}:${line}: ${reason}`
+
+/** `text` is the file `compose.yaml`. The methods of the result are about the service `web` by default. */
+export function compose(text: string, setup: Setup = {}): Outcome {
+  const report = new Report()
+  const computer = computerOf({ ...setup, files: { 'compose.yaml': text, ...setup.files } })
+  const loaded = loadProject({ files: [], envFiles: [], ...setup.load }, computer, report)
+  if (loaded === undefined) throw new Error('there is no Compose file')
+  const options = {
+    profiles: [],
+    services: [],
+    volumePaths: [],
+    existingVolumes: new Set<string>(),
+    ...setup,
+  }
+  const plan =
+    report.errors.length > 0
+      ? { name: loaded.name, group: '', services: [] }
+      : planProject(loaded, options, report)
+  const errors = report.errors.map(textOf)
+  const service = (name = 'web'): ServicePlan => {
+    const found = plan.services.find((each) => each.name === name)
+    if (found === undefined || errors.length > 0)
+      throw new Error(`${name} is not planned: ${errors.join('\n')}`)
+    return found
+  }
+  const unitFile = (name?: string): string => unitFileOf(plan, service(name), placeholders)
+  return {
+    errors,
+    warnings: report.warnings.map(textOf),
+    merged: (toPlainData(loaded.root) as { services: Outcome['merged'] }).services,
+    plan,
+    service,
+    flags: (flag, name) =>
+      service(name)
+        .flags.filter((each) => each.name === flag)
+        .map(({ value }) => value),
+    unitFile,
+    container: (name) =>
+      containerOf(unitsOfService(plan.name, service(name))[0] ?? '', unitFile(name)),
+  }
+}
+
+/** A project whose only service is `web`. `keys` are its keys besides `image`, in YAML's flow style. */
+export const web = (keys: string, setup?: Setup, topLevel = ''): Outcome =>
+  compose(`services: {web: {image: nginx, ${keys}}}\n${topLevel}`, setup)
+
+function containerOf(unit: string, file: string): ContainerSpec {
+  const parsed = parseUnit(unit, file, { isNew: true })
+  const facts = {
+    machineId: 'a'.repeat(32) as MachineId,
+    hostname: 'n1',
+    address: '10.0.0.1',
+    files: new Map(),
+  }
+  const result = parsed.ok ? containerFor(parsed.spec, facts) : parsed
+  if ('container' in result) return result.container
+  throw new Error(JSON.stringify(result))
+}
+
+/** All messages in one text, for a regular expression. */
+export const lines = (messages: readonly string[]): string => messages.join('\n')

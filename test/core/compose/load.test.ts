@@ -1,0 +1,108 @@
+import t from 'tap'
+import { compose, lines, web } from './helpers.ts'
+
+t.test('the files see the name of the project, wherever it comes from', (t) => {
+  const shell = { COMPOSE_PROJECT_NAME: 'shell' }
+  for (const [topLevel, setup, name] of [
+    ['', {}, 'shop'],
+    ['name: "${UNSET:-}"', {}, 'shop'],
+    ['name: My.Store', {}, 'mystore'],
+    ['name: a', { files: { 'compose.override.yml': 'name: b' } }, 'b'],
+    ['name: a', { files: { '.env': 'COMPOSE_PROJECT_NAME=file' } }, 'file'],
+    ['name: a', { files: { '.env': 'COMPOSE_PROJECT_NAME=file' }, shell }, 'shell'],
+    ['name: a', { shell, load: { projectName: 'flag' } }, 'flag'],
+  ] as const) {
+    const { plan, flags } = web('hostname: $COMPOSE_PROJECT_NAME', setup, topLevel)
+    t.same([plan.name, ...flags('hostname')], [name, name])
+  }
+  t.match(lines(web('', { load: { projectName: 'A b' } }).errors), /not a name for a project/)
+  t.end()
+})
+
+t.test('variables come from the shell, and then from .env or --env-file', (t) => {
+  const setup = {
+    files: { '.env': 'A=file\nB=file', one: 'B=one\nC=one', two: 'C=$C-two' },
+    shell: { A: 'shell' },
+  }
+  const userWith = (envFiles: string[]): unknown =>
+    web('user: "$A $B ${C:-}"', { ...setup, load: { envFiles } }).flags('user')
+  t.same(userWith([]), ['shell file '])
+  t.same(userWith(['one', 'two']), ['shell one one-two'])
+  t.same(web('', { load: { envFiles: ['lost'] } }).errors, ['lost:0: the file does not exist'])
+  t.end()
+})
+
+t.test('COMPOSE_FILE in .env chooses the files, unless --file does', (t) => {
+  const files = {
+    '.env': 'COMPOSE_FILE=compose.yaml:production.yaml',
+    'production.yaml': 'services: {web: {user: production}}',
+    'compose.override.yaml': 'services: {web: {user: development}}',
+  }
+  t.same(web('', { files }).flags('user'), ['production'])
+  t.same(web('', { files, load: { files: ['compose.yaml'] } }).flags('user'), [])
+  t.end()
+})
+
+t.test(
+  'an included file has its own directory and .env, and the including file overrides it',
+  (t) => {
+    const { service, flags, plan } = compose(
+      'include: [db/compose.yaml]\nservices: {db: {user: outer}}',
+      {
+        files: {
+          'db/compose.yaml':
+            'name: other\nservices: {db: {image: "postgres:$TAG", user: inner, volumes: ["./init:/init:ro"]}}',
+          'db/.env': 'TAG=17',
+          'db/init/a.sql': '',
+        },
+      },
+    )
+    t.equal(plan.name, 'shop')
+    t.match(service('db'), { image: 'postgres:17', blobMounts: [{ label: './db/init' }] })
+    t.same(flags('user', 'db'), ['outer'])
+    t.end()
+  },
+)
+
+t.test('a service extends a chain of services in another file', (t) => {
+  const { container, service } = compose(
+    'services: {web: {extends: {file: lib/base.yaml, service: app}, command: [c], environment: [B=own], user: !reset null}}',
+    {
+      files: {
+        'lib/base.yaml': `services:
+          root: {image: nginx, user: root, command: [a], volumes: ["./conf:/conf:ro"]}
+          app: {extends: root, environment: {A: a, B: b}}`,
+        'lib/conf': '',
+      },
+    },
+  )
+  const { Cmd, Env, User } = container()
+  t.same([Cmd, Env, User], [['c'], ['A=a', 'B=own'], undefined])
+  t.equal(service().blobMounts[0]?.label, './lib/conf')
+  t.end()
+})
+
+t.test('cycles and missing parts of include and extends are refused', (t) => {
+  for (const [text, message] of [
+    [
+      'include: [compose.yaml, compose.yaml]',
+      /^compose.yaml:0: the file includes or extends itself$/,
+    ],
+    ['include: [lost.yaml]', /^lost.yaml:0: the file does not exist$/],
+    ['services: {a: {extends: b}, b: {extends: a}}', /extends itself/],
+    ['services: {a: {extends: {file: compose.yaml, service: a}}}', /^[^\n]*extends itself$/],
+    ['services: {a: {extends: b}}', /^compose.yaml:1: extends: this file has no service b$/],
+  ] as const)
+    t.match(lines(compose(text).errors), message, text)
+  t.end()
+})
+
+t.test('files that each include the next one twice are refused', (t) => {
+  const chain = Array.from(
+    { length: 30 },
+    (_, at) => [`f${at}`, `include: [f${at + 1}, f${at + 1}]`] as const,
+  )
+  const files = { ...Object.fromEntries(chain), f30: '' }
+  t.match(lines(compose('include: [f0]', { files }).errors), /more than 2000 times/)
+  t.end()
+})

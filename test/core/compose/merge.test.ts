@@ -1,0 +1,73 @@
+import t from 'tap'
+import { compose, web } from './helpers.ts'
+
+t.test('an override file changes a service as in Docker Compose', (t) => {
+  for (const [base, override, expected] of [
+    ['user: a', 'user: b', { user: 'b' }],
+    ['user: a', 'user: null', { user: 'a' }],
+    ['command: [a, b]', 'command: [c]', { command: ['c'] }],
+    ['command: [a, b]', 'command: null', { command: null }],
+    [
+      'healthcheck: {test: [CMD, a], retries: 2}',
+      'healthcheck: {test: [CMD, b]}',
+      { healthcheck: { test: ['CMD', 'b'], retries: 2 } },
+    ],
+    [
+      'environment: [A=a, B=b, C=c]',
+      'environment: {B: x, C: null}',
+      { environment: { A: 'a', B: 'x', C: null } },
+    ],
+    ['dns: 1.1.1.1', 'dns: [8.8.8.8, 1.1.1.1]', { dns: ['1.1.1.1', '8.8.8.8'] }],
+    ['ports: ["80:80"]', 'ports: !override ["81:80"]', { ports: ['81:80'] }],
+    ['ports: ["80:80"]', 'ports: !reset []', {}],
+    ['environment: {A: a, B: b}', 'environment: {A: !reset null}', { environment: { B: 'b' } }],
+    ['user: !reset a', 'labels: {a: !reset b}', { labels: {} }],
+    [
+      'logging: {driver: syslog, options: {tag: a}}',
+      'logging: {driver: local}',
+      { logging: { driver: 'local' } },
+    ],
+    [
+      'logging: {options: {tag: a}}',
+      'logging: {driver: local}',
+      { logging: { driver: 'local', options: { tag: 'a' } } },
+    ],
+  ] as const) {
+    const files = { 'compose.override.yaml': `services: {web: {${override}}}` }
+    t.strictSame(
+      web(base, { files }).merged['web'],
+      { image: 'nginx', ...expected },
+      `${base}, then ${override}`,
+    )
+  }
+  t.end()
+})
+
+t.test('a service with the name "test" is merged like any other', (t) => {
+  const files = { 'compose.override.yaml': 'services: {test: {user: b}}' }
+  t.same(compose('services: {test: {image: a}}', { files }).merged, {
+    test: { image: 'a', user: 'b' },
+  })
+  t.end()
+})
+
+t.test(
+  'a later mount, device, secret or port replaces an earlier one with the same target',
+  (t) => {
+    const override = `services: {web: {volumes: ["/dev/b:/x/"], devices: ["/dev/b:/dev/x:r"],
+    secrets: [{source: b, target: /run/secrets/a}], ports: [{target: 80, published: 80}]}}`
+    const { flags, service } = web(
+      'volumes: ["/dev/a:/x"], devices: ["/dev/a:/dev/x"], secrets: [a], ports: ["80:80"]',
+      { files: { 'compose.override.yaml': override }, shell: { A: 'a' } },
+      'secrets: {a: {environment: A}, b: {environment: A}}',
+    )
+    t.same(flags('volume'), ['/dev/b:/x/'])
+    t.same(flags('device'), ['/dev/b:/dev/x:r'])
+    t.same(flags('publish'), ['80:80'])
+    t.same(
+      service().secrets.map(({ name }) => name),
+      ['b'],
+    )
+    t.end()
+  },
+)

@@ -1,0 +1,152 @@
+import t from 'tap'
+import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { compose, lines, type Outcome, type Setup, web } from './helpers.ts'
+
+const mount = (text: string, setup?: Setup): Outcome => web(`volumes: [${text}]`, setup)
+/** Clusters keep data under this name, so no release may change it. */
+const dataVolume = 'shop_data-40d0a5'
+
+t.test('a relative path without files becomes a volume, with the same name in each form', (t) => {
+  for (const [text, files] of [
+    ['"./data:/d"', {}],
+    ['"./data/:/d"', { 'data/': '' }],
+    ['"${PWD}/data:/d"', { 'data/.gitkeep': '' }],
+    ['"../shop/data:/d"', { 'data/db/.gitkeep': '', 'data/logs/': '' }],
+    ['{type: bind, source: data, target: /d}', {}],
+  ] as const) {
+    const { flags, warnings } = mount(text, { files })
+    t.same([flags('volume'), warnings], [[`${dataVolume}:/d`], []], text)
+  }
+  t.equal(
+    new Set(
+      mount('"./a/b:/x", "./a-b:/x2"')
+        .flags('volume')
+        .map((each) => each?.split(':')[0]),
+    ).size,
+    2,
+  )
+  t.end()
+})
+
+t.test('a relative path with files is uploaded, with a warning if it is writable', (t) => {
+  const files = { 'data/deep/a.conf': '' }
+  const readOnly = mount('"./data:/d:ro"', { files })
+  t.match(readOnly.service().blobMounts, [
+    { source: { path: '/home/ana/shop/data' }, target: '/d', isReadOnly: true },
+  ])
+  t.same([readOnly.flags('volume'), readOnly.warnings], [[], []])
+  t.match(
+    lines(mount('"./data:/d"', { files }).warnings),
+    /What the container writes there is not kept/,
+  )
+  t.end()
+})
+
+t.test('a path that has become a volume stays one when files appear in it', (t) => {
+  const setup = { files: { 'data/a': '' }, existingVolumes: new Set([dataVolume]) }
+  const { flags, warnings } = mount('"./data:/d"', setup)
+  t.same(flags('volume'), [`${dataVolume}:/d`])
+  t.match(lines(warnings), /is not uploaded, because it is the volume/)
+  t.end()
+})
+
+t.test('--volume makes a volume of a directory that the user cannot read', (t) => {
+  const setup = { files: { 'data/a': '' }, unreadable: 'data' }
+  t.same(mount('"./data:/d"', { ...setup, volumePaths: ['data'] }).flags('volume'), [
+    `${dataVolume}:/d`,
+  ])
+  t.equal(
+    mount('"./data:/d"', setup).service().blobMounts.length,
+    1,
+    'without it, the upload fails later',
+  )
+  t.end()
+})
+
+t.test('an anonymous volume gets a name for each replica, so that it survives an update', (t) => {
+  for (const text of ['/data', '/data/', '{type: volume, target: /data}'])
+    t.match(mount(text).container().HostConfig?.Binds, [/^shop_web-1_data-9112fb:/], text)
+  t.end()
+})
+
+t.test('a declared volume has the name that Docker Compose gives it', (t) => {
+  const declared = (keys: string): Outcome =>
+    web('volumes: ["db:/d:ro"]', {}, `volumes: {db: ${keys}}`)
+  t.same(declared('null').flags('volume'), ['shop_db:/d:ro'])
+  t.same(declared('{name: other}').flags('volume'), ['other:/d:ro'])
+  t.same(declared('{external: true}').flags('volume'), ['db:/d:ro'])
+  t.match(
+    lines(declared('{external: true}').warnings),
+    /does not know the volume db, so it starts empty/,
+  )
+  t.same(declared('{driver_opts: {type: none, o: bind, device: ./data}}').flags('volume'), [
+    `${dataVolume}:/d:ro`,
+  ])
+  t.has(
+    declared('{driver_opts: {type: nfs, o: "addr=nas,rw", device: ":/x"}}').container().HostConfig
+      ?.Mounts,
+    [
+      {
+        Source: 'shop_db',
+        ReadOnly: true,
+        VolumeOptions: { DriverConfig: { Options: { o: 'addr=nas,rw' } } },
+      },
+    ],
+  )
+  t.end()
+})
+
+t.test('a mount that differs from what its author had gets a warning', (t) => {
+  for (const [text, message] of [
+    ['"/srv/data:/d"', /is a path of the machine/],
+    ['"/etc/letsencrypt:/d"', /is a path of the machine/],
+    ['"/var/run/docker.sock:/s", "/etc/localtime:/l", "/etc/passwd:/p:ro"', /^$/],
+    ['"./app.conf:/c"', /app.conf does not exist/],
+    ['"./docs:/d:ro"', /docs has no files except placeholders/],
+    ['"./data:/d:readonly"', /"readonly" is not an option.*write ro/],
+    ['"./data:/d", "./data/db:/e"', /data and .\/data\/db become separate volumes/],
+  ] as const)
+    t.match(lines(mount(text, { files: { 'docs/README.md': '' } }).warnings), message, text)
+  t.end()
+})
+
+t.test('a mount with a missing part is refused', (t) => {
+  for (const [text, message] of [
+    ['"${DIR:-}:/d"', /Is a variable empty/],
+    ['{type: bind, source: "${DIR:-}", target: /d}', /Is a variable empty/],
+    ['{type: bind, source: /a, target: "/d:ro"}', /cannot contain a colon/],
+    ['{source: /a, target: /d}', /"type" is missing/],
+    ['"db:/d"', /db is not declared/],
+  ] as const)
+    t.match(lines(mount(text).errors), message, text)
+  t.end()
+})
+
+t.test('volumes_from mounts the same volumes, even in a cycle', (t) => {
+  const { container } = compose(`services:
+    db: {image: a, volumes: [/data], volumes_from: [db, db, db, db, web]}
+    web: {image: a, volumes_from: ["db:ro"]}`)
+  t.same(
+    container().HostConfig?.Binds,
+    container('db').HostConfig?.Binds?.map((bind) => `${bind}:ro`),
+  )
+  t.end()
+})
+
+t.test('a config is uploaded, and a secret is stored outside the unit file', (t) => {
+  const { service, unitFile, flags } = web(
+    'configs: [{source: motd, target: /etc/motd, mode: 0440, uid: "7"}], secrets: [pin, {source: token, target: t}, key]',
+    { files: { 'pin.txt': 'hunter2' }, shell: { TOKEN: 'hunter3' } },
+    'configs: {motd: {content: hello}}\nsecrets: {pin: {file: pin.txt}, token: {environment: TOKEN}, key: {external: true}}',
+  )
+  t.has(service().blobMounts, [
+    { source: { text: 'hello', access: { mode: 0o440, uid: 7 } }, target: '/etc/motd' },
+  ])
+  t.same(
+    service().secrets.map(({ value, options }) => `${fromUtf8(value)} ${options.split(',')[0]}`),
+    ['hunter2 target=/run/secrets/pin', 'hunter3 target=/run/secrets/t'],
+  )
+  t.same(flags('secret'), ['key,target=/run/secrets/key,uid=0,gid=0,mode=0444'])
+  t.notMatch(unitFile(), /hunter/)
+  t.end()
+})

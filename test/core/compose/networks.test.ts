@@ -1,0 +1,74 @@
+import t from 'tap'
+import { compose, lines, web } from './helpers.ts'
+
+t.test(
+  'a service has its name, its container name and its links on the network of the project',
+  (t) => {
+    const { container, unitFile } = compose(`services:
+    web: {image: a, links: ["db:sql"]}
+    db: {image: a, container_name: one-db}`)
+    t.same(container('db').NetworkingConfig, {
+      EndpointsConfig: { shop_default: { Aliases: ['db', 'one-db', 'sql'] } },
+    })
+    t.match(unitFile(), /^ExecStartPre=\/usr\/bin\/docker network create shop_default$/m)
+    t.end()
+  },
+)
+
+t.test('a service joins its networks in the order of their priority', (t) => {
+  const { container, service } = web(
+    'networks: {front: null, back: {priority: 5, ipv4_address: 10.1.0.2}}',
+    {},
+    'networks: {front: {driver: overlay}, back: {internal: true, ipam: {config: [{subnet: 10.1.0.0/24}]}}}',
+  )
+  t.same(
+    service().networks.map(({ words }) => words.join(' ')),
+    ['--internal --subnet=10.1.0.0/24 shop_back', 'shop_front'],
+  )
+  t.has(container().NetworkingConfig, {
+    EndpointsConfig: { shop_back: { IPAMConfig: { IPv4Address: '10.1.0.2' } } },
+  })
+  t.end()
+})
+
+t.test('projects that share a network are one group', (t) => {
+  t.equal(web('networks: [edge]', {}, 'networks: {edge: {external: true}}').plan.group, 'edge')
+  t.equal(web('networks: [edge]', {}, 'networks: {edge: null}').plan.group, 'shop')
+  t.end()
+})
+
+t.test('a service in the network namespace of another one restarts with it', (t) => {
+  const { container, unitFile } = compose(
+    'services: {web: {image: a, network_mode: "service:vpn"}, vpn: {image: a}}',
+  )
+  t.equal(container().HostConfig?.NetworkMode, 'container:shop-vpn-1')
+  t.match(unitFile(), /^BindsTo=shop-vpn@1.service$/m)
+  t.end()
+})
+
+t.test('each form of a port is published', (t) => {
+  for (const [text, shown] of [
+    ['80', 'any->80/tcp'],
+    ['"53:53/udp"', '53->53/udp'],
+    ['"10.0.0.1:8000-8001:80-81"', '10.0.0.1:8000-8001->80-81/tcp'],
+    ['{target: 80}', 'any->80/tcp'],
+    ['{target: 80, published: "81", host_ip: "::", mode: host}', ':::81->80/tcp'],
+  ] as const)
+    t.same(web(`ports: [${text}]`).service().ports, [shown], text)
+  t.end()
+})
+
+t.test('a port or a link that cannot work as written gets a warning', (t) => {
+  for (const [keys, message] of [
+    ['ports: ["127.0.0.1:81:80"]', /is the machine that runs the service/],
+    ['network_mode: host, ports: ["81:80"]', /ports: this has no effect/],
+    ['network_mode: bridge, links: [db]', /gives no name/],
+    ['ports: ["5432:80"]', /web publishes 5432\/tcp already/],
+  ] as const) {
+    const { warnings } = compose(
+      `services: {web: {image: a, ${keys}}, db: {image: a, ports: ["5432:5432"]}}`,
+    )
+    t.match(lines(warnings), message, keys)
+  }
+  t.end()
+})

@@ -1,0 +1,112 @@
+import t from 'tap'
+import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { parseEnvironmentFile } from '../../../src/core/units/environment.ts'
+import { lines, type Outcome, web } from './helpers.ts'
+
+const withCommand = (text: string): Outcome => web('command: "$TEXT"', { shell: { TEXT: text } })
+
+t.test('a command is split into words as in Docker Compose', (t) => {
+  for (const [text, words] of [
+    [` a  'b c'"d e" "" # f\n`, ['a', 'b cd e', '', '#', 'f']],
+    [String.raw`a\ b "\"c\"" '\n'`, ['a b', '"c"', '\\n']],
+    [String.raw`printf "a\nb" c\td`, ['printf', 'a\nb', 'c\td']],
+    ['echo $(a; b) `c d` e\u00A0f', ['echo', '$(a; b)', '`c d`', 'e\u00A0f']],
+    [`sh -c 'a && b > $C'`, ['sh', '-c', 'a && b > $C']],
+  ] as const) {
+    const { container, warnings } = withCommand(text)
+    t.same([container().Cmd, warnings], [words, []], text)
+  }
+  t.match(lines(withCommand('echo "a').errors), /command: a quote is not closed/)
+  t.end()
+})
+
+t.test('a command ends at an operator of the shell, with a warning', (t) => {
+  for (const text of ['a b && c', 'a b; c', 'a b|c', 'a b 2>/dev/null']) {
+    const { container, warnings } = withCommand(text)
+    t.same(container().Cmd, ['a', 'b'], text)
+    t.match(lines(warnings), /no shell reads this command.*sh -c/)
+  }
+  t.end()
+})
+
+t.test('the words of the entry point come before those of the command', (t) => {
+  const { Entrypoint, Cmd } = web('entrypoint: sh -c, command: ["a b"]').container()
+  t.same([Entrypoint, Cmd], [['sh'], ['-c', 'a b']])
+  t.same(web('entrypoint: [], command: a').warnings, [])
+  t.match(lines(web('entrypoint: []').warnings), /also removes the command of the image/)
+  t.end()
+})
+
+t.test('a variable without a value comes from the shell, or stays unset', (t) => {
+  t.same(web('environment: [A, B, C=]', { shell: { A: 'shell' } }).container().Env, [
+    'A=shell',
+    'C=',
+  ])
+  t.end()
+})
+
+t.test('the values of env_file become a secret, and are not in the unit file', (t) => {
+  const files = {
+    'a.env': `PASSWORD='hunter2 "$\`\\ \n#'\nHOST=a\nMODE=file`,
+    '../b.env': 'URL=$HOST/$MODE/$LEVEL\nHOST=b',
+    'raw.env': 'RAW="$A"',
+  }
+  const { service, unitFile, container, warnings } = web(
+    'env_file: [a.env, ~/b.env, {path: raw.env, format: raw}, {path: lost, required: false}], environment: {MODE: own, LEVEL: 3}',
+    { files },
+  )
+  const stored = service().secrets.flatMap(({ value }) => parseEnvironmentFile(fromUtf8(value)))
+  t.strictSame(Object.fromEntries(stored), {
+    PASSWORD: 'hunter2 "$`\\ \n#',
+    HOST: 'b',
+    URL: 'a/own/3',
+    RAW: '"$A"',
+  })
+  t.same([container().Env, warnings], [['MODE=own', 'LEVEL=3'], []])
+  t.notMatch(unitFile(), /hunter2/)
+  t.end()
+})
+
+t.test('a variable of env_file that cannot be a secret gets a warning', (t) => {
+  const { container, warnings } = web('env_file: a.env', {
+    files: { 'a.env': 'db.password=hunter2' },
+  })
+  t.same(container().Env, ['db.password=hunter2'])
+  t.match(lines(warnings), /the value of db.password is visible in the unit file/)
+  t.end()
+})
+
+t.test('a health check keeps its form', (t) => {
+  for (const [keys, expected] of [
+    [
+      'test: "a || b", interval: 1m30s, retries: 2',
+      { Test: ['CMD-SHELL', 'a || b'], Interval: 90e9, Retries: 2 },
+    ],
+    ['test: [CMD, a, "b c"], start_period: 1s', { Test: ['CMD', 'a', 'b c'], StartPeriod: 1e9 }],
+    ['timeout: 2s', { Timeout: 2e9 }],
+    ['test: [NONE], interval: 1s', { Test: ['NONE'] }],
+    ['test: a, disable: true', { Test: ['NONE'] }],
+  ] as const)
+    t.strictSame(web(`healthcheck: {${keys}}`).container().Healthcheck, expected, keys)
+  t.end()
+})
+
+t.test('simple keys become settings of the container', (t) => {
+  const { container } = web(
+    'user: "1:2", read_only: true, privileged: "false", mem_limit: 64m, cap_drop: [ALL], tmpfs: /t, ulimits: {nofile: {soft: 1, hard: 2}}, sysctls: [net.a=1], hostname: ""',
+  )
+  t.has(container(), {
+    User: '1:2',
+    Hostname: undefined,
+    HostConfig: {
+      ReadonlyRootfs: true,
+      Privileged: undefined,
+      Memory: 64 * 2 ** 20,
+      CapDrop: ['ALL'],
+      Tmpfs: { '/t': '' },
+      Ulimits: [{ Name: 'nofile', Soft: 1, Hard: 2 }],
+      Sysctls: { 'net.a': '1' },
+    },
+  })
+  t.end()
+})

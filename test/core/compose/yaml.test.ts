@@ -1,0 +1,71 @@
+import t from 'tap'
+import { toYaml } from '../../../src/core/compose/yaml.ts'
+import { compose, lines, web } from './helpers.ts'
+
+t.test('plain values mean what they mean to Docker Compose', (t) => {
+  const { Env } = web(
+    'environment: {A: 1.10, B: 0123, C: 0x1F, D: True, E: no, F: "0123", G: 12345678901234567890, H: 22:22}',
+  ).container()
+  t.same(Env, [
+    'A=1.1',
+    'B=83',
+    'C=31',
+    'D=true',
+    'E=no',
+    'F=0123',
+    'G=12345678901234567890',
+    'H=22:22',
+  ])
+  t.end()
+})
+
+t.test('with <<, own keys come first, and then the earlier anchor', (t) => {
+  const { merged } = compose(`
+x-a: &a {image: a, user: a}
+x-b: &b {image: b, user: b, hostname: b}
+services:
+  web: {user: own, <<: [*a, *b]}
+  other: &a {image: redefined}
+  last: *a`)
+  t.same(merged['web'], { image: 'a', user: 'own', hostname: 'b' })
+  t.same(merged['last'], { image: 'redefined' })
+  t.end()
+})
+
+t.test('a fault in the YAML is reported with its line', (t) => {
+  for (const [text, message] of [
+    ['services:\n  web:\n\timage: a', /^compose.yaml:3: this is not valid YAML/],
+    [
+      'services:\n  web: {image: a}\n  web: {image: b}',
+      /^compose.yaml:3: the key web appears twice/,
+    ],
+    [
+      'services:\n  web: *later\nx-a: &later {}',
+      /^compose.yaml:2: the anchor &later is not defined/,
+    ],
+    ['- web', /^compose.yaml:1: expected keys/],
+  ] as const)
+    t.match(lines(compose(text).errors), message)
+  t.end()
+})
+
+t.test('aliases cannot make a small file huge', (t) => {
+  const levels = (count: number): string =>
+    Array.from(
+      { length: count },
+      (_, at) => `x-${at + 1}: &a${at + 1} [${`*a${at},`.repeat(10)}]\n`,
+    ).join('')
+  for (const [name, text] of Object.entries({
+    'many values': `x-0: &a0 a\n${levels(12)}`,
+    'a long text': `x-0: &a0 ${'a'.repeat(50_000)}\n${levels(4)}`,
+    'an alias within its anchor': 'x-0: &a [*a, *a]',
+  }))
+    t.match(lines(compose(text).errors), /too large after its aliases/, name)
+  t.end()
+})
+
+t.test('a printed file has the same values when it is read again', (t) => {
+  const services = { web: { image: 'nginx', environment: { A: '$B', C: '0123', D: 'null' } } }
+  t.strictSame(compose(toYaml({ services })).merged, services)
+  t.end()
+})
