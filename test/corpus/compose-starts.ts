@@ -149,11 +149,14 @@ class StubRun {
         // Several services may have the same alias, but only one of them answers on this port.
         const own = aliases.filter((alias) => isUniqueAlias(this.#reference, alias))
         return [other, service.container_name ?? other, ...own].map((each) => ({
-          command: `echo "${each}=$(/bin/timeout 2 /bin/nc ${each} ${port} 2>/dev/null)"`,
+          command: `echo "${each}=$(/bin/timeout 5 /bin/nc ${each} ${port} 2>/dev/null)" &`,
           expected: `${each}=${shared.length > 0 ? other : ''}`,
         }))
       })
-      const lines = await this.#inside(name, cases.map(({ command }) => command).join('\n'))
+      const lines = await this.#inside(
+        name,
+        `${cases.map(({ command }) => command).join(' ')} wait`,
+      )
       const wrong = cases.find(({ expected }) => !lines.split('\n').includes(expected))
       if (wrong !== undefined) throw new Error(`${name} does not see ${wrong.expected}`)
       this.#counts.names += new Set(cases.map(({ expected }) => expected)).size
@@ -215,7 +218,7 @@ function stubsOf(reference: Reference, corpus: string): string {
     const machinePaths = (service.volumes ?? []).flatMap(({ type, source = '', target }) =>
       type === 'bind' && !source.startsWith(corpus) ? `/run/paths${source}:${target}` : [],
     )
-    const check = '{test: [CMD, /bin/true], interval: 2s}'
+    const check = '{test: [CMD, /bin/true], interval: 4s}'
     const lines = [
       ...[`image: ${busyboxImage}`, 'pull_policy: never', 'stop_grace_period: 0s'],
       ...['build', 'command', 'group_add'].map((key) => `${key}: !reset null`),

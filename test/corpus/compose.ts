@@ -121,7 +121,9 @@ function outcomeOf(
     file,
     errors,
     isConfined: report.warnings.some(({ reason }) =>
-      /replicas run on the same|do not connect machines|update_config/.test(reason),
+      /replicas run on the same|do not connect machines|update_config\.order|update a global/.test(
+        reason,
+      ),
     ),
     differences: isComparable
       ? plan.services.flatMap((each) => differencesOf(plan, each, reference.services[each.name]))
@@ -169,7 +171,7 @@ export function composeReport(outcomes: readonly Outcome[], isListed: boolean): 
       .toReversed(),
     `${outcomes.length} files, from ${repositories.length} repositories`,
     `${share(({ errors }) => errors.length === 0)}  are accepted`,
-    `${share(({ errors, isConfined }) => errors.length === 0 && !isConfined)}  are accepted, and ask for neither several machines nor rolling updates`,
+    `${share(({ errors, isConfined }) => errors.length === 0 && !isConfined)}  are accepted, and ask for neither several machines nor start-first`,
     `${share(({ differences }) => differences.length > 0)}  differ from Docker Compose`,
     '',
   ].join('\n')
