@@ -91,6 +91,12 @@ volumes: {log: }`,
     'x\n',
     'the migration has run once',
   )
+  const job = `sh -c 'wget -qO- http://store:9000/; echo $WORD; cat /log/migrations; exit 3'`
+  t.match(await shop.shell(`jangada compose run --rm -e WORD=once web ${job}`), {
+    code: 3,
+    stdout: /^x\nx\nonce\nx\n$/,
+  })
+  t.notMatch(await jangada('unit-files'), 'web-run', 'the one-off container is removed')
   await shop.run('jangada compose down')
   t.match(await jangada('volumes'), /shop_log/, 'the volumes stay')
 })
@@ -180,6 +186,39 @@ await t.test('a service shares the network of another, and restarts with it', as
   await until(rack.clock, wait('the unused network is removed'), async () =>
     (await rack.sh(host, ['docker', 'network', 'ls'])).includes('vpn_default') ? undefined : true,
   )
+})
+
+await t.test('replicas are updated one by one, and a failed update is rolled back', async (t) => {
+  const api = project('api')
+  await api.write(
+    'compose.yaml',
+    `services:
+  api: {${image}, command: "sh -c 'echo $$V >/tmp/index.html; test $$V != bad && exec httpd -fp 80 -h /tmp'",
+    environment: [V], healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1/"], interval: 500ms, retries: 60},
+    deploy: {replicas: 3, update_config: {monitor: 1s, failure_action: rollback}}}`,
+  )
+  await api.run('V=1 jangada compose up')
+  await api.run('V=2 jangada compose up')
+  const [host, containers] = [await api.host(), await api.containers()]
+  const ids = containers.map(({ containerId = '' }) => containerId)
+  const starts = await rack.sh(host, ['docker', 'inspect', '-f', '{{.State.StartedAt}}', ...ids])
+  const [first = 0, second = 0, third = 0] = starts
+    .split('\n', 3)
+    .map(Date.parse)
+    .toSorted((a, b) => a - b)
+  t.ok(
+    second - first >= 1000 && third - second >= 1000,
+    'each has run before the next was replaced',
+  )
+
+  t.match(await api.shell('V=bad jangada compose up'), {
+    code: 1,
+    stderr: /has failed[^]*Going back from revision 3 to the services of revision 2/,
+  })
+  const kept = (await api.containers()).filter(({ containerId = '' }) => ids.includes(containerId))
+  t.equal(kept.length, 2, 'the other replicas have not restarted')
+  t.equal(await api.run('jangada compose exec api cat /tmp/index.html'), '2\n')
+  await api.run('jangada compose down')
 })
 
 await t.test('"up" says what has failed', async (t) => {

@@ -23,6 +23,8 @@ export interface ServicePlan {
   image: string | BuildPlan
   readonly flags: Flag[]
   command: readonly string[]
+  /** The number of words at the start of `command` that come from `entrypoint`. */
+  entrypointLength?: number
   readonly blobMounts: BlobMountPlan[]
   /** The paths of the user's computer that are volumes, as in `BlobMountPlan.label`. */
   readonly volumePaths: string[]

@@ -132,6 +132,7 @@ function readCommand(context: ServiceContext): void {
   const entrypoint = service.get('entrypoint')
   const [program = '', ...words] = wordsOf(entrypoint)
   if (entrypoint.isSet) addFlag(context, entrypoint, 'entrypoint', program)
+  plan.entrypointLength = words.length
   plan.command = [...words, ...wordsOf(service.get('command'))]
   if (entrypoint.isSet && program === '' && plan.command.length === 0)
     entrypoint.warn('an empty entrypoint also removes the command of the image. Add "command"')

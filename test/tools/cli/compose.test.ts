@@ -97,6 +97,7 @@ t.test('command lines have the meaning that they have in Docker Compose', async 
     'compose -p logs up -f a.yaml': 'compose -p logs up -f a.yaml',
     'compose exec -T --index 2 db psql -U app': 'compose exec -T --index 2 db -- psql -U app',
     'compose exec db -- ls -l': 'compose exec db -- ls -l',
+    'compose run --rm -e A=1 web ls -l': 'compose run --rm -e A=1 web -- ls -l',
     'logs -f compose': 'logs -f compose',
   }
   for (const [typed, parsed] of Object.entries(cases)) {

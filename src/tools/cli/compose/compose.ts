@@ -5,6 +5,7 @@ import { exec, logs } from './logs.ts'
 import { projectOptions } from './project.ts'
 import { ls, ps } from './ps.ts'
 import { rollback } from './rollback.ts'
+import { run } from './run.ts'
 import { scale } from './scale.ts'
 import { down, restart, start, stop } from './stop.ts'
 import { up } from './up.ts'
@@ -15,18 +16,18 @@ export const compose: CommandModule = {
   builder: (yargs) =>
     yargs
       .options(projectOptions)
-      .command([up, down, ps, logs, exec, stop, start, restart, scale, rollback, config, ls])
+      .command([up, down, ps, logs, exec, run, stop, start, restart, scale, rollback, config, ls])
       .demandCommand(1, '"compose" needs a subcommand'),
   handler: () => undefined,
 }
 
-/** The options of `compose` and `compose exec` that are followed by a value. */
+/** The options of `compose`, `compose exec` and `compose run` that are followed by a value. */
 const takesValue =
-  /^(?:-[fp]|--(?:file|project-name|project-directory|env-file|profile|endpoint|token-file|cert-file|index|machine))$/
+  /^(?:-[fpeuw]|--(?:file|project-name|project-directory|env-file|profile|endpoint|token-file|cert-file|index|machine|env|user|workdir|upload|volume))$/
 
 /**
  * Rewrites the two forms of Docker Compose's command lines that yargs cannot parse. `-f` means `--file` before the
- * subcommand, and `--follow` after `logs`. All words after the service of `exec` belong to the command.
+ * subcommand, and `--follow` after `logs`. All words after the service of `exec` or `run` belong to the command.
  */
 export function normalizeComposeArguments(argv: readonly string[]): readonly string[] {
   const nextWord = (from: number): number => {
@@ -40,6 +41,7 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
   if (argv[subcommand] === 'logs')
     return argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word))
   const command = nextWord(subcommand + 1) + 1
-  const needsDashes = argv[subcommand] === 'exec' && command < argv.length && argv[command] !== '--'
+  const needsDashes =
+    /^(?:exec|run)$/.test(argv[subcommand] ?? '') && command < argv.length && argv[command] !== '--'
   return needsDashes ? argv.toSpliced(command, 0, '--') : argv
 }

@@ -41,8 +41,8 @@ type Built = NonNullable<ServiceRecord['build']>
 export async function prepareServices(
   plan: ProjectPlan,
   options: PrepareOptions,
+  services = plan.services,
 ): Promise<readonly ServiceRecord[]> {
-  const { services } = plan
   const machineIdOf = await machineIds(plan, options.node)
   // Everything is checked before the first slow step.
   const packed = new Map<BlobMountPlan, PackedBlob>()

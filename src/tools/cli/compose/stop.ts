@@ -10,7 +10,6 @@ import { pollMs } from '../unit-changes/options.ts'
 import {
   chooseServices,
   deploy,
-  type ProjectArguments,
   projectNameOf,
   projectPath,
   readRevision,
@@ -18,9 +17,7 @@ import {
   withProjectOptions,
 } from './project.ts'
 import { containerName } from './ps.ts'
-import { finishDeployment, waitOptions } from './wait.ts'
-
-type WaitArguments = ProjectArguments & { readonly wait: boolean; readonly 'wait-timeout': number }
+import { finishDeployment, type WaitArguments, waitOptions } from './wait.ts'
 
 /** Resolves with true when no machine that answers has a container of these units. */
 async function waitUntilStopped(

@@ -1,21 +1,31 @@
+import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError } from '../../../base/errors.ts'
+import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import type { VolumesAnswer } from '../../../node/api/answers.ts'
-import type { RevisionAnswer } from '../../../node/api/projects/answers.ts'
+import type { DeploymentAnswer, RevisionAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { texts } from '../options.ts'
-import { prepareServices } from './prepare.ts'
+import { type PrepareOptions, prepareServices } from './prepare.ts'
 import {
   deploy,
+  type ProjectArguments,
   readProject,
   readRevision,
   requireValid,
   servicesPositional,
   withProjectOptions,
 } from './project.ts'
+import { goBack } from './rollback.ts'
 import { withReplicas } from './scale.ts'
-import { finishDeployment, waitOptions } from './wait.ts'
+import { finishDeployment, type WaitArguments, waitOptions } from './wait.ts'
+
+export const uploadOptions = {
+  build: { type: 'boolean', describe: 'Build images even if their files have not changed' },
+  upload: texts('Upload this mounted path, although it is large'),
+  volume: texts('Mount an empty volume in place of this path, although it has files'),
+} as const
 
 export const up = defineCommand({
   command: 'up [services..]',
@@ -29,14 +39,12 @@ export const up = defineCommand({
           type: 'boolean',
           describe: 'Has no effect: the containers always run in the background',
         },
-        build: { type: 'boolean', describe: 'Build images even if their files have not changed' },
         'remove-orphans': {
           type: 'boolean',
           describe: 'Remove services that the file no longer has',
         },
         scale: texts('SERVICE=NUMBER: run this many containers of the service'),
-        upload: texts('Upload this mounted path, although it is large'),
-        volume: texts('Mount an empty volume in place of this path, although it has files'),
+        ...uploadOptions,
         ...waitOptions,
       })
       .example([
@@ -47,29 +55,10 @@ export const up = defineCommand({
         'Only services that have changed are restarted. This computer needs no Docker, and the cluster needs no registry for built images.',
       ),
   handler: async (args) => {
-    const { environment, json } = args
-    const node = openNode(args)
-    const { loaded, files, report } = await readProject(args)
-    if (report.errors.length > 0) requireValid(environment, report)
-    const { volumes } = await node.get<VolumesAnswer>('/v1/volumes')
-    const existingVolumes = new Set(volumes.map(({ name }) => name))
-    const options = {
-      profiles: args.profile ?? [],
-      services: args.services,
-      volumePaths: args.volume ?? [],
-      existingVolumes,
-    }
-    const plan = planProject(loaded, options, report)
-    requireValid(environment, report)
-    const current = await readCurrentRevision(node, plan.name)
-    const prepared = await prepareServices(plan, {
-      node,
-      files,
-      current: current.services,
-      uploadPaths: args.upload ?? [],
-      rebuilds: args.build === true,
-      progress: (line) => (json ? undefined : environment.stderr(`${line}\n`)),
-    })
+    const { environment } = args
+    const { plan, loaded, current, prepare } = await planForCluster(args, args.services)
+    const { node } = prepare
+    const prepared = await prepareServices(plan, prepare)
     const start = prepared.map(({ name }) => name)
     const declared = loaded.root.entries.get('services')
     const isOrphan = (name: string): boolean =>
@@ -85,9 +74,56 @@ export const up = defineCommand({
     const all = [...prepared, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1))
     const services = withReplicas(all, args.scale ?? [])
     const answer = await deploy(node, plan.name, { services, start, basedOn: current.number })
-    await finishDeployment(args, node, { project: plan.name, answer, services, start })
+    const watch = watchUpdates(args, plan, answer, current.number)
+    await finishDeployment(args, node, { project: plan.name, answer, services, start, ...watch })
   },
 })
+
+/** Plans the services with these names, or all of them, and prints the warnings. Throws JGD_COMPOSE_INVALID. */
+export async function planForCluster(
+  args: ProjectArguments & InferredOptionTypes<typeof uploadOptions>,
+  services: readonly string[],
+) {
+  const { environment, json } = args
+  const node = openNode(args)
+  const { loaded, files, report } = await readProject(args)
+  if (report.errors.length > 0) requireValid(environment, report)
+  const { volumes } = await node.get<VolumesAnswer>('/v1/volumes')
+  const existingVolumes = new Set(volumes.map(({ name }) => name))
+  const options = { profiles: args.profile ?? [], volumePaths: args.volume ?? [], existingVolumes }
+  const plan = planProject(loaded, { ...options, services }, report)
+  requireValid(environment, report)
+  const current = await readCurrentRevision(node, plan.name)
+  const prepare: PrepareOptions = {
+    node,
+    files,
+    current: current.services,
+    uploadPaths: args.upload ?? [],
+    rebuilds: args.build === true,
+    progress: (line) => (json ? undefined : environment.stderr(`${line}\n`)),
+  }
+  return { plan, loaded, current, prepare }
+}
+
+/** Follows `monitor` and `failure_action` in the `update_config` of the services that are replaced. */
+function watchUpdates(
+  args: WaitArguments,
+  plan: ProjectPlan,
+  { number, units }: DeploymentAnswer,
+  earlier: number,
+) {
+  const replaced = plan.services.filter(({ name }) =>
+    units.some(({ service, change }) => service === name && change === 'replaced'),
+  )
+  return {
+    monitorMs: Math.max(0, ...replaced.map(({ update }) => update?.monitorMs ?? 0)),
+    rollBack: async (failed: string): Promise<boolean> => {
+      if (!replaced.some(({ name, update }) => name === failed && update?.rollsBack)) return false
+      await goBack(args, plan.name, { from: number, to: earlier })
+      return true
+    },
+  }
+}
 
 async function readCurrentRevision(node: NodeClient, project: string): Promise<RevisionAnswer> {
   try {

@@ -32,8 +32,20 @@ export const waitOptions = {
   },
 } as const
 
-type WaitArguments = ProjectArguments & { readonly wait: boolean; readonly 'wait-timeout': number }
+export type WaitArguments = ProjectArguments & {
+  readonly wait: boolean
+  readonly 'wait-timeout': number
+}
 type Outcome = 'ready' | 'waiting' | 'failed'
+
+interface WaitResult {
+  /** The exit code. */
+  readonly code: number
+  /** The service that has failed, or is not ready in time. */
+  readonly failed?: string
+  /** The service may still become ready, so it is not rolled back. */
+  readonly isLate?: true
+}
 
 interface Rollout {
   readonly project: string
@@ -41,6 +53,10 @@ interface Rollout {
   readonly services: readonly ServiceRecord[]
   /** The services that must run. */
   readonly start: readonly string[]
+  /** The containers count as ready when nothing has changed for this long. */
+  readonly monitorMs?: number
+  /** Called when a service fails. If it resolves with true, it has deployed and printed another revision. */
+  readonly rollBack?: (service: string) => Promise<boolean>
 }
 
 /** Waits as the options say, prints the containers, and sets the exit code. */
@@ -50,7 +66,7 @@ export async function finishDeployment(
   rollout: Rollout,
 ): Promise<void> {
   const { environment, json, setExitCode } = args
-  const { project, answer, services, start } = rollout
+  const { project, answer, services, start, monitorMs = 0, rollBack } = rollout
   const changed = answer.units.filter(({ change }) => change !== 'none')
   if (!json)
     environment.stderr(
@@ -59,7 +75,19 @@ export async function finishDeployment(
   const units = answer.units.filter(
     ({ change, service }) => change !== 'removed' && start.includes(service),
   )
-  if (args.wait) setExitCode(await new RolloutWait(args, node, project, units).run())
+  if (args.wait) {
+    const { code, failed, isLate } = await new RolloutWait(args, node, project, units).run(
+      monitorMs,
+    )
+    const isRolledBack = failed !== undefined && !isLate && (await rollBack?.(failed)) === true
+    setExitCode(code)
+    if (isRolledBack) return
+    if (failed !== undefined) {
+      environment.stderr(
+        `next: jangada compose logs ${failed}; to go back: jangada compose rollback\n`,
+      )
+    }
+  }
   const state = await readState(node, project)
   if (json) printJson(environment, { ...state, changes: answer.units })
   else if (args.wait)
@@ -92,10 +120,10 @@ class RolloutWait {
     this.#changedMs = args.environment.monotonicMs()
   }
 
-  /** Resolves with the exit code. */
-  async run(): Promise<number> {
+  async run(monitorMs: number): Promise<WaitResult> {
     const { environment } = this.#args
-    const steadyAfterMs = this.#units.every(({ change }) => change === 'none') ? 0 : steadyMs
+    const hasChanges = this.#units.some(({ change }) => change !== 'none')
+    const steadyAfterMs = hasChanges ? Math.max(steadyMs, monitorMs) : 0
     while (!environment.signal.aborted) {
       const { units: allRows } = await readState(this.#node, this.#project)
       const units = this.#units.map((unit) => {
@@ -109,9 +137,10 @@ class RolloutWait {
       const unchangedMs = environment.monotonicMs() - this.#changedMs
       const waiting = units.filter(({ outcome }) => outcome === 'waiting')
       const failed = units.find(({ outcome }) => outcome === 'failed')
-      if (failed !== undefined && unchangedMs >= steadyAfterMs)
+      if (failed !== undefined && (unchangedMs >= steadyMs || !hasChanges))
         return this.#giveUp(failed.unit, 'has failed')
-      if (failed === undefined && waiting.length === 0 && unchangedMs >= steadyAfterMs) return 0
+      if (failed === undefined && waiting.length === 0 && unchangedMs >= steadyAfterMs)
+        return { code: 0 }
       const unplaced = waiting.find(({ rows }) =>
         rows.every(({ machine, sub }) => machine === null || sub === 'lost'),
       )
@@ -120,14 +149,14 @@ class RolloutWait {
         unchangedMs >= unplacedMsMax &&
         (await this.#explain(unplaced.unit))
       )
-        return noMachineCode
+        return { code: noMachineCode }
       if (waiting[0] !== undefined && unchangedMs >= this.#args['wait-timeout'] * 1000) {
-        return this.#giveUp(waiting[0].unit, 'is not ready in time')
+        return { ...this.#giveUp(waiting[0].unit, 'is not ready in time'), isLate: true }
       }
       await environment.sleep(pollMs)
     }
     environment.stderr('interrupted; the services still start\n')
-    return 1
+    return { code: 1 }
   }
 
   #update(unit: DeployedUnit, rows: readonly UnitRow[]): Outcome {
@@ -158,14 +187,11 @@ class RolloutWait {
     environment.stderr(`${containerName(this.#project, name)}: ${text}\n`)
   }
 
-  #giveUp({ name, service }: DeployedUnit, what: string): number {
+  #giveUp({ name, service }: DeployedUnit, what: string): WaitResult {
     const last = this.#seen.get(name)?.text ?? 'unknown'
     const status = last.includes(': ') ? last : (this.#problems.get(name) ?? last)
-    this.#args.environment.stderr([
-      `${containerName(this.#project, name)} ${what}: ${status}`,
-      `next: jangada compose logs ${service}; to go back: jangada compose rollback`,
-    ])
-    return 1
+    this.#args.environment.stderr(`${containerName(this.#project, name)} ${what}: ${status}\n`)
+    return { code: 1, failed: service }
   }
 
   /** Prints why no machine may run the unit. Resolves with false if that will change without an operator. */

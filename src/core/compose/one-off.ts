@@ -1,0 +1,42 @@
+/** The container of `compose run`: a copy of a service that runs once, beside the project. */
+import { containerNameOf, type Flag, type ServicePlan } from './plan.ts'
+
+export interface OneOffOptions {
+  /** Unique among the services and the other one-off containers of the project. */
+  readonly name: string
+  /** Empty: the command of the service. */
+  readonly command: readonly string[]
+  /** They follow the flags of the service, and so take precedence. */
+  readonly flags: readonly Flag[]
+}
+
+/** As in Docker Compose, the copy has neither the ports nor the names of the service, so no request reaches it. */
+export function oneOffOf(
+  project: string,
+  { update: _update, ...service }: ServicePlan,
+  { name, command, flags }: OneOffOptions,
+): ServicePlan {
+  const kept = service.flags
+    .filter((flag) => flag.name !== 'publish' && flag.name !== 'name')
+    .map((flag) => (flag.name === 'network' ? withoutAddresses(flag) : flag))
+  const own = [
+    { name: 'name', value: containerNameOf(project, name, '1') },
+    // Proxies that read labels skip such containers.
+    { name: 'label', value: 'com.docker.compose.oneoff=True' },
+  ]
+  const entrypoint = service.command.slice(0, service.entrypointLength ?? 0)
+  return {
+    ...service,
+    name,
+    replicas: 1,
+    ports: [],
+    restart: { policy: 'no' },
+    flags: [...kept, ...own, ...flags],
+    command: command.length === 0 ? service.command : [...entrypoint, ...command],
+  }
+}
+
+const withoutAddresses = ({ name, value }: Flag): Flag => ({
+  name,
+  value: value?.replaceAll(/,(?:alias|ip|ip6)=[^,]*/g, ''),
+})
