@@ -1,6 +1,7 @@
 /** The keys of a service that connect it: networks, names, ports, and the namespaces of other services. */
+import { isUserDefinedNetwork } from '../units/docker-setters.ts'
 import { parsePublish } from '../units/docker-values.ts'
-import { parseNetworkCreate } from '../units/network-create.ts'
+import { isNetworkName, parseNetworkCreate } from '../units/network-create.ts'
 import { declarationOf, declaredName } from './mounts.ts'
 import {
   addFlag,
@@ -65,6 +66,10 @@ function addMode(context: ServiceContext, field: Field, flag: 'network' | 'pid' 
   const { root, project, plan } = context
   const mode = field.text() ?? ''
   const [, kind, name] = /^(service|container):(.*)$/.exec(mode) ?? []
+  if (flag === 'network' && isNetworkName(mode) && isUserDefinedNetwork(mode)) {
+    // The author has created this network by hand, like an external one.
+    plan.networks.push({ name: mode, words: [mode], isShared: true })
+  }
   if (name === undefined) return mode === '' ? undefined : addFlag(context, field, flag, mode)
   const [other] =
     root

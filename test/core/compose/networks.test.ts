@@ -37,6 +37,12 @@ t.test('projects that share a network are one group', (t) => {
   t.end()
 })
 
+t.test('a network that network_mode names is created at its first use', (t) => {
+  t.match(web('network_mode: lab').unitFile(), /^ExecStartPre=-.* network create lab$/m)
+  t.notMatch(web('network_mode: host').unitFile(), 'network create')
+  t.end()
+})
+
 t.test('a service in the network namespace of another one restarts with it', (t) => {
   const { container, unitFile } = compose(
     'services: {web: {image: a, network_mode: "service:vpn"}, vpn: {image: a}}',
