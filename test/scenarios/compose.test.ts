@@ -181,6 +181,11 @@ await t.test('a service shares the network of another, and restarts with it', as
   await page(host, 8090, /up/)
   await vpn.run('jangada compose scale worker=2')
   t.equal((await idsOf('worker')).length, 2)
+  await vpn.run('jangada compose stop worker')
+  t.match(await vpn.run('jangada compose logs worker'), 'worker-2 | up')
+  t.match(await vpn.shell('jangada compose exec worker ls'), {
+    stderr: /worker-1 does not run \(stopped/,
+  })
   await vpn.run('jangada compose restart worker')
   await vpn.run('jangada compose down')
   await until(rack.clock, wait('the unused network is removed'), async () =>
@@ -218,6 +223,10 @@ await t.test('replicas are updated one by one, and a failed update is rolled bac
   const kept = (await api.containers()).filter(({ containerId = '' }) => ids.includes(containerId))
   t.equal(kept.length, 2, 'the other replicas have not restarted')
   t.equal(await api.run('jangada compose exec api cat /tmp/index.html'), '2\n')
+
+  const network = '\nnetworks: {default: {internal: true}}\n'
+  await api.shell('cat >>compose.yaml', network)
+  await t.resolves(api.run('V=2 jangada compose up'), 'a changed network does not block the update')
   await api.run('jangada compose down')
 })
 
@@ -229,7 +238,7 @@ await t.test('"up" says what has failed', async (t) => {
   )
   t.match(await broken.shell('jangada compose up'), {
     code: 1,
-    stderr: /job-1 has failed: failed: exit code 3/,
+    stderr: /job-1 has failed: exit code 3/,
   })
   await broken.write('Dockerfile', 'FROM busybox:jangada\nRUN echo no compiler; exit 7\n')
   await broken.write('compose.yaml', 'services: {job: {build: .}}')

@@ -45,6 +45,14 @@ export function unitFileOf(project: ProjectPlan, service: ServicePlan, resolved:
     .join('\n')
 }
 
+/** Whether `after` creates a network of `before` with other settings. All containers must leave that network first. */
+export function changesNetwork(before: string, after: string): boolean {
+  const networksOf = (file: string) =>
+    file.matchAll(/^ExecStartPre=\/\S+ network create.* (\S+)$/gm)
+  const earlier = new Map(networksOf(before).map(([line, name]) => [name, line]))
+  return networksOf(after).some(([line, name]) => (earlier.get(name) ?? line) !== line)
+}
+
 function unitSection(project: ProjectPlan, { name, restart, dependencies }: ServicePlan): string[] {
   const bound = new Set(dependencies.flatMap(({ service, isBound }) => (isBound ? service : [])))
   const { attemptsMax } = restart

@@ -1,9 +1,8 @@
 /** The commands that reach into the containers of a project: `logs` and `exec`. */
 import { utf8 } from '../../../base/bytes.ts'
-import { describeError, isJangadaError } from '../../../base/errors.ts'
-import { unitsOfService } from '../../../base/projects.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { defineCommand, usageError, wordsAfterDashes } from '../command.ts'
-import { openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { text, wholeNumber } from '../options.ts'
 import { runInContainer } from '../units/exec.ts'
 import { linesMax, outputLines } from '../units/logs.ts'
@@ -15,7 +14,7 @@ import {
   servicesPositional,
   withProjectOptions,
 } from './project.ts'
-import { containerName } from './ps.ts'
+import { containerName, statusText } from './ps.ts'
 
 export const logs = defineCommand({
   command: 'logs [services..]',
@@ -54,7 +53,16 @@ export const logs = defineCommand({
     const print = async (row: (typeof rows)[number]): Promise<void> => {
       // Only a global service has several containers with the same unit.
       const machine = row.name.includes('@') ? undefined : (row.machine ?? undefined)
-      const request = { environment, node, follow, previous: false, lines: args.tail, machine }
+      // The agent has removed the container of a stopped service, and has kept its output.
+      const previous = row.desired !== 'launched'
+      const request = {
+        environment,
+        node,
+        follow: follow && !previous,
+        previous,
+        lines: args.tail,
+        machine,
+      }
       const prefix = args['log-prefix'] ? `${labelOf(row).padEnd(width)} | ` : ''
       try {
         for await (const line of outputLines(request, row.name)) {
@@ -65,8 +73,8 @@ export const logs = defineCommand({
         }
       } catch (error) {
         if (!isJangadaError(error)) throw error
-        if (!environment.signal.aborted)
-          environment.stderr(`${labelOf(row)}: ${describeError(error)}\n`)
+        if (environment.signal.aborted) return
+        environment.stderr(`${labelOf(row)}: ${error.message}\n`)
       }
     }
     if (follow) await Promise.all(rows.map(print))
@@ -86,10 +94,7 @@ export const exec = defineCommand({
         describe: 'Name of the service',
       })
       .options({
-        index: {
-          default: 1,
-          ...wholeNumber('Number of the container, if the service has several'),
-        },
+        index: wholeNumber('Number of the container; by default the first that runs'),
         machine: text('Id or name of the machine, for a global service'),
         T: { type: 'boolean', describe: 'Give the command no terminal' },
         i: { type: 'boolean', hidden: true },
@@ -104,13 +109,38 @@ export const exec = defineCommand({
     const command = wordsAfterDashes(args)
     if (command.length === 0)
       throw usageError('the command is missing', 'jangada compose exec SERVICE COMMAND')
-    const project = await projectNameOf(args)
-    const [service] = chooseServices(await readRevision(openNode(args), project), [args.service])
-    const unit = service && unitsOfService(project, service)[index - 1]
-    if (unit === undefined)
-      throw usageError(`${args.service} has no container number ${index}`, 'jangada compose ps')
+    const unit = await findRunningUnit(
+      openNode(args),
+      await projectNameOf(args),
+      args.service,
+      index,
+    )
     const hasTerminal =
       environment.terminal.isInputTty && environment.isOutputTty && !json && !args.T
     args.setExitCode(await runInContainer(args, { unit, machine, command, hasTerminal }))
   },
 })
+
+/** Rejects with JGD_NOT_FOUND, and with JGD_CONFLICT if no such container runs. */
+async function findRunningUnit(
+  node: NodeClient,
+  project: string,
+  service: string,
+  index: number | undefined,
+): Promise<string> {
+  chooseServices(await readRevision(node, project), [service])
+  const rows = (await readState(node, project)).units.filter(
+    (row) =>
+      row.service === service && (index === undefined || row.name.endsWith(`@${index}.service`)),
+  )
+  // During an update, a unit that waits may still have its earlier container.
+  const running =
+    rows.find(({ active }) => active === 'active') ??
+    rows.find(({ sub, containerId }) => /^(?:waiting|pulling)$/.test(sub) && containerId)
+  if (running !== undefined) return running.name
+  const hint = 'jangada compose ps'
+  if (rows[0] === undefined)
+    throw new JangadaError('JGD_NOT_FOUND', `${service} has no such container`, { hint })
+  const message = `${containerName(project, rows[0].name)} does not run (${statusText(rows[0])})`
+  throw new JangadaError('JGD_CONFLICT', message, { hint })
+}

@@ -51,7 +51,7 @@ export const statusText = (row: UnitRow): string => {
   const hasNews =
     row.message !== '' &&
     !['completed', 'waiting for a machine'].includes(state) &&
-    !row.message.includes('not reported')
+    !/not reported|not confirmed/.test(row.message)
   return hasNews ? `${state}: ${row.message}` : state
 }
 

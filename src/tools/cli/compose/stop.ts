@@ -84,6 +84,10 @@ export const down = defineCommand({
         answer.units.map(({ name }) => name),
       )
     if (args.json) printJson(args.environment, answer)
+    else
+      args.environment.stderr(
+        `The project ${project} is removed. Its volumes stay: jangada volumes\n`,
+      )
   },
 })
 
@@ -141,12 +145,17 @@ export const restart = defineCommand({
   command: 'restart [services..]',
   describe: 'Stop services and start them in new containers',
   builder: withServices,
-  handler: async (args) => {
-    const [node, project] = [openNode(args), await projectNameOf(args)]
-    try {
-      await stopServices({ ...args, wait: true }, node, project)
-    } finally {
-      await startServices(args, node, project)
-    }
-  },
+  handler: async (args) => restartServices(args, await projectNameOf(args)),
 })
+
+export async function restartServices(
+  args: WaitArguments & { services: string[] },
+  project: string,
+): Promise<void> {
+  const node = openNode(args)
+  try {
+    await stopServices({ ...args, wait: true }, node, project)
+  } finally {
+    await startServices(args, node, project)
+  }
+}

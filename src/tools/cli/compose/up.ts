@@ -2,6 +2,7 @@ import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError } from '../../../base/errors.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
+import { changesNetwork } from '../../../core/compose/unit-file.ts'
 import type { VolumesAnswer } from '../../../node/api/answers.ts'
 import type { DeploymentAnswer, RevisionAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand } from '../command.ts'
@@ -19,6 +20,7 @@ import {
 } from './project.ts'
 import { goBack } from './rollback.ts'
 import { withReplicas } from './scale.ts'
+import { restartServices } from './stop.ts'
 import { finishDeployment, type WaitArguments, waitOptions } from './wait.ts'
 
 export const uploadOptions = {
@@ -42,6 +44,10 @@ export const up = defineCommand({
         'remove-orphans': {
           type: 'boolean',
           describe: 'Remove services that the file no longer has',
+        },
+        'force-recreate': {
+          type: 'boolean',
+          describe: 'Also restart the services that have not changed',
         },
         scale: texts('SERVICE=NUMBER: run this many containers of the service'),
         ...uploadOptions,
@@ -74,8 +80,10 @@ export const up = defineCommand({
     const all = [...prepared, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1))
     const services = withReplicas(all, args.scale ?? [])
     const answer = await deploy(node, plan.name, { services, start, basedOn: current.number })
+    const restarted = args['force-recreate'] ? start : blockedUpdates(plan, current, prepared)
+    if (restarted.length > 0) return restartServices({ ...args, services: restarted }, plan.name)
     const watch = watchUpdates(args, plan, answer, current.number)
-    await finishDeployment(args, node, { project: plan.name, answer, services, start, ...watch })
+    return finishDeployment(args, node, { project: plan.name, answer, services, start, ...watch })
   },
 })
 
@@ -103,6 +111,19 @@ export async function planForCluster(
     progress: (line) => (json ? undefined : environment.stderr(`${line}\n`)),
   }
   return { plan, loaded, current, prepare }
+}
+
+/** The services whose rolling update would never end, because their earlier containers block a changed network. */
+function blockedUpdates(
+  plan: ProjectPlan,
+  current: RevisionAnswer,
+  prepared: RevisionAnswer['services'],
+): string[] {
+  const fileOf = (all: typeof prepared, name: string): string =>
+    all.find((each) => each.name === name)?.file ?? ''
+  return plan.services.flatMap(({ name, update }) =>
+    update && changesNetwork(fileOf(current.services, name), fileOf(prepared, name)) ? name : [],
+  )
 }
 
 /** Follows `monitor` and `failure_action` in the `update_config` of the services that are replaced. */

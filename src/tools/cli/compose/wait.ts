@@ -83,9 +83,8 @@ export async function finishDeployment(
     setExitCode(code)
     if (isRolledBack) return
     if (failed !== undefined) {
-      environment.stderr(
-        `next: jangada compose logs ${failed}; to go back: jangada compose rollback\n`,
-      )
+      const back = answer.number > 1 ? '; to go back: jangada compose rollback' : ''
+      environment.stderr(`next: jangada compose logs ${failed}${back}\n`)
     }
   }
   const state = await readState(node, project)
@@ -190,7 +189,9 @@ class RolloutWait {
   #giveUp({ name, service }: DeployedUnit, what: string): WaitResult {
     const last = this.#seen.get(name)?.text ?? 'unknown'
     const status = last.includes(': ') ? last : (this.#problems.get(name) ?? last)
-    this.#args.environment.stderr(`${containerName(this.#project, name)} ${what}: ${status}\n`)
+    this.#args.environment.stderr(
+      `${containerName(this.#project, name)} ${what}: ${status.replace(/^failed: /, '')}\n`,
+    )
     return { code: 1, failed: service }
   }
 
