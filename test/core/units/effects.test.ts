@@ -16,6 +16,8 @@ import { onMachine } from './helpers.ts'
  */
 const needsNoEffect: Readonly<Record<string, string>> = {
   'Unit.Documentation': 'for readers of the file',
+  'X-Compose.Project': 'for readers of the file',
+  'X-Compose.Service': 'for readers of the file',
   'Install.WantedBy': 'for systemctl enable, as in fleet',
   'Install.RequiredBy': 'for systemctl enable, as in fleet',
   'Install.Also': 'for systemctl enable, as in fleet',
