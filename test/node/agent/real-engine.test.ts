@@ -194,8 +194,9 @@ await t.test('a command runs in the container of a unit', async (t) => {
 await t.test('the unit state shows a failing health check and a lack of memory', async (t) => {
   const check = "--health-cmd 'echo no answer; exit 1' --health-interval 1s --health-retries 1"
   place('sick.service', `${check} busybox:jangada sleep 1000`)
-  place('greedy.service', '--memory 8m busybox:jangada tail /dev/zero')
-  const worker = "sh -c 'tail /dev/zero; echo went on; sleep 1000'"
+  // The engine may report a kill in the first moments of a container without its cause, so these two wait first.
+  place('greedy.service', "--memory 8m busybox:jangada sh -c 'sleep 1; exec tail /dev/zero'")
+  const worker = "sh -c 'sleep 1; tail /dev/zero; echo went on; sleep 1000'"
   place('parent.service', `--memory 8m busybox:jangada ${worker}`)
   const flags = "--init --health-cmd 'false || kill 1' --health-interval 1s"
   place('exits.service', `${flags} busybox:jangada sleep 1000`, ['Restart=always'])
