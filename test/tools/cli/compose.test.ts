@@ -14,6 +14,7 @@ async function shop(t: Test, outcome?: Parameters<typeof simulateAgents>[2]) {
   let nowMs = 0
   return {
     jangada,
+    directory,
     write: (...services: readonly string[]): void => {
       const lines = ['name: shop', 'services:', ...services.map((each) => `  ${each}`)]
       writeFileSync(path.join(directory, 'compose.yaml'), lines.join('\n'))
@@ -81,6 +82,22 @@ t.test('"up" fails when a service fails, and says what to do next', async (t) =>
   const { write, compose } = await shop(t, (name) => (name.includes('db') ? 'fails' : 'runs'))
   write(web, db)
   t.match(await compose('up'), { code: 1, err: /db-1 has failed.*\nnext: jangada compose logs db/ })
+})
+
+t.test('"up --force-recreate" restarts a service that has not changed', async (t) => {
+  const { write, compose } = await shop(t)
+  write(db)
+  await compose('up')
+  t.notMatch((await compose('up')).err, 'stopped')
+  t.match(await compose('up --force-recreate'), { code: 0, err: /db-1: stopped\ndb-1: started/ })
+})
+
+t.test('a large path is not uploaded until the user has chosen what it is', async (t) => {
+  const { write, compose, directory } = await shop(t)
+  write('db: {image: "db:1", volumes: ["./dump:/dump:ro"]}')
+  writeFileSync(path.join(directory, 'dump'), Buffer.alloc(17 * 2 ** 20))
+  t.match(await compose('up'), { code: 1, err: /--upload \.\/dump.*--volume \.\/dump/ })
+  t.match(await compose('up --volume ./dump'), { code: 0, out: /db-1 .*running/ })
 })
 
 t.test('"down" never deletes data', async (t) => {
