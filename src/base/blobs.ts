@@ -30,7 +30,7 @@ export interface FileAccess {
   readonly gid: number
 }
 
-/** What a client packs into a blob. */
+/** The files or the text that a client packs into a blob. */
 export type BlobSource =
   /** A file or directory for a mount. Without `access`, each file keeps its own. */
   | {

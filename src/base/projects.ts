@@ -1,4 +1,4 @@
-/** The names of projects and of their units. */
+/** The names of projects and of their units, and the computer that has their files. */
 
 /** Compose's rule for project names, with a limit that leaves room for the names of units, volumes and secrets. */
 export const isProjectName = (text: string): boolean => /^[a-z0-9][a-z0-9_-]{0,62}$/.test(text)
@@ -10,4 +10,17 @@ export function unitsOfService(
 ): readonly string[] {
   if (replicas === 'global') return [`${project}-${name}.service`]
   return Array.from({ length: replicas }, (_, at) => `${project}-${name}@${at + 1}.service`)
+}
+
+/** The computer on which a user deploys a project. Paths are absolute. */
+export interface LocalComputer {
+  readonly variables: Readonly<Record<string, string | undefined>>
+  readonly workingDirectory: string
+  readonly homeDirectory: string
+  /** Undefined when there is no such file. Throws JGD_USAGE when it cannot be read. */
+  read(path: string): Uint8Array | undefined
+  /** Follows links. Undefined when nothing has this path. `other` is a socket, a device or a pipe. */
+  kindOf(path: string): 'file' | 'directory' | 'other' | undefined
+  /** The names in a directory. Throws JGD_USAGE when it cannot be read. */
+  list(path: string): readonly string[]
 }

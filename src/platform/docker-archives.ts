@@ -11,7 +11,7 @@ import { BuildProgress } from './buildkit-progress.ts'
 import type { DockerConnection } from './docker-connection.ts'
 import { jsonLines } from './docker-streams.ts'
 
-/** One line of the engine's answer to a build or a load. */
+/** A line of the engine's answer to a build or a load. */
 interface EngineMessage {
   readonly id?: string
   readonly stream?: string

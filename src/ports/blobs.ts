@@ -1,5 +1,6 @@
-/** What a machine does with the contents of blobs (`base/blobs.ts`). Archives are plain tar. */
+/** The ports that pack and unpack blobs (`base/blobs.ts`). Archives are plain tar. */
 import type { BlobSource } from '../base/blobs.ts'
+import type { LocalComputer } from '../base/projects.ts'
 
 /** The unpacked blobs that the containers of this machine mount. They survive a reboot. */
 export interface BlobDirectories {
@@ -41,17 +42,7 @@ export interface BuildOptions {
   readonly usesCache: boolean
 }
 
-/** The computer on which a user deploys a project. Paths are absolute. */
-export interface ProjectFiles {
-  readonly variables: Readonly<Record<string, string | undefined>>
-  readonly workingDirectory: string
-  readonly homeDirectory: string
-  /** Undefined when there is no such file. Throws JGD_USAGE when it cannot be read. */
-  read(path: string): Uint8Array | undefined
-  /** Follows links. Undefined when nothing has this path. `other` is a socket, a device or a pipe. */
-  kindOf(path: string): 'file' | 'directory' | 'other' | undefined
-  /** The names in a directory. Throws JGD_USAGE when it cannot be read. */
-  list(path: string): readonly string[]
+export interface ProjectFiles extends LocalComputer {
   /** Finds all files of a blob, without reading them. Rejects with JGD_USAGE and JGD_TOO_LARGE. */
   pack(source: BlobSource): Promise<PackedBlob>
 }

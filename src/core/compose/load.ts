@@ -1,21 +1,11 @@
 /** Finds the Compose files of a project, and merges them with what they include and extend. */
 import { fromUtf8 } from '../../base/bytes.ts'
-import { isProjectName } from '../../base/projects.ts'
+import { isProjectName, type LocalComputer } from '../../base/projects.ts'
 import { mergeMappings, normalize, withoutResets } from './merge.ts'
 import { baseName, directoryOf, relativePath, resolvePath } from './paths.ts'
 import { Field, type Mapping, mappingOf, type Place, Report, type Value } from './values.ts'
 import { type Lookup, parseVariables } from './variables.ts'
 import { parseYaml } from './yaml.ts'
-
-/** The computer on which the user deploys the project. `ports/ProjectFiles` has this shape. */
-export interface LocalComputer {
-  readonly variables: Readonly<Record<string, string | undefined>>
-  readonly workingDirectory: string
-  readonly homeDirectory: string
-  read(path: string): Uint8Array | undefined
-  kindOf(path: string): 'file' | 'directory' | 'other' | undefined
-  list(path: string): readonly string[]
-}
 
 /** The options of the command line. Paths are relative to the working directory. */
 export interface LoadOptions {

@@ -118,7 +118,7 @@ export interface PlanOptions {
   readonly existingVolumes: ReadonlySet<string>
 }
 
-/** What the readers of a service's keys share. */
+/** The arguments of every function that reads keys of a service. */
 export interface ServiceContext {
   readonly project: LoadedProject
   readonly options: PlanOptions

@@ -48,7 +48,7 @@ export const mappingOf = (
 export interface Problem {
   readonly file: string
   readonly line: number
-  /** What is wrong, and what to do instead. */
+  /** The mistake, and its remedy. */
   readonly reason: string
 }
 

@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { count, digest, text, timeMs, version } from './fields.ts'
 
-/** One transaction changes all units of a project, with two operations for each. */
+/** A deployment is a single transaction, with two operations for each unit. */
 export const projectUnitsMax = 200
 /** The current revision and four earlier ones. */
 export const revisionsKept = 5

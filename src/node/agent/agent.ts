@@ -66,7 +66,7 @@ const runIdBytes = 8
 const toStopped = (unit: DesiredUnit): DesiredUnit =>
   unit.ended === undefined ? { ...unit, desiredState: 'loaded' } : unit
 
-/** What units need on their machine besides containers, images and secrets. */
+/** The resources that units need on their machine besides containers, images and secrets. */
 interface UnitResources {
   readonly blobs: UnitBlobs
   readonly networks: UnitNetworks

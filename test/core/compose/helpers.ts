@@ -3,11 +3,8 @@ import { utf8 } from '../../../src/base/bytes.ts'
 import type { ContainerSpec } from '../../../src/base/container-spec.ts'
 import type { MachineId } from '../../../src/base/ids.ts'
 import { unitsOfService } from '../../../src/base/projects.ts'
-import {
-  type LoadOptions,
-  loadProject,
-  type LocalComputer,
-} from '../../../src/core/compose/load.ts'
+import type { LocalComputer } from '../../../src/base/projects.ts'
+import { type LoadOptions, loadProject } from '../../../src/core/compose/load.ts'
 import { resolvePath } from '../../../src/core/compose/paths.ts'
 import type { PlanOptions, ProjectPlan, ServicePlan } from '../../../src/core/compose/plan.ts'
 import { planProject } from '../../../src/core/compose/project.ts'

@@ -131,7 +131,7 @@ interface Member {
   readonly staysOn: readonly MachineId[]
 }
 
-/** What is known about one group. The lists follow from `members`, and are made when they are first needed. */
+/** The units of one group. The lists follow from `members`, and are made when they are first needed. */
 interface Group {
   readonly members: Map<UnitName, Member>
   sortedUnits?: readonly SchedulerUnit[] | undefined

@@ -38,6 +38,6 @@ export interface DeploymentAnswer {
   readonly units: readonly DeployedUnit[]
 }
 
-/** One line of the answer to a build. The last line has `digest`, the blob with the image, or `error`. */
+/** A line of the answer to a build. The last line has `digest`, the blob with the image, or `error`. */
 export type BuildLine =
   { readonly output: string } | { readonly digest: string } | { readonly error: ErrorBody }

@@ -332,7 +332,7 @@ function deploymentEvent(
   return putEvent(context, { kind: 'project.deployed', severity: 'info', message })
 }
 
-/** One event stands for those of all units. */
+/** Merges the decisions into one transaction. The project's event replaces the events of its units. */
 function combine(
   value: DeploymentAnswer,
   unitDecisions: readonly UnitDecision[],
