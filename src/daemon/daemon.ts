@@ -50,8 +50,8 @@ const cloudConfigMsMax = 30_000
  */
 export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<void> {
   const { log, flush } = await openLog({ level: config.logLevel })
-  const restart = new AbortController()
-  const signal = AbortSignal.any([stop, restart.signal])
+  const end = new AbortController()
+  const signal = AbortSignal.any([stop, end.signal])
   let node: RunningNode | undefined
   exitInTime(signal, { log, flush, step: () => node?.stopping ?? 'starting' })
   nameProcess('jangada')
@@ -64,17 +64,19 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
       await requireSameHardware(config, files)
       const address = await waitForAddress(config, systemClock(), log, signal)
       const spending = spendBootNonce(config, files, log, signal).then((hasNewIdentity) => {
-        if (hasNewIdentity) restart.abort()
+        if (hasNewIdentity) end.abort()
         // The cluster may have other labels for this machine now.
         else node?.factsChanged()
       })
       // The cluster may also have another cloud-config. Without the cluster, the machine uses the stored one.
-      void Promise.race([spending, sleep(systemClock(), cloudConfigMsMax, signal)]).then(async () =>
-        applyCloudConfig(await openStateDirectory(config), log),
+      void Promise.race([spending, sleep(systemClock(), cloudConfigMsMax, signal)]).then(
+        async () => {
+          if (!signal.aborted) await applyCloudConfig(await openStateDirectory(config), log)
+        },
       )
       const program = installedProgram({
         stateDirectory: config.stateDirectory,
-        restart: () => restart.abort(),
+        restart: () => end.abort(),
       })
       if (program !== undefined) {
         const { bootId } = await systemHost().facts()
@@ -85,6 +87,8 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
       log.info('the node has stopped')
     }
   } finally {
+    // A failed start must end the process too: a timer of its background work would keep it alive.
+    end.abort()
     flush()
   }
 }

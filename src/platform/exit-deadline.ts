@@ -23,7 +23,8 @@ export function exitInTime(signal: AbortSignal, { log, flush, step }: ExitDeadli
       open: openResources(),
     })
     flush()
-    process.exit(0)
+    // The exit code is that of the error, if the node has failed.
+    process.exit()
   }
   const begin = (): void => void setTimeout(end, exitMs).unref()
   if (signal.aborted) begin()

@@ -121,8 +121,13 @@ await t.test('a host with a copy of another host’s disk is refused, with the r
   t.match(refused.stderr, /JGD_OTHER_HARDWARE[^]*next: .*jangada accept-hardware/)
 
   await rack.sh('n4', [jangadaPath, 'accept-hardware', '--state-dir', clusterStateDir])
-  const duplicate = await rack.exec('n4', up)
+  const duplicate = await rack.exec('n4', up, { timeoutMs: 15_000 })
   t.equal(duplicate.code, 1)
+  t.notMatch(
+    duplicate.stdout + duplicate.stderr,
+    'has not finished',
+    'no work outlives the refusal',
+  )
   t.match(
     duplicate.stderr,
     /at 10\.78\.0\.2, runs with the same identity[^]*JGD_IDENTITY_IN_USE[^]*next: /,
