@@ -3,7 +3,7 @@
  * machines. `platform/container-firewall.ts` writes the rules.
  */
 import { describeError } from '../base/errors.ts'
-import { parseIpv4 } from '../core/netboot/ipv4.ts'
+import { parseIpv4 } from '../base/ipv4.ts'
 import { machines, subnets } from '../core/records/keyspace.ts'
 import type { MachineRecord } from '../core/records/schemas.ts'
 import { follow } from '../node/cluster-state/follow.ts'

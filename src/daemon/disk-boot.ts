@@ -5,7 +5,7 @@
 import os from 'node:os'
 import { fromUtf8 } from '../base/bytes.ts'
 import { describeError } from '../base/errors.ts'
-import { formatIpv4 } from '../core/netboot/ipv4.ts'
+import { formatIpv4 } from '../base/ipv4.ts'
 import type { NodeNetwork } from '../core/netboot/subnet-settings.ts'
 import { machineArguments } from '../core/disk-boot/machine-arguments.ts'
 import { repeatedArguments } from '../core/disk-boot/slot.ts'

@@ -3,7 +3,7 @@
  * operator has set others.
  */
 import { sameJson } from '../base/same-json.ts'
-import { formatIpv4, formatSubnet, isHostIn, parseIpv4 } from '../core/netboot/ipv4.ts'
+import { formatIpv4, formatSubnet, isHostIn, parseIpv4 } from '../base/ipv4.ts'
 import type { NodeNetwork } from '../core/netboot/subnet-settings.ts'
 import type { DhcpSubnetRecord } from '../core/records/schemas.ts'
 import { readNameServers } from '../node/agent/name-servers.ts'

@@ -5,7 +5,7 @@
  */
 import { describeError } from '../base/errors.ts'
 import { findBootLink } from '../core/netboot/boot-link.ts'
-import { isHostIn, parseIpv4 } from '../core/netboot/ipv4.ts'
+import { isHostIn, parseIpv4 } from '../base/ipv4.ts'
 import { clusterSettings } from '../core/records/keyspace.ts'
 import { readLocalRecord } from '../node/cluster-state/record-access.ts'
 import type { StoreAccess } from '../node/replica/store-access.ts'

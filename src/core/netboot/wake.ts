@@ -2,7 +2,7 @@
 import { concat, fromHex } from '../../base/bytes.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 import type { Mac } from './hardware.ts'
-import { type Ipv4, parseIpv4 } from './ipv4.ts'
+import { type Ipv4, parseIpv4 } from '../../base/ipv4.ts'
 
 /** AMD's "magic packet": six bytes of ones, then the MAC address 16 times. */
 export function magicPacket(mac: Mac): Uint8Array {

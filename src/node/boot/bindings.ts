@@ -4,7 +4,7 @@
  */
 import type { Binding } from '../../core/netboot/dhcp/link.ts'
 import type { Mac, Uuid } from '../../core/netboot/hardware.ts'
-import type { Ipv4, Subnet } from '../../core/netboot/ipv4.ts'
+import type { Ipv4, Subnet } from '../../base/ipv4.ts'
 import type { Profile } from '../../core/netboot/profiles/profile.ts'
 import type { SubnetSettings } from '../../core/netboot/subnet-settings.ts'
 import type { Link } from '../../ports/datagrams.ts'

@@ -2,8 +2,8 @@
 import { assertPresent } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
 import type { ImageFile, imageFileNames, ImageManifest } from '../../base/image-manifest.ts'
-import { formatIpv4 } from '../../core/netboot/ipv4.ts'
-import type { Ipv4, Subnet } from '../../core/netboot/ipv4.ts'
+import { formatIpv4 } from '../../base/ipv4.ts'
+import type { Ipv4, Subnet } from '../../base/ipv4.ts'
 import type { NonceRequest } from '../../core/netboot/nonce.ts'
 import type {
   AfterWait,

@@ -18,7 +18,7 @@
  */
 import type { DhcpMode } from '../../core/netboot/dhcp/link.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
-import type { Ipv4 } from '../../core/netboot/ipv4.ts'
+import type { Ipv4 } from '../../base/ipv4.ts'
 import { nonceLifetimeSeconds } from '../../core/netboot/nonce.ts'
 import { admissions, machines } from '../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'

@@ -4,8 +4,8 @@
  */
 import { fromUtf8, utf8 } from '../../base/bytes.ts'
 import { describeError } from '../../base/errors.ts'
-import { formatIpv4, formatSubnet, parseIpv4 } from '../../core/netboot/ipv4.ts'
-import type { Ipv4, Subnet } from '../../core/netboot/ipv4.ts'
+import { formatIpv4, formatSubnet, parseIpv4 } from '../../base/ipv4.ts'
+import type { Ipv4, Subnet } from '../../base/ipv4.ts'
 import { type Disk, replaceFile } from '../../ports/disk.ts'
 import type { Log } from '../../ports/log.ts'
 

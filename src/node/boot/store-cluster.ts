@@ -7,7 +7,7 @@ import {
   parseSubnet,
   type Ipv4,
   type Subnet,
-} from '../../core/netboot/ipv4.ts'
+} from '../../base/ipv4.ts'
 import { profileInForce } from '../../core/netboot/profiles/profile.ts'
 import { bootFiles, machines } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'

@@ -2,7 +2,7 @@
 import { assertNever, assertPresent } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
 import { sameJson } from '../../base/same-json.ts'
-import { isHostIn, parseIpv4 } from '../../core/netboot/ipv4.ts'
+import { isHostIn, parseIpv4 } from '../../base/ipv4.ts'
 import { negotiateOptions, allowedName } from '../../core/netboot/tftp/options.ts'
 import { decodeTftp, encodeError, errorCode } from '../../core/netboot/tftp/packet.ts'
 import type { ReadRequest } from '../../core/netboot/tftp/packet.ts'

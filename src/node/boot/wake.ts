@@ -1,7 +1,7 @@
 /** Sends Wake-on-LAN packets on the links of this node. */
 import * as Type from 'typebox'
 import { parseMac } from '../../core/netboot/hardware.ts'
-import { isHostIn, parseIpv4 } from '../../core/netboot/ipv4.ts'
+import { isHostIn, parseIpv4 } from '../../base/ipv4.ts'
 import { magicPacket } from '../../core/netboot/wake.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Datagrams, Link } from '../../ports/datagrams.ts'

@@ -6,7 +6,7 @@
 import { toHex, utf8 } from '../../base/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { parseMac, parseUuid } from '../../core/netboot/hardware.ts'
-import { formatIpv4, parseIpv4 } from '../../core/netboot/ipv4.ts'
+import { formatIpv4, parseIpv4 } from '../../base/ipv4.ts'
 import { makeNonce, type NonceRequest, readNonce, verifyNonce } from '../../core/netboot/nonce.ts'
 import { bindingsByAddress, nonces } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'

@@ -5,8 +5,8 @@ import { decodePacket, encodePacket } from '../../../src/core/netboot/dhcp/packe
 import type { DhcpPacket, MessageType } from '../../../src/core/netboot/dhcp/packet.ts'
 import type { LinkContext, MachineView } from '../../../src/core/netboot/dhcp/link.ts'
 import type { Mac, Uuid } from '../../../src/core/netboot/hardware.ts'
-import { ipv4ToBytes, parseIpv4, unspecified } from '../../../src/core/netboot/ipv4.ts'
-import type { Ipv4 } from '../../../src/core/netboot/ipv4.ts'
+import { ipv4ToBytes, parseIpv4, unspecified } from '../../../src/base/ipv4.ts'
+import type { Ipv4 } from '../../../src/base/ipv4.ts'
 import { debianLoaders } from '../../../src/core/netboot/profiles/profile.ts'
 
 export const ip = (text: string): Ipv4 => {

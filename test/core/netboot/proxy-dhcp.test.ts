@@ -9,7 +9,7 @@ import { updateAfterProbe, initialOtherServer } from '../../../src/core/netboot/
 import { encodeProbe, findOfferingServer } from '../../../src/core/netboot/dhcp/probe.ts'
 import { missedProbesMax } from '../../../src/core/netboot/dhcp/probe.ts'
 import { findClientSubnet } from '../../../src/core/netboot/dhcp/sender.ts'
-import { formatIpv4 } from '../../../src/core/netboot/ipv4.ts'
+import { formatIpv4 } from '../../../src/base/ipv4.ts'
 import { biosRom, bound, ip, ipxe, link, mac, ovmf, ovmfHttp, parse } from './clients.ts'
 import { request, requested, server, udhcpc, unbound } from './clients.ts'
 import type { DhcpClientRequest } from './clients.ts'

@@ -1,7 +1,7 @@
 /** Machines on other subnets than the boot node, behind a router that relays their DHCP requests. */
 import t from 'tap'
 import type { Test } from 'tap'
-import { formatIpv4, formatSubnet } from '../../../src/core/netboot/ipv4.ts'
+import { formatIpv4, formatSubnet } from '../../../src/base/ipv4.ts'
 import type { SubnetRecord } from '../../../src/core/records/schemas.ts'
 import { ip, ipxe, mac, requested, server } from '../../core/netboot/clients.ts'
 import { makeRelayedSubnet } from './boot-link.ts'

@@ -1,6 +1,6 @@
 /** A DHCP server on a link without a network. The test sends packets from any source address. */
 import type { DhcpPacket } from '../../../src/core/netboot/dhcp/packet.ts'
-import { formatIpv4 } from '../../../src/core/netboot/ipv4.ts'
+import { formatIpv4 } from '../../../src/base/ipv4.ts'
 import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
 import type { BootCluster } from '../../../src/node/boot/bindings.ts'
 import type { DhcpServerOptions } from '../../../src/node/boot/dhcp-server.ts'

@@ -3,7 +3,7 @@ import { assert } from '../../../base/assert.ts'
 import { utf8 } from '../../../base/bytes.ts'
 import { macFromBytes } from '../hardware.ts'
 import type { Mac } from '../hardware.ts'
-import type { Ipv4 } from '../ipv4.ts'
+import type { Ipv4 } from '../../../base/ipv4.ts'
 import { messageType, option, readOptions, writeOptions } from './options.ts'
 import type { Options } from './options.ts'
 

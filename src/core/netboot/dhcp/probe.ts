@@ -5,8 +5,8 @@
  */
 import { fromHex } from '../../../base/bytes.ts'
 import type { Mac } from '../hardware.ts'
-import { ipv4FromBytes, unspecified } from '../ipv4.ts'
-import type { Ipv4 } from '../ipv4.ts'
+import { ipv4FromBytes, unspecified } from '../../../base/ipv4.ts'
+import type { Ipv4 } from '../../../base/ipv4.ts'
 import type { DhcpMode } from './link.ts'
 import { messageType, option } from './options.ts'
 import { decodePacket, encodePacket } from './packet.ts'

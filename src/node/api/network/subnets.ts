@@ -2,8 +2,8 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { nearestWord } from '../../../base/nearest.ts'
-import { formatSubnet, parseIpv4, parseSubnet } from '../../../core/netboot/ipv4.ts'
-import type { Subnet } from '../../../core/netboot/ipv4.ts'
+import { formatSubnet, parseIpv4, parseSubnet } from '../../../base/ipv4.ts'
+import type { Subnet } from '../../../base/ipv4.ts'
 import {
   effectiveSettings,
   findSubnetFault,

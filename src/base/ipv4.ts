@@ -1,5 +1,5 @@
 /** IPv4 addresses and subnets as numbers, so that comparing and counting them is arithmetic. */
-import { assert } from '../../base/assert.ts'
+import { assert } from './assert.ts'
 
 declare const brand: unique symbol
 
