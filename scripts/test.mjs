@@ -77,6 +77,7 @@ const groups = [
     isolate: true,
     paths: [
       'test/scenarios/blank-machines',
+      'test/scenarios/stack',
       'test/scenarios/compose',
       'test/scenarios/conditions',
       'test/scenarios/fleet',

@@ -49,7 +49,20 @@ export interface PlacementRules {
 
 export const startConditionKinds = ['started', 'healthy', 'completed'] as const
 
-/** `DependsOn=`: what another unit on the same machine must have reached before a unit starts for the first time. */
+/** How the changed instances of a template are replaced. */
+export interface UpdateRule {
+  /** The most instances that are updated at a time. At least 1. */
+  readonly parallelism: number
+  /** A new container counts as available when it has run for this long, and is healthy. */
+  readonly delayMs: number
+  /** The earlier container stops only when the new one is available. */
+  readonly startsFirst: boolean
+}
+
+/** `OrderScope=`: whether `DependsOn=` and `UpdateParallelism=` concern the units of one machine, or of all. */
+export type OrderScope = 'machine' | 'cluster'
+
+/** `DependsOn=`: what another unit must have reached before a unit starts for the first time. */
 export interface StartCondition {
   /** A unit, or a template, which stands for all its instances on the machine. */
   readonly unit: string

@@ -11,14 +11,17 @@ import { dockerConfigCredentials } from '../platform/docker-config.ts'
 import { DockerConnection } from '../platform/docker-connection.ts'
 import { dockerNetworks } from '../platform/docker-networks.ts'
 import { dockerContainers } from '../platform/docker.ts'
+import { KernelOverlay } from '../platform/overlay-device.ts'
 import type { Containers } from '../ports/containers.ts'
 import type { Networks } from '../ports/networks.ts'
+import type { OverlayDevice } from '../ports/overlay.ts'
 import type { RegistryCredentials } from '../ports/registry-auth.ts'
 import type { UpConfig } from './config.ts'
 
 export interface EngineAccess {
   readonly containers: Containers
   readonly networks: Networks
+  readonly overlay: OverlayDevice
   readonly agentBlobs: AgentBlobs
   readonly builds: Builds
 }
@@ -66,6 +69,7 @@ export function openEngine(
   return {
     containers,
     networks: dockerNetworks(connection),
+    overlay: new KernelOverlay(),
     agentBlobs: {
       read: (...args) => blobs.read(...args),
       directories: blobDirectories(path.resolve(stateDirectory, 'files')),

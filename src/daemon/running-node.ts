@@ -474,7 +474,7 @@ export class RunningNode {
 
   #startAgent(
     core: ClusterCore,
-    { containers, networks, agentBlobs }: EngineAccess,
+    { containers, networks, overlay, agentBlobs }: EngineAccess,
     keyHash: string,
     disk: Disk,
     metricsRegistry: MetricsRegistry,
@@ -486,6 +486,7 @@ export class RunningNode {
       store: core.store,
       containers,
       networks,
+      overlay,
       blobs: agentBlobs,
       disk,
       fencer: new FencerClient(

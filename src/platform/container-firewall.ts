@@ -8,6 +8,7 @@
  * machine itself pass INPUT; packets to other machines pass DOCKER-USER, which the engine leaves to its
  * users.
  */
+import { overlayLinkPrefix } from '../base/overlay.ts'
 import { runCommand } from './commands.ts'
 import { ownBridgePrefix } from './docker-bridges.ts'
 
@@ -85,6 +86,16 @@ export class ContainerFirewall {
 /** Interfaces with other names cannot be written into a rule unambiguously: `+` is a wildcard. */
 const isInterfaceName = (name: string): boolean => /^[\w.:-]{1,15}$/.test(name)
 
+/**
+ * The engine forwards no packets between its bridges, or from other machines to a container. These rules allow them for
+ * the overlay and its service ports. `overlay-rules.ts` decides which packets get this far.
+ */
+const overlayRules = [
+  `-A JANGADA-FORWARD -i ${overlayLinkPrefix}+ -o ${overlayLinkPrefix}+ -j ACCEPT`,
+  `-A JANGADA-FORWARD -i ${overlayLinkPrefix}+ -m conntrack --ctstate DNAT -j ACCEPT`,
+  `-A JANGADA-FORWARD -o ${overlayLinkPrefix}+ -m conntrack --ctstate DNAT -j ACCEPT`,
+]
+
 function rulesFor(config: ContainerFirewallConfig): readonly string[] {
   const { peerPort, machines, bootNodes, servesBoot, hasRelays } = config
   // A machine that has lost contact with the cluster sends UDP broadcasts to the peer port.
@@ -107,6 +118,7 @@ function rulesFor(config: ContainerFirewallConfig): readonly string[] {
   ])
   return [
     ...bridgeRules,
+    ...overlayRules,
     ...machines.map((address) => `-A JANGADA-PEERS -d ${address} -j DROP`),
     ...bootNodes.map((address) => `-A JANGADA-BOOT -d ${address} -j DROP`),
   ]

@@ -42,7 +42,7 @@ export function systemHost(options: HostOptions = {}): Host {
 }
 
 /** Bridges and virtual links that belong to container engines on this machine, not to the network. */
-const virtualLink = /^(docker|br-|veth|virbr|cni|flannel|tap)/
+const virtualLink = /^(docker|br-|jgd-|veth|virbr|cni|flannel|tap)/
 
 /** The current IPv4 addresses of this machine, in the kernel's order. */
 export const localAddresses = (): LocalAddress[] =>
@@ -166,7 +166,9 @@ interface Interface {
 async function readMacs(directory: string): Promise<string[]> {
   const names = await readdir(directory).catch(() => [])
   const interfaces = await Promise.all(
-    names.map((name) => readInterface(path.join(directory, name))),
+    names
+      .filter((name) => !name.startsWith('jgd-'))
+      .map((name) => readInterface(path.join(directory, name))),
   )
   const usable = interfaces.filter(({ mac }) => isMac(mac))
   const cards = usable.filter(({ hasDevice, assignType }) => hasDevice && assignType === '0')

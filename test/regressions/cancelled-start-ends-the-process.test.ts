@@ -39,6 +39,7 @@ t.test('cancelling a start just as it begins to wait causes no unhandled rejecti
       hide: (_unit, text) => text,
     },
     blobs: { addTo: (container) => Promise.resolve(container), unpack: async () => undefined },
+    addresses: { addTo: async (container) => container, waitUntilWithdrawn: async () => {} },
     networks: { create: () => Promise.resolve() },
     isStoppingContainers: () => false,
     onStuck: () => undefined,

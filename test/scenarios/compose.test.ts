@@ -1,50 +1,21 @@
 /** Compose projects on three hosts with real engines. The commands are typed on n1, which alone has the files. */
 import t from 'tap'
-import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
 import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
 import { until } from '../../src/tools/rack/until.ts'
+import { image, pageAt, type Project, projectOn, wait } from './compose-fixture.ts'
 import { startRack } from './rack-fixture.ts'
 
 t.setTimeout(900_000)
 
 // n3 is admitted as a worker: it has no copy of the blobs, and may read only those of its units.
 const rack = await startRack(t, { hosts: 3, cluster: { workers: ['n3'] } })
-const image = 'image: "busybox:jangada", stop_grace_period: 0s'
-const wait = (what: string) => ({ what, timeoutMs: 90_000, pollMs: 250 })
-
-/** A directory on n1 with a Compose file. */
-function project(name: string) {
-  const directory = `/run/projects/${name}`
-  const shell = (script: string, input = '') =>
-    rack.exec('n1', ['sh', '-c', `mkdir -p ${directory} && cd ${directory} && ${script}`], {
-      input,
-    })
-  const run = async (line: string): Promise<string> => {
-    const { code, stdout, stderr } = await shell(`${line} 2>&1`)
-    if (code !== 0) throw new Error(`${line} ended with ${code}: ${stdout}${stderr}`)
-    return stdout
-  }
-  const containers = async (): Promise<ProjectRow['units']> =>
-    (JSON.parse(await run('jangada compose ps --json')) as ProjectRow).units
-  return {
-    run,
-    shell,
-    containers,
-    write: (file: string, text: string) =>
-      shell(`mkdir -p $(dirname ${file}) && cat > ${file}`, text),
-    host: async (): Promise<string> => (await containers())[0]?.machineName ?? '',
-  }
-}
+const project = (name: string): Project => projectOn(rack, name)
 
 const jangada = (...words: string[]): Promise<string> => rack.sh('n1', [jangadaPath, ...words])
 
 /** Resolves with the page once it matches. */
 const page = (host: string, port: number, pattern: RegExp): Promise<string> =>
-  until(rack.clock, wait(`${host}:${port} answers ${pattern}`), async () => {
-    const url = `http://${rack.host(host).address}:${port}/`
-    const { stdout } = await rack.exec('n1', ['curl', '-s', '-m', '2', url])
-    return pattern.test(stdout) ? stdout : undefined
-  })
+  pageAt(rack, 'n1', `http://${rack.host(host).address}:${port}/`, pattern)
 
 await jangada('metadata', 'n2', 'zone=far')
 await jangada('metadata', 'n3', 'zone=far')

@@ -39,6 +39,7 @@ import type { HttpsServer } from './pinned-https.ts'
 import { type LogSink, noMetrics, logTo } from './logs-and-metrics.ts'
 import { simulatedBroadcasts } from './broadcasts.ts'
 import { noBlobs, SimulatedNetworks } from './networks.ts'
+import { SimulatedOverlay } from './overlay.ts'
 import { SimulatedStreams, type SimulatedEndpoints } from './streams.ts'
 
 export const peerPort = 7382
@@ -347,6 +348,7 @@ export class SimulatedProcess {
     const { machine, disk, clock, entropy, containers, featureLevel, system } = this.#options
     return new Agent({
       networks: new SimulatedNetworks(),
+      overlay: new SimulatedOverlay(),
       blobs: noBlobs,
       machineId: files.machineId,
       clusterId: files.clusterId,

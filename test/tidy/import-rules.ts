@@ -35,6 +35,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
     packages: [
       ...nodeBuiltins,
       'fastify',
+      'dns-packet',
       'dockerode',
       'koffi',
       'pino',

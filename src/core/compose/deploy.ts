@@ -1,6 +1,7 @@
 /** The keys of a service that say where, how often and how long it runs: `deploy`, `restart`, `scale`, `depends_on`. */
 import { parseNanoCpus } from '../units/docker-values.ts'
-import { addFlag, type ServiceContext } from './plan.ts'
+import { hasFixedPort } from './networks.ts'
+import { addFlag, type ServiceContext, type ServicePlan } from './plan.ts'
 import { addGpus, addPairs, addValues, durationMs } from './process.ts'
 import type { Field } from './values.ts'
 
@@ -34,7 +35,9 @@ export function readDeploy(context: ServiceContext): void {
 }
 
 /** The defaults are those of Swarm. */
-function readUpdate({ plan }: ServiceContext, update: Field): void {
+function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
+  if (isSpread)
+    plan.update = { parallelism: 1, delayMs: 0, monitorMs: 0, rollsBack: false, startsFirst: false }
   if (!update.isSet) return
   const parallelism = update.get('parallelism').count() ?? 1
   const delayMs = durationMs(update.get('delay')) ?? 0
@@ -42,13 +45,32 @@ function readUpdate({ plan }: ServiceContext, update: Field): void {
   const [order, action] = [update.get('order'), update.get('failure_action')]
   const rollsBack = action.choice(['pause', 'rollback', 'continue']) === 'rollback'
   if (action.text() === 'continue') action.hasNoEffect('an update pauses when a container fails')
-  if (order.choice(['stop-first', 'start-first']) === 'start-first') {
-    order.hasNoEffect('each container stops before its replacement starts')
-  }
+  const isWanted = order.choice(['stop-first', 'start-first']) === 'start-first'
+  const obstacle = isWanted ? startFirstObstacle(plan) : undefined
+  if (obstacle !== undefined)
+    order.hasNoEffect(`two containers cannot ${obstacle}, so the earlier one stops first`)
+  const startsFirst = isWanted && obstacle === undefined
   update.get('max_failure_ratio').hasNoEffect('one failed container fails the update')
   update.rejectOtherKeys()
-  if (plan.replicas === 'global') update.warn('all machines update a global service at once')
-  plan.update = { parallelism, delayMs: Math.max(delayMs, monitorMs), monitorMs, rollsBack }
+  if (plan.replicas === 'global' && !isSpread)
+    update.warn('all machines update a global service at once')
+  plan.update = {
+    parallelism,
+    delayMs: Math.max(delayMs, monitorMs),
+    monitorMs,
+    rollsBack,
+    startsFirst,
+  }
+}
+
+function startFirstObstacle({ flags, ports }: ServicePlan): string | undefined {
+  const network = flags
+    .filter(({ name }) => name === 'network')
+    .map(({ value }) => value)
+    .join()
+  if (hasFixedPort(ports)) return 'publish the same port of a machine'
+  if (/,ip6?=/.test(network)) return 'have the same address'
+  return /^(?:host$|container:)/.test(network) ? 'listen on the same port' : undefined
 }
 
 function readResources(context: ServiceContext, resources: Field): void {
@@ -70,16 +92,34 @@ function readResources(context: ServiceContext, resources: Field): void {
 }
 
 function readPlacement(context: ServiceContext, placement: Field): void {
-  const { plan } = context
+  const { plan, isSpread } = context
   for (const constraint of placement.get('constraints').items()) readConstraint(context, constraint)
-  placement.get('preferences').hasNoEffect('the project runs on one machine')
-  const limit = placement.get('max_replicas_per_node')
-  if (plan.replicas !== 'global' && plan.replicas > (limit.count() || Infinity)) {
+  const [preferences, limit] = [
+    placement.get('preferences'),
+    placement.get('max_replicas_per_node'),
+  ]
+  const perMachine = limit.count() || Infinity
+  if (!isSpread) preferences.hasNoEffect('the project runs on one machine')
+  else for (const preference of preferences.items()) readPreference(context, preference)
+  if (plan.replicas === 'global') limit.hasNoEffect('a global service runs once on each machine')
+  else if (isSpread && perMachine < Infinity) plan.replicasPerMachineMax = perMachine
+  else if (plan.replicas > perMachine)
     limit.error(
-      `${plan.replicas} replicas need several machines, but a project runs on one. Use fewer, or "mode: global"`,
+      `${plan.replicas} replicas need several machines, but the project runs on one. Use --spread`,
     )
-  }
   placement.rejectOtherKeys()
+}
+
+function readPreference({ plan }: ServiceContext, preference: Field): void {
+  const field = preference.get('spread')
+  const label = /^(?:node|engine)\.labels\.([\w./-]+)$/.exec(field.text() ?? '')?.[1]
+  if (label === undefined)
+    field.hasNoEffect(
+      'only node.labels.NAME is supported. Replicas are spread over machines anyway',
+    )
+  else if (plan.replicas === 'global') field.hasNoEffect('a global service runs on each machine')
+  else plan.spreadLabels.push(label)
+  preference.rejectOtherKeys()
 }
 
 function readConstraint({ plan }: ServiceContext, field: Field): void {

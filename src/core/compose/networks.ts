@@ -2,10 +2,12 @@
 import { isUserDefinedNetwork } from '../units/docker-setters.ts'
 import { parsePublish } from '../units/docker-values.ts'
 import { isNetworkName, parseNetworkCreate } from '../units/network-create.ts'
+import { parseServicePort } from '../units/overlay.ts'
 import { declarationOf, declaredName } from './mounts.ts'
 import {
   addFlag,
   containerNameOf,
+  instanceTemplate,
   joinFields,
   type NetworkPlan,
   type ServiceContext,
@@ -110,6 +112,7 @@ function joinNetwork(
   if (declared === undefined) return
   const { name, isExternal } = declaredName(project.name, key, declared)
   if (builtInNetworks.includes(name)) return addFlag(context, use, 'network', name)
+  if (context.isSpread) return joinOverlay(context, { name, use, declared }, aliases)
   if (isExternal && (ip ?? ip6) !== undefined) {
     use.warn(`a fixed address needs a subnet. Create the network ${name} with one on the machines`)
   }
@@ -117,6 +120,28 @@ function joinNetwork(
     readDeclaration(declared, name, sharedNameOf(project.name, key, declared) !== undefined),
   )
   addFlag(context, use, 'network', joinFields([`name=${name}`, ...fields]))
+}
+
+function joinOverlay(
+  { project, service, plan }: ServiceContext,
+  { name, use, declared }: { readonly name: string; readonly use: Field; readonly declared: Field },
+  aliases: readonly string[],
+): void {
+  // Docker resolves the name and the host name of a container too.
+  const hostname = service
+    .get('hostname')
+    .texts()
+    .filter((each) => /^\w[\w.-]*$/.test(each))
+  const own = containerNameOf(project.name, plan.name, instanceTemplate)
+  const all = [...aliases, ...use.get('aliases').texts(), ...hostname]
+  plan.overlayNetworks.push({ name, aliases: [...new Set([...all.filter(Boolean), own])] })
+  for (const field of [use.get('driver_opts'), declared.get('driver_opts'), declared.get('labels')])
+    field.hasNoEffect('all spread projects use one overlay network, which has no options')
+  declared.get('ipam').hasNoEffect('containers get addresses from the setting overlay-range')
+  // `decideSpread` has checked the first three.
+  for (const key of ['driver', 'internal', 'enable_ipv6', 'enable_ipv4', 'attachable'])
+    declared.get(key)
+  declared.rejectOtherKeys()
 }
 
 /** The name of a network that other projects can use: it is external, or has a name of its own. */
@@ -184,7 +209,13 @@ function readPorts(context: ServiceContext): void {
     const published = parsePublish(text)
     if (published !== undefined && seen.has(JSON.stringify(published))) continue
     seen.add(JSON.stringify(published))
-    addFlag(context, item, 'publish', text)
+    const isOnOwnMachine = item.isMapping && item.get('mode').text() === 'host'
+    const isServicePort =
+      plan.overlayNetworks.length > 0 &&
+      !isOnOwnMachine &&
+      typeof parseServicePort(text) !== 'string'
+    if (isServicePort) plan.servicePorts.push(text)
+    else addFlag(context, item, 'publish', text)
     if (published === undefined) continue
     const {
       container: {
@@ -197,11 +228,14 @@ function readPorts(context: ServiceContext): void {
     const rangeText = (first: number): string =>
       from === to ? `${first}` : `${first}-${first + to - from}`
     const hostText = typeof host === 'number' && host > 0 ? rangeText(host) : 'any'
+    const address = !isServicePort ? hostIp : hostIp === '127.0.0.1' ? `*${hostIp}` : '*'
     plan.ports.push(
-      `${hostIp === '' ? '' : `${hostIp}:`}${hostText}->${rangeText(from)}/${protocol}`,
+      `${address === '' ? '' : `${address}:`}${hostText}->${rangeText(from)}/${protocol}`,
     )
-    if (/^(?:127\.|::1$)/.test(hostIp))
-      item.warn(`${hostIp} is the machine that runs the service, not this computer`)
+    const machine = isServicePort
+      ? 'each machine of the cluster'
+      : 'the machine that runs the service'
+    if (/^(?:127\.|::1$)/.test(hostIp)) item.warn(`${hostIp} is ${machine}, not this computer`)
   }
 }
 
@@ -212,7 +246,7 @@ function longPort(port: Field): string {
     'target',
     'protocol',
   ].map((key) => port.get(key).text())
-  // A port is published on the machine of its container in either mode. The other two keys are only for people.
+  // The caller reads the mode. The other two keys are only for people.
   for (const key of ['mode', 'name', 'app_protocol']) port.get(key)
   port.rejectOtherKeys()
   const address = ip === undefined ? '' : `${ip.includes(':') ? `[${ip}]` : ip}:`
@@ -221,4 +255,4 @@ function longPort(port: Field): string {
 
 /** Whether only one container on a machine can have these ports, which are those of `ServicePlan.ports`. */
 export const hasFixedPort = (ports: readonly string[]): boolean =>
-  ports.some((port) => !port.includes('any->'))
+  ports.some((port) => !port.includes('any->') && !port.startsWith('*'))

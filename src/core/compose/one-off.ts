@@ -30,6 +30,8 @@ export function oneOffOf(
     name,
     replicas: 1,
     ports: [],
+    servicePorts: [],
+    overlayNetworks: service.overlayNetworks.map((each) => ({ ...each, aliases: [] })),
     restart: { policy: 'no' },
     flags: [...kept, ...own, ...flags],
     command: command.length === 0 ? service.command : [...entrypoint, ...command],

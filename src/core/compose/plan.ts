@@ -1,5 +1,6 @@
 /** The plan of a project: what its services become, and what the client must upload and build for them. */
 import type { BlobSource } from '../../base/blobs.ts'
+import type { OverlayNetwork } from '../../base/overlay.ts'
 import type { StartCondition } from '../../base/placement-rules.ts'
 import { newDraft } from '../units/docker-draft.ts'
 import { longFlag } from '../units/docker-flags.ts'
@@ -9,8 +10,8 @@ import type { Field, Place, Report } from './values.ts'
 
 export interface ProjectPlan {
   readonly name: string
-  /** The value of `Group=`: the project's name, or that of a network which it shares with other projects. */
-  readonly group: string
+  /** The services run on several machines, in the overlay. Otherwise they are one group, on bridges of their own. */
+  readonly isSpread: boolean
   readonly services: readonly ServicePlan[]
 }
 
@@ -19,6 +20,8 @@ export interface ServicePlan {
   readonly name: string
   readonly at: Place
   replicas: number | 'global'
+  /** The value of `Group=`. Undefined for a service that may run apart from all others. */
+  group: string | undefined
   /** The name of an image, or how to build it. */
   image: string | BuildPlan
   readonly flags: Flag[]
@@ -30,8 +33,12 @@ export interface ServicePlan {
   readonly volumePaths: string[]
   readonly secrets: SecretPlan[]
   readonly networks: NetworkPlan[]
+  /** In a spread project, these take the place of `networks`. An alias may contain `instanceTemplate`. */
+  readonly overlayNetworks: OverlayNetwork[]
+  /** The values of `ServicePort=`. */
+  readonly servicePorts: string[]
   readonly dependencies: Dependency[]
-  /** The published ports as `docker ps` shows them. */
+  /** The published ports as `docker ps` shows them. The address `*` stands for every machine. */
   readonly ports: string[]
   restart: {
     readonly policy: RestartPolicy
@@ -49,12 +56,16 @@ export interface ServicePlan {
     readonly monitorMs: number
     /** `up` deploys the earlier revision again if the service fails. */
     readonly rollsBack: boolean
+    readonly startsFirst: boolean
   }
   /** The labels that the machine must have. */
   readonly labels: Map<string, string>
   /** The name or id of the only machine that may run the service. */
   machine: string | undefined
   reservedCpus: string | undefined
+  /** The labels over whose values the replicas are spread. */
+  readonly spreadLabels: string[]
+  replicasPerMachineMax?: number
 }
 
 /** A flag of `docker run`, without its dashes. */
@@ -116,6 +127,8 @@ export interface PlanOptions {
   readonly volumePaths: readonly string[]
   /** The volumes that the cluster has. A path that has become a volume stays one. */
   readonly existingVolumes: ReadonlySet<string>
+  /** Whether to spread the project over machines. Undefined: the file decides. */
+  readonly spread?: boolean | undefined
 }
 
 /** The arguments of every function that reads keys of a service. */
@@ -123,6 +136,7 @@ export interface ServiceContext {
   readonly project: LoadedProject
   readonly options: PlanOptions
   readonly report: Report
+  readonly isSpread: boolean
   /** The top level of the Compose file. */
   readonly root: Field
   /** The keys of the service. */

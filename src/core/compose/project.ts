@@ -1,8 +1,8 @@
 /**
  * Plans a Compose project: chooses its services, reads each of them, and checks that they can run together.
  *
- * All services run on one machine, as one group, on Docker networks of their own. Only global services run elsewhere
- * too. `docs/compose.md` describes what each key means.
+ * The services of a plain file run on one machine, as one group, on Docker networks of their own. Those of a stack are
+ * spread over the machines (`spread.ts`). `docs/compose.md` describes what each key means.
  */
 import { unitsOfService } from '../../base/projects.ts'
 import { parseUnit } from '../units/unit.ts'
@@ -21,8 +21,9 @@ import {
   type ServicePlan,
 } from './plan.ts'
 import { readProcess } from './process.ts'
+import { decideSpread, groupsOf } from './spread.ts'
 import { placeholders, unitFileOf } from './unit-file.ts'
-import { Field, type Report } from './values.ts'
+import { Field, Report } from './values.ts'
 
 /** The default of `stop_grace_period`. */
 const stopTimeoutSeconds = 10
@@ -35,18 +36,24 @@ export function planProject(
 ): ProjectPlan {
   const root = new Field(project.root, project.root.at, '', report)
   const names = chooseServices(project, root, options)
-  const services = names.map((name) => readService({ project, options, report, root }, name))
+  const isSpread = decideSpread(project.name, root, options.spread)
+  const shared = { project, options, report, root, isSpread }
+  const services = names.map((name) => readService(shared, name))
   // `version` has had no meaning since Compose 2.
   for (const key of ['version', 'name', 'networks', 'volumes', 'configs', 'secrets']) root.get(key)
   root.get('models').isUnsupported('run the model as a service')
   if (root.get('services').isSet) root.rejectOtherKeys()
   else root.error('the file has no "services"')
   const fieldOf = ({ name }: ServicePlan): Field => root.get('services').get(name)
-  for (const service of services) keepUsableDependencies(service, services, fieldOf(service))
-  checkOneMachine(services, fieldOf)
+  for (const service of services)
+    keepUsableDependencies(service, services, fieldOf(service), isSpread)
+  assignGroups(shared, services)
+  for (const [group, members] of Map.groupBy(services, (each) => each.group))
+    if (group !== undefined) checkOneMachine(members, fieldOf, isSpread)
+  if (!isSpread) checkGlobalServices(services, fieldOf)
   checkPorts(services, fieldOf)
   checkNestedPaths(services, fieldOf)
-  const plan = { name: project.name, group: groupOf(project.name, services, root), services }
+  const plan = { name: project.name, isSpread, services }
   if (report.errors.length === 0)
     for (const service of services) checkUnitFile(plan, service, fieldOf(service))
   return plan
@@ -103,13 +110,16 @@ function neededServices(service: Field): readonly (readonly [string, Field])[] {
   ]
 }
 
-function readService(shared: Omit<ServiceContext, 'service' | 'plan'>, name: string): ServicePlan {
+type ProjectContext = Omit<ServiceContext, 'service' | 'plan'>
+
+function readService(shared: ProjectContext, name: string): ServicePlan {
   const { project, root } = shared
   const service = root.get('services').get(name)
   const plan: ServicePlan = {
     name,
     at: service.at,
     replicas: 1,
+    group: undefined,
     image: '',
     flags: [],
     command: [],
@@ -117,6 +127,9 @@ function readService(shared: Omit<ServiceContext, 'service' | 'plan'>, name: str
     volumePaths: [],
     secrets: [],
     networks: [],
+    overlayNetworks: [],
+    servicePorts: [],
+    spreadLabels: [],
     dependencies: [],
     ports: [],
     restart: { policy: 'no' },
@@ -144,6 +157,7 @@ function keepUsableDependencies(
   service: ServicePlan,
   all: readonly ServicePlan[],
   field: Field,
+  isSpread: boolean,
 ): void {
   const usable = service.dependencies.filter(({ service: name, isBound }) => {
     const other = all.find((each) => each.name === name)
@@ -152,7 +166,7 @@ function keepUsableDependencies(
       field.error(`a global service cannot share a namespace, as ${service.name} and ${name} do`)
     }
     if (other === undefined || other.replicas === 0) return false
-    if (service.replicas !== 'global' || isEverywhere) return true
+    if (isSpread || service.replicas !== 'global' || isEverywhere) return true
     return (
       field.warn(`a global service does not wait for ${name}, which runs on one machine`) ?? false
     )
@@ -160,10 +174,34 @@ function keepUsableDependencies(
   service.dependencies.splice(0, Infinity, ...usable)
 }
 
+/** The groups do not depend on the chosen services, so that "up SERVICE" does not move a service away from the others. */
+function assignGroups(shared: ProjectContext, services: readonly ServicePlan[]): void {
+  const { project, root, isSpread } = shared
+  const grouped = services.filter(({ replicas }) => replicas !== 'global')
+  if (!isSpread) {
+    const group = groupOf(project.name, services, root)
+    for (const service of grouped) service.group = group
+    return
+  }
+  // The problems of the services that were not chosen are not reported.
+  const report = new Report()
+  const quiet = { ...shared, report, root: new Field(project.root, project.root.at, '', report) }
+  const all = root
+    .get('services')
+    .entries()
+    .map(([name]) => services.find((each) => each.name === name) ?? readService(quiet, name))
+  const groups = groupsOf(project.name, all)
+  for (const service of grouped) service.group = groups.get(service.name)
+}
+
 function checkOneMachine(
   services: readonly ServicePlan[],
   fieldOf: (service: ServicePlan) => Field,
+  isSpread: boolean,
 ): void {
+  const together = isSpread
+    ? 'services that share a volume or a namespace run on one machine'
+    : 'the project runs on one machine'
   const grouped = services.filter(({ replicas }) => replicas !== 'global' && replicas > 0)
   const required = new Map<string, { readonly value: string; readonly by: string }>()
   for (const service of grouped) {
@@ -178,7 +216,7 @@ function checkOneMachine(
       required.set(key, other)
       if (other.value === value) continue
       fieldOf(service).error(
-        `a project runs on one machine, but ${key} must be ${value} for ${name} and ${other.value} for ${other.by}`,
+        `${together}, but ${key} must be ${value} for ${name} and ${other.value} for ${other.by}`,
       )
     }
     if (replicas === 1) continue
@@ -187,14 +225,21 @@ function checkOneMachine(
       fieldOf(service).warn(
         `only 1 of ${replicas} replicas runs: replicas run on the same machine, and cannot publish the same port. For more, put a proxy before them`,
       )
-    } else fieldOf(service).warn(`all ${replicas} replicas run on the same machine`)
+    } else
+      fieldOf(service).warn(`all ${replicas} replicas run on the same machine, because ${together}`)
   }
-  if (grouped.length === 0) return
+}
+
+function checkGlobalServices(
+  services: readonly ServicePlan[],
+  fieldOf: (service: ServicePlan) => Field,
+): void {
+  if (services.every(({ replicas }) => replicas === 'global' || replicas === 0)) return
   for (const service of services.filter(
     ({ replicas, networks }) => replicas === 'global' && networks.length > 0,
   )) {
     fieldOf(service).warn(
-      'networks do not connect machines. Only one container of this global service can reach the other services by name',
+      'the project is not spread, so its networks do not connect machines. Only one container of this global service can reach the other services by name',
     )
   }
 }
@@ -206,7 +251,7 @@ function checkPorts(
 ): void {
   const owners = new Map<string, string>()
   for (const service of services.filter(({ replicas }) => replicas !== 0)) {
-    for (const port of service.ports.filter((each) => hasFixedPort([each]))) {
+    for (const port of service.ports.filter((each) => !each.includes('any->'))) {
       const hostPort = port.replace(/->.*\//, '/')
       const owner = owners.get(hostPort)
       if (owner === undefined) owners.set(hostPort, service.name)
@@ -248,7 +293,6 @@ function groupOf(project: string, services: readonly ServicePlan[], root: Field)
       const name = sharedNameOf(project, key, field)
       return name === undefined ? [] : [{ name, field }]
     })
-  // The group does not depend on the chosen services, so that "up SERVICE" does not move a service away from the others.
   const [first, ...others] = declared
   for (const { name, field } of others.filter((each) => shared.includes(each.name))) {
     field.warn(

@@ -3,6 +3,7 @@ import {
   type BlobMountPlan,
   type BuildPlan,
   type Flag,
+  instanceTemplate,
   joinFields,
   type ProjectPlan,
   type SecretPlan,
@@ -11,6 +12,13 @@ import {
   templatePattern,
   templateSpecifiers,
 } from './plan.ts'
+
+/** The highest value of `UpdateParallelism=`. */
+const allAtOnce = 999_999
+/** Every service of a spread project has this line. */
+const spreadLine = 'OrderScope=cluster'
+
+export const isSpreadFile = (file: string): boolean => file.includes(`\n${spreadLine}\n`)
 
 /** The results of the uploads and builds, and what only the cluster knows. */
 export interface Resolved {
@@ -106,24 +114,50 @@ function placementSection(
   service: ServicePlan,
   resolved: Resolved,
 ): string[] {
-  const { replicas, labels, machine, dependencies, reservedCpus, update } = service
+  const { replicas, group, labels, machine, dependencies, reservedCpus } = service
   const conditions = dependencies.map(({ service: name, kind }) => {
     const isGlobal = project.services.find((each) => each.name === name)?.replicas === 'global'
     return `DependsOn=${project.name}-${name}${isGlobal ? '' : '@'}.service:${kind}`
   })
   // A global unit that may run on only one machine is an ordinary unit there.
-  const everywhere = machine === undefined ? ['Global=true'] : []
+  const isGlobal = replicas === 'global' && machine === undefined
   return [
-    ...(replicas === 'global' ? everywhere : [`Group=${project.group}`]),
+    ...(isGlobal ? ['Global=true'] : []),
+    ...(group === undefined ? [] : [`Group=${group}`]),
     ...(machine === undefined ? [] : [`MachineID=${resolved.machineIdOf(machine)}`]),
     ...[...labels].map(
       ([label, value]) => `MachineMetadata="${`${label}=${value}`.replaceAll('%', '%%')}"`,
     ),
     ...(reservedCpus === undefined ? [] : [`Cpus=${reservedCpus}`]),
     ...new Set(conditions),
-    ...(update === undefined || update.parallelism === 0
-      ? []
-      : [`UpdateParallelism=${update.parallelism}`, `UpdateDelay=${Math.round(update.delayMs)}ms`]),
+    ...updateLines(service),
+    ...(project.isSpread ? spreadLines(service) : []),
+  ]
+}
+
+function updateLines({ update }: ServicePlan): string[] {
+  if (update === undefined || (update.parallelism === 0 && !update.startsFirst)) return []
+  return [
+    `UpdateParallelism=${update.parallelism || allAtOnce}`,
+    `UpdateDelay=${Math.round(update.delayMs)}ms`,
+    ...(update.startsFirst ? ['UpdateOrder=start-first'] : []),
+  ]
+}
+
+function spreadLines(service: ServicePlan): string[] {
+  const { overlayNetworks, servicePorts, spreadLabels, replicasPerMachineMax } = service
+  const networkText = ({ name, aliases }: (typeof overlayNetworks)[number]): string =>
+    (aliases.length === 0 ? name : `${name}:${aliases.join()}`)
+      .replaceAll('%', '%%')
+      .replaceAll(/\s/g, '?')
+      // A global unit has no instance name.
+      .replaceAll(instanceTemplate, service.replicas === 'global' ? '1' : '%i')
+  return [
+    spreadLine,
+    ...overlayNetworks.map((each) => `OverlayNetwork=${networkText(each)}`),
+    ...servicePorts.map((port) => `ServicePort=${port}`),
+    ...spreadLabels.map((label) => `Spread=${label}`),
+    ...(replicasPerMachineMax === undefined ? [] : [`MaxPerMachine=${replicasPerMachineMax}`]),
   ]
 }
 

@@ -3,6 +3,7 @@
  * created. The engine keeps both, so this works after a restart of the agent and without its state directory.
  */
 import type { Generation, UnitName } from '../../base/ids.ts'
+import { parseIpv4 } from '../../base/ipv4.ts'
 import type { StopRule } from './types.ts'
 
 /** The label that the container of every unit has, in every cluster. */
@@ -28,6 +29,8 @@ export interface Ownership {
    * The time that the container has to stop when it is fenced. Present when the unit must never run twice.
    */
   readonly fenceGraceMs?: number
+  /** The container's address in the overlay, and the networks on which it may look up names. */
+  readonly overlay?: { readonly address: string; readonly networks: readonly string[] }
 }
 
 const forEver = 'infinity'
@@ -52,8 +55,15 @@ export function writeLabels(owner: Ownership): Record<string, string> {
     'jangada.stop-signal': owner.stop.signal ?? '',
     'jangada.stop-grace-ms': String(owner.stop.graceMs ?? forEver),
     'jangada.fence-grace-ms': String(owner.fenceGraceMs ?? ''),
+    ...overlayLabels(owner.overlay),
   }
 }
+
+/** These labels are written when the container gets its address, after the other labels. */
+export const overlayLabels = (overlay: Ownership['overlay']): Record<string, string> => ({
+  'jangada.overlay-address': overlay?.address ?? '',
+  'jangada.overlay-networks': overlay?.networks.join(',') ?? '',
+})
 
 /**
  * Returns the owner of a container; undefined when no agent has created the container. Labels alone prove
@@ -71,8 +81,9 @@ export function ownerOf({
 }): Ownership | undefined {
   const owner = readLabels(labels)
   if (owner === undefined) return undefined
-  const expectedName = containerName(owner.unit, owner.generation)
-  return name === expectedName || name === leftoverName(expectedName, id) ? owner : undefined
+  const plainName = containerName(owner.unit, owner.generation)
+  const names = [plainName, nameWithHash(plainName, owner.hash)]
+  return names.some((each) => name === each || name === leftoverName(each, id)) ? owner : undefined
 }
 
 /** Undefined when `writeLabels` did not write these labels. Labels alone prove nothing: see `ownerOf`. */
@@ -91,7 +102,10 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
   const fenceGraceMs = readCount(labels['jangada.fence-grace-ms'])
   const before = labels['jangada.stop-before'] ?? ''
   const engineInstance = labels[engineInstanceLabel] ?? ''
+  const address = labels['jangada.overlay-address'] ?? ''
+  const networks = labels['jangada.overlay-networks']?.split(',') ?? []
   return {
+    ...(parseIpv4(address) !== undefined && { overlay: { address, networks } }),
     ...(engineInstance !== '' && { engineInstance }),
     ...(fenceGraceMs === undefined ? {} : { fenceGraceMs }),
     clusterId,
@@ -114,6 +128,9 @@ function readCount(text: string | undefined): number | undefined {
  * The new name of a container that the engine cannot remove. The unit's next container needs the old name.
  */
 export const leftoverName = (name: string, id: string): string => `${name}-left-${id.slice(0, 12)}`
+
+/** The name of a container that may start beside the container of an earlier file of its unit. */
+export const nameWithHash = (name: string, hash: string): string => `${name}.h${hash.slice(0, 8)}`
 
 /**
  * The name of a unit's container. No two placements have the same name. Examples: `jangada-web-17` for

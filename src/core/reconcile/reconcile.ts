@@ -31,9 +31,10 @@ import {
   type UnitView,
   markEngineDown,
 } from './history.ts'
-import { unmetCondition } from './start-conditions.ts'
+import { missingPermit, unmetCondition } from './start-conditions.ts'
+import { addressesOf, earlierContainer } from './start-first.ts'
 import { remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
-import { waitForTurn } from './rolling-update.ts'
+import { awaitsTurn, steadySinceMs, waitForTurn } from './rolling-update.ts'
 import type {
   Action,
   ContainerToRemove,
@@ -63,13 +64,20 @@ export function reconcile(input: ReconcileInput): ReconcileResult {
   for (const view of views) {
     const { unitState, action, reconcileAtMs } = decide(view, localUnits, input.nowMs)
     if (action !== undefined) actions.push(action)
-    if (unitState !== undefined) statesByUnit.set(view.name, unitState)
-    if (view.history !== undefined)
-      history.set(view.name, historyAfterAction(view, view.history, action))
+    const after = view.history && historyAfterAction(view, view.history, action)
+    if (after !== undefined) history.set(view.name, after)
+    if (unitState !== undefined)
+      statesByUnit.set(view.name, withAddresses(unitState, { ...view, history: after }, localUnits))
     if (reconcileAtMs !== undefined)
       nextReconcileMs = Math.min(nextReconcileMs ?? Infinity, reconcileAtMs)
   }
   return { actions, history, unitStates: statesByUnit, foreign, nextReconcileMs }
+}
+
+function withAddresses(unitState: UnitState, view: UnitView, { rules }: LocalUnits): UnitState {
+  if (view.desired?.desiredState !== 'launched') return unitState
+  const addresses = [...addressesOf(view, rules.get(view.name))]
+  return addresses.length === 0 ? unitState : { ...unitState, addresses }
 }
 
 /**
@@ -216,7 +224,7 @@ function stateOf(view: UnitView, desired: DesiredUnit, nowMs: number): Dependenc
 
 function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision {
   const { desired, work, history } = view
-  if (work !== undefined) return decideDuringWork(view)
+  if (work !== undefined) return decideDuringWork(view, localUnits.rules.get(view.name))
   if (desired === undefined) {
     return removeContainers(
       view,
@@ -242,7 +250,9 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
   }
   const surplus = view.containers.filter((each) => isRunning(each) && each !== view.current)
   const postponed =
-    pullNewImageFirst(view, desired, surplus, nowMs) ?? updateInTurn(view, localUnits, nowMs)
+    pullNewImageFirst(view, desired, surplus, nowMs) ??
+    updateInTurn(view, localUnits, nowMs) ??
+    startBesideEarlier(view, desired, localUnits, nowMs)
   if (postponed !== undefined) return postponed
   if (surplus.length > 0) {
     return removeContainers(
@@ -258,12 +268,41 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
 
 /** Keeps the container of a changed unit running until it is the unit's turn in a rolling update. */
 function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision | undefined {
-  const rule = localUnits.rules.get(view.name)?.update
-  const wait = rule && waitForTurn(view, rule, localUnits, nowMs)
+  const { update, orderScope } = localUnits.rules.get(view.name) ?? {}
+  if (!awaitsTurn(view)) return undefined
+  if (orderScope === 'cluster') {
+    const reason = missingPermit(view)
+    return reason === undefined ? undefined : { unitState: unitStates.waitingForTurn(view, reason) }
+  }
+  const wait = update && waitForTurn(view, update, localUnits, nowMs)
   if (wait === undefined) return undefined
   const { unit, reconcileAtMs } = wait
-  const unitState = unitStates.waitingForTurn(view, unit)
+  const unitState = unitStates.waitingForTurn(view, `waits until ${unit} is ready`)
   return reconcileAtMs === undefined ? { unitState } : { unitState, reconcileAtMs }
+}
+
+/** Keeps the earlier container of a start-first update, and decides about the new one as if it were alone. */
+function startBesideEarlier(
+  view: UnitView,
+  desired: DesiredUnit,
+  localUnits: LocalUnits,
+  nowMs: number,
+): Decision | undefined {
+  const rules = localUnits.rules.get(view.name)
+  const earlier = earlierContainer(view, rules)
+  const takeOverAtMs = steadySinceMs(view) + (rules?.update?.delayMs ?? 0)
+  if (earlier === undefined || takeOverAtMs <= nowMs) return undefined
+  const alone = { ...view, containers: view.containers.filter((each) => each !== earlier) }
+  const surplus = alone.containers.filter((each) => isRunning(each) && each !== view.current)
+  if (surplus.length > 0) return removeContainers(view, surplus, unitStates.startingBeside(view))
+  if (view.current !== undefined) {
+    const unitState = unitStates.startingBeside(view)
+    return takeOverAtMs === Infinity ? { unitState } : { unitState, reconcileAtMs: takeOverAtMs }
+  }
+  const { unitState, ...decision } = decideWhileNotRunning(alone, desired, localUnits, nowMs)
+  // After a crash loop the leader would move the unit, which would stop the earlier container too.
+  const { crashLoop: _crashLoop, ...withoutMove } = unitState ?? unitStates.preparing(view)
+  return { ...decision, unitState: withoutMove }
 }
 
 /** Keeps the container of a changed unit running until the image that its new file names has been pulled. */
@@ -293,9 +332,10 @@ function pullNewImageFirst(
  * While an action for the unit is in progress, starts no other action. Cancels the action only if it is a
  * start that is no longer wanted.
  */
-function decideDuringWork(view: UnitView): Decision {
+function decideDuringWork(view: UnitView, rules: UnitRules | undefined): Decision {
   const { work, desired, name } = view
-  const unitState = unitStates.duringWork(view)
+  const isBesideEarlier = work?.kind === 'remove' && earlierContainer(view, rules) !== undefined
+  const unitState = isBesideEarlier ? unitStates.startingBeside(view) : unitStates.duringWork(view)
   if (work?.kind !== 'start') return { unitState }
   const isStillWanted =
     desired?.desiredState === 'launched' &&
@@ -355,10 +395,9 @@ function decideWhileNotRunning(
       }
     }
   }
-  const { startConditions = [] } = lastRun === undefined ? fileState.rules : {}
   const waitReason =
     reasonToWait(name, localUnits.rules.get(name) ?? fileState.rules, localUnits) ??
-    unmetCondition(view, startConditions, localUnits)
+    (lastRun === undefined ? unmetCondition(view, fileState.rules, localUnits) : undefined)
   if (waitReason !== undefined) return { unitState: unitStates.waiting(view, waitReason) }
   const restarts = history.restarts + (lastRun === undefined ? 0 : 1)
   const leftovers = view.containers.filter(isRemovable).map(({ id }) => id)
@@ -398,6 +437,7 @@ function removeContainers(
     id: each.id,
     running: isRunning(each),
     stop: each.owner.stop,
+    ...(each.owner.overlay && { address: each.owner.overlay.address }),
   }))
   if (toRemove.length === 0) return { unitState }
   return { unitState, action: { kind: 'remove', unit: view.name, containers: toRemove } }

@@ -3,9 +3,9 @@
  * keeps its earlier container while too many others are unavailable. So an update pauses by itself when the new
  * containers fail, and it needs no state of its own. Source: `maxUnavailable` of a Deployment in Kubernetes.
  */
+import type { UpdateRule } from '../../base/placement-rules.ts'
 import { type LocalUnits, launchedUnits } from './dependencies.ts'
 import { isRunning, type UnitView } from './history.ts'
-import type { UpdateRule } from './types.ts'
 
 export interface UpdateWait {
   /** The instance that has to become available first. */
@@ -14,16 +14,15 @@ export interface UpdateWait {
   readonly reconcileAtMs: number | undefined
 }
 
-/** Undefined when the earlier container of the unit may stop now. */
+/** For a unit that `awaitsTurn`. Undefined when its update may begin now. */
 export function waitForTurn(
   view: UnitView,
   { parallelism, delayMs }: UpdateRule,
   localUnits: LocalUnits,
   nowMs: number,
 ): UpdateWait | undefined {
-  if (!runsEarlierFile(view)) return undefined
   const instances = launchedUnits(view.name.replace(/@.*/s, '@.service'), localUnits)
-  const earlier = instances.filter(runsEarlierFile)
+  const earlier = instances.filter(awaitsTurn)
   const unavailable = instances
     .filter((each) => !earlier.includes(each))
     .map((each) => ({ name: each.name, atMs: steadySinceMs(each) + delayMs }))
@@ -34,9 +33,15 @@ export function waitForTurn(
   return { unit: ahead[0].name, reconcileAtMs: atMs === Infinity ? undefined : atMs }
 }
 
-/** A container that is not healthy serves nobody, so its replacement need not wait. */
-const runsEarlierFile = ({ current, containers, history }: UnitView): boolean =>
+/**
+ * Whether the unit runs an earlier file, and its update has not begun. A container that is not healthy serves nobody,
+ * so its replacement need not wait.
+ */
+export const awaitsTurn = ({ current, containers, history, work }: UnitView): boolean =>
   current === undefined &&
+  history?.lastRun === undefined &&
+  (history?.restarts ?? 0) === 0 &&
+  !(work?.kind === 'start' && work.phase !== 'pulling') &&
   containers.some(
     (each) =>
       isRunning(each) &&
@@ -45,7 +50,7 @@ const runsEarlierFile = ({ current, containers, history }: UnitView): boolean =>
   )
 
 /** When the healthy container of an instance has started. Infinity if the instance has none. */
-function steadySinceMs({ current, history, desired }: UnitView): number {
+export function steadySinceMs({ current, history, desired }: UnitView): number {
   if (desired?.ended?.active === 'inactive') return -Infinity
   const isHealthy = current !== undefined && (current.health?.status ?? 'healthy') === 'healthy'
   return isHealthy ? (history?.running?.sinceMs ?? Infinity) : Infinity

@@ -11,17 +11,21 @@ import type { StartCondition } from '../../base/placement-rules.ts'
 import { dependsOn, launchedUnits, type LocalUnits } from './dependencies.ts'
 import type { UnitView } from './history.ts'
 import { isFailedRun } from './restart.ts'
+import type { UnitRules } from './types.ts'
 
 /** Describes the first condition that keeps the unit from starting; undefined when it may start. */
 export function unmetCondition(
-  { name, desired, containers }: UnitView,
-  conditions: readonly StartCondition[],
+  view: UnitView,
+  { startConditions = [], orderScope }: UnitRules,
   localUnits: LocalUnits,
 ): string | undefined {
+  const { name, desired, containers } = view
   const hasRunHere = containers.some(
     ({ owner, state }) => owner.hash === desired?.hash && state !== 'created',
   )
-  for (const { unit, kind } of conditions) {
+  if (orderScope === 'cluster')
+    return hasRunHere || startConditions.length === 0 ? undefined : missingPermit(view)
+  for (const { unit, kind } of startConditions) {
     const dependencies = launchedUnits(unit, localUnits)
     if (dependencies.length === 0 && !hasRunHere)
       return `needs ${unit}, which is not launched on this machine`
@@ -35,6 +39,12 @@ export function unmetCondition(
   }
   return undefined
 }
+
+/** Describes why the leader does not let the unit start yet; undefined when it does. */
+export const missingPermit = ({ desired }: UnitView): string | undefined =>
+  desired?.permit === undefined
+    ? 'waits for the leader to allow its start'
+    : desired.permit.wait?.message
 
 function reasonToWaitFor(
   { name, current, history, desired }: UnitView,

@@ -2,8 +2,9 @@
  * The types of the reconciliation: desired units, observed containers, and the actions that follow from both.
  */
 import type { Generation, UnitName } from '../../base/ids.ts'
-import type { StartCondition } from '../../base/placement-rules.ts'
+import type { OrderScope, StartCondition, UpdateRule } from '../../base/placement-rules.ts'
 import type { UnitStateRecord } from '../records/schemas.ts'
+import type { PermitRecord } from '../records/service-schemas.ts'
 
 export type RestartPolicy =
   'no' | 'always' | 'on-success' | 'on-failure' | 'on-abnormal' | 'on-abort'
@@ -16,14 +17,6 @@ export interface StopRule {
   readonly signal: string | undefined
   /** Undefined: wait for ever. */
   readonly graceMs: number | undefined
-}
-
-/** How the changed instances of a template on one machine are replaced. */
-export interface UpdateRule {
-  /** The most instances that may be unavailable because of an update. At least 1. */
-  readonly parallelism: number
-  /** A new container counts as available when it has run for this long, and is healthy. */
-  readonly delayMs: number
 }
 
 /** The settings of a unit file that decide when the container starts and restarts. */
@@ -45,6 +38,8 @@ export interface UnitRules {
   readonly startConditions?: readonly StartCondition[]
   /** Undefined: all instances are replaced at once. */
   readonly update?: UpdateRule | undefined
+  /** With `cluster`, the leader applies `startConditions` and `update.parallelism`, and the unit needs its permit. */
+  readonly orderScope?: OrderScope
   /** The container name in the unit file. The `links` of other units refer to it. */
   readonly containerName?: string | undefined
   /** Names of containers that must run on this machine first. */
@@ -75,6 +70,8 @@ export interface DesiredUnit {
    * starts it.
    */
   readonly ended?: FinalState | undefined
+  /** The leader's permit for this `hash`; see `UnitRules.orderScope`. */
+  readonly permit?: Pick<PermitRecord, 'wait'>
   readonly fileState:
     | { readonly kind: 'ready'; readonly rules: UnitRules }
     /** The unit file has not been read yet: the agent starts nothing and reports nothing. */
@@ -214,7 +211,11 @@ export interface ContainerToRemove {
   readonly id: string
   readonly running: boolean
   readonly stop: StopRule
+  /** The container's address in the overlay, if other containers or clients may still connect to it. */
+  readonly address?: string
 }
+
+export type ContainerAddress = NonNullable<UnitStateRecord['addresses']>[number]
 
 /** The state of a unit in systemd's words. */
 export interface UnitState {
@@ -239,6 +240,8 @@ export interface UnitState {
   readonly crashLoop?: 'run' | 'image'
   /** The unit is leaving this machine. None of its containers runs here any more, and none will start. */
   readonly released?: true
+  /** Absent unless a container of the unit runs in the overlay. */
+  readonly addresses?: ContainerAddress[]
   /** The unit has ended for good, and the leader must record that. */
   readonly final?: true
 }

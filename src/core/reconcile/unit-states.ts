@@ -148,11 +148,21 @@ export function pullingNewImage(view: UnitView): UnitState {
   }
 }
 
-/** The old container of a changed unit keeps running until `other` has been replaced. */
-export const waitingForTurn = (view: UnitView, other: string): UnitState => ({
-  ...waiting(view, `its earlier content keeps running until ${other} is ready`),
+/** The old container of a changed unit keeps running. `reason` is a sentence such as `waits until X is ready`. */
+export const waitingForTurn = (view: UnitView, reason: string): UnitState => ({
+  ...waiting(
+    view,
+    `its earlier content keeps running${reason.startsWith('waits until') ? reason.slice('waits'.length) : `: it ${reason}`}`,
+  ),
   ...containerFields(view.containers.find(isRunning)),
 })
+
+/** The new container of a start-first update runs, but has not taken over yet. */
+export function startingBeside(view: UnitView): UnitState {
+  const running = ofCurrentContainer(view) ?? preparing(view)
+  const message = running.message || 'its earlier content keeps running until the new one is ready'
+  return { ...running, active: 'activating', sub: 'waiting', message }
+}
 
 export const waiting = (view: UnitView, message: string): UnitState => ({
   ...preparing(view),

@@ -55,7 +55,7 @@ export const features = {
   profiles: 5,
   /** The field `image` of an upgrade. Earlier releases would take the image for a binary. */
   imageUpgrades: 5,
-  /** `/jangada/projects/NAME`, blobs, and what unit files have for them: groups, networks and start conditions. */
+  /** `/jangada/projects/NAME`, blobs, and what unit files have for them: groups, networks, the overlay and start conditions. */
   projects: 5,
   /** The field `disk` of a volume. */
   volumeDisks: 5,

@@ -3,6 +3,7 @@ import { generation, type Generation } from '../../base/ids.ts'
 import { recordKind, type Stored } from './record.ts'
 import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
 import * as schemas from './schemas.ts'
+import { endpointSchema, overlaySubnetSchema, permitSchema } from './service-schemas.ts'
 import { upgradedSchema, upgradeSchema } from './upgrade-schemas.ts'
 
 export const systemPrefix = '/jangada/'
@@ -48,6 +49,18 @@ export const states = defineRecords<
   typeof schemas.unitStateSchema,
   [machineId: string, unit: string]
 >('states', schemas.unitStateSchema)
+export const overlaySubnets = defineRecords<typeof overlaySubnetSchema, [machineId: string]>(
+  'overlay-subnets',
+  overlaySubnetSchema,
+)
+export const endpoints = defineRecords<typeof endpointSchema, [address: string]>(
+  'endpoints',
+  endpointSchema,
+)
+export const permits = defineRecords<typeof permitSchema, [machineId: string, unit: string]>(
+  'permits',
+  permitSchema,
+)
 export const crashes = defineRecords<typeof schemas.crashSchema, [unit: string]>(
   'crashes',
   schemas.crashSchema,

@@ -6,6 +6,7 @@ import { macPattern } from '../../base/ids.ts'
 import { previousCasMax } from '../../base/previous-cas.ts'
 import { cutText } from '../../base/text.ts'
 import { count, digest, hexId, text, timeMs, version } from './fields.ts'
+import { containerAddressesSchema } from './service-schemas.ts'
 
 export { textMax } from './fields.ts'
 
@@ -362,7 +363,9 @@ export const unitStateSchema = Type.Object({
    * start.
    */
   released: Type.Optional(Type.Literal(true)),
-  /** Set while the unit is `active (exited)`: the boot of the machine in which it exited. */
+  /** Absent unless a container of the unit runs in the overlay. */
+  addresses: Type.Optional(containerAddressesSchema),
+  /** The boot of the machine in which the unit has its `addresses`, or has become `active (exited)`. */
   bootId: Type.Optional(text),
   /** The container has ended, and `Restart=` does not start it again. The leader must record that. */
   final: Type.Optional(Type.Literal(true)),
@@ -802,6 +805,8 @@ export const clusterSettingsSchema = Type.Object({
   bootNodes: Type.Optional(Type.Union([Type.Literal('all'), Type.Literal('linked')])),
   /** All machines that boot over the network may use an empty disk. Absent: only those that an operator chose. */
   netbootDisks: Type.Optional(Type.Literal('all')),
+  /** The addresses of the overlay, such as `10.192.0.0/10`. */
+  overlayRange: Type.Optional(text),
   /** The part of `/status` that is shown without a credential. */
   status: Type.Union([Type.Literal('full'), Type.Literal('counts'), Type.Literal('off')]),
   /** When many machines are lost within a minute: the number of units that start elsewhere in each second. */

@@ -1,6 +1,7 @@
 /**
  * The cluster settings that an operator may change while the cluster runs. They are read and written as text.
  */
+import { formatSubnet, isIn, parseSubnet, type Subnet } from '../../base/ipv4.ts'
 import type { ClusterSettingsRecord } from './schemas.ts'
 
 /** The values of settings that no operator has set. */
@@ -11,6 +12,8 @@ export const defaults = {
   imageGcCeilingPercent: 85,
   /** Far enough below the ceiling that a machine near the ceiling does not remove images after every pull. */
   imageGcFloorPercent: 75,
+  /** It has subnets for 4,096 machines. The lowest are used first. */
+  overlayRange: '10.192.0.0/10',
 } as const
 
 /**
@@ -47,6 +50,12 @@ const oneOf = <const Word extends string>(words: readonly Word[], text: string):
 const admissions = ['sticky', 'approve', 'auto'] as const
 const statuses = ['full', 'counts', 'off'] as const
 const bootNodeChoices = ['all', 'linked'] as const
+
+/** RFC 1918 and RFC 6598. */
+const isPrivate = ({ address, prefixLength }: Subnet): boolean =>
+  ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10']
+    .flatMap((each) => parseSubnet(each) ?? [])
+    .some((each) => isIn(each, address) && each.prefixLength <= prefixLength)
 
 const ceilingOf = ({
   imageGcCeilingPercent = defaults.imageGcCeilingPercent,
@@ -145,6 +154,17 @@ export const settingsList: readonly Setting[] = [
       const { netbootDisks: _before, ...others } = settings
       if (text === 'all') return { ...others, netbootDisks: text }
       return text === '' || text === 'admitted' ? others : undefined
+    },
+  },
+  {
+    name: 'overlay-range',
+    values: 'a private subnet from /8 to /20',
+    description: 'addresses of containers in the overlay network; each machine takes a /22',
+    read: ({ overlayRange = defaults.overlayRange }) => overlayRange,
+    withValue: (settings, text) => {
+      const range = parseSubnet(text === '' ? defaults.overlayRange : text)
+      const isAllowed = range !== undefined && range.prefixLength <= 20 && isPrivate(range)
+      return isAllowed ? { ...settings, overlayRange: formatSubnet(range) } : undefined
     },
   },
   {

@@ -27,8 +27,8 @@ interface KeyRange {
 }
 
 /**
- * Records that every machine needs: to find the members, to check the keys of its peers, to follow the settings, and
- * to keep its containers away from DHCP relays. None of them contains a secret.
+ * Records that every machine needs: to find the members, to check the keys of its peers, to follow the settings, to
+ * keep its containers away from DHCP relays, and to connect them to the overlay. None of them contains a secret.
  */
 const readableByAll = [
   keyspace.machines,
@@ -37,6 +37,8 @@ const readableByAll = [
   keyspace.clusterSettings,
   keyspace.registries,
   keyspace.subnets,
+  keyspace.overlaySubnets,
+  keyspace.endpoints,
 ] as const
 
 /** More operations than a registration has. */
@@ -57,6 +59,7 @@ export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRec
     keyspace.placements.under(machine),
     keyspace.states.under(machine),
     keyspace.leavingUnits.under(machine),
+    keyspace.permits.under(machine),
     { key: keyspace.labels.key(machine) },
   ]
   if (

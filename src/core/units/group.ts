@@ -1,5 +1,6 @@
 /** The keys of `[X-Fleet]` for units that run together: their group, and the order of starts and updates. */
 import {
+  type OrderScope,
   type StartCondition,
   startConditionKinds,
   type PlacementRules,
@@ -16,6 +17,8 @@ export const groupKeys: readonly string[] = [
   'DependsOn',
   'UpdateParallelism',
   'UpdateDelay',
+  'UpdateOrder',
+  'OrderScope',
 ]
 
 /** The agent checks each of them at every reconciliation while the unit waits. */
@@ -70,7 +73,8 @@ export function readUpdateRule(
   const [count, delay] = ['UpdateParallelism', 'UpdateDelay'].map((key) =>
     valuesOfKey(options, 'X-Fleet', key).at(-1),
   )
-  if (count === undefined && delay === undefined) return undefined
+  const order = readChoice(options, 'UpdateOrder', ['stop-first', 'start-first'], report)
+  if (count === undefined && delay === undefined && order === undefined) return undefined
   if (count !== undefined && !/^[1-9]\d{0,5}$/.test(count.value)) {
     report(
       count.line,
@@ -81,7 +85,43 @@ export function readUpdateRule(
   if (delay !== undefined && delayMs > updateDelayMsMax) {
     report(delay.line, `UpdateDelay=${delay.value}: expected a time of at most 1 h`)
   }
-  return { parallelism: Number(count?.value ?? 1), delayMs }
+  return { parallelism: Number(count?.value ?? 1), delayMs, startsFirst: order === 'start-first' }
+}
+
+export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>
+  readChoice(options, 'OrderScope', ['machine', 'cluster'], report) ?? 'machine'
+
+function readChoice<const T extends string>(
+  options: readonly LocatedOption[],
+  key: string,
+  choices: readonly T[],
+  report: Report,
+): T | undefined {
+  const option = valuesOfKey(options, 'X-Fleet', key).at(-1)
+  const choice = choices.find((each) => each === option?.value)
+  if (option !== undefined && choice === undefined)
+    report(option.line, `${key}=${option.value}: expected ${choices.join(' or ')}`)
+  return choice
+}
+
+/** With `UpdateOrder=start-first`, two containers of the unit run on one machine for a while. */
+export function checkStartFirst(
+  { update, placement, needs }: Pick<UnitSpec, 'update' | 'placement' | 'needs'>,
+  options: readonly LocatedOption[],
+  report: Report,
+): void {
+  if (update?.startsFirst !== true) return
+  const line = valuesOfKey(options, 'X-Fleet', 'UpdateOrder').at(-1)?.line ?? 0
+  if (placement.fencing === 'stop')
+    report(
+      line,
+      'UpdateOrder=start-first cannot be used with Fencing=stop, which never runs a unit twice',
+    )
+  if (needs.ports.length > 0)
+    report(
+      line,
+      'UpdateOrder=start-first: two containers cannot publish the same port. Use ServicePort=',
+    )
 }
 
 function parseCondition(value: string, name: ParsedUnitName): StartCondition | string {

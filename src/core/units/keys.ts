@@ -6,6 +6,7 @@ import { nearestWord } from '../../base/nearest.ts'
 import { preferenceKeys } from './preferences.ts'
 import { fencingKeys } from './fencing.ts'
 import { groupKeys } from './group.ts'
+import { overlayKeys } from './overlay.ts'
 import { fleetKeys } from './placement.ts'
 import { containerKeyAdvice, containerKeys } from './quadlet.ts'
 import { isOldKeyName, reasonIgnored } from './ignored-keys.ts'
@@ -47,6 +48,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
     ...Object.keys(preferenceKeys),
     ...fencingKeys,
     ...groupKeys,
+    ...overlayKeys,
   ],
   'X-Compose': ['Project', 'Service'],
 }
@@ -79,7 +81,10 @@ export function featureOfKey({ section, name, value }: UnitOption): Feature | un
   if (failureKeys.has(`${section}.${name}`)) return 'failureKeys'
   const isFleetKey = fleetUnitKeys.has(`${section}.${name}`) || isOldKeyName(section, name)
   if (isFleetKey || reasonIgnored(section, name) !== undefined) return 'fleetUnits'
-  if (section === 'X-Compose' || (section === 'X-Fleet' && groupKeys.includes(name)))
+  if (
+    section === 'X-Compose' ||
+    (section === 'X-Fleet' && [...groupKeys, ...overlayKeys].includes(name))
+  )
     return 'projects'
   if (section === 'Container') return 'ownUnitKeys'
   const isUnknownToFleet = section === 'X-Fleet' && Object.hasOwn(preferenceKeys, name)

@@ -1,9 +1,15 @@
 /** The parsed content of a unit file. All types are plain data that can be stored as JSON. */
+import type { OverlaySettings } from '../../base/overlay.ts'
 import type { BlobMount } from '../../base/blobs.ts'
 import type { ContainerSpec, NetworkSpec } from '../../base/container-spec.ts'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import type { PlacementRules, StartCondition } from '../../base/placement-rules.ts'
+import type {
+  PlacementRules,
+  OrderScope,
+  StartCondition,
+  UpdateRule,
+} from '../../base/placement-rules.ts'
 import type { Needs } from '../../base/resources.ts'
 import type { Feature } from '../records/features.ts'
 import type { SecretUse } from './secret-uses.ts'
@@ -192,8 +198,11 @@ export interface UnitSpec extends ParsedUnitName {
   readonly links: readonly string[]
   readonly dependencies: Dependencies
   readonly startConditions: readonly StartCondition[]
-  /** `UpdateParallelism=` and `UpdateDelay=`. Undefined when the file has neither. */
-  readonly update: { readonly parallelism: number; readonly delayMs: number } | undefined
+  /** `UpdateParallelism=`, `UpdateDelay=` and `UpdateOrder=`. Undefined when the file has none of them. */
+  readonly update: UpdateRule | undefined
+  readonly orderScope: OrderScope
+  /** Undefined for a unit without `OverlayNetwork=`. */
+  readonly overlay: OverlaySettings | undefined
   /** In order. For a repeated name the later value wins. Environment files override all of these. */
   readonly environment: readonly { readonly name: string; readonly value: TextTemplate }[]
   readonly environmentFiles: readonly EnvironmentFile[]

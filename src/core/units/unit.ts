@@ -13,7 +13,14 @@ import { parseUnitName } from './names.ts'
 import { parseOptions } from './options.ts'
 import { readPlacement } from './placement.ts'
 import type { RunLine } from './docker-run.ts'
-import { readGroup, readStartConditions, readUpdateRule } from './group.ts'
+import {
+  checkStartFirst,
+  readGroup,
+  readOrderScope,
+  readStartConditions,
+  readUpdateRule,
+} from './group.ts'
+import { readOverlay } from './overlay.ts'
 import { readFencing } from './fencing.ts'
 import {
   nameKeyOfFlag,
@@ -149,6 +156,7 @@ function readSpec(
     diagnostics.requireFeature('fleetUnits')
   }
   const needs = readNeeds(options, run?.needs ?? noNeeds, diagnostics.error)
+  checkStartFirst({ ...settings, needs }, options, diagnostics.error)
   if (container === undefined || run === undefined) return undefined
   const blobs = [...run.blobMounts.map(({ digest }) => digest), blobOfImage(run.image ?? '') ?? []]
   if (blobs.flat().length > 0 || steps.some(({ action }) => action.kind === 'create-network')) {
@@ -196,6 +204,8 @@ function readSettings(
     dependencies: service.readDependencies(options, name, diagnostics),
     startConditions: readStartConditions(options, name, report),
     update: readUpdateRule(options, report),
+    orderScope: readOrderScope(options, report),
+    overlay: readOverlay(options, name, report),
     environment,
     environmentFiles,
     placement: {

@@ -214,11 +214,13 @@ export class ActionRunner {
 
   async #stopAndRemove(
     unit: UnitName,
-    { id, running, stop }: ContainerToRemove,
+    { id, running, stop, address }: ContainerToRemove,
     abort: AbortSignal,
   ): Promise<void> {
-    const { containers, onStuck } = this.#options
+    const { containers, addresses, onStuck } = this.#options
     if (running) {
+      if (address !== undefined) await addresses.waitUntilWithdrawn(address, abort)
+      abort.throwIfAborted()
       for (const signal of stop.before) await containers.sendSignal(id, signal)
       await containers.stop(id, stop.signal, stop.graceMs, abort)
     }

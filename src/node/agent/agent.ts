@@ -36,6 +36,8 @@ import { LastOutputLines } from './last-output-lines.ts'
 import { UnlistedContainers } from './unlisted-containers.ts'
 import { type LogsRequest, logMethods, readLogs } from './logs.ts'
 import { unitsWithOldNameServers } from './name-servers.ts'
+import { UnitAddresses } from './overlay/unit-addresses.ts'
+import { Permits } from './permits.ts'
 import { PlacedUnits } from './placed-units.ts'
 import { MachineConditions } from './machine-conditions.ts'
 import { VolumeGuard } from './volume-guard.ts'
@@ -70,6 +72,8 @@ const toStopped = (unit: DesiredUnit): DesiredUnit =>
 interface UnitResources {
   readonly blobs: UnitBlobs
   readonly networks: UnitNetworks
+  readonly addresses: UnitAddresses
+  readonly permits: Permits
   readonly unused: UnusedResources
 }
 
@@ -165,6 +169,7 @@ export class Agent {
     void this.#heartbeatLoop.run(signal)
     this.#registerTask.request()
     void this.#placedUnits.run(signal)
+    void this.#resources.addresses.run()
     void this.#retryUntilDone('cannot read the last unit states', async () => {
       // The first report may quote the output of a container. Load the secrets before it, so that they can be
       // hidden there.
@@ -287,7 +292,16 @@ export class Agent {
     const [blobs, networks] = [new UnitBlobs(options), new UnitNetworks(options)]
     const removeUnused = async (): Promise<boolean> =>
       !(await Promise.all([blobs.removeUnused(), networks.removeUnused()])).includes(false)
-    return { blobs, networks, unused: new UnusedResources({ ...options, removeUnused }) }
+    return {
+      blobs,
+      networks,
+      addresses: new UnitAddresses({
+        ...options,
+        onEvent: (event) => void this.#writeEvent(event),
+      }),
+      permits: new Permits({ ...options, onChange: () => this.#reconcile('placements') }),
+      unused: new UnusedResources({ ...options, removeUnused }),
+    }
   }
 
   #createLastOutputLines(): LastOutputLines {
@@ -434,6 +448,7 @@ export class Agent {
       secrets: this.#unitSecrets,
       blobs: this.#resources.blobs,
       networks: this.#resources.networks,
+      addresses: this.#resources.addresses,
       refresh: () => this.#engineWatch.refresh(),
       onStartEnded: (action, outcome) => this.#recordStart(action, outcome),
       onImagesPulled: (unit, hash, failure) => {
@@ -482,6 +497,9 @@ export class Agent {
     const canBegin = !this.#stop.signal.aborted && this.#engineWatch.isFirstRequestDone
     if (actionRunner === undefined || !canBegin) return
     const { containers } = this.#engineWatch
+    const { addresses, permits } = this.#resources
+    const work = actionRunner.inFlight
+    if (containers !== undefined) addresses.update(containers, (unit) => work.has(unit))
     // Tell the fencer about the containers even without contact to the cluster, because that is when it may
     // have to kill them. Reconcile only after the fencer has answered for the first time.
     if (containers !== undefined && !this.#fence.updateContainers(containers)) return
@@ -495,7 +513,7 @@ export class Agent {
       clusterId,
       bootId: actionRunner.bootId,
       nowMs,
-      desired: this.#keepsUnitsStopped ? desired.map(toStopped) : desired,
+      desired: this.#keepsUnitsStopped ? desired.map(toStopped) : permits.addTo(desired),
       containers:
         containers && this.#withoutSecrets(this.#stuckContainers.excludeStuck(containers)),
       exitedContainers: this.#exitsWhileEngineDown.exited,

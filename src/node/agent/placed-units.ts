@@ -221,4 +221,5 @@ const rulesOf = (spec: UnitSpec): UnitRules => ({
   links: spec.links,
   startConditions: spec.startConditions,
   update: spec.update,
+  orderScope: spec.orderScope,
 })

@@ -6,6 +6,7 @@ import {
   containerName,
   engineInstanceLabel,
   leftoverName,
+  nameWithHash,
   unitContainerLabel,
 } from '../../core/reconcile/labels.ts'
 import { recordFailedStart, clearStoppedOnPurpose } from '../../core/reconcile/history.ts'
@@ -17,6 +18,7 @@ import type { Clock } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/containers.ts'
 import type { PullLimits } from '../../ports/images.ts'
 import { type Fence, StartNotAllowed } from './fence.ts'
+import type { UnitAddresses } from './overlay/unit-addresses.ts'
 import { PullQueue } from './pull-queue.ts'
 import { StartTimeout } from './start-timeout.ts'
 import { AdaptiveStartLimit } from './adaptive-start-limit.ts'
@@ -66,6 +68,7 @@ export interface StartsOptions extends ContainerContext {
   readonly secrets: Pick<UnitSecrets, 'addTo' | 'findProblem' | 'hide'>
   readonly blobs: Pick<UnitBlobs, 'addTo' | 'unpack'>
   readonly networks: Pick<UnitNetworks, 'create'>
+  readonly addresses: Pick<UnitAddresses, 'addTo' | 'waitUntilWithdrawn'>
   /**
    * True while a container on this machine is being stopped. It may still hold a port or memory that is
    * already assigned to another unit.
@@ -247,8 +250,12 @@ export class Starts {
     await this.#prepare(ready.container, attempt)
     await rejectOnAbort(this.#options.requireStartAllowed(action.unit, ready.container), signal)
     if (!attempt.areImagesPulled) await this.#pullBeforeStart(ready, attempt)
-    const container = await this.#addFiles(ready, attempt)
+    const withFiles = await this.#addFiles(ready, attempt)
     await rejectOnAbort(this.#options.networks.create(spec), signal)
+    const container = await rejectOnAbort(
+      this.#options.addresses.addTo(withFiles, action.unit, spec),
+      signal,
+    )
     if (await this.#createAndStart({ ...ready, container }, attempt)) return
     await this.#pull(ready.container.Image, attempt)
     if (await this.#createAndStart({ ...ready, container }, attempt)) return
@@ -421,7 +428,8 @@ export class Starts {
       let id: string
       try {
         const name = containerName(action.unit, action.generation)
-        id = await this.#create(name, spec)
+        const startsFirst = attempt.spec.update?.startsFirst === true
+        id = await this.#create(startsFirst ? nameWithHash(name, action.hash) : name, spec)
       } catch (error) {
         const mayPull = ready.pullPolicy !== 'never' && isJangadaError(error, 'JGD_IMAGE_MISSING')
         if (mayPull) return false

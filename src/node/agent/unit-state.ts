@@ -2,6 +2,7 @@
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../core/reconcile/types.ts'
 import { textMax, type UnitStateRecord } from '../../core/records/schemas.ts'
+import { containerAddressesMax } from '../../core/records/service-schemas.ts'
 
 export interface StateContext {
   readonly machine: MachineId
@@ -22,6 +23,12 @@ export function stateOf(
     lastReported?.active === unitState.active &&
     lastReported.sub === unitState.sub &&
     lastReported.containerId === unitState.containerId
+  // A container keeps running, and keeps its address, while its engine does not answer.
+  const isUnknown = unitState.active === 'unknown' && unitState.containerId !== ''
+  const addresses = (isUnknown ? lastReported : unitState)?.addresses?.slice(
+    0,
+    containerAddressesMax,
+  )
   return {
     v: 1,
     unit,
@@ -34,6 +41,7 @@ export function stateOf(
     // With `RemainAfterExit=`, a unit stays `active (exited)` until the machine's next boot. So the report
     // says in which boot the unit exited.
     ...(unitState.sub === 'exited' && { bootId }),
+    ...(addresses && { addresses, bootId }),
     sinceMs: isSameState ? lastReported.sinceMs : wallMs,
   }
 }

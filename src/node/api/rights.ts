@@ -88,6 +88,12 @@ export function requireMaySubmit(rights: Rights, parsed: ParsedFile, fileName: s
     throw forbiddenError({ message, hint }, { settings: [first, ...more] })
   }
   if (rights.limits === undefined) return
+  if (spec.overlay !== undefined) {
+    throw forbiddenError({
+      message: `${fileName}: with OverlayNetwork=, a unit reaches containers and ports on all machines, but your rights are limited`,
+      hint: 'use a token without --units and --machines',
+    })
+  }
   const problem = findLimitProblem(rights.limits, {
     name: spec.name,
     rules: spec.placement,

@@ -4,6 +4,7 @@
  */
 import { describeError } from '../../base/errors.ts'
 import { revision, unitName } from '../../base/ids.ts'
+import type { OverlaySettings } from '../../base/overlay.ts'
 import { inParts } from '../../base/parts.ts'
 import { type Needs, noNeeds } from '../../base/resources.ts'
 import type { PlacementRules } from '../../base/placement-rules.ts'
@@ -12,6 +13,7 @@ import { units } from '../../core/records/keyspace.ts'
 import type { UnitRecord } from '../../core/records/schemas.ts'
 import type { KeyValue } from '../../core/store/types.ts'
 import { parseUnitName } from '../../core/units/names.ts'
+import type { UnitSpec } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -30,6 +32,9 @@ export interface UnitFile {
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses. */
   readonly blobs: readonly string[]
+  readonly overlay?: OverlaySettings
+  /** Only for `OrderScope=cluster`. */
+  readonly order?: Pick<UnitSpec, 'startConditions' | 'update'>
   /** Undefined for a file that this binary does not understand. */
   readonly rules: PlacementRules | undefined
 }
@@ -58,8 +63,13 @@ function parseFile(name: string, text: string): UnitFile {
     return { description: '', isGlobal: false, ...uses, rules: undefined }
   }
   const { description, needs, secrets, blobs, placement, hasMachineVolume } = parsed.spec
-  const file = { description, isGlobal: placement.global, needs, secrets, blobs, rules: placement }
-  return hasMachineVolume ? { ...file, hasMachineVolume } : file
+  const { overlay, orderScope, startConditions, update } = parsed.spec
+  return {
+    ...{ description, isGlobal: placement.global, needs, secrets, blobs, rules: placement },
+    ...(hasMachineVolume && { hasMachineVolume }),
+    ...(overlay && { overlay }),
+    ...(orderScope === 'cluster' && { order: { startConditions, update } }),
+  }
 }
 
 export function forgetUnitFile(name: string): void {

@@ -22,6 +22,7 @@ import type { QuorumReport } from './quorum-report.ts'
 import { Reachability } from './reachability.ts'
 import { QuotaAlarm } from './quota.ts'
 import { keepSecretsEncrypted } from './secrets-encryption.ts'
+import { Services } from './services.ts'
 import { EndedUnits } from './ended-units.ts'
 import { UnitStates } from './unit-states.ts'
 import { UpgradeController, type UpgradeControllerOptions } from './upgrade.ts'
@@ -135,6 +136,7 @@ export class LeaderControllers {
     const { upgradeMachine, sendImageRequest } = this.#options
     const quorum = (): QuorumReport => voters.quorum()
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
+    new Services(context, leaderTerm).start()
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
     void keepSecretsEncrypted(context, leaderTerm, this.#options.encryptSecretsAgain)

@@ -66,7 +66,9 @@ function isInDesiredState(
   if (fence?.leaving === true) return state?.released === true
   if (desired === 'loaded' || ended !== undefined) return true
   if (state === undefined) return false
-  return state.active === 'active' || (state.active === 'inactive' && state.containerId !== '')
+  // A container in the overlay gets traffic only when it is ready.
+  if (state.active === 'active') return state.addresses?.some(({ isReady }) => isReady) ?? true
+  return state.active === 'inactive' && state.containerId !== ''
 }
 
 /**
@@ -86,7 +88,7 @@ function isUnitDown(state: UnitStateRecord | undefined): boolean {
 function waitsToStart(state: UnitStateRecord | undefined): boolean {
   if (state === undefined) return true
   const { active, sub, containerId } = state
-  // While the image for new content is pulled, the old container runs.
-  if (active === 'activating') return sub !== 'pulling' || containerId === ''
+  // The old container runs while the image for new content is pulled, and while an update waits.
+  if (active === 'activating') return !['pulling', 'waiting'].includes(sub) || containerId === ''
   return active === 'unknown' && containerId === ''
 }

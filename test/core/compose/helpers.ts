@@ -80,7 +80,7 @@ export function compose(text: string, setup: Setup = {}): Outcome {
   }
   const plan =
     report.errors.length > 0
-      ? { name: loaded.name, group: '', services: [] }
+      ? { name: loaded.name, isSpread: false, services: [] }
       : planProject(loaded, options, report)
   const errors = report.errors.map(textOf)
   const service = (name = 'web'): ServicePlan => {

@@ -32,8 +32,8 @@ t.test('a service joins its networks in the order of their priority', (t) => {
 })
 
 t.test('projects that share a network are one group', (t) => {
-  t.equal(web('networks: [edge]', {}, 'networks: {edge: {external: true}}').plan.group, 'edge')
-  t.equal(web('networks: [edge]', {}, 'networks: {edge: null}').plan.group, 'shop')
+  t.equal(web('networks: [edge]', {}, 'networks: {edge: {external: true}}').service().group, 'edge')
+  t.equal(web('networks: [edge]', {}, 'networks: {edge: null}').service().group, 'shop')
   t.end()
 })
 

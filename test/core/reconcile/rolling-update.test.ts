@@ -20,7 +20,7 @@ class Service extends TestMachine {
   }
 
   change(name: string, hash: string): void {
-    const update = { parallelism: this.#parallelism, delayMs }
+    const update = { startsFirst: false, parallelism: this.#parallelism, delayMs }
     this.place(name, { hash, rules: { restart: 'no', update } })
   }
 

@@ -24,6 +24,7 @@ import { seededEntropy } from '../../sim/entropy.ts'
 import { SimulatedFencer } from '../../sim/fencer.ts'
 import { SimulatedSecretFiles } from '../../sim/secret-files.ts'
 import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
+import { SimulatedOverlay } from '../../sim/overlay.ts'
 import { LocalStore } from '../../support/local-store.ts'
 
 export const ownId = machineId('1'.repeat(32))
@@ -94,6 +95,7 @@ export class AgentFixture {
     const clock = new SimulatedClock(this.time, this.random.fork())
     return new Agent({
       networks: this.networks,
+      overlay: new SimulatedOverlay(),
       blobs: noBlobs,
       machineId: ownId,
       clusterId: cluster,

@@ -21,6 +21,7 @@ import { noMetrics } from '../../sim/logs-and-metrics.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { SimulatedDisk } from '../../sim/disk.ts'
 import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
+import { SimulatedOverlay } from '../../sim/overlay.ts'
 import { rackDependencies } from '../../tools/rack/dependencies.ts'
 
 t.setTimeout(120_000)
@@ -36,6 +37,7 @@ const secrets = new Map<string, string>()
 const makeAgent = (): Agent =>
   new Agent({
     networks: new SimulatedNetworks(),
+    overlay: new SimulatedOverlay(),
     blobs: noBlobs,
     machineId: ownId,
     clusterId: clusterId('c'.repeat(32)),

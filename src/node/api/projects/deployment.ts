@@ -40,6 +40,7 @@ import {
   parseNewFile,
   requireName,
 } from '../units/decisions.ts'
+import { requireNoClash } from './clashes.ts'
 import type { DeployedUnit, DeploymentAnswer } from './answers.ts'
 
 export interface Deployment {
@@ -130,6 +131,7 @@ export async function decideDeployment(
     )
   }
   requireMaySubmitIdle(context.rights, deployment, current.services)
+  await requireNoClash(context, project, services)
   const unitDecisions = await decideUnits(context, deployment, current.services)
   const answer = { number: current.number, units: unitDecisions.map(({ value }) => value) }
   const guard = unchanged(projects.key(project), current.stored)

@@ -6,6 +6,7 @@ import { toYaml } from '../../../core/compose/yaml.ts'
 import { defineCommand } from '../command.ts'
 import { printJson } from '../output.ts'
 import { readProject, requireValid, withProjectOptions } from './project.ts'
+import { spreadOption } from './up.ts'
 
 export const config = defineCommand({
   command: 'config',
@@ -16,6 +17,7 @@ export const config = defineCommand({
         quiet: { alias: 'q', type: 'boolean', describe: 'Only check the file' },
         services: { type: 'boolean', describe: 'Print the names of the services' },
         units: { type: 'boolean', describe: 'Print the unit files that "up" would submit' },
+        ...spreadOption,
       })
       .epilogue('No node is needed.'),
   handler: async (args) => {
@@ -27,6 +29,7 @@ export const config = defineCommand({
       services: [],
       volumePaths: [],
       existingVolumes: new Set<string>(),
+      spread: args.spread,
     }
     const plan = planProject(loaded, options, report)
     requireValid(environment, report)

@@ -78,6 +78,11 @@ export function printContainers(
   ]
   const rows = project.units.filter(({ service }) => services.some(({ name }) => name === service))
   printTable(args, columns, rows, `The project ${project.name} has no containers.`)
+  const example = rows.find((row) => row.machineAddress !== null && portsOf(row).includes('*'))
+  if (example !== undefined && args.legend)
+    args.environment.stderr(
+      `* These ports answer on every machine, for example on ${example.machineAddress}.\n`,
+    )
 }
 
 export const ps = defineCommand({

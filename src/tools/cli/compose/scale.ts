@@ -1,4 +1,5 @@
 import { hasFixedPort } from '../../../core/compose/networks.ts'
+import { isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type { ServiceRecord } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
@@ -23,10 +24,11 @@ export function withReplicas(
     const [service] = chooseServices({ number: 0, services }, [name])
     if (service?.replicas === 'global')
       throw usageError(`${name} is global: it runs once on every machine`)
-    if (Number(count) > 1 && hasFixedPort(service?.ports ?? [])) {
+    const isTogether = !isSpreadFile(service?.file ?? '')
+    if (Number(count) > 1 && isTogether && hasFixedPort(service?.ports ?? [])) {
       throw usageError(
         `the containers of ${name} run on one machine, and cannot publish the same port`,
-        'remove its ports, and put a proxy before it',
+        'spread the project first: jangada compose up --spread',
       )
     }
     counts.set(name, Number(count))

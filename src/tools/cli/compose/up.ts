@@ -2,10 +2,10 @@ import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError } from '../../../base/errors.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
-import { changesNetwork } from '../../../core/compose/unit-file.ts'
+import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type { VolumesAnswer } from '../../../node/api/answers.ts'
 import type { DeploymentAnswer, RevisionAnswer } from '../../../node/api/projects/answers.ts'
-import { defineCommand } from '../command.ts'
+import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { texts } from '../options.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
@@ -29,6 +29,14 @@ export const uploadOptions = {
   volume: texts('Mount an empty volume in place of this path, although it has files'),
 } as const
 
+export const spreadOption = {
+  spread: {
+    type: 'boolean',
+    describe:
+      'Spread the services over the machines; --no-spread keeps them on one. Later commands keep the choice',
+  },
+} as const
+
 export const up = defineCommand({
   command: 'up [services..]',
   describe: 'Create or update the services of a Compose file',
@@ -50,6 +58,7 @@ export const up = defineCommand({
           describe: 'Also restart the services that have not changed',
         },
         scale: texts('SERVICE=NUMBER: run this many containers of the service'),
+        ...spreadOption,
         ...uploadOptions,
         ...waitOptions,
       })
@@ -77,6 +86,13 @@ export const up = defineCommand({
         `warning: the service ${name} is no longer in the file, and keeps running. To remove it: --remove-orphans\n`,
       )
     }
+    const apart = others.find(({ file }) => isSpreadFile(file) !== plan.isSpread)
+    if (apart !== undefined) {
+      throw usageError(
+        `${apart.name} is not part of this deployment, and could no longer reach the other services`,
+        'deploy all services and profiles of the project with this option, and add --remove-orphans',
+      )
+    }
     const all = [...prepared, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1))
     const services = withReplicas(all, args.scale ?? [])
     const answer = await deploy(node, plan.name, { services, start, basedOn: current.number })
@@ -89,7 +105,8 @@ export const up = defineCommand({
 
 /** Plans the services with these names, or all of them, and prints the warnings. Throws JGD_COMPOSE_INVALID. */
 export async function planForCluster(
-  args: ProjectArguments & InferredOptionTypes<typeof uploadOptions>,
+  args: ProjectArguments &
+    InferredOptionTypes<typeof uploadOptions> & { readonly spread?: boolean | undefined },
   services: readonly string[],
 ) {
   const { environment, json } = args
@@ -99,9 +116,14 @@ export async function planForCluster(
   const { volumes } = await node.get<VolumesAnswer>('/v1/volumes')
   const existingVolumes = new Set(volumes.map(({ name }) => name))
   const options = { profiles: args.profile ?? [], volumePaths: args.volume ?? [], existingVolumes }
-  const plan = planProject(loaded, { ...options, services }, report)
+  const current = await readCurrentRevision(node, loaded.name)
+  const wasSpread = current.services[0] && isSpreadFile(current.services[0].file)
+  const plan = planProject(
+    loaded,
+    { ...options, services, spread: args.spread ?? wasSpread },
+    report,
+  )
   requireValid(environment, report)
-  const current = await readCurrentRevision(node, plan.name)
   const prepare: PrepareOptions = {
     node,
     files,

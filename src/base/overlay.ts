@@ -1,0 +1,67 @@
+/**
+ * The overlay network connects containers on different machines. Each machine has a subnet of it, and VXLAN carries the
+ * packets between the machines. `docs/networks.md` describes it for users.
+ */
+
+/** The UDP port of the name server, on the machine's address in the overlay. Containers reach it as port 53. */
+export const nameServerPort = 7383
+/** The UDP port of VXLAN. It is not the standard port 4789, which Swarm, flannel or Calico may use on the same machine. */
+export const vxlanPort = 7384
+/** The ports of Jangada itself, which no service can publish. */
+export const isNodePort = (port: number): boolean => port >= 7380 && port <= 7389
+
+/** The names of the VXLAN device and of the bridges of the overlay begin with this. */
+export const overlayLinkPrefix = 'jgd-o'
+export const vxlanDevice = `${overlayLinkPrefix}verlay`
+/** An Ethernet payload of 1500 bytes, less the headers of VXLAN (50) and WireGuard (60). */
+export const overlayMtu = 1390
+
+/** `OverlayNetwork=`: containers find each other by name if they have a network in common. */
+export interface OverlayNetwork {
+  readonly name: string
+  /** The names of the container on this network, in lower case. */
+  readonly aliases: readonly string[]
+}
+
+/** `ServicePort=`: a port of every machine that leads to the ready containers of a service. */
+export interface ServicePort {
+  readonly protocol: 'tcp' | 'udp'
+  readonly port: number
+  /** The port of the container. */
+  readonly target: number
+  /** The port answers only on 127.0.0.1 of each machine. */
+  readonly isLoopback?: true
+}
+
+/** `8080/tcp` */
+export const portKey = ({ port, protocol }: Pick<ServicePort, 'port' | 'protocol'>): string =>
+  `${port}/${protocol}`
+
+/** The part of a unit file that concerns the overlay. */
+export interface OverlaySettings {
+  /** At least one. */
+  readonly networks: readonly OverlayNetwork[]
+  readonly ports: readonly ServicePort[]
+}
+
+/** A machine of the overlay. All addresses are IPv4. */
+export interface OverlayMachine {
+  /** For example `10.192.4.0/22`. */
+  readonly subnet: string
+  /** The address of the machine in the overlay: the first address of its subnet. */
+  readonly overlayAddress: string
+  /** The address of the machine in its own network. */
+  readonly address: string
+}
+
+export interface PortRoute extends Omit<ServicePort, 'target'> {
+  /** New connections are shared among them. At least one. */
+  readonly backends: readonly { readonly address: string; readonly port: number }[]
+}
+
+/** Everything that the kernel of one machine has to know. Equal tables have equal JSON. */
+export interface OverlayTables {
+  readonly own: OverlayMachine
+  readonly peers: readonly OverlayMachine[]
+  readonly ports: readonly PortRoute[]
+}

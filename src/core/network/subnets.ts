@@ -1,0 +1,159 @@
+/**
+ * The addresses of the overlay. The leader gives each machine a subnet, and the machine's agent gives each container an
+ * address of it.
+ *
+ * | addresses of a subnet | use |
+ * |---|---|
+ * | 0 | the machine itself: its VXLAN device and its name server |
+ * | 4 to 511 | private bridges of four addresses, each for one container |
+ * | 512 to 1023 | the shared bridge |
+ *
+ * A container that sets its host name gets a private bridge, because Docker answers queries for that name on the whole
+ * bridge. On the shared bridge, `hostname: db` in one project would hide the service `db` of every other project.
+ */
+import { assert } from '../../base/assert.ts'
+import type { NetworkSpec } from '../../base/container-spec.ts'
+import {
+  formatIpv4,
+  formatSubnet,
+  ipv4,
+  isIn,
+  networkAddress,
+  parseIpv4,
+  parseSubnet,
+  type Subnet,
+} from '../../base/ipv4.ts'
+import { overlayLinkPrefix, overlayMtu, vxlanDevice } from '../../base/overlay.ts'
+import type { MachineRecord } from '../records/schemas.ts'
+
+const prefixLength = 22
+const subnetSize = 2 ** (32 - prefixLength)
+const sharedOffset = subnetSize / 2
+const privateSize = 4
+
+/** The names of the engine's networks for the overlay begin with this. */
+const networkPrefix = 'jangada-overlay-'
+
+type Machine = Pick<MachineRecord, 'id' | 'address' | 'status' | 'silent'>
+
+export interface SubnetsInput {
+  /** For example `10.192.0.0/10`. */
+  readonly range: string
+  readonly machines: readonly Machine[]
+  /** The subnets so far, by machine. */
+  readonly current: ReadonlyMap<string, string>
+  /** The machines with containers in the overlay. They keep their subnets when the range changes. */
+  readonly inUse: ReadonlySet<string>
+}
+
+/**
+ * Returns the subnets by machine. A lost machine keeps its subnet, because its containers may still run. A machine gets
+ * none when the range is full.
+ */
+export function assignSubnets(input: SubnetsInput): ReadonlyMap<string, string> {
+  const range = subnetOf(input.range)
+  const machines = input.machines.filter(({ status, silent }) => status !== 'left' || !silent)
+  const assigned = new Map<string, string>()
+  for (const { id, status } of machines) {
+    const subnet = input.current.get(id)
+    if (subnet === undefined) continue
+    const mayBeInUse = input.inUse.has(id) || status === 'lost'
+    if (mayBeInUse || isIn(range, subnetOf(subnet).address)) assigned.set(id, subnet)
+  }
+  // A subnet that contains the address of a machine would hide that machine from all others.
+  const ofMachines = machines.flatMap(({ address }) => {
+    const parsed = parseIpv4(address)
+    return parsed === undefined ? [] : formatSubnet({ address: parsed, prefixLength })
+  })
+  const taken = new Set([...assigned.values(), ...ofMachines])
+  const free = subnetsIn(range).filter((subnet) => !taken.has(subnet))
+  for (const { id } of machines.filter((each) => !assigned.has(each.id))) {
+    const { value } = free.next()
+    if (value !== undefined) assigned.set(id, value)
+  }
+  return assigned
+}
+
+function* subnetsIn(range: Subnet): Generator<string, undefined> {
+  for (let index = 0; index < 2 ** (prefixLength - range.prefixLength); index += 1) {
+    yield formatSubnet({ address: ipv4(networkAddress(range) + index * subnetSize), prefixLength })
+  }
+}
+
+function subnetOf(text: string): Subnet {
+  const subnet = parseSubnet(text)
+  assert(subnet !== undefined, 'the records of the overlay contain valid subnets')
+  return subnet
+}
+
+const addressAt = (subnet: string, offset: number): string =>
+  formatIpv4(ipv4(networkAddress(subnetOf(subnet)) + offset))
+
+/** The machine's own address in the overlay. */
+export const overlayAddressOf = (subnet: string): string => addressAt(subnet, 0)
+
+export function isContainerAddress(subnet: string, address: string): boolean {
+  const parsed = parseIpv4(address)
+  if (parsed === undefined || formatIpv4(parsed) !== address) return false
+  return isIn(subnetOf(subnet), parsed) && address !== overlayAddressOf(subnet)
+}
+
+export interface AddressRequest {
+  readonly subnet: string
+  readonly setsHostname: boolean
+  readonly isUsed: (address: string) => boolean
+  /** Counts the requests. It may begin at any number. */
+  readonly sequence: number
+}
+
+/**
+ * Chooses an address, and the network of the engine that has it. Undefined when all are used. The addresses of the
+ * shared bridge are used in turn, so that a client with an old DNS answer rarely reaches another container.
+ */
+export function chooseAddress(
+  request: AddressRequest,
+): { readonly address: string; readonly network: NetworkSpec } | undefined {
+  const { subnet, setsHostname, isUsed, sequence } = request
+  // A bridge has a network address, a gateway and a broadcast address.
+  const count = setsHostname ? sharedOffset / privateSize - 1 : sharedOffset - 3
+  for (let index = 0; index < count; index += 1) {
+    const bridge = setsHostname ? (index + 1) * privateSize : sharedOffset
+    const address = addressAt(subnet, bridge + 2 + (setsHostname ? 0 : (sequence + index) % count))
+    if (isUsed(address)) continue
+    const size = setsHostname ? privateSize : sharedOffset
+    return { address, network: bridgeAt(addressAt(subnet, bridge), size) }
+  }
+  return undefined
+}
+
+const deviceAt = (address: string): string =>
+  `${overlayLinkPrefix}${(parseIpv4(address) ?? 0).toString(16).padStart(8, '0')}`
+
+/** The first address and the device of one of the engine's networks. Undefined if it is not a network of the overlay. */
+export function bridgeOfNetwork(
+  name: string,
+): { readonly address: string; readonly device: string } | undefined {
+  const address = name.slice(networkPrefix.length)
+  const isOurs = name.startsWith(networkPrefix) && parseIpv4(address) !== undefined
+  return isOurs ? { address, device: deviceAt(address) } : undefined
+}
+
+function bridgeAt(address: string, size: number): NetworkSpec {
+  const Subnet = `${address}/${32 - Math.log2(size)}`
+  return {
+    Name: `${networkPrefix}${address}`,
+    Driver: 'bridge',
+    Internal: false,
+    EnableIPv6: false,
+    Options: {
+      'com.docker.network.bridge.name': deviceAt(address),
+      'com.docker.network.driver.mtu': String(overlayMtu),
+      // Docker would also hide the addresses of packets to other machines of the overlay.
+      'com.docker.network.bridge.enable_ip_masquerade': 'false',
+      // Without this, Docker 28 drops packets that other machines send to a container. Earlier engines ignore it.
+      'com.docker.network.bridge.trusted_host_interfaces': vxlanDevice,
+    },
+    Labels: {},
+    IPAM: { Config: [{ Subnet }] },
+  }
+}

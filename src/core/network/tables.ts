@@ -1,0 +1,67 @@
+/** Computes the tables of one machine from the records of the cluster. */
+import { parseIpv4 } from '../../base/ipv4.ts'
+import {
+  type OverlayMachine,
+  type OverlayTables,
+  portKey,
+  type PortRoute,
+} from '../../base/overlay.ts'
+import type { EndpointRecord, OverlaySubnetRecord } from '../records/service-schemas.ts'
+import { overlayAddressOf } from './subnets.ts'
+
+export interface TablesInput {
+  readonly own: OverlaySubnetRecord
+  readonly subnets: readonly OverlaySubnetRecord[]
+  /** The address of a machine in its own network; undefined for an unknown machine. */
+  readonly addressOf: (machine: string) => string | undefined
+  readonly endpoints: readonly EndpointRecord[]
+  /** The ports that programs of this machine use, as `portKey` writes them. They are not passed on to services. */
+  readonly listeningPorts: ReadonlySet<string>
+}
+
+/** Undefined while the machine has no IPv4 address. */
+export function tablesFor(input: TablesInput): OverlayTables | undefined {
+  const toMachine = ({ machine, subnet }: OverlaySubnetRecord): OverlayMachine | undefined => {
+    // A machine writes its address itself, and the text becomes part of a command on all other machines.
+    const address = input.addressOf(machine) ?? ''
+    if (!/^[\d.]+$/.test(address) || parseIpv4(address) === undefined) return undefined
+    return { subnet, overlayAddress: overlayAddressOf(subnet), address }
+  }
+  const own = toMachine(input.own)
+  const peers = input.subnets
+    .filter(({ machine }) => machine !== input.own.machine)
+    .flatMap((each) => toMachine(each) ?? [])
+    .toSorted(byText(({ subnet }) => subnet))
+  return own && { own, peers, ports: portRoutes(input) }
+}
+
+const byText =
+  <T>(textOf: (item: T) => string) =>
+  (a: T, b: T): number =>
+    textOf(a) < textOf(b) ? -1 : Number(textOf(a) > textOf(b))
+
+/**
+ * A port leads to one service. Deployments of projects refuse a port that another project has, but unit files may name
+ * the same port. It then belongs to the first service by name, whether that is ready or not.
+ */
+function portRoutes({ endpoints, listeningPorts }: TablesInput): readonly PortRoute[] {
+  const uses = endpoints
+    .flatMap((endpoint) => endpoint.ports.map((port) => ({ endpoint, port })))
+    .filter(({ port }) => !listeningPorts.has(portKey(port)))
+    .toSorted(byText(({ endpoint }) => `${endpoint.service} ${endpoint.address}`))
+  return [...Map.groupBy(uses, ({ port }) => portKey(port))]
+    .toSorted(byText(([key]) => key))
+    .flatMap(([, all]) => {
+      const owner = all[0]?.endpoint.service
+      const ready = all.filter(({ endpoint }) => endpoint.service === owner && endpoint.isReady)
+      if (ready[0] === undefined) return []
+      const { protocol, port } = ready[0].port
+      // While an update moves a port to or from the loopback address, the port is closed to the network.
+      const isLoopback = ready.some((use) => use.port.isLoopback)
+      const backends = ready.map((use) => ({
+        address: use.endpoint.address,
+        port: use.port.target,
+      }))
+      return { protocol, port, ...(isLoopback && { isLoopback }), backends }
+    })
+}

@@ -1,0 +1,42 @@
+/**
+ * `UpdateOrder=start-first`: the container of an earlier file keeps running, and keeps its traffic, until the new one is
+ * healthy and has run for `UpdateDelay=`. If the new one never gets there, the earlier one never stops.
+ */
+import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
+import type { ContainerAddress, UnitRules } from './types.ts'
+
+const isServing = ({ state, health }: OwnedContainer): boolean =>
+  state === 'running' && (health?.status ?? 'healthy') === 'healthy'
+
+const keptContainers = ({ containers, history }: UnitView): readonly OwnedContainer[] =>
+  containers.filter(
+    (each) => isRunning(each) && history?.stoppedOnPurpose.includes(each.id) !== true,
+  )
+
+/**
+ * The container that serves until the new one takes over: the oldest healthy one. After a rollback, the oldest may be
+ * the current container itself. Then there is nothing to wait for.
+ */
+export function earlierContainer(
+  view: UnitView,
+  rules: UnitRules | undefined,
+): OwnedContainer | undefined {
+  if (rules?.update?.startsFirst !== true) return undefined
+  const [oldest] = keptContainers(view)
+    .filter(isServing)
+    .toSorted((a, b) => (a.startedAtMs ?? 0) - (b.startedAtMs ?? 0))
+  return oldest?.owner.hash === view.desired?.hash ? undefined : oldest
+}
+
+/** The overlay addresses of the unit's containers that run and are not about to stop. */
+export function addressesOf(
+  view: UnitView,
+  rules: UnitRules | undefined,
+): readonly ContainerAddress[] {
+  const earlier = earlierContainer(view, rules)
+  return keptContainers(view).flatMap((container) => {
+    const isReady = earlier === undefined ? isServing(container) : container === earlier
+    const address = container.owner.overlay?.address
+    return address === undefined ? [] : { address, isReady }
+  })
+}

@@ -1,0 +1,63 @@
+/** The records with which the leader coordinates units on different machines: their addresses, and their order. */
+import * as Type from 'typebox'
+import { hexId, text, version } from './fields.ts'
+
+const ipv4Address = Type.String({ pattern: '^(?:\\d{1,3}\\.){3}\\d{1,3}$' })
+const port = Type.Integer({ minimum: 1, maximum: 65_535 })
+
+/** In the state of a unit: its running containers in the overlay. A unit has two during a start-first update. */
+export const containerAddressesMax = 4
+export const containerAddressesSchema = Type.Array(
+  Type.Object({ address: ipv4Address, isReady: Type.Boolean() }),
+  { maxItems: containerAddressesMax },
+)
+
+/** `/jangada/overlay-subnets/MACHINE`: the addresses that the machine may give to its containers. */
+export const overlaySubnetSchema = Type.Object({
+  v: version,
+  machine: hexId,
+  /** For example `10.192.4.0/22`. */
+  subnet: text,
+})
+export type OverlaySubnetRecord = Type.Static<typeof overlaySubnetSchema>
+
+/** `/jangada/endpoints/ADDRESS`: a running container in the overlay. Its names and ports never change. */
+export const endpointSchema = Type.Object({
+  v: version,
+  address: ipv4Address,
+  unit: text,
+  /** The unit's template, or the unit itself if it has none. */
+  service: text,
+  machine: hexId,
+  /** The container has passed its health check or has none, and is not about to stop. */
+  isReady: Type.Boolean(),
+  networks: Type.Array(Type.Object({ name: text, aliases: Type.Array(text) })),
+  ports: Type.Array(
+    Type.Object({
+      protocol: Type.Union([Type.Literal('tcp'), Type.Literal('udp')]),
+      port,
+      target: port,
+      isLoopback: Type.Optional(Type.Literal(true)),
+    }),
+  ),
+})
+export type EndpointRecord = Type.Static<typeof endpointSchema>
+
+/** `/jangada/permits/MACHINE/UNIT`: whether a unit with `OrderScope=cluster` may start its file on this machine. */
+export const permitSchema = Type.Object({
+  v: version,
+  unit: text,
+  machine: hexId,
+  /** The hash of the unit file that the permit is for. */
+  hash: text,
+  /** Absent: the unit may start. Once it may, it never has to wait again for this `hash`. */
+  wait: Type.Optional(
+    Type.Object({
+      /** `dependency`: for `DependsOn=`. `turn`: for other instances in a rolling update. */
+      kind: Type.Union([Type.Literal('dependency'), Type.Literal('turn')]),
+      /** For example `waits until db@1.service is healthy`. */
+      message: text,
+    }),
+  ),
+})
+export type PermitRecord = Type.Static<typeof permitSchema>

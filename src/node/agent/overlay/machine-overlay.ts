@@ -1,0 +1,182 @@
+/**
+ * Keeps the overlay tables of this machine up to date, and answers the DNS queries of its containers. It does nothing
+ * until the leader has given the machine a subnet. Without contact to the cluster, the last tables and names stay.
+ */
+import { CoalescedTask } from '../../../base/coalesced-task.ts'
+import { describeError } from '../../../base/errors.ts'
+import type { MachineId } from '../../../base/ids.ts'
+import { portKey } from '../../../base/overlay.ts'
+import { NameTable } from '../../../core/network/names.ts'
+import { tablesFor } from '../../../core/network/tables.ts'
+import { endpoints, machines, overlaySubnets } from '../../../core/records/keyspace.ts'
+import type { EventRecord } from '../../../core/records/schemas.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import type { Entropy } from '../../../ports/entropy.ts'
+import type { Log } from '../../../ports/log.ts'
+import type { OverlayDevice } from '../../../ports/overlay.ts'
+import { follow } from '../../cluster-state/follow.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
+import type { StoreAccess } from '../../replica/store-access.ts'
+
+/** The time between two checks of the kernel's tables, and of the ports that programs of the machine use. */
+const checkEveryMs = 5000
+/** The shortest time between two changes of the tables. A deployment changes many endpoints within a second. */
+const applyEveryMs = 50
+
+export interface MachineOverlayOptions {
+  readonly machineId: MachineId
+  readonly facts: { readonly name: string }
+  readonly address: () => string
+  readonly store: Pick<StoreAccess, 'range' | 'watch'>
+  readonly overlay: OverlayDevice
+  readonly clock: Clock
+  readonly entropy: Entropy
+  readonly log: Log
+  readonly signal: AbortSignal
+  /** The overlay networks of the container on this machine that has the address. */
+  readonly networksOf: (address: string) => readonly string[]
+  /** Configures the bridges that the engine has for the overlay. */
+  readonly prepareBridges: () => Promise<void>
+  readonly onEvent: (event: Pick<EventRecord, 'kind' | 'severity' | 'message'>) => void
+}
+
+export type OverlayStatus =
+  | { readonly kind: 'ready'; readonly subnet: string }
+  /** `reason` continues a sentence that begins with "it waits for the overlay network:". */
+  | { readonly kind: 'waiting'; readonly reason: string }
+
+export class MachineOverlay {
+  readonly #options: MachineOverlayOptions
+  readonly #task = new CoalescedTask(() => this.#update())
+  readonly #subnets = new RecordView(overlaySubnets, () => this.#task.request())
+  readonly #machines = new RecordView(machines, () => this.#task.request())
+  readonly #endpoints = new RecordView(endpoints, () => {
+    this.#names = undefined
+    this.#task.request()
+  })
+  /** Created at the first query after a change of the endpoints. */
+  #names: NameTable | undefined
+  #isFollowing = false
+  #nameServer: { readonly address: string; readonly stop: AbortController } | undefined
+  /** The service ports for which the machine's listeners were last read, with the result. */
+  #ports: { readonly wanted: ReadonlySet<string>; readonly taken: ReadonlySet<string> } | undefined
+  #isCheckDue = false
+  /** The last failure that an event has reported. */
+  #failure: string | undefined
+  #status: OverlayStatus = {
+    kind: 'waiting',
+    reason: 'this machine has no subnet yet. If that lasts, widen the setting overlay-range',
+  }
+
+  constructor(options: MachineOverlayOptions) {
+    this.#options = options
+  }
+
+  /** Runs until the signal aborts. Never rejects. */
+  run(): Promise<void> {
+    return follow({ ...this.#options, range: overlaySubnets.range, copy: this.#subnets })
+  }
+
+  get status(): OverlayStatus {
+    return this.#status
+  }
+
+  /** Whether the cluster lists a container at this address. */
+  isListed(address: string): boolean {
+    return this.#endpoints.get(address) !== undefined
+  }
+
+  async #update(): Promise<void> {
+    const { machineId, facts, clock, log, signal, onEvent } = this.#options
+    if (signal.aborted || this.#subnets.get(machineId) === undefined) return
+    if (!this.#isFollowing) void this.#followAndCheck()
+    if (this.#machines.revision === undefined || this.#endpoints.revision === undefined) return
+    try {
+      await this.#apply()
+      this.#failure = undefined
+    } catch (error) {
+      const reason = describeError(error)
+      this.#status = { kind: 'waiting', reason }
+      if (reason !== this.#failure && !signal.aborted) {
+        const message = `cannot configure the overlay network of ${facts.name}: ${reason}. Next: see "jangada docs networks"`
+        log.warn(message)
+        if (this.#failure === undefined)
+          onEvent({ kind: 'overlay.failed', severity: 'alarm', message })
+      }
+      this.#failure = reason
+    }
+    await sleep(clock, applyEveryMs, signal)
+  }
+
+  async #followAndCheck(): Promise<void> {
+    const { clock, signal } = this.#options
+    this.#isFollowing = true
+    void follow({ ...this.#options, range: machines.range, copy: this.#machines })
+    void follow({ ...this.#options, range: endpoints.range, copy: this.#endpoints })
+    while (!signal.aborted) {
+      this.#isCheckDue = true
+      this.#task.request()
+      await sleep(clock, checkEveryMs, signal)
+    }
+  }
+
+  async #apply(): Promise<void> {
+    const { machineId, overlay, address, log, prepareBridges } = this.#options
+    const isCheck = this.#isCheckDue
+    this.#isCheckDue = false
+    if (isCheck && this.#status.kind === 'ready' && !(await overlay.isIntact()))
+      log.warn('another program has changed the routes or rules of the overlay; restoring them')
+    const all = this.#endpoints.values
+    const listeningPorts = await this.#takenPorts(
+      new Set(all.flatMap(({ ports }) => ports.map(portKey))),
+      isCheck,
+    )
+    const own = this.#subnets.get(machineId)?.value
+    const addressOf = (id: string): string | undefined =>
+      id === machineId ? address() : this.#machines.get(id)?.value.address
+    const tables =
+      own &&
+      tablesFor({ own, subnets: this.#subnets.values, addressOf, endpoints: all, listeningPorts })
+    if (tables === undefined) return
+    await overlay.apply(tables)
+    await this.#serveNames(tables.own.overlayAddress)
+    this.#status = { kind: 'ready', subnet: tables.own.subnet }
+    if (isCheck) void prepareBridges()
+  }
+
+  /** The service ports that programs of this machine use themselves. */
+  async #takenPorts(wanted: ReadonlySet<string>, isCheck: boolean): Promise<ReadonlySet<string>> {
+    const { overlay, facts, onEvent } = this.#options
+    const known = this.#ports
+    if (wanted.size === 0) return wanted
+    if (known !== undefined && !isCheck && wanted.isSubsetOf(known.wanted)) return known.taken
+    const taken = wanted.intersection(await overlay.listeningPorts())
+    this.#ports = { wanted, taken }
+    const added = [...taken.difference(known?.taken ?? new Set())]
+    if (added.length > 0) {
+      const message = `${facts.name} does not pass ${added.join(', ')} on to a service, because a program or container of the machine listens there`
+      onEvent({ kind: 'overlay.port-in-use', severity: 'warning', message })
+    }
+    return taken
+  }
+
+  async #serveNames(address: string): Promise<void> {
+    if (this.#nameServer?.address === address) return
+    this.#nameServer?.stop.abort()
+    this.#nameServer = undefined
+    const stop = new AbortController()
+    const signal = AbortSignal.any([stop.signal, this.#options.signal])
+    await this.#options.overlay.serveNames(address, (...query) => this.#resolve(...query), signal)
+    this.#nameServer = { address, stop }
+  }
+
+  /** Most clients use the first address, so the order changes with each answer. */
+  #resolve(name: string, from: string): readonly string[] | undefined {
+    const { networksOf, entropy } = this.#options
+    this.#names ??= new NameTable(this.#endpoints.values)
+    const addresses = this.#names.resolve(name, networksOf(from))
+    if (addresses === undefined) return undefined
+    const first = entropy.integer(0, addresses.length - 1)
+    return [...addresses.slice(first), ...addresses.slice(0, first)]
+  }
+}

@@ -1,0 +1,160 @@
+/** Connects the containers of units to the overlay, and takes them out of it before they stop. */
+import type { ContainerSpec, NetworkSpec } from '../../../base/container-spec.ts'
+import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
+import type { UnitName } from '../../../base/ids.ts'
+import {
+  bridgeOfNetwork,
+  chooseAddress,
+  isContainerAddress,
+  overlayAddressOf,
+} from '../../../core/network/subnets.ts'
+import { overlayLabels, ownerOf } from '../../../core/reconcile/labels.ts'
+import type { UnitSpec } from '../../../core/units/types.ts'
+import { sleep } from '../../../ports/clock.ts'
+import type { ContainerFacts } from '../../../ports/containers.ts'
+import type { Host } from '../../../ports/host.ts'
+import type { Networks } from '../../../ports/networks.ts'
+import { StartNotAllowed } from '../fence.ts'
+import { readNameServers } from '../name-servers.ts'
+import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
+
+/** A container stops after this time even if the cluster still lists it, for example because there is no quorum. */
+const withdrawalMsMax = 3000
+/** The time in which all machines change their tables, and DNS answers expire. */
+const propagationMs = 1500
+const pollMs = 50
+
+export interface UnitAddressesOptions extends Omit<
+  MachineOverlayOptions,
+  'networksOf' | 'prepareBridges'
+> {
+  readonly networks: Networks
+  readonly host: Pick<Host, 'readTextFile'>
+}
+
+interface Attachment {
+  readonly address: string
+  readonly networks: readonly string[]
+}
+
+export class UnitAddresses {
+  readonly #options: UnitAddressesOptions
+  readonly #machine: MachineOverlay
+  /** The address of each unit's latest start. The engine lists a container only after it has begun to run. */
+  readonly #reserved = new Map<UnitName, Attachment>()
+  /** The containers of the engine's last list, by address. They stay while the engine does not answer. */
+  #listed: ReadonlyMap<string, Attachment> = new Map()
+  /** Networks are created one after the other. Never rejects. */
+  #lastChange: Promise<unknown> = Promise.resolve()
+  #sequence: number | undefined
+
+  constructor(options: UnitAddressesOptions) {
+    this.#options = options
+    this.#machine = new MachineOverlay({
+      ...options,
+      networksOf: (address) => this.#attachmentAt(address)?.networks ?? [],
+      prepareBridges: () => this.#prepareBridges(),
+    })
+  }
+
+  /** Runs until the signal aborts. Never rejects. */
+  run(): Promise<void> {
+    return this.#machine.run()
+  }
+
+  /** Call this after each list of the engine. `isStarting`: the agent is starting a container for the unit. */
+  update(containers: readonly ContainerFacts[], isStarting: (unit: UnitName) => boolean): void {
+    const running = containers.filter(({ state }) => state !== 'exited' && state !== 'dead')
+    const attachments = running.flatMap((container) => ownerOf(container)?.overlay ?? [])
+    this.#listed = new Map(attachments.map((each) => [each.address, each]))
+    for (const unit of this.#reserved.keys()) if (!isStarting(unit)) this.#reserved.delete(unit)
+  }
+
+  /** Returns the container with its address. Rejects with `StartNotAllowed` while the overlay cannot take it. */
+  async addTo(
+    container: ContainerSpec,
+    unit: UnitName,
+    { overlay }: UnitSpec,
+  ): Promise<ContainerSpec> {
+    if (overlay === undefined) return container
+    if ((container.HostConfig?.NetworkMode ?? 'default') !== 'default')
+      throw new JangadaError(
+        'JGD_UNIT_UNSUPPORTED',
+        '--network cannot be used with OverlayNetwork=',
+      )
+    const { status } = this.#machine
+    if (status.kind === 'waiting')
+      throw new StartNotAllowed(`it waits for the overlay network: ${status.reason}`)
+    const { address, network } = this.#choose(status.subnet, (container.Hostname ?? '') !== '')
+    const attachment = { address, networks: overlay.networks.map(({ name }) => name) }
+    this.#reserved.set(unit, attachment)
+    const created = this.#lastChange.then(() => this.#createNetwork(network, status.subnet))
+    this.#lastChange = created.catch(() => undefined)
+    await created
+    const others = container.HostConfig?.Dns ?? (await readNameServers(this.#options.host))
+    return {
+      ...container,
+      Labels: { ...container.Labels, ...overlayLabels(attachment) },
+      HostConfig: {
+        ...container.HostConfig,
+        NetworkMode: network.Name,
+        Dns: [overlayAddressOf(status.subnet), ...others],
+      },
+      NetworkingConfig: {
+        EndpointsConfig: { [network.Name]: { IPAMConfig: { IPv4Address: address } } },
+      },
+    }
+  }
+
+  /** Resolves when no machine sends new connections to the address. The agent has already reported that it stops. */
+  async waitUntilWithdrawn(address: string, signal: AbortSignal): Promise<void> {
+    const { clock } = this.#options
+    const deadlineMs = clock.monotonicMs() + withdrawalMsMax
+    while (this.#machine.isListed(address) && clock.monotonicMs() < deadlineMs && !signal.aborted)
+      await sleep(clock, pollMs, signal)
+    await sleep(clock, propagationMs, signal)
+  }
+
+  #attachmentAt(address: string): Attachment | undefined {
+    return (
+      this.#reserved.values().find((each) => each.address === address) ?? this.#listed.get(address)
+    )
+  }
+
+  #choose(subnet: string, setsHostname: boolean): NonNullable<ReturnType<typeof chooseAddress>> {
+    this.#sequence = (this.#sequence ?? this.#options.entropy.integer(0, 1000)) + 1
+    const isUsed = (address: string): boolean =>
+      this.#attachmentAt(address) !== undefined || this.#machine.isListed(address)
+    const chosen = chooseAddress({ subnet, setsHostname, isUsed, sequence: this.#sequence })
+    if (chosen !== undefined) return chosen
+    throw new StartNotAllowed(
+      `it waits for an address: all of ${subnet} are in use. Next: limit the units with MaxPerMachine=`,
+    )
+  }
+
+  /** The networks are never removed while the machine keeps its subnet, because their number is limited. */
+  async #createNetwork(network: NetworkSpec, subnet: string): Promise<void> {
+    const { networks, overlay } = this.#options
+    const all = await networks.list()
+    if (all.some(({ name }) => name === network.Name)) return
+    for (const { id, name } of all) {
+      const bridge = bridgeOfNetwork(name)
+      if (bridge !== undefined && !isContainerAddress(subnet, bridge.address))
+        await networks.remove(id)
+    }
+    await networks.create(network)
+    await overlay.prepareBridge(bridgeOfNetwork(network.Name)?.device ?? '')
+  }
+
+  /** The engine creates its bridges again when it restarts. Never rejects. */
+  async #prepareBridges(): Promise<void> {
+    const { networks, overlay, log } = this.#options
+    try {
+      const bridges = (await networks.list()).flatMap(({ name }) => bridgeOfNetwork(name) ?? [])
+      for (const { device } of bridges) await overlay.prepareBridge(device)
+    } catch (error) {
+      if (!isJangadaError(error, 'JGD_ENGINE_DOWN'))
+        log.debug('cannot configure the bridges of the overlay', { cause: describeError(error) })
+    }
+  }
+}

@@ -1,0 +1,85 @@
+/** Refuses a deployment that would disturb another project without any error of its own. */
+import { JangadaError } from '../../../base/errors.ts'
+import { portKey } from '../../../base/overlay.ts'
+import { unitsOfService } from '../../../base/projects.ts'
+import { projectRevisions, projects } from '../../../core/records/keyspace.ts'
+import type { ServiceRecord } from '../../../core/records/project-schemas.ts'
+import { createdNetworks } from '../../../core/units/network-create.ts'
+import { parseUnit } from '../../../core/units/unit.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import type { ApiContext } from '../context.ts'
+
+interface Claims {
+  /** The service ports, as `portKey` writes them. */
+  readonly ports: readonly string[]
+  readonly overlayNetworks: readonly string[]
+  /** The bridges that other projects may use too. */
+  readonly sharedBridges: readonly string[]
+}
+
+function claimsOf(project: string, { name, replicas, file }: ServiceRecord): Claims {
+  const [unit = ''] = unitsOfService(project, {
+    name,
+    replicas: replicas === 'global' ? replicas : 1,
+  })
+  const parsed = parseUnit(unit, file)
+  const { overlay, steps = [] } = parsed.ok ? parsed.spec : {}
+  return {
+    ports: overlay?.ports.map(portKey) ?? [],
+    overlayNetworks: overlay?.networks.map((each) => each.name) ?? [],
+    sharedBridges: createdNetworks({ steps }).flatMap((each) =>
+      each.acceptsExisting ? each.network.Name : [],
+    ),
+  }
+}
+
+/**
+ * Rejects with JGD_CONFLICT when another project has one of the service ports, or uses a shared network in the other
+ * way: as a bridge on one machine, or in the overlay.
+ */
+export async function requireNoClash(
+  { store, clock }: ApiContext,
+  project: string,
+  services: readonly ServiceRecord[],
+): Promise<void> {
+  const claims = services.map((service) => claimsOf(project, service))
+  const own = (key: keyof Claims): ReadonlySet<string> =>
+    new Set(claims.flatMap((each) => each[key]))
+  const [ports, overlayNetworks, bridges] = [
+    own('ports'),
+    own('overlayNetworks'),
+    own('sharedBridges'),
+  ]
+  if (overlayNetworks.size + bridges.size === 0) return
+  const slices = new TimeSlices(clock)
+  for (const { value: other } of await listRecords(store, projects, 'local')) {
+    if (other.name === project) continue
+    const number = String(other.revisions.at(-1)?.number)
+    const revision = await readLocalRecord(store, projectRevisions, other.name, number)
+    for (const service of revision?.value.services ?? []) {
+      const theirs = claimsOf(other.name, service)
+      const port = theirs.ports.find((each) => ports.has(each))
+      if (port !== undefined) {
+        const message = `the project ${other.name} already publishes ${port} on every machine`
+        const hint =
+          'choose another port, or publish it only on the machine of the container, with "mode: host"'
+        throw new JangadaError('JGD_CONFLICT', message, { hint })
+      }
+      const spread = theirs.overlayNetworks.find((each) => bridges.has(each))
+      const network = spread ?? theirs.sharedBridges.find((each) => overlayNetworks.has(each))
+      if (network !== undefined) throw networkError(other.name, network, spread !== undefined)
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+  }
+}
+
+const networkError = (other: string, network: string, isOtherSpread: boolean): JangadaError =>
+  new JangadaError(
+    'JGD_CONFLICT',
+    `the project ${other} uses the network ${network} too, and ${isOtherSpread ? 'is spread' : 'runs on one machine'}, so the two could not reach each other`,
+    {
+      hint: `deploy this project with ${isOtherSpread ? '--spread' : '--no-spread'}, or take that project down first`,
+    },
+  )

@@ -1,0 +1,221 @@
+/**
+ * Coordinates units on different machines. The controller writes the subnets and endpoints of the overlay
+ * (`core/network`), and the permits of units with `OrderScope=cluster` (`core/rollout`). It computes all of them again
+ * after each change, and writes the differences. In a cluster without such units, it follows only the unit files.
+ */
+import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { describeError } from '../../base/errors.ts'
+import { endpointsOf } from '../../core/network/endpoints.ts'
+import { assignSubnets } from '../../core/network/subnets.ts'
+import * as keyspace from '../../core/records/keyspace.ts'
+import type { MachineRecord, PlacementRecord, UnitRecord } from '../../core/records/schemas.ts'
+import type { EndpointRecord, PermitRecord } from '../../core/records/service-schemas.ts'
+import { defaults } from '../../core/records/settings.ts'
+import {
+  decidePermits,
+  type Instance,
+  isReady,
+  type LaunchedUnit,
+} from '../../core/rollout/permits.ts'
+import { sleep, type Timer } from '../../ports/clock.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { unitFileOf } from '../cluster-state/unit-files.ts'
+import { type ControllerContext, type LeaderTerm, viewOf } from './context.ts'
+import { OwnedRecords } from './owned-records.ts'
+
+const retryMs = 100
+/** While a unit waits for its turn, time alone may end the wait. */
+const turnCheckMs = 250
+/** After a pass, the controller pauses this many times as long as it has computed. */
+const pauseFactor = 3
+
+const serviceOf = (unit: string): string => unit.replace(/@.*\./s, '@.')
+
+const isCoordinated = (unit: UnitRecord): boolean => {
+  const { overlay, order } = unitFileOf(unit)
+  return overlay !== undefined || order !== undefined
+}
+
+export class Services {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #task = new CoalescedTask(() => this.#run())
+  readonly #subnets
+  readonly #endpoints
+  readonly #permits
+  /** Only the units that are in the overlay or have `OrderScope=cluster`. */
+  readonly #coordinated
+  /** Undefined until the cluster has such units or their records. */
+  #views: ReturnType<typeof clusterViews> | undefined
+  /** When this leader first saw a container as ready, by its id. */
+  #readySinceMs: ReadonlyMap<string, number> = new Map()
+  #timer: Timer | undefined
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#subnets = new OwnedRecords(context, leaderTerm, keyspace.overlaySubnets, (each) =>
+      keyspace.overlaySubnets.key(each.machine),
+    )
+    this.#endpoints = new OwnedRecords(context, leaderTerm, keyspace.endpoints, (each) =>
+      keyspace.endpoints.key(each.address),
+    )
+    this.#permits = new OwnedRecords(context, leaderTerm, keyspace.permits, (each) =>
+      keyspace.permits.key(each.machine, each.unit),
+    )
+    const read: typeof keyspace.units.read = (item) => {
+      const stored = keyspace.units.read(item)
+      return stored !== undefined && isCoordinated(stored.value) ? stored : undefined
+    }
+    this.#coordinated = viewOf(context, { ...keyspace.units, read }, leaderTerm, () =>
+      this.#task.request(),
+    )
+  }
+
+  start(): void {
+    this.#leaderTerm.signal.addEventListener('abort', () => this.#timer?.cancel(), { once: true })
+    this.#task.request()
+  }
+
+  async #run(): Promise<void> {
+    const { clock, log } = this.#context
+    const { signal } = this.#leaderTerm
+    if (signal.aborted) return
+    try {
+      const owned = [this.#subnets, this.#endpoints, this.#permits]
+      for (const records of owned) await records.load()
+      if (this.#coordinated.items.size > 0 || owned.some(({ size }) => size > 0))
+        this.#views ??= clusterViews(this.#context, this.#leaderTerm, () => this.#task.request())
+      const views = this.#views
+      if (
+        views === undefined ||
+        Object.values(views).some(({ revision }) => revision === undefined)
+      )
+        return
+      await this.#update(views)
+    } catch (error) {
+      log.debug('cannot write the endpoints and permits', { cause: describeError(error) })
+      await sleep(clock, retryMs, signal)
+      this.#task.request()
+    }
+  }
+
+  async #update(views: Views): Promise<void> {
+    const { clock } = this.#context
+    const { signal } = this.#leaderTerm
+    const startMs = clock.monotonicMs()
+    const slices = new TimeSlices(clock, signal)
+    const byUnit = new Map<string, PlacementRecord[]>()
+    for (const { value } of [...views.placements.items.values()]) {
+      byUnit.set(value.unit, [...(byUnit.get(value.unit) ?? []), value])
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    const subnets = this.#decideSubnets(views)
+    const endpoints = this.#decideEndpoints(views, byUnit, subnets)
+    const permits = this.#decidePermits(views, byUnit)
+    const computedMs = clock.monotonicMs() - startMs
+    await this.#subnets.write([...subnets].map(([machine, subnet]) => ({ v: 1, machine, subnet })))
+    await this.#endpoints.write(endpoints)
+    await this.#permits.write(permits)
+    this.#timer?.cancel()
+    if (!signal.aborted && permits.some(({ wait }) => wait?.kind === 'turn'))
+      this.#timer = clock.after(turnCheckMs, () => this.#task.request())
+    await sleep(clock, computedMs * pauseFactor, signal)
+  }
+
+  /** Machines get subnets when the first unit joins the overlay, and keep them. */
+  #decideSubnets({ machines, settings }: Views): ReadonlyMap<string, string> {
+    const isUsed = this.#coordinated.values.some((unit) => unitFileOf(unit).overlay !== undefined)
+    if (!isUsed && this.#subnets.size === 0) return new Map()
+    return assignSubnets({
+      range: settings.get('cluster')?.value.overlayRange ?? defaults.overlayRange,
+      machines: machines.values,
+      current: new Map(this.#subnets.values.map(({ machine, subnet }) => [machine, subnet])),
+      inUse: new Set(this.#endpoints.values.map(({ machine }) => machine)),
+    })
+  }
+
+  #decideEndpoints(
+    { units, machines, states }: Views,
+    byUnit: PlacementsByUnit,
+    subnets: ReadonlyMap<string, string>,
+  ): readonly EndpointRecord[] {
+    const names = new Set([
+      ...this.#coordinated.values.map(({ name }) => name),
+      ...this.#endpoints.values.map(({ unit }) => unit),
+    ])
+    const placed = [...names].flatMap((name) => byUnit.get(name) ?? [])
+    return placed.flatMap(({ unit, machine: id }) => {
+      const [record, machine] = [units.get(unit)?.value, machines.get(id)?.value]
+      if (record === undefined || machine === undefined) return []
+      const own = { unit, service: serviceOf(unit), settings: unitFileOf(record).overlay }
+      const place = { machine, subnet: subnets.get(id), state: states.get(id, unit)?.value }
+      return endpointsOf({ ...own, ...place }, (address) => this.#endpoints.get(address))
+    })
+  }
+
+  #decidePermits(views: Views, byUnit: PlacementsByUnit): readonly PermitRecord[] {
+    const readySinceMs = new Map<string, number>()
+    const toLaunched = (unit: UnitRecord): LaunchedUnit => ({
+      name: unit.name,
+      hash: unit.hash,
+      ended: unit.ended && (unit.ended.active === 'inactive' ? 'completed' : 'failed'),
+      instances: (byUnit.get(unit.name) ?? [])
+        .filter(({ machine }) => isAlive(views.machines.get(machine)?.value))
+        .map((placement) => this.#instanceOf(views, unit, placement, readySinceMs)),
+    })
+    // One view has all files at the same revision. So a unit never sees its new file beside the earlier file of a
+    // dependency that the same deployment has changed.
+    const launched = views.units.values.filter(({ desired }) => desired === 'launched')
+    const services = Map.groupBy(launched, ({ name }) => serviceOf(name))
+    const findUnits = (name: string): readonly LaunchedUnit[] =>
+      (services.get(serviceOf(name)) ?? [])
+        .filter((unit) => name === unit.name || name === serviceOf(name))
+        .map(toLaunched)
+    const earlier = Map.groupBy(this.#permits.values, ({ unit }) => unit)
+    const permits = [...services.values()].flatMap((units) => {
+      const ordered = units.flatMap((unit) => {
+        const { order } = unitFileOf(unit)
+        return order ? { ...toLaunched(unit), ...order, permits: earlier.get(unit.name) ?? [] } : []
+      })
+      return decidePermits(ordered, findUnits)
+    })
+    this.#readySinceMs = readySinceMs
+    return permits
+  }
+
+  #instanceOf(
+    { states }: Views,
+    { name, hash }: UnitRecord,
+    placement: PlacementRecord,
+    readySinceMs: Map<string, number>,
+  ): Instance {
+    const { machine } = placement
+    const state = states.get(machine, name)?.value
+    const hasCompleted = placement.hash === hash && placement.ended?.active === 'inactive'
+    if (!isReady(state, hash)) return { machine, state, hasCompleted, readyForMs: undefined }
+    const nowMs = this.#context.clock.monotonicMs()
+    const key = `${machine}/${name}/${state?.containerId}`
+    const sinceMs = this.#readySinceMs.get(key) ?? nowMs
+    readySinceMs.set(key, sinceMs)
+    return { machine, state, hasCompleted, readyForMs: nowMs - sinceMs }
+  }
+}
+
+type Views = ReturnType<typeof clusterViews>
+type PlacementsByUnit = ReadonlyMap<string, readonly PlacementRecord[]>
+
+const clusterViews = (
+  context: ControllerContext,
+  leaderTerm: LeaderTerm,
+  onChange: () => void,
+) => ({
+  units: viewOf(context, keyspace.units, leaderTerm, onChange),
+  placements: viewOf(context, keyspace.placements, leaderTerm, onChange),
+  states: viewOf(context, keyspace.states, leaderTerm, onChange),
+  machines: viewOf(context, keyspace.machines, leaderTerm, onChange),
+  settings: viewOf(context, keyspace.clusterSettings, leaderTerm, onChange),
+})
+
+const isAlive = (machine: MachineRecord | undefined): boolean =>
+  machine !== undefined && machine.status !== 'lost' && machine.silent === undefined

@@ -1,0 +1,153 @@
+/**
+ * Implements `ports/OverlayDevice` with iproute2 and nftables. The VXLAN device learns nothing by itself: each peer has
+ * a route, a neighbour entry and a forwarding entry, as in flannel.
+ */
+import { writeFile } from 'node:fs/promises'
+import { formatIpv4, ipv4 } from '../base/ipv4.ts'
+import {
+  type OverlayMachine,
+  overlayMtu,
+  type OverlayTables,
+  vxlanDevice,
+  vxlanPort,
+} from '../base/overlay.ts'
+import type { OverlayDevice } from '../ports/overlay.ts'
+import { runCommand } from './commands.ts'
+import { readTextIfExists } from './file-tree.ts'
+import { serveNames } from './name-server.ts'
+import { macOf, markOf, nftScript, nftTable, routesTo, rulePriority } from './overlay-rules.ts'
+
+const timeoutMs = 30_000
+const settingsDirectory = '/proc/sys/net/ipv4/conf'
+
+const run = (program: string, args: string, input = ''): Promise<string> =>
+  runCommand(program, args.split(' '), { timeoutMs, input })
+
+const batch = async (program: string, lines: readonly string[]): Promise<void> => {
+  if (lines.length > 0) await run(program, '-batch -', `${lines.join('\n')}\n`)
+}
+
+const succeeds = (command: Promise<unknown>): Promise<boolean> =>
+  command.then(
+    () => true,
+    () => false,
+  )
+
+export class KernelOverlay implements OverlayDevice {
+  readonly serveNames = serveNames
+  /** The script and the machines that the kernel has, as text. Undefined when that is not known. */
+  #applied: { readonly script: string; readonly machines: string } | undefined
+  #peerCount = 0
+
+  async apply(tables: OverlayTables): Promise<void> {
+    const { own, peers } = tables
+    const wanted = { script: nftScript(tables), machines: JSON.stringify([own, peers]) }
+    const applied = this.#applied
+    this.#applied = undefined
+    // The rules come first, because they guard the device.
+    if (applied?.script !== wanted.script) await run('nft', '-f -', wanted.script)
+    if (applied?.machines !== wanted.machines) {
+      await setUpDevice(own)
+      await connectPeers(own, peers)
+    }
+    this.#applied = wanted
+    this.#peerCount = peers.length
+  }
+
+  async isIntact(): Promise<boolean> {
+    // systemd-networkd removes the routes and rules of other programs when it restarts.
+    const counts = await Promise.all([listRoutes(), listRules()]).catch(() => undefined)
+    const isIntact =
+      counts?.[0].length === this.#peerCount &&
+      counts[1].marks.length === this.#peerCount &&
+      (await succeeds(run('nft', `list chain ${nftTable} guard`)))
+    if (!isIntact) this.#applied = undefined
+    return isIntact
+  }
+
+  async listeningPorts(): Promise<ReadonlySet<string>> {
+    const lines = await run('ss', '--no-header --listening --numeric --tcp --udp')
+    const found = lines.matchAll(/^(tcp|udp)(?:\s+\S+){3}\s+\S+:(\d+)\s/gm)
+    return new Set(found.map(([, protocol, port]) => `${port}/${protocol}`))
+  }
+
+  async prepareBridge(name: string): Promise<void> {
+    await setInterfaceOption(name, 'route_localnet', '1')
+  }
+}
+
+async function setInterfaceOption(name: string, option: string, value: string): Promise<void> {
+  const file = `${settingsDirectory}/${name}/${option}`
+  if ((await readTextIfExists(file))?.trim() !== value) await writeFile(file, value)
+}
+
+async function setUpDevice(own: OverlayMachine): Promise<void> {
+  const shown = await run('ip', `address show dev ${vxlanDevice}`).catch(() => undefined)
+  const isCurrent = shown?.includes(macOf(own)) === true
+  await batch('ip', [
+    ...(shown === undefined || isCurrent ? [] : [`link delete ${vxlanDevice}`]),
+    ...(isCurrent
+      ? []
+      : [
+          `link add ${vxlanDevice} address ${macOf(own)} mtu ${overlayMtu} type vxlan id 1 dstport ${vxlanPort} nolearning`,
+          // The rules are for IPv4. Without an address, the device accepts no IPv6 packet for this machine's services.
+          `link set ${vxlanDevice} addrgenmode none`,
+        ]),
+    `address replace ${own.overlayAddress}/32 dev ${vxlanDevice}`,
+    `link set ${vxlanDevice} up`,
+  ])
+  // A client of this machine connects from 127.0.0.1.
+  await setInterfaceOption(vxlanDevice, 'route_localnet', '1')
+  // Packets of outside clients arrive on this device, although the route to the clients is elsewhere. A strict filter
+  // would drop them. The kernel uses the higher of two values, and 2 is the loose filter.
+  const isFiltered = (await readTextIfExists(`${settingsDirectory}/all/rp_filter`))?.trim() !== '0'
+  await setInterfaceOption(vxlanDevice, 'rp_filter', isFiltered ? '2' : '0')
+}
+
+/** The subnets to which the device has routes. */
+async function listRoutes(): Promise<readonly string[]> {
+  return (await run('ip', `-4 route show dev ${vxlanDevice}`)).match(/^\S+\/\d+/gm) ?? []
+}
+
+async function listRules(): Promise<{ marks: readonly number[]; priorities: ReadonlySet<number> }> {
+  const rules = await run('ip', '-4 rule show')
+  const marks = rules.matchAll(new RegExp(`^${rulePriority}:.* fwmark (0x\\w+)`, 'gm'))
+  return {
+    marks: [...marks].map(([, mark]) => Number(mark)),
+    priorities: new Set(rules.match(/^\d+/gm)?.map(Number)),
+  }
+}
+
+async function connectPeers(own: OverlayMachine, peers: readonly OverlayMachine[]): Promise<void> {
+  const [routes, { marks, priorities }] = await Promise.all([listRoutes(), listRules()])
+  const [wantedSubnets, wantedMarks] = [
+    new Set(peers.map(({ subnet }) => subnet)),
+    new Set(peers.map(markOf)),
+  ]
+  const staleMarks = marks.filter((mark) => !wantedMarks.has(mark))
+  const [before, after] = [rulePriority - 1, rulePriority + 1]
+  const forward = (peer: OverlayMachine): string =>
+    `fdb replace ${macOf(peer)} dev ${vxlanDevice} dst ${peer.address} self permanent`
+  await batch('bridge', peers.map(forward))
+  await batch('ip', [
+    ...routes
+      .filter((each) => !wantedSubnets.has(each))
+      .map((each) => `route delete ${each} dev ${vxlanDevice}`),
+    ...staleMarks.map((mark) => `rule delete priority ${rulePriority} fwmark ${mark}`),
+    ...peers.flatMap((peer) => routesTo(peer, own)),
+    ...(priorities.has(after) ? [] : [`rule add priority ${after} nop`]),
+    ...(priorities.has(before)
+      ? []
+      : [`rule add priority ${before} fwmark 0/0xffffffff goto ${after}`]),
+    ...[...wantedMarks.difference(new Set(marks))].map(
+      (mark) => `rule add priority ${rulePriority} fwmark ${mark} lookup ${mark}`,
+    ),
+  ])
+  // The other entries of a machine that has left do no harm, so their removal may fail.
+  for (const mark of staleMarks) {
+    const overlayAddress = formatIpv4(ipv4(mark))
+    await succeeds(run('ip', `route flush table ${mark}`))
+    await succeeds(run('ip', `neighbour delete ${overlayAddress} dev ${vxlanDevice}`))
+    await succeeds(run('bridge', `fdb delete ${macOf({ overlayAddress })} dev ${vxlanDevice}`))
+  }
+}

@@ -1,0 +1,148 @@
+/** Writes the tables of the overlay as input for `nft` and `ip`. */
+import { parseIpv4 } from '../base/ipv4.ts'
+import {
+  nameServerPort,
+  overlayLinkPrefix,
+  type OverlayMachine,
+  type OverlayTables,
+  type PortRoute,
+  vxlanDevice,
+  vxlanPort,
+} from '../base/overlay.ts'
+
+export const nftTable = 'ip jangada'
+
+/** The MAC address of a machine's VXLAN device follows from its address, so no record has to contain it. */
+export const macOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'>): string =>
+  [
+    '02',
+    '4a',
+    ...overlayAddress.split('.').map((part) => Number(part).toString(16).padStart(2, '0')),
+  ].join(':')
+
+/** The firewall mark of connections that have come through this machine, and the routing table that leads back to it. */
+export const markOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'>): number =>
+  parseIpv4(overlayAddress) ?? 0
+
+const anyLink = `"${overlayLinkPrefix}*"`
+const vxlan = `"${vxlanDevice}"`
+
+/** The script replaces the whole table in one transaction. Established connections continue. */
+export function nftScript(tables: OverlayTables): string {
+  const { own, peers, ports } = tables
+  const machines = [own, ...peers]
+  const portMap = (name: string, routes: readonly PortRoute[]): string =>
+    declare(
+      `map ${name}`,
+      'type inet_proto . inet_service : verdict',
+      routes.map((route) => `${route.protocol} . ${route.port} : goto ${chainOf(route)}`),
+    )
+  return [
+    // The first line creates the table, so that the second cannot fail.
+    `table ${nftTable}`,
+    `delete table ${nftTable}`,
+    `table ${nftTable} {`,
+    declare('set machines', 'type ipv4_addr', [...new Set(machines.map(({ address }) => address))]),
+    declare(
+      'set subnets',
+      'type ipv4_addr; flags interval',
+      machines.map(({ subnet }) => subnet),
+    ),
+    declare(
+      'map marks',
+      'type ether_addr : mark',
+      peers.map((each) => `${macOf(each)} : ${markOf(each)}`),
+    ),
+    ...ports.map(portChain),
+    portMap(
+      'ports',
+      ports.filter(({ isLoopback }) => !isLoopback),
+    ),
+    portMap(
+      'loopback-ports',
+      ports.filter(({ isLoopback }) => isLoopback),
+    ),
+    guardChains(own),
+    natChains(own),
+    returnPathChains,
+    '}\n',
+  ].join('\n')
+}
+
+const declare = (name: string, type: string, elements: readonly string[]): string =>
+  `${name} { ${type}; ${elements.length === 0 ? '' : `elements = { ${elements.join(', ')} }; `}}`
+
+const chainOf = ({ protocol, port }: PortRoute): string => `${protocol}-${port}`
+
+function portChain(route: PortRoute): string {
+  const { protocol, backends } = route
+  const targets = backends.map(({ address, port }, at) => `${at} : ${address} . ${port}`)
+  const choice = `numgen random mod ${backends.length} map { ${targets.join(', ')} }`
+  return `chain ${chainOf(route)} { meta l4proto ${protocol} dnat ip addr . port to ${choice}; }`
+}
+
+/** Only containers of the overlay reach other containers directly, and only machines of the cluster send VXLAN packets. */
+const guardChains = ({ subnet, address }: OverlayMachine): string => `
+chain guard { type filter hook prerouting priority raw;
+  iifname ${anyLink} ip daddr 127.0.0.0/8 drop comment "route_localnet would let these in"
+  iifname ${anyLink} ip saddr 127.0.0.0/8 drop
+  iifname ${anyLink} iifname != ${vxlan} ip saddr != ${subnet} drop
+  iifname != ${anyLink} iifname != "lo" ip daddr @subnets drop
+}
+chain guard-input { type filter hook input priority filter;
+  udp dport ${vxlanPort} ip saddr != @machines drop
+  udp dport ${vxlanPort} ip daddr != ${address} drop
+  udp dport ${vxlanPort} fib saddr . iif oif missing drop
+  udp dport ${nameServerPort} iifname ${vxlan} drop
+}
+chain guard-forward { type filter hook forward priority filter;
+  udp dport ${vxlanPort} ip daddr @machines drop comment "a container leaves with the address of its machine"
+}`
+
+/**
+ * Docker's chains have the priority `dstnat`. The name server comes before them, because a container may publish port
+ * 53. Service ports come after them.
+ */
+const natChains = ({ subnet, overlayAddress }: OverlayMachine): string => `
+chain names { type nat hook prerouting priority dstnat - 10;
+  ip daddr ${overlayAddress} udp dport 53 dnat to ${overlayAddress}:${nameServerPort}
+}
+chain ports-from-network { type nat hook prerouting priority dstnat + 10;
+  fib daddr type local ip daddr != 127.0.0.0/8 meta l4proto . th dport vmap @ports
+}
+chain ports-from-machine { type nat hook output priority -90;
+  fib daddr type local meta l4proto . th dport vmap @ports
+  ip daddr 127.0.0.1 meta l4proto . th dport vmap @loopback-ports
+}
+chain source-addresses { type nat hook postrouting priority srcnat;
+  oifname != ${anyLink} ip saddr ${subnet} masquerade
+  oifname != ${anyLink} accept
+  ct status dnat ip saddr { ${subnet}, 127.0.0.0/8 } masquerade comment "the reply would bypass this machine"
+  ct status dnat oifname ${vxlan} ip saddr @machines masquerade comment "the container may run on the client"
+}`
+
+/**
+ * A container sees the address of its client, also when the client has connected to another machine. The reply must go
+ * back through that machine, which undoes its translation. So the connection gets the mark of that machine.
+ */
+const returnPathChains = `
+chain remember-entry { type filter hook prerouting priority mangle;
+  iifname ${vxlan} ct state new ip saddr != @subnets ct mark set ether saddr map @marks
+  iifname ${anyLink} ct direction reply ct mark != 0 meta mark set ct mark
+}
+chain forget-entry { type filter hook postrouting priority mangle;
+  oifname ${vxlan} meta mark set 0 comment "the outer packet would be routed by the mark too"
+}`
+
+/** The priority of the routing rules for marks. The numbers before and after it let all other packets skip them. */
+export const rulePriority = 7380
+
+/** The lines for `ip -batch` that lead to a peer. */
+export const routesTo = (peer: OverlayMachine, own: OverlayMachine): readonly string[] => {
+  const via = `via ${peer.overlayAddress} dev ${vxlanDevice} onlink`
+  return [
+    `neighbour replace ${peer.overlayAddress} lladdr ${macOf(peer)} dev ${vxlanDevice} nud permanent`,
+    `route replace ${peer.subnet} ${via} src ${own.overlayAddress}`,
+    `route replace default ${via} table ${markOf(peer)}`,
+  ]
+}

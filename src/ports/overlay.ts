@@ -1,0 +1,25 @@
+/** The parts of the kernel's network configuration that belong to the overlay, and the socket of its name server. */
+import type { OverlayTables } from '../base/overlay.ts'
+
+export interface OverlayDevice {
+  /**
+   * Makes the devices, routes and firewall rules match `tables`. The rules change in one step. Everything stays in
+   * place when the process ends. The caller waits for one call before it makes the next. Rejects with
+   * JGD_COMMAND_FAILED.
+   */
+  apply(tables: OverlayTables): Promise<void>
+  /** False when another program has removed something that `apply` has made. The next `apply` then restores it. */
+  isIntact(): Promise<boolean>
+  /** The ports on which programs of this machine listen, as `portKey` writes them. Rejects with JGD_COMMAND_FAILED. */
+  listeningPorts(): Promise<ReadonlySet<string>>
+  /** Lets programs of this machine reach containers on this bridge through a service port of 127.0.0.1. */
+  prepareBridge(name: string): Promise<void>
+  /** Answers DNS queries on `address` until `signal` aborts. Resolves when it listens. Rejects if it cannot. */
+  serveNames(address: string, resolve: ResolveName, signal: AbortSignal): Promise<void>
+}
+
+/**
+ * Returns the IPv4 addresses of `name` for the container at the address `from`, in the order of the answer. Undefined
+ * for a name that is not the cluster's: the engine then asks the machine's name servers.
+ */
+export type ResolveName = (name: string, from: string) => readonly string[] | undefined

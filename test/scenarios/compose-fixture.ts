@@ -1,0 +1,67 @@
+/** Compose projects on a rack. The commands are typed on n1, which alone has the files. */
+import path from 'node:path'
+import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
+import type { Rack } from '../../src/tools/rack/rack.ts'
+import { until } from '../../src/tools/rack/until.ts'
+import type { RequestsReport } from './steady-requests.ts'
+
+export const image = 'image: "busybox:jangada", stop_grace_period: 0s'
+export const wait = (what: string) => ({ what, timeoutMs: 90_000, pollMs: 250 })
+
+export type Project = ReturnType<typeof projectOn>
+
+/** A directory on n1 with a Compose file. */
+export function projectOn(rack: Rack, name: string) {
+  const directory = `/run/projects/${name}`
+  const shell = (script: string, input = '') =>
+    rack.exec('n1', ['sh', '-c', `mkdir -p ${directory} && cd ${directory} && ${script}`], {
+      input,
+      timeoutMs: 180_000,
+    })
+  const run = async (line: string): Promise<string> => {
+    const { code, stdout, stderr } = await shell(`${line} 2>&1`)
+    if (code !== 0) throw new Error(`${line} ended with ${code}: ${stdout}${stderr}`)
+    return stdout
+  }
+  const containers = async (): Promise<ProjectRow['units']> =>
+    (JSON.parse(await run('jangada compose ps --json')) as ProjectRow).units
+  return {
+    run,
+    shell,
+    containers,
+    write: (file: string, text: string) =>
+      shell(`mkdir -p $(dirname ${file}) && cat > ${file}`, text),
+    host: async (): Promise<string> => (await containers())[0]?.machineName ?? '',
+  }
+}
+
+/** Requests the URL from the host `client`, and resolves with the page once it matches. */
+export const pageAt = (rack: Rack, client: string, url: string, pattern: RegExp): Promise<string> =>
+  until(rack.clock, wait(`${url} answers ${pattern}`), async () => {
+    const { stdout } = await rack.exec(client, ['curl', '-s', '-m', '2', url])
+    return pattern.test(stdout) ? stdout : undefined
+  })
+
+/** Sends `rate` requests per second from the host `client` while `work` runs. */
+export async function underLoad(
+  rack: Rack,
+  {
+    client,
+    urls,
+    rate,
+  }: { readonly client: string; readonly urls: readonly string[]; readonly rate: number },
+  work: () => Promise<void>,
+): Promise<RequestsReport> {
+  const stopFile = '/run/stop-requests'
+  await rack.sh(client, ['rm', '-f', stopFile])
+  const script = path.join(import.meta.dirname, 'steady-requests.ts')
+  const program = [process.execPath, script, String(rate), stopFile, ...urls]
+  const load = rack.sh(client, program, { timeoutMs: 1_000_000 })
+  load.catch(() => undefined)
+  try {
+    await work()
+  } finally {
+    await rack.sh(client, ['touch', stopFile])
+  }
+  return JSON.parse(await load) as RequestsReport
+}

@@ -1,0 +1,193 @@
+/** Compose projects that are spread over three hosts with real engines. n4 is a client outside the cluster. */
+import t from 'tap'
+import { jangadaPath, nodeService, startNode } from '../../src/tools/rack/cluster.ts'
+import { until } from '../../src/tools/rack/until.ts'
+import { image, pageAt, type Project, projectOn, underLoad, wait } from './compose-fixture.ts'
+import { startRack } from './rack-fixture.ts'
+
+t.setTimeout(900_000)
+
+const hosts = ['n1', 'n2', 'n3']
+// n3 is admitted as a worker: it may read the endpoints and its own permits, and write neither.
+const rack = await startRack(t, { hosts: 4, cluster: { clusterHosts: hosts, workers: ['n3'] } })
+
+const jangada = (...words: string[]): Promise<string> =>
+  rack.sh('n1', [jangadaPath, ...words], { timeoutMs: 120_000 })
+const urlOf = (host: string, port: number, path = ''): string =>
+  `http://${rack.host(host).address}:${port}/${path}`
+const page = (host: string, port: number, pattern: RegExp, path = ''): Promise<string> =>
+  pageAt(rack, 'n4', urlOf(host, port, path), pattern)
+const on = (host: string): string => `placement: {constraints: [node.hostname == ${host}]}`
+const machinesOf = async (project: Project, service: string): Promise<readonly string[]> =>
+  (await project.containers())
+    .flatMap((each) => (each.service === service ? (each.machineName ?? '') : []))
+    .toSorted()
+
+await t.test(
+  'services on different machines start in order, and find each other by name',
+  async (t) => {
+    const shop = projectOn(rack, 'shop')
+    await shop.write(
+      'whoami',
+      '#!/bin/sh\nprintf "Content-Type: text/plain\\n\\n%s\\n" "$REMOTE_ADDR"\n',
+    )
+    await shop.run('chmod +x whoami')
+    await shop.write(
+      'compose.yaml',
+      `services:
+  db: {${image}, container_name: one-store, hostname: vault, networks: [back], deploy: {${on('n1')}},
+    volumes: ["data:/d", "./whoami:/d/cgi-bin/whoami:ro"], ports: ["8070:9000", "127.0.0.1:8071:9000"],
+    command: "sh -c 'echo x >>/d/n; head -c 200000 /dev/zero >/d/big; sleep 2; exec httpd -fp 0.0.0.0:9000 -h /d'",
+    healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1:9000/n"], interval: 500ms, retries: 100}}
+  migrate: {${image}, networks: [back], depends_on: {db: {condition: service_healthy}}, deploy: {${on('n2')}},
+    command: "wget -qO- http://one-store:9000/n"}
+  app: {${image}, networks: [back, front], depends_on: {migrate: {condition: service_completed_successfully}},
+    deploy: {${on('n3')}}, command: sleep 99999}
+  edge: {${image}, networks: [front], deploy: {${on('n1')}}, command: sleep 99999}
+networks: {front: , back: {driver: overlay}}
+volumes: {data: }`,
+    )
+    const output = await shop.run('jangada compose up')
+    t.match(output, /db-1: running \(healthy\)[^]*app-1: running/)
+    t.match(output, /db-1 +n1 +\*:8070->9000\/tcp[^]*every machine/)
+    t.match(
+      await shop.run('jangada compose logs migrate'),
+      /\| x/,
+      'the database was ready for the migration',
+    )
+    const fetch = (service: string, url: string) =>
+      shop.shell(`jangada compose exec ${service} sh -c 'wget -qO- ${url}'`)
+    t.equal(
+      (await fetch('app', 'http://vault:9000/big | wc -c')).stdout.trim(),
+      '200000',
+      'large packets pass',
+    )
+    t.match((await fetch('app', 'http://db:9000/cgi-bin/whoami')).stdout, /^10\.192\./)
+    for (const name of ['db', 'vault']) {
+      const { code } = await shop.shell(
+        `jangada compose exec edge timeout 2 wget -qO- http://${name}:9000/n`,
+      )
+      t.not(
+        code,
+        0,
+        `a service on another network does not know the name ${name}, even on the same machine`,
+      )
+    }
+
+    await t.test(
+      'a port answers on every machine, and the container sees the address of the client',
+      async (t) => {
+        for (const host of hosts) {
+          t.equal((await page(host, 8070, /\d/, 'cgi-bin/whoami')).trim(), rack.host('n4').address)
+          t.equal(
+            await pageAt(rack, 'n1', urlOf(host, 8070, 'n'), /x/),
+            'x\n',
+            'a machine can be the client',
+          )
+          t.equal((await fetch('app', urlOf(host, 8070, 'n'))).stdout, 'x\n', 'so can a container')
+          t.equal(await pageAt(rack, host, 'http://127.0.0.1:8071/n', /x/), 'x\n')
+          t.equal(
+            (await rack.exec('n4', ['curl', '-s', urlOf(host, 8071, 'n')])).code,
+            7,
+            'a loopback port is closed',
+          )
+        }
+      },
+    )
+
+    await t.test('a host outside the cluster cannot route packets to a container', async (t) => {
+      const address = (await shop.run('jangada compose exec db hostname -i')).trim()
+      for (const host of ['n1', 'n2']) {
+        await rack.sh('n4', ['ip', 'route', 'replace', address, 'via', rack.host(host).address])
+        t.equal(
+          (await rack.exec('n4', ['curl', '-s', '-m', '0.5', `http://${address}:9000/n`])).code,
+          28,
+        )
+      }
+    })
+
+    await t.test('ports stay open while a node is down, and lost rules come back', async (t) => {
+      await rack.stopService('n3', nodeService)
+      t.equal(await page('n3', 8070, /x/, 'n'), 'x\n')
+      await startNode(rack, 'n3')
+      await rack.sh('n2', ['sh', '-c', 'nft delete table ip jangada && ip link delete jgd-overlay'])
+      t.equal(await page('n2', 8070, /x/, 'n'), 'x\n')
+    })
+
+    const other = projectOn(rack, 'other')
+    await other.write('compose.yaml', `services: {web: {${image}, ports: ["8070:80"]}}`)
+    t.match(
+      (await other.shell('jangada compose up --spread')).stderr,
+      /shop already publishes 8070\/tcp/,
+    )
+    await shop.run('jangada compose down')
+  },
+)
+
+await t.test('no request fails while a service is updated, scaled and drained', async (t) => {
+  const api = projectOn(rack, 'api')
+  await api.write(
+    'compose.yaml',
+    `services:
+  api:
+    {${image}, ports: ["8083:80"],
+    command: "sh -c 'echo \${WORD}-$$(hostname) >/tmp/index.html; sleep 1; \${RUN:-exec} httpd -fp 80 -h /tmp'",
+    healthcheck: {test: "wget -qO- http://127.0.0.1/", interval: 1s, retries: 60},
+    deploy: {replicas: 2, placement: {constraints: [node.labels.zone == a], max_replicas_per_node: 3},
+      update_config: {parallelism: 1, order: start-first, monitor: 1s, failure_action: rollback}}}`,
+  )
+  for (const host of ['n2', 'n3']) await jangada('metadata', host, 'zone=a')
+  await api.run('WORD=old jangada compose up')
+  t.same(await machinesOf(api, 'api'), ['n2', 'n3'])
+  for (const host of hosts) await page(host, 8083, /^old/)
+  const urls = hosts.map((host) => urlOf(host, 8083))
+  const { answers, failures } = await underLoad(
+    rack,
+    { client: 'n4', urls, rate: 20 },
+    async () => {
+      await api.run('WORD=new jangada compose up')
+      const failed = await api.shell('WORD=broken RUN=false jangada compose up')
+      t.match(failed.stderr, /api-1 has failed[^]*revision 2/)
+      await api.run('jangada compose scale api=3')
+      await jangada('drain', 'n3')
+      t.same(await machinesOf(api, 'api'), ['n2', 'n2', 'n2'])
+      await api.run('jangada compose scale api=1')
+    },
+  )
+  t.same(failures, [])
+  const versions = Object.keys(answers).map((answer) => answer.replace(/-.*/, ''))
+  t.same(new Set(versions), new Set(['old', 'new']))
+  t.equal(versions.filter((each) => each === 'old').length, 2, 'both replicas have answered')
+  await jangada('undrain', 'n3')
+  await api.run('jangada compose down')
+})
+
+await t.test('workers find their hub again when its machine loses power', async (t) => {
+  const grid = projectOn(rack, 'grid')
+  await grid.write(
+    'compose.yaml',
+    `services:
+  hub: {${image}, command: httpd -fvvp 4444 -h /tmp, ports: ["4442-4444:4442-4444"],
+    deploy: {placement: {constraints: [node.labels.zone == a]}}}
+  worker: {${image}, links: [hub], deploy: {replicas: 3},
+    command: "sh -c 'while :; do timeout 2 wget -qO- http://hub:4444/worker-$$(hostname); sleep 1; done'"}
+  agent: {${image}, hostname: "{{.Node.Hostname}}", deploy: {mode: global},
+    command: "sh -c 'hostname >/tmp/index.html; exec httpd -fp 9100 -h /tmp'", ports: [{target: 9100, published: 9100, mode: host}]}`,
+  )
+  await jangada('drain', 'n2')
+  await grid.run('jangada compose up hub')
+  await jangada('undrain', 'n2')
+  await grid.run('jangada compose up')
+  t.same(await machinesOf(grid, 'hub'), ['n3'])
+  for (const host of hosts) t.equal(await page(host, 9100, /\w/), `${host}\n`)
+  const waitForWorkers = (machine: string) =>
+    until(rack.clock, wait(`three workers have called the hub on ${machine}`), async () => {
+      const { stdout } = await grid.shell('jangada compose logs hub')
+      const isThere = (await machinesOf(grid, 'hub')).join() === machine
+      return (isThere && new Set(stdout.match(/worker-\w+/g)).size >= 3) || undefined
+    })
+  await waitForWorkers('n3')
+  await rack.powerOff('n3')
+  await waitForWorkers('n2')
+  t.match(await page('n1', 4444, /404/), /Not Found/)
+})
