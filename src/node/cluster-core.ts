@@ -35,6 +35,7 @@ import { parseUnitFilesAhead } from './cluster-state/unit-files.ts'
 import { type QuorumReport, quorumReportSchema } from './leader/quorum-report.ts'
 import { LeaderControllers } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
+import { startAutomaticRollbacks } from './api/projects/automatic-rollback.ts'
 import { writePeers } from './enrol/identity-files.ts'
 import { ListedKeys } from './enrol/listed-keys.ts'
 import type { Peer } from './enrol/messages.ts'
@@ -612,6 +613,7 @@ export class ClusterCore {
       peerPort: listen.port,
       featureLevel: this.#options.featureLevel ?? binaryFeatureLevel,
       sealSecretsFor: (machine) => this.#sealSecretsFor(machine),
+      startRollbacks: startAutomaticRollbacks,
       encryptSecretsAgain: () => encryptSecretsAgain(this.enrol),
       upgradeMachine: (machine, request) => this.#upgradeMachine(machine, request),
       sendImageRequest: (machine, request) => this.#sendImageRequest(machine, request),

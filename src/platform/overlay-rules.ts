@@ -53,6 +53,11 @@ export function nftScript(tables: OverlayTables): string {
       'type ether_addr : mark',
       peers.map((each) => `${macOf(each)} : ${markOf(each)}`),
     ),
+    declare(
+      'set entries',
+      'type mark',
+      peers.map((each) => String(markOf(each))),
+    ),
     ...ports.map(portChain),
     portMap(
       'ports',
@@ -108,6 +113,7 @@ chain names { type nat hook prerouting priority dstnat - 10;
   ip daddr ${overlayAddress} udp dport 53 dnat to ${overlayAddress}:${nameServerPort}
 }
 chain ports-from-network { type nat hook prerouting priority dstnat + 10;
+  iifname ${vxlan} accept comment "a connection is passed on only once"
   fib daddr type local ip daddr != 127.0.0.0/8 meta l4proto . th dport vmap @ports
 }
 chain ports-from-machine { type nat hook output priority -90;
@@ -128,7 +134,10 @@ chain source-addresses { type nat hook postrouting priority srcnat;
 const returnPathChains = `
 chain remember-entry { type filter hook prerouting priority mangle;
   iifname ${vxlan} ct state new ip saddr != @subnets ct mark set ether saddr map @marks
-  iifname ${anyLink} ct direction reply ct mark != 0 meta mark set ct mark
+  ct direction reply ct mark @entries meta mark set ct mark
+}
+chain remember-entry-locally { type route hook output priority mangle;
+  ct direction reply ct mark @entries meta mark set ct mark
 }
 chain forget-entry { type filter hook postrouting priority mangle;
   oifname ${vxlan} meta mark set 0 comment "the outer packet would be routed by the mark too"

@@ -17,6 +17,7 @@ const urlOf = (host: string, port: number, path = ''): string =>
   `http://${rack.host(host).address}:${port}/${path}`
 const page = (host: string, port: number, pattern: RegExp, path = ''): Promise<string> =>
   pageAt(rack, 'n4', urlOf(host, port, path), pattern)
+const whoami = '#!/bin/sh\nprintf "Content-Type: text/plain\\n\\n%s\\n" "$REMOTE_ADDR"\n'
 const on = (host: string): string => `placement: {constraints: [node.hostname == ${host}]}`
 const machinesOf = async (project: Project, service: string): Promise<readonly string[]> =>
   (await project.containers())
@@ -27,10 +28,7 @@ await t.test(
   'services on different machines start in order, and find each other by name',
   async (t) => {
     const shop = projectOn(rack, 'shop')
-    await shop.write(
-      'whoami',
-      '#!/bin/sh\nprintf "Content-Type: text/plain\\n\\n%s\\n" "$REMOTE_ADDR"\n',
-    )
+    await shop.write('whoami', whoami)
     await shop.run('chmod +x whoami')
     await shop.write(
       'compose.yaml',
@@ -124,6 +122,25 @@ volumes: {data: }`,
   },
 )
 
+await t.test('the other machines pass the port of a plain project on', async (t) => {
+  const blog = projectOn(rack, 'blog')
+  await blog.write('www/cgi-bin/whoami', whoami)
+  await blog.run('chmod +x www/cgi-bin/whoami')
+  const web = `{${image}, command: httpd -fp 0.0.0.0:80 -h /www, volumes: ["./www:/www:ro"], ports: ["8080:80"]}`
+  await blog.write('compose.yaml', `services: {web: ${web}}`)
+  await blog.run('jangada compose up')
+  for (const host of hosts) {
+    t.equal((await page(host, 8080, /\d/, 'cgi-bin/whoami')).trim(), rack.host('n4').address)
+    await pageAt(rack, await blog.host(), urlOf(host, 8080, 'cgi-bin/whoami'), /\d/)
+  }
+  const own =
+    'mkdir -p /run/own && echo own >/run/own/index.html && exec busybox httpd -fp 8080 -h /run/own'
+  const free = (await blog.host()) === 'n2' ? 'n3' : 'n2'
+  await rack.startService(free, 'own-server', ['sh', '-c', own])
+  t.equal(await page(free, 8080, /own/), 'own\n', 'a program of the machine keeps its port')
+  await blog.run('jangada compose down')
+})
+
 await t.test('no request fails while a service is updated, scaled and drained', async (t) => {
   const api = projectOn(rack, 'api')
   await api.write(
@@ -147,7 +164,7 @@ await t.test('no request fails while a service is updated, scaled and drained', 
     async () => {
       await api.run('WORD=new jangada compose up')
       const failed = await api.shell('WORD=broken RUN=false jangada compose up')
-      t.match(failed.stderr, /api-1 has failed[^]*revision 2/)
+      t.match(failed.stderr, /api-api@1.service has failed: exit code 1[^]*revision 2/)
       await api.run('jangada compose scale api=3')
       await jangada('drain', 'n3')
       t.same(await machinesOf(api, 'api'), ['n2', 'n2', 'n2'])

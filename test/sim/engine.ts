@@ -369,9 +369,20 @@ export class SimulatedEngine implements Containers {
       container.state = 'running'
       container.exitCode = undefined
       container.startedAtMs = this.#wallMs()
+      this.#startHealthCheck(container)
       this.#sendEvent(container, 'start')
       this.#run(container, program)
     })
+  }
+
+  /** Only a check of the form `sleep SECONDS; true` or `sleep SECONDS; false` runs, and only once. */
+  #startHealthCheck(container: SimulatedContainer): void {
+    const [pause, end] =
+      readProgram(['sh', '-c', container.spec.Healthcheck?.Test?.[1] ?? '']) ?? []
+    if (pause?.kind !== 'sleep' || end?.kind !== 'exit') return
+    container.health = { status: 'starting', output: '' }
+    const status = end.code === 0 ? 'healthy' : 'unhealthy'
+    this.#time.after(pause.ms, () => this.setHealth(container.id, { status, output: '' }))
   }
 
   sendSignal(id: string, signal: string): Promise<void> {

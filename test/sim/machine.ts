@@ -35,6 +35,7 @@ import { SimulatedProcess } from './process.ts'
 import type { SimulatedProgram } from './program.ts'
 import type { SimulatedSystem } from './running-system.ts'
 import { Counters, type LogSink } from './logs-and-metrics.ts'
+import { SimulatedOverlay } from './overlay.ts'
 import { SimulatedSecretFiles } from './secret-files.ts'
 import type { SimulatedEndpoints } from './streams.ts'
 import type { Timeline } from './timeline.ts'
@@ -80,6 +81,7 @@ export class SimulatedMachine {
   readonly disk: SimulatedDisk
   readonly engine: SimulatedEngine
   readonly fencer: SimulatedFencer
+  readonly overlay = new SimulatedOverlay()
   readonly secretFiles = new SimulatedSecretFiles()
   /** The counters of all agents that have run on this machine. */
   readonly counters = new Counters()
@@ -220,6 +222,7 @@ export class SimulatedMachine {
         () => this.#untilRunning(newProcess),
         () => newProcess.isAlive,
       ),
+      overlay: this.overlay,
       secretFiles: this.secretFiles,
       endpoints,
       address: () => this.address,
@@ -287,6 +290,7 @@ export class SimulatedMachine {
     this.disk.losePower()
     this.engine.powerOff()
     this.secretFiles.clear()
+    this.overlay.tables = undefined
     this.fencer.crash()
   }
 

@@ -39,7 +39,7 @@ import type { HttpsServer } from './pinned-https.ts'
 import { type LogSink, noMetrics, logTo } from './logs-and-metrics.ts'
 import { simulatedBroadcasts } from './broadcasts.ts'
 import { noBlobs, SimulatedNetworks } from './networks.ts'
-import { SimulatedOverlay } from './overlay.ts'
+import type { SimulatedOverlay } from './overlay.ts'
 import { SimulatedStreams, type SimulatedEndpoints } from './streams.ts'
 
 export const peerPort = 7382
@@ -60,6 +60,7 @@ export interface ProcessOptions {
   readonly entropy: Entropy
   readonly containers: Containers
   readonly fencer: Fencer
+  readonly overlay: SimulatedOverlay
   readonly secretFiles: SecretFiles
   readonly endpoints: SimulatedEndpoints
   /** The machine's current address. */
@@ -348,7 +349,7 @@ export class SimulatedProcess {
     const { machine, disk, clock, entropy, containers, featureLevel, system } = this.#options
     return new Agent({
       networks: new SimulatedNetworks(),
-      overlay: new SimulatedOverlay(),
+      overlay: this.#options.overlay,
       blobs: noBlobs,
       machineId: files.machineId,
       clusterId: files.clusterId,

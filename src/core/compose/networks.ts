@@ -2,7 +2,7 @@
 import { isUserDefinedNetwork } from '../units/docker-setters.ts'
 import { parsePublish } from '../units/docker-values.ts'
 import { isNetworkName, parseNetworkCreate } from '../units/network-create.ts'
-import { parseServicePort } from '../units/overlay.ts'
+import { parseServicePort, servicePortsMax } from '../units/overlay.ts'
 import { declarationOf, declaredName } from './mounts.ts'
 import {
   addFlag,
@@ -237,6 +237,20 @@ function readPorts(context: ServiceContext): void {
       : 'the machine that runs the service'
     if (/^(?:127\.|::1$)/.test(hostIp)) item.warn(`${hostIp} is ${machine}, not this computer`)
   }
+}
+
+/** A port with `mode: host` stays on its machine, and so do the ports of a service that every machine runs. */
+export function canForwardPorts({ service, plan }: ServiceContext): boolean {
+  const hasHostMode = service
+    .get('ports')
+    .items()
+    .some((item) => item.isMapping && item.get('mode').text() === 'host')
+  const counts = plan.ports.flatMap((port) => {
+    const [, from, to = from] = /^(?:0\.0\.0\.0:)?(\d+)(?:-(\d+))?->/.exec(port) ?? []
+    return from === undefined ? [] : Number(to) - Number(from) + 1
+  })
+  const count = counts.reduce((sum, each) => sum + each, 0)
+  return count > 0 && count <= servicePortsMax && !hasHostMode && plan.replicas !== 'global'
 }
 
 function longPort(port: Field): string {

@@ -31,6 +31,7 @@ export function oneOffOf(
     replicas: 1,
     ports: [],
     servicePorts: [],
+    forwardsPorts: false,
     overlayNetworks: service.overlayNetworks.map((each) => ({ ...each, aliases: [] })),
     restart: { policy: 'no' },
     flags: [...kept, ...own, ...flags],

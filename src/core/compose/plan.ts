@@ -37,6 +37,8 @@ export interface ServicePlan {
   readonly overlayNetworks: OverlayNetwork[]
   /** The values of `ServicePort=`. */
   readonly servicePorts: string[]
+  /** The other machines pass the ports of the service's machine on to it. */
+  forwardsPorts: boolean
   readonly dependencies: Dependency[]
   /** The published ports as `docker ps` shows them. The address `*` stands for every machine. */
   readonly ports: string[]

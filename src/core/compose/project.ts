@@ -10,7 +10,7 @@ import { readImage } from './build.ts'
 import { readDeploy, readPullPolicy } from './deploy.ts'
 import type { LoadedProject } from './load.ts'
 import { readMounts } from './mounts.ts'
-import { hasFixedPort, readNetworks, sharedNameOf } from './networks.ts'
+import { canForwardPorts, hasFixedPort, readNetworks, sharedNameOf } from './networks.ts'
 import {
   addFlag,
   containerNameOf,
@@ -129,6 +129,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
     networks: [],
     overlayNetworks: [],
     servicePorts: [],
+    forwardsPorts: false,
     spreadLabels: [],
     dependencies: [],
     ports: [],
@@ -147,6 +148,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
   addFlag(context, service, 'label', `com.docker.compose.service=${name}`)
   for (const read of [readImage, readPullPolicy, readNetworks, readMounts, readProcess, readDeploy])
     read(context)
+  plan.forwardsPorts = canForwardPorts(context)
   service.get('profiles')
   service.rejectOtherKeys()
   return plan

@@ -130,6 +130,7 @@ function placementSection(
     ),
     ...(reservedCpus === undefined ? [] : [`Cpus=${reservedCpus}`]),
     ...new Set(conditions),
+    ...(service.forwardsPorts ? ['ForwardPorts=true'] : []),
     ...updateLines(service),
     ...(project.isSpread ? spreadLines(service) : []),
   ]

@@ -2,34 +2,70 @@
  * Decides the endpoints of a unit on one machine. The agent reports only addresses. The names and ports come from the
  * unit's file, so a machine cannot attract the traffic of units that are not placed on it.
  */
-import type { OverlaySettings } from '../../base/overlay.ts'
+import type { OverlaySettings, ServicePort } from '../../base/overlay.ts'
 import type { MachineRecord, UnitStateRecord } from '../records/schemas.ts'
 import type { EndpointRecord } from '../records/service-schemas.ts'
-import { isContainerAddress } from './subnets.ts'
+import { isContainerAddress, overlayAddressOf } from './subnets.ts'
 
 export interface PlacedOverlayUnit {
   readonly unit: string
   readonly service: string
   /** Undefined if the unit's file has left the overlay, while an earlier container may still be in it. */
   readonly settings: OverlaySettings | undefined
+  readonly forwardedPorts: readonly ServicePort[]
   readonly machine: Pick<MachineRecord, 'id' | 'status' | 'silent' | 'bootId'>
   readonly subnet: string | undefined
-  readonly state: Pick<UnitStateRecord, 'addresses' | 'bootId'> | undefined
+  readonly state:
+    Pick<UnitStateRecord, 'addresses' | 'bootId' | 'active' | 'containerId' | 'health'> | undefined
 }
 
-/** `current`: the endpoints so far, by address. */
+/** `current`: the unit's endpoints so far, by address. */
 export function endpointsOf(
-  { unit, service, settings, machine, subnet, state }: PlacedOverlayUnit,
+  placed: PlacedOverlayUnit,
   current: (address: string) => EndpointRecord | undefined,
 ): readonly EndpointRecord[] {
+  const { machine, subnet } = placed
   if (machine.status === 'lost' || machine.silent === true || subnet === undefined) return []
+  return [...containerEndpoints(placed, subnet, current), ...machineEndpoints(placed, subnet)]
+}
+
+/** The engine passes the published ports of the machine on to the container. */
+function machineEndpoints(
+  { unit, service, forwardedPorts, machine, state }: PlacedOverlayUnit,
+  subnet: string,
+): readonly EndpointRecord[] {
+  if (forwardedPorts.length === 0 || state === undefined) return []
+  // An earlier container still runs while its update waits, and the engine may be silent while a container runs.
+  const isRunning =
+    ['active', 'activating', 'unknown'].includes(state.active) && state.containerId !== ''
+  const isReady = isRunning && (state.health ?? 'healthy') === 'healthy'
+  const address = overlayAddressOf(subnet)
+  return [
+    {
+      v: 1,
+      address,
+      unit,
+      service,
+      machine: machine.id,
+      isReady,
+      networks: [],
+      ports: [...forwardedPorts],
+    },
+  ]
+}
+
+function containerEndpoints(
+  { unit, service, settings, machine, state }: PlacedOverlayUnit,
+  subnet: string,
+  current: (address: string) => EndpointRecord | undefined,
+): readonly EndpointRecord[] {
   // After a reboot, the store still has the states from before it.
   if (state?.addresses === undefined || state.bootId !== machine.bootId) return []
   return state.addresses.flatMap(({ address, isReady }) => {
     if (!isContainerAddress(subnet, address)) return []
     const earlier = current(address)
     // During an update, the earlier container keeps the names and ports of its own file.
-    if (earlier?.unit === unit) return { ...earlier, isReady }
+    if (earlier !== undefined) return { ...earlier, isReady }
     if (settings === undefined) return []
     const networks = settings.networks.map(({ name, aliases }) => ({ name, aliases: [...aliases] }))
     const ports = [...settings.ports]

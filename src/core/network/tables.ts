@@ -41,18 +41,25 @@ const byText =
     textOf(a) < textOf(b) ? -1 : Number(textOf(a) > textOf(b))
 
 /**
- * A port leads to one service. Deployments of projects refuse a port that another project has, but unit files may name
- * the same port. It then belongs to the first service by name, whether that is ready or not.
+ * A port leads to one service, whether that is ready or not. If several want it, a service port comes before a forwarded
+ * port, and then the first name wins. A forwarded port still answers on its own machine.
  */
-function portRoutes({ endpoints, listeningPorts }: TablesInput): readonly PortRoute[] {
+function portRoutes({ own, endpoints, listeningPorts }: TablesInput): readonly PortRoute[] {
+  const rankOf = ({ networks, machine }: EndpointRecord): number =>
+    networks.length > 0 ? 1 : machine === own.machine ? 0 : 2
   const uses = endpoints
     .flatMap((endpoint) => endpoint.ports.map((port) => ({ endpoint, port })))
     .filter(({ port }) => !listeningPorts.has(portKey(port)))
-    .toSorted(byText(({ endpoint }) => `${endpoint.service} ${endpoint.address}`))
+    .toSorted(
+      byText(({ endpoint }) => `${rankOf(endpoint)} ${endpoint.service} ${endpoint.address}`),
+    )
   return [...Map.groupBy(uses, ({ port }) => portKey(port))]
     .toSorted(byText(([key]) => key))
     .flatMap(([, all]) => {
-      const owner = all[0]?.endpoint.service
+      const [first] = all
+      // The engine publishes the port here.
+      if (first === undefined || rankOf(first.endpoint) === 0) return []
+      const owner = first.endpoint.service
       const ready = all.filter(({ endpoint }) => endpoint.service === owner && endpoint.isReady)
       if (ready[0] === undefined) return []
       const { protocol, port } = ready[0].port

@@ -53,7 +53,7 @@ export const overlaySubnets = defineRecords<typeof overlaySubnetSchema, [machine
   'overlay-subnets',
   overlaySubnetSchema,
 )
-export const endpoints = defineRecords<typeof endpointSchema, [address: string]>(
+export const endpoints = defineRecords<typeof endpointSchema, [address: string, unit: string]>(
   'endpoints',
   endpointSchema,
 )

@@ -16,6 +16,13 @@ export const serviceSchema = Type.Object({
     Type.Integer({ minimum: 0, maximum: projectUnitsMax }),
     Type.Literal('global'),
   ]),
+  /** Only the first `replicas` instances have `file`. The others keep `otherFile`. */
+  canary: Type.Optional(
+    Type.Object({
+      replicas: Type.Integer({ minimum: 1, maximum: projectUnitsMax }),
+      otherFile: Type.String({ maxLength: 262_144 }),
+    }),
+  ),
   /** The published ports as the client shows them, such as `8080->80/tcp`. */
   ports: Type.Array(text, { maxItems: 256 }),
   /** Only for an image that the cluster has built. The same `inputs` need no new build. */
@@ -43,8 +50,20 @@ export const projectSchema = Type.Object({
       createdMs: timeMs,
       blobs: Type.Array(digest),
       secrets: Type.Array(text),
+      /** The leader has made this revision by a rollback, after this failure. */
+      rollbackCause: Type.Optional(text),
     }),
     { minItems: 1 },
+  ),
+  /** The leader deploys the revision before the current one if one of these units fails during its update. */
+  update: Type.Optional(
+    Type.Object({
+      units: Type.Array(text, { maxItems: projectUnitsMax }),
+      /** A unit's update has succeeded when the new container has been ready for this long. */
+      monitorMs: count,
+      /** The user who has deployed the update may submit privileged units. */
+      isPrivileged: Type.Boolean(),
+    }),
   ),
 })
 export type ProjectRecord = Type.Static<typeof projectSchema>

@@ -21,7 +21,10 @@ export const overlaySubnetSchema = Type.Object({
 })
 export type OverlaySubnetRecord = Type.Static<typeof overlaySubnetSchema>
 
-/** `/jangada/endpoints/ADDRESS`: a running container in the overlay. Its names and ports never change. */
+/**
+ * `/jangada/endpoints/ADDRESS/UNIT`: a running container in the overlay. Its names and ports never change. For a unit
+ * with `ForwardPorts=true`, the address is that of its machine in the overlay, and there are no networks.
+ */
 export const endpointSchema = Type.Object({
   v: version,
   address: ipv4Address,

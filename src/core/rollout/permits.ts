@@ -52,9 +52,17 @@ export function decidePermits(
       const wait = waitForDependencies(unit, findUnits)
       return unit.instances.map((instance) => ({ unit, instance, wait }))
     })
-  const inTurn = candidates.filter(({ unit, instance, wait }) => !wait && needsTurn(unit, instance))
+  const earlier = new Map(
+    service.flatMap(({ permits }) => permits.map((each) => [`${each.machine}/${each.unit}`, each])),
+  )
+  const inTurn = new Set(
+    candidates.filter(
+      ({ unit, instance, wait }) =>
+        !wait && needsTurn(unit, instance, earlier.get(`${instance.machine}/${unit.name}`)),
+    ),
+  )
   const unavailable = candidates
-    .filter((each) => !inTurn.includes(each) && !isAvailable(each.unit, each.instance))
+    .filter((each) => !inTurn.has(each) && !isAvailable(each.unit, each.instance))
     .map(({ unit }) => unit.name)
   for (const candidate of inTurn) {
     const { name, update } = candidate.unit
@@ -76,8 +84,11 @@ const turnAfter = (other: string | undefined): Wait => ({
 })
 
 /** An instance that serves nobody loses nothing by its update, so it does not wait for a turn. */
-function needsTurn({ hash, update, permits }: OrderedUnit, { machine, state }: Instance): boolean {
-  const permit = permits.find((each) => each.machine === machine)
+function needsTurn(
+  { hash, update }: OrderedUnit,
+  { state }: Instance,
+  permit: PermitRecord | undefined,
+): boolean {
   if (update === undefined || permit === undefined || isReady(state, hash)) return false
   if (permit.hash === hash && permit.wait === undefined) return false
   if (state === undefined || state.containerId === '' || state.health === 'unhealthy') return false

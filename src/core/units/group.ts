@@ -91,7 +91,7 @@ export function readUpdateRule(
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>
   readChoice(options, 'OrderScope', ['machine', 'cluster'], report) ?? 'machine'
 
-function readChoice<const T extends string>(
+export function readChoice<const T extends string>(
   options: readonly LocatedOption[],
   key: string,
   choices: readonly T[],

@@ -1,4 +1,4 @@
-/** The keys of `[X-Fleet]` that connect a unit to the overlay: `OverlayNetwork=` and `ServicePort=`. */
+/** The keys of `[X-Fleet]` that connect a unit to the overlay: `OverlayNetwork=`, `ServicePort=` and `ForwardPorts=`. */
 import {
   isNodePort,
   type OverlayNetwork,
@@ -6,14 +6,16 @@ import {
   portKey,
   type ServicePort,
 } from '../../base/overlay.ts'
-import type { Report } from './diagnostics.ts'
+import type { Needs } from '../../base/resources.ts'
+import type { Diagnostics, Report } from './diagnostics.ts'
 import { cut, parsePublish } from './docker-values.ts'
+import { readChoice } from './group.ts'
 import { isNetworkName } from './network-create.ts'
 import { valuesOf } from './placement.ts'
 import { valuesOfKey } from './service.ts'
 import type { LocatedOption, ParsedUnitName } from './types.ts'
 
-export const overlayKeys: readonly string[] = ['OverlayNetwork', 'ServicePort']
+export const overlayKeys: readonly string[] = ['OverlayNetwork', 'ServicePort', 'ForwardPorts']
 
 /** Every machine has a copy of the names and ports of every container. */
 const namesMax = 256
@@ -49,6 +51,29 @@ export function readOverlay(
   else if (new Set(ports.map(portKey)).size < ports.length)
     report(portLine ?? 0, 'ServicePort=: each port can be published only once')
   return networks.length === 0 ? undefined : { networks, ports }
+}
+
+/** `ForwardPorts=true`: the other machines pass the ports that the unit publishes on all addresses on to its machine. */
+export function readForwardedPorts(
+  options: readonly LocatedOption[],
+  { ports }: Needs,
+  { error: report, warn }: Pick<Diagnostics, 'error' | 'warn'>,
+): readonly ServicePort[] {
+  if (readChoice(options, 'ForwardPorts', ['true', 'false'], report) !== 'true') return []
+  const forwarded = ports
+    .filter(({ ip }) => ip === '' || ip === '0.0.0.0')
+    .map(({ port }) => cut(port, '/'))
+    .flatMap(([number, protocol]): ServicePort | [] => {
+      const port = Number(number)
+      const isPossible = (protocol === 'tcp' || protocol === 'udp') && !isNodePort(port)
+      return isPossible ? { protocol, port, target: port } : []
+    })
+  const line = valuesOfKey(options, 'X-Fleet', 'ForwardPorts').at(-1)?.line ?? 0
+  if (forwarded.length === 0)
+    warn(line, 'ForwardPorts= has no effect: the unit publishes no fixed port on all addresses')
+  if (forwarded.length <= servicePortsMax) return forwarded
+  report(line, `ForwardPorts=: a unit can forward at most ${servicePortsMax} ports`)
+  return []
 }
 
 /** Reads `NETWORK[:ALIAS,…]`. */

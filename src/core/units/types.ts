@@ -1,5 +1,5 @@
 /** The parsed content of a unit file. All types are plain data that can be stored as JSON. */
-import type { OverlaySettings } from '../../base/overlay.ts'
+import type { OverlaySettings, ServicePort } from '../../base/overlay.ts'
 import type { BlobMount } from '../../base/blobs.ts'
 import type { ContainerSpec, NetworkSpec } from '../../base/container-spec.ts'
 import type { ErrorCode } from '../../base/errors.ts'
@@ -203,6 +203,8 @@ export interface UnitSpec extends ParsedUnitName {
   readonly orderScope: OrderScope
   /** Undefined for a unit without `OverlayNetwork=`. */
   readonly overlay: OverlaySettings | undefined
+  /** `ForwardPorts=`: the ports of the unit's machine that answer on the other machines too. */
+  readonly forwardedPorts: readonly ServicePort[]
   /** In order. For a repeated name the later value wins. Environment files override all of these. */
   readonly environment: readonly { readonly name: string; readonly value: TextTemplate }[]
   readonly environmentFiles: readonly EnvironmentFile[]

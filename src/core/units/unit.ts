@@ -20,7 +20,7 @@ import {
   readStartConditions,
   readUpdateRule,
 } from './group.ts'
-import { readOverlay } from './overlay.ts'
+import { readForwardedPorts, readOverlay } from './overlay.ts'
 import { readFencing } from './fencing.ts'
 import {
   nameKeyOfFlag,
@@ -170,6 +170,7 @@ function readSpec(
     containerName: run.name?.includes(unknownValue) === true ? undefined : run.name,
     links: run.links,
     needs,
+    forwardedPorts: readForwardedPorts(options, needs, diagnostics),
     ...(check.hasMachineVolume === true && { hasMachineVolume: true }),
     secrets: [...new Set(run.secrets.map((use) => use.name))],
     blobs: [...new Set(blobs.flat())],

@@ -135,3 +135,6 @@ export type UnitLogs = (
   options: Omit<LogsRequest, 'unit'>,
   signal: AbortSignal,
 ) => AsyncIterable<Uint8Array>
+
+/** The part of the context that decisions about records need. The leader's controllers have it too. */
+export type StoreContext = Pick<ApiContext, 'store' | 'clock' | 'entropy'>

@@ -88,9 +88,9 @@ export function requireMaySubmit(rights: Rights, parsed: ParsedFile, fileName: s
     throw forbiddenError({ message, hint }, { settings: [first, ...more] })
   }
   if (rights.limits === undefined) return
-  if (spec.overlay !== undefined) {
+  if (spec.overlay !== undefined || spec.forwardedPorts.length > 0) {
     throw forbiddenError({
-      message: `${fileName}: with OverlayNetwork=, a unit reaches containers and ports on all machines, but your rights are limited`,
+      message: `${fileName}: OverlayNetwork= and ForwardPorts= concern all machines, but your rights are limited`,
       hint: 'use a token without --units and --machines',
     })
   }

@@ -33,6 +33,8 @@ export interface UnitFile {
   /** The digests of the blobs that the unit uses. */
   readonly blobs: readonly string[]
   readonly overlay?: OverlaySettings
+  /** Absent instead of empty. */
+  readonly forwardedPorts?: UnitSpec['forwardedPorts']
   /** Only for `OrderScope=cluster`. */
   readonly order?: Pick<UnitSpec, 'startConditions' | 'update'>
   /** Undefined for a file that this binary does not understand. */
@@ -63,11 +65,12 @@ function parseFile(name: string, text: string): UnitFile {
     return { description: '', isGlobal: false, ...uses, rules: undefined }
   }
   const { description, needs, secrets, blobs, placement, hasMachineVolume } = parsed.spec
-  const { overlay, orderScope, startConditions, update } = parsed.spec
+  const { overlay, forwardedPorts, orderScope, startConditions, update } = parsed.spec
   return {
     ...{ description, isGlobal: placement.global, needs, secrets, blobs, rules: placement },
     ...(hasMachineVolume && { hasMachineVolume }),
     ...(overlay && { overlay }),
+    ...(forwardedPorts.length > 0 && { forwardedPorts }),
     ...(orderScope === 'cluster' && { order: { startConditions, update } }),
   }
 }

@@ -43,6 +43,8 @@ export interface LeaderControllersOptions {
   /** After a rotation of the CA: encrypts the secrets of units and registries for its new key. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
+  /** Starts a controller that uses the decisions of the API, which this folder cannot import. */
+  readonly startRollbacks: (context: ControllerContext, leaderTerm: LeaderTerm) => void
   readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
 }
 
@@ -137,6 +139,7 @@ export class LeaderControllers {
     const quorum = (): QuorumReport => voters.quorum()
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
     new Services(context, leaderTerm).start()
+    this.#options.startRollbacks(context, leaderTerm)
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
     void keepSecretsEncrypted(context, leaderTerm, this.#options.encryptSecretsAgain)

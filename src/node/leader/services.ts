@@ -31,10 +31,11 @@ const pauseFactor = 3
 
 const serviceOf = (unit: string): string => unit.replace(/@.*\./s, '@.')
 
-const isCoordinated = (unit: UnitRecord): boolean => {
-  const { overlay, order } = unitFileOf(unit)
-  return overlay !== undefined || order !== undefined
-}
+const needsOverlay = (unit: UnitRecord): boolean =>
+  (unitFileOf(unit).overlay ?? unitFileOf(unit).forwardedPorts) !== undefined
+
+const isCoordinated = (unit: UnitRecord): boolean =>
+  needsOverlay(unit) || unitFileOf(unit).order !== undefined
 
 export class Services {
   readonly #context: ControllerContext
@@ -58,7 +59,7 @@ export class Services {
       keyspace.overlaySubnets.key(each.machine),
     )
     this.#endpoints = new OwnedRecords(context, leaderTerm, keyspace.endpoints, (each) =>
-      keyspace.endpoints.key(each.address),
+      keyspace.endpoints.key(each.address, each.unit),
     )
     this.#permits = new OwnedRecords(context, leaderTerm, keyspace.permits, (each) =>
       keyspace.permits.key(each.machine, each.unit),
@@ -125,13 +126,17 @@ export class Services {
 
   /** Machines get subnets when the first unit joins the overlay, and keep them. */
   #decideSubnets({ machines, settings }: Views): ReadonlyMap<string, string> {
-    const isUsed = this.#coordinated.values.some((unit) => unitFileOf(unit).overlay !== undefined)
+    const isUsed = this.#coordinated.values.some(needsOverlay)
     if (!isUsed && this.#subnets.size === 0) return new Map()
     return assignSubnets({
       range: settings.get('cluster')?.value.overlayRange ?? defaults.overlayRange,
       machines: machines.values,
       current: new Map(this.#subnets.values.map(({ machine, subnet }) => [machine, subnet])),
-      inUse: new Set(this.#endpoints.values.map(({ machine }) => machine)),
+      inUse: new Set(
+        this.#endpoints.values.flatMap(({ machine, networks }) =>
+          networks.length > 0 ? machine : [],
+        ),
+      ),
     })
   }
 
@@ -148,9 +153,10 @@ export class Services {
     return placed.flatMap(({ unit, machine: id }) => {
       const [record, machine] = [units.get(unit)?.value, machines.get(id)?.value]
       if (record === undefined || machine === undefined) return []
-      const own = { unit, service: serviceOf(unit), settings: unitFileOf(record).overlay }
+      const { overlay: settings, forwardedPorts = [] } = unitFileOf(record)
+      const own = { unit, service: serviceOf(unit), settings, forwardedPorts }
       const place = { machine, subnet: subnets.get(id), state: states.get(id, unit)?.value }
-      return endpointsOf({ ...own, ...place }, (address) => this.#endpoints.get(address))
+      return endpointsOf({ ...own, ...place }, (address) => this.#endpoints.get(address, unit))
     })
   }
 
@@ -168,10 +174,14 @@ export class Services {
     // dependency that the same deployment has changed.
     const launched = views.units.values.filter(({ desired }) => desired === 'launched')
     const services = Map.groupBy(launched, ({ name }) => serviceOf(name))
-    const findUnits = (name: string): readonly LaunchedUnit[] =>
-      (services.get(serviceOf(name)) ?? [])
-        .filter((unit) => name === unit.name || name === serviceOf(name))
-        .map(toLaunched)
+    const found = new Map<string, readonly LaunchedUnit[]>()
+    const findUnits = (name: string): readonly LaunchedUnit[] => {
+      const isTemplate = name === serviceOf(name)
+      const units = services.get(serviceOf(name)) ?? []
+      if (!found.has(name))
+        found.set(name, units.filter((unit) => isTemplate || unit.name === name).map(toLaunched))
+      return found.get(name) ?? []
+    }
     const earlier = Map.groupBy(this.#permits.values, ({ unit }) => unit)
     const permits = [...services.values()].flatMap((units) => {
       const ordered = units.flatMap((unit) => {

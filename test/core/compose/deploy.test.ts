@@ -42,7 +42,9 @@ t.test('an optional dependency counts only if its profile is active', (t) => {
 
 t.test('placement and reservations become rules of the unit', (t) => {
   const rulesOf = (keys: string): unknown =>
-    /\[X-Fleet\]\n(.*?)\n\n/s.exec(web(`deploy: {${keys}}`).unitFile())?.[1]?.split('\n')
+    /\[X-Fleet\]\n(.*?)\n\n/s
+      .exec(web(`deploy: {${keys}}`, { spread: false }).unitFile())?.[1]
+      ?.split('\n')
   t.same(rulesOf('mode: global'), ['Global=true'])
   t.same(rulesOf('placement: {constraints: [node.labels.disk == ssd]}'), [
     'Group=shop',
@@ -57,8 +59,11 @@ t.test('placement and reservations become rules of the unit', (t) => {
   t.end()
 })
 
-t.test('only one replica runs if the service publishes a fixed port', (t) => {
-  const [fixed, any] = [web('scale: 3, ports: ["80:80"]'), web('scale: 3, ports: [80]')]
+t.test('on one machine, only one replica runs if the service publishes a fixed port', (t) => {
+  const [fixed, any] = [
+    web('scale: 3, ports: ["80:80"]', { spread: false }),
+    web('scale: 3, ports: [80]', { spread: false }),
+  ]
   t.same([fixed.service().replicas, any.service().replicas], [1, 3])
   t.match(lines(fixed.warnings), /only 1 of 3 replicas runs/)
   t.end()

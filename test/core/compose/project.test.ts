@@ -50,7 +50,7 @@ t.test('services that cannot run together are refused', (t) => {
   for (const [first, second, message] of [
     ['depends_on: [b]', 'links: [a]', /depend on each other: a → b → a/],
     ['depends_on: [c]', '', /the project has no service c/],
-    [on('x'), on('y'), /node.labels.zone must be y for b and x for a/],
+    [`${on('x')}, pid: "service:b"`, on('y'), /node.labels.zone must be x for a and y for b/],
     ['pid: "service:b"', 'deploy: {mode: global}', /a global service cannot share a namespace/],
   ] as const) {
     t.match(

@@ -30,7 +30,7 @@ Project=shop
 Service=web
 `,
   )
-  t.equal(web(`${keys}, scale: 3`).unitFile(), web(keys).unitFile())
+  t.equal(web(`${keys}, scale: 3`).unitFile(), web(keys, { spread: true }).unitFile())
   t.end()
 })
 

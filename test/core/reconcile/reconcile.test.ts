@@ -242,6 +242,8 @@ const optionalLabels = [
   'jangada.boot',
   'jangada.stop-before',
   'jangada.engine-instance',
+  'jangada.overlay-address',
+  'jangada.overlay-networks',
   'jangada.fence-grace-ms',
 ]
 

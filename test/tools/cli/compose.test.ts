@@ -53,6 +53,37 @@ t.test('"up" replaces only what has changed, and "rollback" brings it back', asy
   t.match((await compose('ls')).out, /shop +3 .* n1 +running\(2\)/)
 })
 
+t.test('"up --canary" updates the first containers, and the next "up" the others', async (t) => {
+  const { write, compose, jangada } = await shop(t)
+  const images = () =>
+    Promise.all(
+      [1, 2, 3].map(async (n) => /db:\d/.exec((await jangada(`cat shop-db@${n}`)).out)?.[0]),
+    )
+  write('db: {image: "db:1", scale: 3}')
+  await compose('up')
+  write('db: {image: "db:2", scale: 3}')
+  t.match(await compose('up --canary 1'), {
+    code: 0,
+    err: /db: 1 of 3 containers run the new version/,
+  })
+  t.same(await images(), ['db:2', 'db:1', 'db:1'])
+  await compose('up')
+  t.same(await images(), ['db:2', 'db:2', 'db:2'])
+})
+
+t.test('a project stays spread, and two projects cannot disturb each other', async (t) => {
+  const { write, compose } = await shop(t)
+  write(web)
+  t.match(await compose('up --spread'), { code: 0, out: /\*:8080->80/ })
+  t.notMatch((await compose('up')).err, 'replaced')
+  t.match(await compose('-p other up --spread'), {
+    code: 1,
+    err: /shop already publishes 8080\/tcp/,
+  })
+  write('db: {image: "db:1", network_mode: shop_default}')
+  t.match(await compose('-p other up'), { code: 1, err: /could not reach each other[^]*--spread/ })
+})
+
 t.test('a service that is no longer in the file runs until the user removes it', async (t) => {
   const { write, compose } = await shop(t)
   write(web, db)

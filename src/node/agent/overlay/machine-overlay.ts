@@ -52,10 +52,12 @@ export class MachineOverlay {
   readonly #machines = new RecordView(machines, () => this.#task.request())
   readonly #endpoints = new RecordView(endpoints, () => {
     this.#names = undefined
+    this.#addresses = undefined
     this.#task.request()
   })
-  /** Created at the first query after a change of the endpoints. */
+  /** These two are created at their first use after a change of the endpoints. */
   #names: NameTable | undefined
+  #addresses: ReadonlySet<string> | undefined
   #isFollowing = false
   #nameServer: { readonly address: string; readonly stop: AbortController } | undefined
   /** The service ports for which the machine's listeners were last read, with the result. */
@@ -83,7 +85,8 @@ export class MachineOverlay {
 
   /** Whether the cluster lists a container at this address. */
   isListed(address: string): boolean {
-    return this.#endpoints.get(address) !== undefined
+    this.#addresses ??= new Set(this.#endpoints.values.map((each) => each.address))
+    return this.#addresses.has(address)
   }
 
   async #update(): Promise<void> {
@@ -152,7 +155,11 @@ export class MachineOverlay {
     if (known !== undefined && !isCheck && wanted.isSubsetOf(known.wanted)) return known.taken
     const taken = wanted.intersection(await overlay.listeningPorts())
     this.#ports = { wanted, taken }
-    const added = [...taken.difference(known?.taken ?? new Set())]
+    // A forwarded port is expected to be in use on some machines.
+    const ofServices = this.#endpoints.values.flatMap(({ networks, ports }) =>
+      networks.length > 0 ? ports.map(portKey) : [],
+    )
+    const added = [...taken.intersection(new Set(ofServices)).difference(known?.taken ?? new Set())]
     if (added.length > 0) {
       const message = `${facts.name} does not pass ${added.join(', ')} on to a service, because a program or container of the machine listens there`
       onEvent({ kind: 'overlay.port-in-use', severity: 'warning', message })

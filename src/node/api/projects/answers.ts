@@ -10,7 +10,14 @@ export interface ProjectRow {
   /** The number of the current revision. The first one is 1. */
   readonly number: number
   /** The kept revisions, the current one last. */
-  readonly history: readonly { readonly number: number; readonly createdMs: number }[]
+  readonly history: readonly {
+    readonly number: number
+    readonly createdMs: number
+    /** The leader has made the revision by a rollback, after this failure. */
+    readonly rollbackCause?: string
+  }[]
+  /** The leader rolls the current revision back if one of these units fails. Empty once the update is complete. */
+  readonly watchedUnits: readonly string[]
   /** The rows of the current units, and of earlier units that have not stopped yet. */
   readonly units: readonly (UnitRow & { readonly service: string })[]
 }

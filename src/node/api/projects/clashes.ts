@@ -9,7 +9,7 @@ import { parseUnit } from '../../../core/units/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
-import type { ApiContext } from '../context.ts'
+import type { StoreContext } from '../context.ts'
 
 interface Claims {
   /** The service ports, as `portKey` writes them. */
@@ -40,7 +40,7 @@ function claimsOf(project: string, { name, replicas, file }: ServiceRecord): Cla
  * way: as a bridge on one machine, or in the overlay.
  */
 export async function requireNoClash(
-  { store, clock }: ApiContext,
+  { store, clock }: StoreContext,
   project: string,
   services: readonly ServiceRecord[],
 ): Promise<void> {

@@ -27,7 +27,7 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { ApiContext } from '../context.ts'
+import type { StoreContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { requireMaySubmit, type Rights } from '../rights.ts'
 import {
@@ -51,9 +51,13 @@ export interface Deployment {
   readonly start: readonly string[]
   /** The number of the revision that the client has seen; 0 for a new project. */
   readonly basedOn: number
+  /** The leader rolls the deployment back if the update of one of these services fails. */
+  readonly rollsBack?: { readonly services: readonly string[]; readonly monitorMs: number }
+  /** The failure after which the leader makes this deployment. */
+  readonly rollbackCause?: string
 }
 
-interface Context extends ApiContext {
+interface Context extends StoreContext {
   readonly rights: Rights
 }
 
@@ -74,12 +78,29 @@ export function usesOf(
   if (new Set(services.map(({ name }) => name)).size < services.length) {
     throw badRequest('two services have the same name')
   }
-  const specs = services.map((service) => parseService(project, service).spec)
+  const specs = services.flatMap(versionsOf).map((each) => parseService(project, each).spec)
   return {
     blobs: [...new Set(specs.flatMap((spec) => spec.blobs))],
     secrets: [...new Set(specs.flatMap((spec) => spec.secrets))],
   }
 }
+
+/** The service with each of its files: one, or two while it has canaries. */
+const versionsOf = ({ canary, ...service }: ServiceRecord): readonly ServiceRecord[] =>
+  canary === undefined ? [service] : [service, { ...service, file: canary.otherFile }]
+
+/** The units of the services, each with the version of its service that it runs. */
+const unitsOf = (
+  project: string,
+  services: readonly ServiceRecord[],
+): ReadonlyMap<string, ServiceRecord> =>
+  new Map(
+    services.flatMap((service) => {
+      const [own = service, other = own] = versionsOf(service)
+      const isCanary = (at: number): boolean => at < (service.canary?.replicas ?? Infinity)
+      return unitsOfService(project, service).map((name, at) => [name, isCanary(at) ? own : other])
+    }),
+  )
 
 /** Parses the file as that of the service's first unit. */
 function parseService(
@@ -93,21 +114,31 @@ function parseService(
   return parseNewFile(unit, { text: file, fileName: unit })
 }
 
-/** A service without units is checked too, because a user with more rights may scale it up. */
+/** A file without units is checked too, because a user with more rights may scale it up. */
 function requireMaySubmitIdle(
   rights: Rights,
   { project, services }: Deployment,
   before: readonly ServiceRecord[],
 ): void {
-  for (const service of services.filter(({ replicas }) => replicas === 0)) {
-    if (before.some(({ name, file }) => name === service.name && file === service.file)) continue
+  const used = new Set(
+    unitsOf(project, services)
+      .values()
+      .map(({ file }) => file),
+  )
+  for (const service of services.flatMap(versionsOf).filter(({ file }) => !used.has(file))) {
+    if (
+      before
+        .flatMap(versionsOf)
+        .some(({ name, file }) => name === service.name && file === service.file)
+    )
+      continue
     const parsed = parseService(project, service)
     requireMaySubmit(rights, parsed, parsed.spec.name)
   }
 }
 
 /** The project's record, and the services of its current revision. */
-async function readProject({ store }: ApiContext, name: string) {
+async function readProject({ store }: StoreContext, name: string) {
   const stored = await readRecord(store, projects, name)
   const number = stored?.value.revisions.at(-1)?.number ?? 0
   const revision = stored && (await readLocalRecord(store, projectRevisions, name, String(number)))
@@ -119,16 +150,11 @@ export async function decideDeployment(
   context: Context,
   deployment: Deployment,
 ): Promise<Decision<DeploymentAnswer>> {
-  const { project, services, basedOn } = deployment
+  const { project, services, basedOn, rollbackCause } = deployment
   const current = await readProject(context, project)
   if (current.number !== basedOn) {
-    throw new JangadaError(
-      'JGD_CONFLICT',
-      `somebody else has changed the project ${project} meanwhile`,
-      {
-        hint: 'run the command again',
-      },
-    )
+    const message = `somebody else has changed the project ${project} meanwhile`
+    throw new JangadaError('JGD_CONFLICT', message, { hint: 'run the command again' })
   }
   requireMaySubmitIdle(context.rights, deployment, current.services)
   await requireNoClash(context, project, services)
@@ -143,14 +169,22 @@ export async function decideDeployment(
   const number = current.number + 1
   const all = [
     ...(current.stored?.value.revisions ?? []),
-    { number, createdMs: context.clock.wallMs(), ...usesOf(project, services) },
+    {
+      number,
+      createdMs: context.clock.wallMs(),
+      ...usesOf(project, services),
+      ...(rollbackCause !== undefined && { rollbackCause }),
+    },
   ]
   const revisions = all.slice(-revisionsKept)
   const dropped = all.slice(0, -revisionsKept)
   const decision = combine({ ...answer, number }, unitDecisions, {
     compare: [guard],
     then: [
-      projects.put({ v: 1, name: project, revisions }, project),
+      projects.put(
+        { v: 1, name: project, revisions, ...updateToWatch(context, deployment, answer.units) },
+        project,
+      ),
       projectRevisions.put(
         { v: 1, project, number, services: [...services] },
         project,
@@ -162,6 +196,18 @@ export async function decideDeployment(
   })
   const kept = revisions.flatMap((each) => each.secrets)
   return withDeletions(decision, await findUnusedSecrets(context, project, kept, answer.units))
+}
+
+function updateToWatch(
+  { rights: { isPrivileged } }: Context,
+  { rollsBack }: Deployment,
+  deployed: readonly DeployedUnit[],
+): Pick<ProjectRecord, 'update'> {
+  const names = deployed.flatMap(({ name, service, change }) =>
+    change === 'replaced' && rollsBack?.services.includes(service) === true ? name : [],
+  )
+  if (rollsBack === undefined || names.length === 0) return {}
+  return { update: { units: names, monitorMs: rollsBack.monitorMs, isPrivileged } }
 }
 
 /** Destroys the units of a project, and deletes its revisions. Volumes stay. `decideSecretRemoval` comes next. */
@@ -191,7 +237,7 @@ export async function decideRemoval(
 
 /** Deletes as many secrets of a removed project as one transaction can. The value says whether some are left. */
 export async function decideSecretRemoval(
-  context: ApiContext,
+  context: StoreContext,
   project: string,
 ): Promise<Decision<boolean>> {
   const exists = (await readRecord(context.store, projects, project)) !== undefined
@@ -213,11 +259,7 @@ async function decideUnits(
   { project, services, start }: Omit<Deployment, 'basedOn'>,
   before: readonly ServiceRecord[],
 ): Promise<readonly UnitDecision[]> {
-  const unitsOf = (all: readonly ServiceRecord[]): ReadonlyMap<string, ServiceRecord> =>
-    new Map(
-      all.flatMap((service) => unitsOfService(project, service).map((name) => [name, service])),
-    )
-  const [oldUnits, newUnits] = [unitsOf(before), unitsOf(services)]
+  const [oldUnits, newUnits] = [unitsOf(project, before), unitsOf(project, services)]
   const decisions: UnitDecision[] = []
   for (const [name, service] of newUnits) {
     const found = await findUnit(context, context.rights, requireName(name))
@@ -289,7 +331,7 @@ async function decideUnit(
 
 /** The secrets that the project has stored, except `kept` and those that units other than `ownUnits` use. */
 async function findUnusedSecrets(
-  { store }: ApiContext,
+  { store }: StoreContext,
   project: string,
   kept: readonly string[],
   ownUnits: readonly DeployedUnit[],
@@ -322,7 +364,7 @@ function withDeletions<T>(
 const deleteKey = (key: string): Operation => ({ kind: 'delete', key })
 
 function deploymentEvent(
-  context: ApiContext,
+  context: StoreContext,
   project: string,
   answer: DeploymentAnswer,
 ): Operation {

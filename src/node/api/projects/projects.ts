@@ -40,6 +40,12 @@ const deploymentSchema = Type.Object({
   services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
   start: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
   basedOn: Type.Integer({ minimum: 0 }),
+  rollsBack: Type.Optional(
+    Type.Object({
+      services: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
+      monitorMs: Type.Integer({ minimum: 0, maximum: 3_600_000 }),
+    }),
+  ),
 })
 const secretSchema = Type.Object({
   name: Type.String({ pattern: '^[\\w.-]{1,48}$' }),
@@ -81,8 +87,10 @@ export const projectRoutes = (context: ApiContext): Route[] => [
       await readAndRequireFeature(context.store, 'projects')
       for (const digest of usesOf(project, body.services).blobs)
         await blobsOf(context).replicate(digest)
+      const { services, start, basedOn, rollsBack } = body
+      const deployment = { project, services, start, basedOn, ...(rollsBack && { rollsBack }) }
       return commitAndAwaitLocal(context.store, () =>
-        decideDeployment({ ...context, rights: rightsOf(caller) }, { ...body, project }),
+        decideDeployment({ ...context, rights: rightsOf(caller) }, deployment),
       )
     },
   }),
@@ -146,7 +154,7 @@ async function listProjects(
 
 async function projectRow(
   { store }: ApiContext,
-  { name, revisions }: ProjectRecord,
+  { name, revisions, update }: ProjectRecord,
   rowsByUnit: ReadonlyMap<string, readonly UnitRow[]>,
 ): Promise<ProjectRow> {
   const serviceByUnit = new Map<string, string>()
@@ -160,7 +168,8 @@ async function projectRow(
   return {
     name,
     number: revisions.at(-1)?.number ?? 0,
-    history: revisions.map(({ number, createdMs }) => ({ number, createdMs })),
+    history: revisions.map(({ blobs: _blobs, secrets: _secrets, ...revision }) => revision),
+    watchedUnits: update?.units ?? [],
     units: [...serviceByUnit].flatMap(([unit, service]) =>
       (rowsByUnit.get(unit) ?? []).map((row) => ({ ...row, service })),
     ),

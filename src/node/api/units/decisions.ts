@@ -25,7 +25,7 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitChangeAnswer } from '../answers.ts'
-import type { ApiContext } from '../context.ts'
+import type { StoreContext } from '../context.ts'
 import { requireAccess, requireMaySubmit, type Rights } from '../rights.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { templateCannotRunError, unknownUnitError } from './units.ts'
@@ -41,7 +41,7 @@ export function requireName(text: string): ParsedUnitName {
 
 /** Reads a unit before it is changed. Throws JGD_FORBIDDEN when the sender has no access to it. */
 export async function findUnit(
-  context: ApiContext,
+  context: StoreContext,
   rights: Rights,
   { name }: ParsedUnitName,
 ): Promise<Stored<UnitRecord> | undefined> {
@@ -56,7 +56,7 @@ export async function findUnit(
  * template.
  */
 export async function templateOf(
-  context: ApiContext,
+  context: StoreContext,
   rights: Rights,
   name: ParsedUnitName,
 ): Promise<UnitRecord> {
@@ -146,7 +146,7 @@ function refusalOf(name: string, problems: readonly UnitProblem[]): JangadaError
  * it.
  */
 export async function decideNew(
-  context: ApiContext,
+  context: StoreContext,
   rights: Rights,
   { name, kind }: ParsedUnitName,
   found: Stored<UnitRecord> | undefined,
@@ -184,7 +184,7 @@ export async function decideNew(
  * error: the unit waits for it.
  */
 async function requireSecretAccess(
-  { store }: ApiContext,
+  { store }: StoreContext,
   { limits }: Rights,
   { name: unit, secrets: names }: Pick<UnitSpec, 'name' | 'secrets'>,
 ): Promise<void> {
@@ -203,7 +203,7 @@ async function requireSecretAccess(
  * that has ended stays ended: to run it again, `jangada start` stops it before it starts it.
  */
 export async function decideDesired(
-  context: ApiContext,
+  context: StoreContext,
   { name, kind }: ParsedUnitName,
   found: Stored<UnitRecord>,
   desired: DesiredState,
@@ -233,7 +233,7 @@ export async function decideDesired(
 
 /** The leader's next plan removes the unit's placements, and its containers are removed after that. */
 export async function decideDestroy(
-  context: ApiContext,
+  context: StoreContext,
   rights: Rights,
   parsedName: ParsedUnitName,
 ): Promise<UnitDecision> {

@@ -3,6 +3,7 @@ import type { Argv, InferredOptionTypes } from 'yargs'
 import { JangadaError } from '../../../base/errors.ts'
 import { type LoadedProject, loadProject } from '../../../core/compose/load.ts'
 import { type Problem, Report } from '../../../core/compose/values.ts'
+import type { Deployment } from '../../../node/api/projects/deployment.ts'
 import type {
   DeploymentAnswer,
   ProjectRow,
@@ -97,7 +98,7 @@ export const readRevision = (
 export const deploy = (
   node: NodeClient,
   project: string,
-  deployment: { services: readonly ServiceRecord[]; start: readonly string[]; basedOn: number },
+  deployment: Pick<Deployment, 'services' | 'start' | 'basedOn' | 'rollsBack'>,
 ): Promise<DeploymentAnswer> => node.call('PUT', projectPath(project), deployment)
 
 /** Rejects with JGD_NOT_FOUND. */

@@ -10,6 +10,7 @@ import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 import { hasEnded } from '../units/unit-row.ts'
+import { canaryLines } from './canary.ts'
 import {
   chooseServices,
   projectNameOf,
@@ -78,6 +79,7 @@ export function printContainers(
   ]
   const rows = project.units.filter(({ service }) => services.some(({ name }) => name === service))
   printTable(args, columns, rows, `The project ${project.name} has no containers.`)
+  if (args.legend) args.environment.stderr(canaryLines(services))
   const example = rows.find((row) => row.machineAddress !== null && portsOf(row).includes('*'))
   if (example !== undefined && args.legend)
     args.environment.stderr(

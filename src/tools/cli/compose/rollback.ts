@@ -3,7 +3,7 @@ import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { deploy, projectNameOf, readRevision, withProjectOptions } from './project.ts'
-import { finishDeployment, type WaitArguments, waitOptions } from './wait.ts'
+import { finishDeployment, waitOptions } from './wait.ts'
 
 export const rollback = defineCommand({
   command: 'rollback',
@@ -26,22 +26,13 @@ export const rollback = defineCommand({
       throw new JangadaError('JGD_NOT_FOUND', `the project ${project} has no earlier revision`, {
         hint: 'to remove it: jangada compose down',
       })
-    await goBack(args, project, { from: number, to: wanted })
+    const { services } = await readRevision(node, project, wanted)
+    const start = services.map(({ name }) => name)
+    if (!args.json)
+      args.environment.stderr(
+        `Going back from revision ${number} to the services of revision ${wanted}\n`,
+      )
+    const answer = await deploy(node, project, { services, start, basedOn: number })
+    await finishDeployment(args, node, { project, answer, services, start })
   },
 })
-
-/** Deploys the services of the revision `to`, unless somebody has replaced the revision `from` meanwhile. */
-export async function goBack(
-  args: WaitArguments,
-  project: string,
-  { from, to }: { readonly from: number; readonly to: number },
-): Promise<void> {
-  const node = openNode(args)
-  const { services } = await readRevision(node, project, to)
-  const start = services.map(({ name }) => name)
-  if (!args.json) {
-    args.environment.stderr(`Going back from revision ${from} to the services of revision ${to}\n`)
-  }
-  const answer = await deploy(node, project, { services, start, basedOn: from })
-  await finishDeployment(args, node, { project, answer, services, start })
-}

@@ -4,10 +4,11 @@ import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type { VolumesAnswer } from '../../../node/api/answers.ts'
-import type { DeploymentAnswer, RevisionAnswer } from '../../../node/api/projects/answers.ts'
+import type { RevisionAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { texts } from '../options.ts'
+import { texts, wholeNumber } from '../options.ts'
+import { withCanaries } from './canary.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
 import {
   deploy,
@@ -18,10 +19,9 @@ import {
   servicesPositional,
   withProjectOptions,
 } from './project.ts'
-import { goBack } from './rollback.ts'
 import { withReplicas } from './scale.ts'
 import { restartServices } from './stop.ts'
-import { finishDeployment, type WaitArguments, waitOptions } from './wait.ts'
+import { finishDeployment, waitOptions } from './wait.ts'
 
 export const uploadOptions = {
   build: { type: 'boolean', describe: 'Build images even if their files have not changed' },
@@ -58,6 +58,9 @@ export const up = defineCommand({
           describe: 'Also restart the services that have not changed',
         },
         scale: texts('SERVICE=NUMBER: run this many containers of the service'),
+        canary: wholeNumber(
+          'Update only this many containers of each changed service. The next "up" updates the others',
+        ),
         ...spreadOption,
         ...uploadOptions,
         ...waitOptions,
@@ -70,38 +73,50 @@ export const up = defineCommand({
         'Only services that have changed are restarted. This computer needs no Docker, and the cluster needs no registry for built images.',
       ),
   handler: async (args) => {
-    const { environment } = args
     const { plan, loaded, current, prepare } = await planForCluster(args, args.services)
     const { node } = prepare
     const prepared = await prepareServices(plan, prepare)
     const start = prepared.map(({ name }) => name)
-    const declared = loaded.root.entries.get('services')
-    const isOrphan = (name: string): boolean =>
-      declared?.kind === 'mapping' && !declared.entries.has(name)
-    const others = current.services.filter(
-      ({ name }) => !start.includes(name) && !(args['remove-orphans'] && isOrphan(name)),
-    )
-    for (const { name } of others.filter((each) => isOrphan(each.name))) {
-      environment.stderr(
-        `warning: the service ${name} is no longer in the file, and keeps running. To remove it: --remove-orphans\n`,
-      )
-    }
-    const apart = others.find(({ file }) => isSpreadFile(file) !== plan.isSpread)
-    if (apart !== undefined) {
-      throw usageError(
-        `${apart.name} is not part of this deployment, and could no longer reach the other services`,
-        'deploy all services and profiles of the project with this option, and add --remove-orphans',
-      )
-    }
-    const all = [...prepared, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1))
-    const services = withReplicas(all, args.scale ?? [])
-    const answer = await deploy(node, plan.name, { services, start, basedOn: current.number })
+    const others = keptServices(args, { plan, loaded, current })
+    const sorted = [...prepared, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1))
+    const scaled = withReplicas(sorted, args.scale ?? [])
+    const services =
+      args.canary === undefined ? scaled : withCanaries(scaled, current.services, args.canary)
+    const deployment = { services, start, basedOn: current.number, ...rollbackRule(plan) }
+    const answer = await deploy(node, plan.name, deployment)
     const restarted = args['force-recreate'] ? start : blockedUpdates(plan, current, prepared)
     if (restarted.length > 0) return restartServices({ ...args, services: restarted }, plan.name)
-    const watch = watchUpdates(args, plan, answer, current.number)
-    return finishDeployment(args, node, { project: plan.name, answer, services, start, ...watch })
+    const replaced = plan.services.filter(({ name }) =>
+      answer.units.some(({ service, change }) => service === name && change === 'replaced'),
+    )
+    const monitorMs = monitorMsOf(replaced)
+    return finishDeployment(args, node, { project: plan.name, answer, services, start, monitorMs })
   },
 })
+
+/** The services of the current revision that this deployment leaves as they are. Throws JGD_USAGE. */
+function keptServices(
+  args: ProjectArguments & { readonly 'remove-orphans': boolean | undefined },
+  { plan, loaded, current }: Omit<Awaited<ReturnType<typeof planForCluster>>, 'prepare'>,
+): RevisionAnswer['services'] {
+  const declared = loaded.root.entries.get('services')
+  const isOrphan = (name: string): boolean =>
+    declared?.kind === 'mapping' && !declared.entries.has(name)
+  const kept = current.services
+    .filter(({ name }) => !plan.services.some((each) => each.name === name))
+    .filter(({ name }) => !(args['remove-orphans'] && isOrphan(name)))
+  for (const { name } of kept.filter((each) => isOrphan(each.name))) {
+    args.environment.stderr(
+      `warning: the service ${name} is no longer in the file, and keeps running. To remove it: --remove-orphans\n`,
+    )
+  }
+  const apart = kept.find(({ file }) => isSpreadFile(file) !== plan.isSpread)
+  if (apart === undefined) return kept
+  throw usageError(
+    `${apart.name} is not part of this deployment, and could no longer reach the other services`,
+    'deploy all services and profiles of the project with this option, and add --remove-orphans',
+  )
+}
 
 /** Plans the services with these names, or all of them, and prints the warnings. Throws JGD_COMPOSE_INVALID. */
 export async function planForCluster(
@@ -148,25 +163,17 @@ function blockedUpdates(
   )
 }
 
-/** Follows `monitor` and `failure_action` in the `update_config` of the services that are replaced. */
-function watchUpdates(
-  args: WaitArguments,
-  plan: ProjectPlan,
-  { number, units }: DeploymentAnswer,
-  earlier: number,
-) {
-  const replaced = plan.services.filter(({ name }) =>
-    units.some(({ service, change }) => service === name && change === 'replaced'),
-  )
+/** The services with `failure_action: rollback`. */
+function rollbackRule({ services }: ProjectPlan) {
+  const watched = services.filter(({ update }) => update?.rollsBack)
+  if (watched.length === 0) return {}
   return {
-    monitorMs: Math.max(0, ...replaced.map(({ update }) => update?.monitorMs ?? 0)),
-    rollBack: async (failed: string): Promise<boolean> => {
-      if (!replaced.some(({ name, update }) => name === failed && update?.rollsBack)) return false
-      await goBack(args, plan.name, { from: number, to: earlier })
-      return true
-    },
+    rollsBack: { services: watched.map(({ name }) => name), monitorMs: monitorMsOf(watched) },
   }
 }
+
+const monitorMsOf = (services: ProjectPlan['services']): number =>
+  Math.round(Math.max(0, ...services.map(({ update }) => update?.monitorMs ?? 0)))
 
 async function readCurrentRevision(node: NodeClient, project: string): Promise<RevisionAnswer> {
   try {

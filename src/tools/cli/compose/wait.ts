@@ -10,7 +10,7 @@ import { encodeUrlPart, type NodeClient } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
-import { type ProjectArguments, readState } from './project.ts'
+import { deploy, type ProjectArguments, readRevision, readState } from './project.ts'
 import { containerName, printContainers, statusText } from './ps.ts'
 
 /** A container that has restarted this often during the wait is not going to stay up. */
@@ -19,6 +19,8 @@ const restartsMax = 8
 const unplacedMsMax = 2000
 /** A container that exits immediately is reported as running for a moment. */
 const steadyMs = 1000
+/** The leader needs a fraction of this to end the watch of an update, or to roll it back. */
+const verdictMsMax = 10_000
 
 export const waitOptions = {
   wait: {
@@ -43,8 +45,8 @@ interface WaitResult {
   readonly code: number
   /** The service that has failed, or is not ready in time. */
   readonly failed?: string
-  /** The service may still become ready, so it is not rolled back. */
-  readonly isLate?: true
+  /** The leader has rolled the deployment back, after this failure. */
+  readonly rollbackCause?: string
 }
 
 interface Rollout {
@@ -55,8 +57,6 @@ interface Rollout {
   readonly start: readonly string[]
   /** The containers count as ready when nothing has changed for this long. */
   readonly monitorMs?: number
-  /** Called when a service fails. If it resolves with true, it has deployed and printed another revision. */
-  readonly rollBack?: (service: string) => Promise<boolean>
 }
 
 /** Waits as the options say, prints the containers, and sets the exit code. */
@@ -66,7 +66,7 @@ export async function finishDeployment(
   rollout: Rollout,
 ): Promise<void> {
   const { environment, json, setExitCode } = args
-  const { project, answer, services, start, monitorMs = 0, rollBack } = rollout
+  const { project, answer, services, start, monitorMs = 0 } = rollout
   const changed = answer.units.filter(({ change }) => change !== 'none')
   if (!json)
     environment.stderr(
@@ -76,12 +76,11 @@ export async function finishDeployment(
     ({ change, service }) => change !== 'removed' && start.includes(service),
   )
   if (args.wait) {
-    const { code, failed, isLate } = await new RolloutWait(args, node, project, units).run(
-      monitorMs,
-    )
-    const isRolledBack = failed !== undefined && !isLate && (await rollBack?.(failed)) === true
+    const wait = new RolloutWait(args, node, project, units)
+    const { code, failed, rollbackCause } = await wait.run(answer.number, monitorMs)
+    if (rollbackCause !== undefined) await followRollback(args, node, rollout, rollbackCause)
     setExitCode(code)
-    if (isRolledBack) return
+    if (rollbackCause !== undefined) return
     if (failed !== undefined) {
       const back = answer.number > 1 ? '; to go back: jangada compose rollback' : ''
       environment.stderr(`next: jangada compose logs ${failed}${back}\n`)
@@ -91,6 +90,22 @@ export async function finishDeployment(
   if (json) printJson(environment, { ...state, changes: answer.units })
   else if (args.wait)
     printContainers({ environment, legend: true, full: false, fields: undefined }, state, services)
+}
+
+async function followRollback(
+  args: WaitArguments,
+  node: NodeClient,
+  { project, answer: failed, start }: Rollout,
+  cause: string,
+): Promise<void> {
+  const { number, services } = await readRevision(node, project)
+  args.environment.stderr([
+    cause,
+    `The cluster goes back from revision ${failed.number} to the services of revision ${failed.number - 1}`,
+  ])
+  // The same services change nothing, and the answer has the hashes to wait for.
+  const answer = await deploy(node, project, { services, start: [], basedOn: number })
+  await finishDeployment(args, node, { project, answer, services, start })
 }
 
 class RolloutWait {
@@ -119,12 +134,14 @@ class RolloutWait {
     this.#changedMs = args.environment.monotonicMs()
   }
 
-  async run(monitorMs: number): Promise<WaitResult> {
+  async run(revision: number, monitorMs: number): Promise<WaitResult> {
     const { environment } = this.#args
     const hasChanges = this.#units.some(({ change }) => change !== 'none')
     const steadyAfterMs = hasChanges ? Math.max(steadyMs, monitorMs) : 0
     while (!environment.signal.aborted) {
-      const { units: allRows } = await readState(this.#node, this.#project)
+      const { units: allRows, history, watchedUnits } = await readState(this.#node, this.#project)
+      const { rollbackCause } = history.find(({ number }) => number === revision + 1) ?? {}
+      if (rollbackCause !== undefined) return { code: 1, rollbackCause }
       const units = this.#units.map((unit) => {
         // While a unit moves, its row on the lost machine says nothing.
         const own = allRows.filter(({ name }) => name === unit.name)
@@ -136,9 +153,16 @@ class RolloutWait {
       const unchangedMs = environment.monotonicMs() - this.#changedMs
       const waiting = units.filter(({ outcome }) => outcome === 'waiting')
       const failed = units.find(({ outcome }) => outcome === 'failed')
-      if (failed !== undefined && (unchangedMs >= steadyMs || !hasChanges))
+      // The leader decides whether an update with "failure_action: rollback" has failed.
+      const isWatched = watchedUnits.length > 0 && unchangedMs < steadyAfterMs + verdictMsMax
+      if (failed !== undefined && !isWatched && (unchangedMs >= steadyMs || !hasChanges))
         return this.#giveUp(failed.unit, 'has failed')
-      if (failed === undefined && waiting.length === 0 && unchangedMs >= steadyAfterMs)
+      if (
+        failed === undefined &&
+        waiting.length === 0 &&
+        !isWatched &&
+        unchangedMs >= steadyAfterMs
+      )
         return { code: 0 }
       const unplaced = waiting.find(({ rows }) =>
         rows.every(({ machine, sub }) => machine === null || sub === 'lost'),
@@ -149,9 +173,8 @@ class RolloutWait {
         (await this.#explain(unplaced.unit))
       )
         return { code: noMachineCode }
-      if (waiting[0] !== undefined && unchangedMs >= this.#args['wait-timeout'] * 1000) {
-        return { ...this.#giveUp(waiting[0].unit, 'is not ready in time'), isLate: true }
-      }
+      if (waiting[0] !== undefined && unchangedMs >= this.#args['wait-timeout'] * 1000)
+        return this.#giveUp(waiting[0].unit, 'is not ready in time')
       await environment.sleep(pollMs)
     }
     environment.stderr('interrupted; the services still start\n')

@@ -1,0 +1,36 @@
+/** `up --canary N`: only the first containers of each changed service get the new file. */
+import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
+import type { ServiceRecord } from '../../../node/api/projects/answers.ts'
+import { usageError } from '../command.ts'
+
+/**
+ * Returns `services` with canaries. A service is updated as a whole if it is new, global, or has at most `count`
+ * containers. Throws JGD_USAGE.
+ */
+export function withCanaries(
+  services: readonly ServiceRecord[],
+  current: readonly ServiceRecord[],
+  count: number,
+): readonly ServiceRecord[] {
+  if (count === 0) throw usageError('--canary needs at least 1 container')
+  return services.map((service) => {
+    const { name, file, replicas } = service
+    const running = current.find((each) => each.name === name)
+    const otherFile = running?.canary?.otherFile ?? running?.file ?? file
+    const isWhole = replicas === 'global' || running?.replicas === 'global' || replicas <= count
+    if (isWhole || otherFile === file) return service
+    if (changesNetwork(otherFile, file) || isSpreadFile(otherFile) !== isSpreadFile(file))
+      throw usageError(
+        `the networks of ${name} change, so its containers cannot be updated apart`,
+        'leave out --canary',
+      )
+    return { ...service, canary: { replicas: count, otherFile } }
+  })
+}
+
+export const canaryLines = (services: readonly ServiceRecord[]): readonly string[] =>
+  services.flatMap(({ name, replicas, canary }) =>
+    canary === undefined || canary.replicas >= Number(replicas)
+      ? []
+      : `${name}: ${canary.replicas} of ${replicas} containers run the new version. To update the others: jangada compose up; to undo: jangada compose rollback`,
+  )

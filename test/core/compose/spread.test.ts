@@ -1,0 +1,60 @@
+import t from 'tap'
+import { compose, lines, web } from './helpers.ts'
+
+t.test('a file is spread if it asks for more than one engine gives', async (t) => {
+  for (const keys of ['scale: 2', 'deploy: {mode: global}', 'deploy: {update_config: {delay: 1s}}'])
+    t.ok(web(keys).plan.isSpread, keys)
+  t.ok(web('', {}, 'networks: {default: {driver: overlay}}').plan.isSpread)
+  t.notOk(web('deploy: {replicas: 1, resources: {limits: {memory: 1G}}}').plan.isSpread)
+  t.ok(web('', { spread: true }).plan.isSpread)
+  t.notOk(web('scale: 2', { spread: false }).plan.isSpread)
+})
+
+t.test('a stack stays on one machine if a part of it works only there', async (t) => {
+  for (const [keys, networks, reason, isPossible] of [
+    ['volumes: ["/var/run/docker.sock:/var/run/docker.sock"]', '{}', /docker.sock/, true],
+    ['', '{default: {external: true, name: edge}}', /shares edge/, true],
+    ['', '{default: {internal: true}}', /internal/, true],
+    ['', '{default: {driver: macvlan}}', /driver macvlan/, false],
+    ['networks: {default: {ipv4_address: 10.5.0.5}}', '{}', /fixed address/, false],
+  ] as const) {
+    const plan = (spread?: true) => web(`scale: 2, ${keys}`, { spread }, `networks: ${networks}`)
+    t.notOk(plan().plan.isSpread)
+    t.match(lines(plan().warnings), reason)
+    t.equal(plan(true).errors.length === 0, isPossible, `--spread with ${reason}`)
+  }
+})
+
+t.test('ports are service ports unless they belong to one machine', async (t) => {
+  const ports =
+    '["80:8000", "127.0.0.1:81:81", "10.0.0.1:82:82", 83, {target: 84, published: 84, mode: host}]'
+  const spread = web(`scale: 2, ports: ${ports}`)
+  t.same(spread.service().servicePorts, ['80:8000', '127.0.0.1:81:81'])
+  t.same(spread.flags('publish'), ['10.0.0.1:82:82', '83', '84:84/tcp'])
+  t.match(web('ports: ["80:80"]').unitFile(), 'ForwardPorts=true')
+  t.notMatch(web('ports: [{target: 84, published: 84, mode: host}]').unitFile(), 'ForwardPorts')
+})
+
+t.test(
+  'services that share a volume or a namespace stay together, whichever are deployed',
+  async (t) => {
+    const file = `services:
+  a: {image: a, volumes: ["one:/1", "./conf:/c:ro"]}
+  b: {image: a, volumes: ["two:/2"]}
+  c: {image: a, volumes: ["one:/1", "two:/2"]}
+  d: {image: a, network_mode: "service:e", volumes: ["./conf:/c:ro"]}
+  e: {image: a}
+  f: {image: a, volumes: ["./conf:/c:ro"]}
+volumes: {one: , two: }`
+    const setup = { spread: true, files: { conf: 'x' } }
+    const groups = [...'abcdef'].map((name) => compose(file, setup).service(name).group)
+    t.same(groups, ['shop-a', 'shop-a', 'shop-a', 'shop-d', 'shop-d', undefined])
+    t.equal(compose(file, { ...setup, services: ['b'] }).service('b').group, 'shop-a')
+  },
+)
+
+t.test('start-first is used where two containers can run side by side', async (t) => {
+  const keys = 'ports: ["80:80"], deploy: {update_config: {order: start-first}}'
+  t.match(web(keys).unitFile(), 'UpdateOrder=start-first')
+  t.match(lines(web(keys, { spread: false }).warnings), /cannot publish the same port/)
+})

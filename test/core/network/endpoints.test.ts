@@ -1,0 +1,57 @@
+import t from 'tap'
+import { endpointsOf, type PlacedOverlayUnit } from '../../../src/core/network/endpoints.ts'
+
+const ports = [{ protocol: 'tcp', port: 80, target: 8000 }] as const
+const running = (address: string, bootId = 'boot') =>
+  ({
+    active: 'active',
+    containerId: 'c',
+    bootId,
+    addresses: [{ address, isReady: true }],
+  }) satisfies PlacedOverlayUnit['state']
+const web: PlacedOverlayUnit = {
+  unit: 'web@1.service',
+  service: 'web@.service',
+  settings: { networks: [{ name: 'shop', aliases: ['web'] }], ports },
+  forwardedPorts: [],
+  machine: { id: 'a', status: 'ready', bootId: 'boot' },
+  subnet: '10.192.4.0/22',
+  state: running('10.192.6.9'),
+}
+const decide = (change: Partial<PlacedOverlayUnit>) =>
+  endpointsOf({ ...web, ...change }, () => undefined)
+
+t.test('a container has no endpoint if its machine is lost or has rebooted since', async (t) => {
+  t.match(decide({}), [{ address: '10.192.6.9', isReady: true, ports }])
+  t.same(decide({ machine: { ...web.machine, status: 'lost' } }), [])
+  t.same(decide({ state: running('10.192.6.9', 'earlier') }), [])
+})
+
+t.test('a machine cannot claim an address outside its subnet', async (t) => {
+  for (const address of ['10.192.8.9', '192.168.0.1', '10.192.4.0', '10.192.6.09'])
+    t.same(decide({ state: running(address) }), [], address)
+})
+
+t.test('the earlier container of an update keeps the ports of its own file', async (t) => {
+  const [earlier] = decide({})
+  const changed = { ...web, settings: { networks: [], ports: [{ ...ports[0], target: 9000 }] } }
+  t.same(
+    endpointsOf(changed, () => earlier),
+    [earlier],
+  )
+})
+
+t.test(
+  'a forwarded port leads to the machine, and only while the container is healthy',
+  async (t) => {
+    const plain = {
+      settings: undefined,
+      forwardedPorts: ports,
+      state: { active: 'active', containerId: 'c' },
+    } as const
+    t.match(decide(plain), [{ address: '10.192.4.0', isReady: true }])
+    t.match(decide({ ...plain, state: { ...plain.state, health: 'unhealthy' } }), [
+      { isReady: false },
+    ])
+  },
+)

@@ -1,0 +1,55 @@
+import t from 'tap'
+import { tablesFor, type TablesInput } from '../../../src/core/network/tables.ts'
+import type { EndpointRecord } from '../../../src/core/records/service-schemas.ts'
+
+const own = { v: 1, machine: 'a', subnet: '10.192.0.0/22' } as const
+const input: TablesInput = {
+  own,
+  subnets: [own, { v: 1, machine: 'b', subnet: '10.192.4.0/22' }],
+  addressOf: (machine) => (machine === 'a' ? '192.168.0.1' : '192.168.0.2'),
+  endpoints: [],
+  listeningPorts: new Set(),
+}
+const endpoint = (address: string, more: Partial<EndpointRecord> = {}): EndpointRecord => ({
+  v: 1,
+  address,
+  unit: 'web@1.service',
+  service: 'web@.service',
+  machine: 'b',
+  isReady: true,
+  networks: [{ name: 'shop', aliases: [] }],
+  ports: [{ protocol: 'tcp', port: 80, target: 8000 }],
+  ...more,
+})
+const backends = (endpoints: readonly EndpointRecord[], more: Partial<TablesInput> = {}) =>
+  tablesFor({ ...input, endpoints, ...more })?.ports.flatMap((port) =>
+    port.backends.map(({ address }) => address),
+  )
+
+t.test('a port leads to the ready containers, unless the machine uses it', async (t) => {
+  const endpoints = [endpoint('y'), endpoint('x'), endpoint('z', { isReady: false })]
+  t.same(backends(endpoints), ['x', 'y'])
+  t.same(backends(endpoints, { listeningPorts: new Set(['80/tcp']) }), [])
+  t.same(backends(endpoints, { listeningPorts: new Set(['80/udp']) }), ['x', 'y'])
+})
+
+t.test('a port never mixes two services, also while its owner is not ready', async (t) => {
+  t.same(backends([endpoint('x'), endpoint('y', { service: 'api@.service' })]), ['y'])
+  t.same(backends([endpoint('x'), endpoint('y', { service: 'api@.service', isReady: false })]), [])
+})
+
+t.test('a forwarded port yields to a service port, except on its own machine', async (t) => {
+  const forwarded = { service: 'api@.service', networks: [] }
+  t.same(backends([endpoint('x'), endpoint('y', forwarded)]), ['x'])
+  t.same(backends([endpoint('x'), endpoint('y', { ...forwarded, machine: 'a' })]), [])
+})
+
+t.test('a machine whose record has no plain IPv4 address is left out', async (t) => {
+  t.equal(tablesFor(input)?.peers.length, 1)
+  for (const address of ['n2.example', '192.168.0.2 dev eth0', '::ffff:192.168.0.2'])
+    t.same(
+      tablesFor({ ...input, addressOf: (id) => (id === 'a' ? '192.168.0.1' : address) })?.peers,
+      [],
+      address,
+    )
+})

@@ -1,0 +1,84 @@
+import t from 'tap'
+import type { UnitStateRecord } from '../../../src/core/records/schemas.ts'
+import {
+  decidePermits,
+  type Instance,
+  type OrderedUnit,
+} from '../../../src/core/rollout/permits.ts'
+
+const state = (hash: string, more: Partial<UnitStateRecord> = {}) =>
+  ({
+    hash,
+    active: 'active',
+    sub: 'running',
+    containerId: 'c',
+    restarts: 0,
+    ...more,
+  }) as UnitStateRecord
+const on = (machine: string, more: Partial<Instance> = {}): Instance => ({
+  machine,
+  state: undefined,
+  readyForMs: undefined,
+  hasCompleted: false,
+  ...more,
+})
+const unit = (name: string, more: Partial<OrderedUnit> = {}): OrderedUnit => ({
+  name,
+  hash: 'new',
+  instances: [on('a')],
+  ended: undefined,
+  startConditions: [],
+  update: undefined,
+  permits: [],
+  ...more,
+})
+const permit = (name: string, hash: string, machine = 'a') =>
+  ({ v: 1, unit: name, machine, hash }) as const
+const waits = (service: readonly OrderedUnit[], others: readonly OrderedUnit[] = []) =>
+  decidePermits(service, () => others).map(({ wait }) => wait?.message ?? 'starts')
+
+const app = unit('app', { startConditions: [{ unit: 'db', kind: 'healthy' }] })
+const db = (reported: UnitStateRecord) => unit('db', { instances: [on('b', { state: reported })] })
+
+t.test('a unit waits for the current file of its dependency', async (t) => {
+  t.same(waits([app]), ['needs db, which is not launched'])
+  t.same(waits([app], [db(state('old', { health: 'healthy' }))]), ['waits until db is healthy'])
+  t.match(waits([app], [db(state('new'))]), [/has no health check/])
+  t.same(waits([app], [db(state('new', { health: 'healthy' }))]), ['starts'])
+})
+
+t.test('a unit that moves does not wait for its dependencies again', async (t) => {
+  const permits = [permit('app', 'new', 'lost')]
+  t.same(
+    decidePermits([{ ...app, instances: [], permits }], () => []),
+    permits,
+  )
+  t.same(waits([{ ...app, permits }]), ['starts'])
+})
+
+const update = { parallelism: 1, delayMs: 5000, startsFirst: false }
+const old = (name: string, reported = state('old')) =>
+  unit(name, { update, instances: [on('a', { state: reported })], permits: [permit(name, 'old')] })
+const updated = (name: string, readyForMs: number) =>
+  unit(name, {
+    update,
+    instances: [on('a', { state: state('new'), readyForMs })],
+    permits: [permit(name, 'new')],
+  })
+
+t.test('instances take turns in the order of their numbers, each after the delay', async (t) => {
+  t.same(waits([old('web@10'), old('web@2')]), ['starts', 'waits until web@2 is ready'])
+  t.same(waits([updated('web@2', 4999), old('web@10')]), ['starts', 'waits until web@2 is ready'])
+  t.same(waits([updated('web@2', 5000), old('web@10')]), ['starts', 'starts'])
+})
+
+t.test('an unhealthy instance is updated first, and the healthy ones wait for it', async (t) => {
+  const broken = old('web@2', state('old', { health: 'unhealthy' }))
+  t.same(waits([old('web@1'), broken]), ['waits until web@2 is ready', 'starts'])
+})
+
+t.test('a global unit is updated one machine at a time', async (t) => {
+  const instances = ['a', 'b'].map((machine) => on(machine, { state: state('old') }))
+  const permits = ['a', 'b'].map((machine) => permit('agent', 'old', machine))
+  t.match(waits([unit('agent', { update, instances, permits })]), ['starts', /on another machine/])
+})

@@ -1,0 +1,51 @@
+import t from 'tap'
+import type { UnitStateRecord } from '../../../src/core/records/schemas.ts'
+import { UpdateWatch } from '../../../src/core/rollout/update-watch.ts'
+
+const unit = (name: string, more: Partial<UnitStateRecord> = {}) => ({
+  name,
+  hash: 'new',
+  states: [
+    {
+      machine: 'a',
+      hash: 'new',
+      active: 'active',
+      sub: 'running',
+      restarts: 0,
+      message: 'why',
+      ...more,
+    } as UnitStateRecord,
+  ],
+})
+
+t.test(
+  'an update is complete when every container has been ready for the monitoring time',
+  async (t) => {
+    const watch = new UpdateWatch(5000)
+    t.match(watch.observe([unit('a'), unit('b', { hash: 'old', active: 'failed' })], 0), {
+      kind: 'running',
+    })
+    t.match(watch.observe([unit('a'), unit('b')], 5000), { kind: 'running' })
+    t.match(
+      watch.observe([unit('a', { active: 'failed' }), unit('b')], 10_000),
+      { kind: 'complete' },
+      'a later failure does not count',
+    )
+  },
+)
+
+t.test(
+  'an exit, a restart or a failed health check within that time fails the update',
+  async (t) => {
+    for (const change of [
+      { active: 'failed' },
+      { sub: 'auto-restart' },
+      { health: 'unhealthy' },
+      { restarts: 1 },
+    ] as const) {
+      const watch = new UpdateWatch(5000)
+      watch.observe([unit('a')], 0)
+      t.match(watch.observe([unit('a', change)], 4000), { kind: 'failed', unit: 'a' })
+    }
+  },
+)

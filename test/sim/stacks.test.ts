@@ -1,0 +1,48 @@
+/**
+ * A service with health checks and start-first updates in simulated clusters, under crashes, partitions, power cuts and
+ * drains. `npm run test:long -- stacks` runs the same story with many seeds.
+ */
+import t from 'tap'
+import { drain, Stack, runStory } from './stack-story.ts'
+import { unitRows } from './unit-helpers.ts'
+
+for (const seed of [1, 2]) {
+  t.test(
+    `updates and rollbacks under faults keep all instances healthy (seed ${seed})`,
+    async (t) => {
+      await t.resolves(runStory(seed))
+    },
+  )
+}
+
+t.test(
+  'no table leads to a container that stops during an update, a drain or a scale-down',
+  async (t) => {
+    const stack = await Stack.start(3)
+    stack.checksTables = true
+    await stack.deploy('v2')
+    await stack.waitUntilRuns('v2')
+    await drain(stack.cluster, stack.cluster.machines[1]!)
+    await stack.deploy('v2', { replicas: 2 })
+    await t.resolves(stack.waitUntilRuns('v2'))
+  },
+)
+
+t.test('a stop-first update takes one instance at a time, and pauses at a failure', async (t) => {
+  const stack = await Stack.start(4, { order: 'stop-first' })
+  await stack.deploy('v2')
+  await stack.waitUntilRuns('v2')
+  await stack.deploy('unhealthy', { rollsBack: false })
+  await stack.cluster.runFor(15_000)
+  t.same(stack.healthyVersions(), ['v2', 'v2'])
+  const [row] = await unitRows(stack.cluster, 'shop-web@3.service')
+  t.match(row?.message, /keeps running until shop-web@1.service is ready/)
+})
+
+t.test('canaries run the new file, and the others keep theirs on a new machine too', async (t) => {
+  const stack = await Stack.start(5)
+  await stack.deploy('v2', { canaryOf: 'v1' })
+  await stack.waitUntilRuns('v1', 'v1', 'v2')
+  stack.losePower(stack.machineOf('shop-web@3.service'))
+  await t.resolves(stack.waitUntilRuns('v1', 'v1', 'v2'))
+})
