@@ -19,6 +19,7 @@ import { type Figure, figureLines } from './figures.ts'
 import { benchLeaderLoss } from './leader-loss.ts'
 import { loadKinds } from './overload/load-request.ts'
 import { benchOverload } from './overload/overload.ts'
+import { benchPorts } from './ports.ts'
 import { buildBinary } from './rack.ts'
 import { benchSchedule } from './schedule/schedule.ts'
 import { type RunInfo, settledPage } from './settled/page.ts'
@@ -27,6 +28,7 @@ import { benchSettled } from './settled/settled.ts'
 const repository = path.join(import.meta.dirname, '../..')
 const usage = `usage: npm run bench -- failover [--cuts N] [--swarm-cuts N | --baseline BINARY] [--json]
        npm run bench -- compose [--runs N] [--json]
+       npm run bench -- ports [--runs N] [--json]
        npm run bench -- footprint [--json]
        npm run bench -- leader-loss [--cuts N] [--json]
        npm run bench -- stability [--minutes N] [--json]
@@ -77,6 +79,8 @@ async function measure(
       return { json, ...ofFigures(await failover(values, printProgress)) }
     case 'compose':
       return { json, ...ofFigures(await benchCompose(count(values.runs), printProgress)) }
+    case 'ports':
+      return { json, ...ofFigures(await benchPorts(count(values.runs), printProgress)) }
     case 'leader-loss':
       return { json, ...ofFigures(await benchLeaderLoss(count(values.cuts), printProgress)) }
     case 'stability':

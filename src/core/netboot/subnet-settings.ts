@@ -4,7 +4,14 @@
  */
 import type { SubnetRecord } from '../records/schemas.ts'
 import type { DhcpMode, NetworkSettings } from './dhcp/link.ts'
-import { formatIpv4, formatSubnet, isHostIn, overlap, parseIpv4, parseSubnet } from '../../base/ipv4.ts'
+import {
+  formatIpv4,
+  formatSubnet,
+  isHostIn,
+  overlap,
+  parseIpv4,
+  parseSubnet,
+} from '../../base/ipv4.ts'
 import type { Ipv4, Subnet } from '../../base/ipv4.ts'
 import { defaultPool, makePool, poolContains } from './pool.ts'
 import type { Pool } from './pool.ts'

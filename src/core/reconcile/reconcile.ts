@@ -290,7 +290,7 @@ function startBesideEarlier(
 ): Decision | undefined {
   const rules = localUnits.rules.get(view.name)
   const earlier = earlierContainer(view, rules)
-  const takeOverAtMs = steadySinceMs(view) + (rules?.update?.delayMs ?? 0)
+  const takeOverAtMs = steadySinceMs(view) + (rules?.update?.delayMs ?? Infinity)
   if (earlier === undefined || takeOverAtMs <= nowMs) return undefined
   const alone = { ...view, containers: view.containers.filter((each) => each !== earlier) }
   const surplus = alone.containers.filter((each) => isRunning(each) && each !== view.current)

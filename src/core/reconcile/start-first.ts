@@ -3,10 +3,14 @@
  * healthy and has run for `UpdateDelay=`. If the new one never gets there, the earlier one never stops.
  */
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
+import { nameWithHash } from './labels.ts'
 import type { ContainerAddress, UnitRules } from './types.ts'
 
 const isServing = ({ state, health }: OwnedContainer): boolean =>
   state === 'running' && (health?.status ?? 'healthy') === 'healthy'
+
+const hasHashInName = (container: OwnedContainer | undefined): boolean =>
+  container?.name.endsWith(nameWithHash('', container.owner.hash)) === true
 
 const keptContainers = ({ containers, history }: UnitView): readonly OwnedContainer[] =>
   containers.filter(
@@ -21,7 +25,9 @@ export function earlierContainer(
   view: UnitView,
   rules: UnitRules | undefined,
 ): OwnedContainer | undefined {
-  if (rules?.update?.startsFirst !== true) return undefined
+  // After a restart the agent has not read the unit's file yet. The name of the new container shows the order then.
+  const startsFirst = rules === undefined ? hasHashInName(view.current) : rules.update?.startsFirst
+  if (startsFirst !== true) return undefined
   const [oldest] = keptContainers(view)
     .filter(isServing)
     .toSorted((a, b) => (a.startedAtMs ?? 0) - (b.startedAtMs ?? 0))

@@ -76,6 +76,8 @@ function isInDesiredState(
  * does not count, because it is soon over.
  */
 function isUnitDown(state: UnitStateRecord | undefined): boolean {
+  // The earlier container of a start-first update serves while the new one fails.
+  if (state?.addresses?.some(({ isReady }) => isReady) === true) return false
   if (state?.sub === 'pulling') return state.containerId === ''
   const isDown = state?.sub === 'failed' || state?.sub === 'image-pull-backoff'
   return isDown || state?.crashLoop !== undefined

@@ -4,7 +4,13 @@ import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
 import { acceptedKeys } from '../../../src/core/units/keys.ts'
 import { parseUnit } from '../../../src/core/units/unit.ts'
-import { withoutBackquotes, docText as text, keyRows, rows, unitWith } from './doc-rows.ts'
+import {
+  withoutBackquotes,
+  docText as text,
+  keyRows,
+  rows,
+  unitWith as plainUnitWith,
+} from './doc-rows.ts'
 import { containerOf, refusals, specOf, withService } from './helpers.ts'
 
 t.test('the table of keys and the parser know the same keys', async (t) => {
@@ -16,8 +22,13 @@ t.test('the table of keys and the parser know the same keys', async (t) => {
   )
 })
 
+/** `ServicePort=` needs a network, and `ForwardPorts=` a published port. */
+const withPorts = (_section: string, line: string): string =>
+  `[X-Fleet]\n${line}\nOverlayNetwork=shop\n[Service]\nExecStart=docker run -p 81:81 busybox`
+
 for (const [section = '', key = '', example] of keyRows) {
   t.test(`[${section}] ${key}`, async (t) => {
+    const unitWith = ['ServicePort', 'ForwardPorts'].includes(key) ? withPorts : plainUnitWith
     const line = withoutBackquotes(example)
     t.ok(line.startsWith(`${key}=`), 'the example uses this key')
     t.same(refusals(unitWith(section, line)), [], 'the example is accepted')

@@ -5,7 +5,13 @@
 import { concat, utf8 } from '../../../base/bytes.ts'
 import { assert, assertNever } from '../../../base/assert.ts'
 import { formatUuid, uuidFromOption97 } from '../hardware.ts'
-import { broadcastAddress, formatIpv4, ipv4ToBytes, isHostIn, limitedBroadcast } from '../../../base/ipv4.ts'
+import {
+  broadcastAddress,
+  formatIpv4,
+  ipv4ToBytes,
+  isHostIn,
+  limitedBroadcast,
+} from '../../../base/ipv4.ts'
 import { netmask, unspecified } from '../../../base/ipv4.ts'
 import type { Ipv4 } from '../../../base/ipv4.ts'
 import type { DhcpClient } from './client.ts'

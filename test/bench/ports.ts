@@ -1,0 +1,157 @@
+/**
+ * Measures service ports: the requests per second beside `docker run -p`, and the failed requests after a power cut. n4 is
+ * the client, and belongs to no cluster.
+ */
+import path from 'node:path'
+import type { MachinesAnswer } from '../../src/node/api/answers.ts'
+import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
+import { busyboxImage } from '../../src/tools/rack/images.ts'
+import type { Rack } from '../../src/tools/rack/rack.ts'
+import { until } from '../../src/tools/rack/until.ts'
+import { sleep } from '../../src/ports/clock.ts'
+import { image, pageAt, projectOn, underLoad, wait } from '../scenarios/compose-fixture.ts'
+import { debianPrograms } from './debian-programs.ts'
+import { type Figure, median, worst } from './figures.ts'
+import { withRack } from './rack.ts'
+
+const seconds = 5
+const nginxConfig = `daemon off; user root; pid /tmp/pid; error_log stderr; events {}
+http { access_log off; keepalive_requests 1000000; server { listen 80; return 200 "ok"; }
+  ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((kind) => `${kind}_temp_path /tmp;`).join(' ')} }`
+
+type Progress = (line: string) => void
+
+export function benchPorts(runs: number, progress: Progress): Promise<Figure[]> {
+  return withRack({ hosts: 4, clusterHosts: ['n1', 'n2', 'n3'] }, async (rack) => [
+    ...(await measureThroughput(rack, runs, progress)),
+    await measurePowerCuts(rack, runs, progress),
+  ])
+}
+
+const urlOf = (rack: Rack, host: string, port: number): string =>
+  `http://${rack.host(host).address}:${port}/`
+
+/** Debian's nginx runs in the containers, with the libraries of the host. */
+async function measureThroughput(rack: Rack, runs: number, progress: Progress): Promise<Figure[]> {
+  const programs = await debianPrograms(['nginx', 'wrk', 'libluajit-5.1-2'])
+  await rack.sh('n2', ['sh', '-c', 'cat > /run/nginx.conf'], { input: nginxConfig })
+  const mounts = ['/lib', '/lib64', '/etc/passwd', '/etc/group', '/run/nginx.conf', programs].map(
+    (each) => `${each}:${each}:ro`,
+  )
+  const command = [path.join(programs, 'usr/sbin/nginx'), '-e', 'stderr', '-c', '/run/nginx.conf']
+  const volumeFlags = mounts.flatMap((each) => ['-v', each])
+  await rack.sh('n2', [
+    'docker',
+    'run',
+    '-d',
+    '-p',
+    '8001:80',
+    ...volumeFlags,
+    busyboxImage,
+    ...command,
+  ])
+  const web = {
+    image: busyboxImage,
+    command,
+    volumes: mounts,
+    ports: ['8002:80'],
+    deploy: { placement: { constraints: ['node.hostname == n2'] } },
+  }
+  const project = projectOn(rack, 'speed')
+  await project.write('compose.yaml', JSON.stringify({ services: { web } }))
+  await project.run('jangada compose up')
+  const targets = [
+    {
+      name: 'docker run -p',
+      url: urlOf(rack, 'n2', 8001),
+      goal: Infinity,
+      samples: [] as number[],
+    },
+    {
+      name: 'service port, same machine',
+      url: urlOf(rack, 'n2', 8002),
+      goal: 1 / 0.9,
+      samples: [] as number[],
+    },
+    {
+      name: 'service port, other machine',
+      url: urlOf(rack, 'n3', 8002),
+      goal: 1 / 0.75,
+      samples: [] as number[],
+    },
+  ]
+  const wrk = [
+    'env',
+    `LD_LIBRARY_PATH=${programs}/usr/lib/x86_64-linux-gnu`,
+    `${programs}/usr/bin/wrk`,
+  ]
+  for (let run = 0; run < runs; run += 1) {
+    for (const { name, url, samples } of targets) {
+      await pageAt(rack, 'n4', url, /ok/)
+      const output = await rack.sh('n4', [...wrk, '-t1', '-c32', `-d${seconds}s`, url])
+      samples.push(Number(/Requests\/sec:\s+([\d.]+)/.exec(output)?.[1]))
+      progress(`${name}: ${samples.at(-1)} requests/s`)
+    }
+  }
+  await project.run('jangada compose down')
+  const base = median(targets[0]?.samples ?? [])
+  return targets.flatMap(({ name, goal, samples }): Figure[] => [
+    { name: `${name}: requests/s`, unit: '', value: median(samples), goal: Infinity, samples },
+    ...(goal === Infinity
+      ? []
+      : [
+          {
+            name: `${name}: time per request`,
+            unit: 'x' as const,
+            value: base / median(samples),
+            goal,
+            samples,
+          },
+        ]),
+  ])
+}
+
+async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): Promise<Figure> {
+  const project = projectOn(rack, 'cut')
+  const command = `sh -c 'hostname >/tmp/index.html; exec httpd -fp 80 -h /tmp'`
+  await project.write(
+    'compose.yaml',
+    `services: {web: {${image}, command: "${command}", ports: ["8003:80"], deploy: {mode: global}}}`,
+  )
+  await project.run('jangada compose up')
+  const hosts = ['n1', 'n2', 'n3']
+  const samples: number[] = []
+  for (let run = 0; run < runs; run += 1) {
+    const victim = hosts[run % hosts.length] ?? ''
+    const others = hosts.filter((host) => host !== victim)
+    await until(
+      rack.clock,
+      wait('three containers run'),
+      async () =>
+        (await project.containers()).filter(({ active }) => active === 'active').length === 3 ||
+        undefined,
+    )
+    await sleep(rack.clock, 5000)
+    const urls = others.map((host) => urlOf(rack, host, 8003))
+    const { failures } = await underLoad(rack, { client: 'n4', urls, rate: 100 }, async () => {
+      await sleep(rack.clock, 2000)
+      await rack.powerOff(victim)
+      await sleep(rack.clock, 6000)
+    })
+    const answer = await rack.sh(others[0] ?? '', [jangadaPath, 'machines', '--json'])
+    const lost = (JSON.parse(answer) as MachinesAnswer).machines.find(({ name }) => name === victim)
+    samples.push(Math.max(...failures.map(({ sentMs }) => sentMs)) - (lost?.statusSinceMs ?? NaN))
+    progress(
+      `${victim}: ${failures.length} requests failed, the last ${samples.at(-1)} ms after the loss was recorded`,
+    )
+    await rack.powerOn(victim)
+    await waitForNode(rack, victim)
+  }
+  return {
+    name: 'last failed request after a recorded loss',
+    unit: 'ms',
+    value: worst(samples),
+    goal: 500,
+    samples,
+  }
+}
