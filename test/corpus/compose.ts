@@ -25,7 +25,7 @@ import { project, referenceOf, type ReferenceService, variables } from './compos
 interface Outcome {
   readonly file: string
   readonly errors: readonly string[]
-  /** The file asks for several machines, and gets one. */
+  /** The file asks for several machines or for start-first, and does not get them. */
   readonly isConfined: boolean
   readonly differences: readonly string[]
 }
@@ -121,7 +121,7 @@ function outcomeOf(
     file,
     errors,
     isConfined: report.warnings.some(({ reason }) =>
-      /replicas run on the same|do not connect machines|update_config\.order|update a global/.test(
+      /project runs on one machine|replicas run on the same|do not connect machines|update_config\.order|update a global/.test(
         reason,
       ),
     ),
@@ -171,7 +171,7 @@ export function composeReport(outcomes: readonly Outcome[], isListed: boolean): 
       .toReversed(),
     `${outcomes.length} files, from ${repositories.length} repositories`,
     `${share(({ errors }) => errors.length === 0)}  are accepted`,
-    `${share(({ errors, isConfined }) => errors.length === 0 && !isConfined)}  are accepted, and ask for neither several machines nor start-first`,
+    `${share(({ errors, isConfined }) => errors.length === 0 && !isConfined)}  are accepted, and get the machines and the update order that they ask for`,
     `${share(({ differences }) => differences.length > 0)}  differ from Docker Compose`,
     '',
   ].join('\n')

@@ -35,7 +35,7 @@ export class Stack {
     this.cluster = new SimulatedCluster({ seed, invariants: [...clusterInvariants, invariant] })
   }
 
-  static async start(seed: number, { order = 'start-first' as Order } = {}): Promise<Stack> {
+  static async start(seed: number, order: Order = 'start-first'): Promise<Stack> {
     const stack = new Stack(seed, order)
     if (!(await stack.cluster.start())) throw new Error('the cluster does not start')
     await stack.deploy('v1')

@@ -29,7 +29,7 @@ t.test(
 )
 
 t.test('a stop-first update takes one instance at a time, and pauses at a failure', async (t) => {
-  const stack = await Stack.start(4, { order: 'stop-first' })
+  const stack = await Stack.start(4, 'stop-first')
   await stack.deploy('v2')
   await stack.waitUntilRuns('v2')
   await stack.deploy('unhealthy', { rollsBack: false })
