@@ -1,8 +1,8 @@
 /**
  * The plan verifier. It checks that a plan satisfies the rules of `constraints/list.ts`, independently of the
  * scheduler that made the plan. It runs on every plan before the plan is proposed, in production too. In
- * production the snapshot has only the machines and units that the plan touches, but `replacements` (which
- * unit replaces which, by `Replaces=`) must still cover all units.
+ * production the snapshot has only the machines, units and groups that the plan touches, but `replacements`
+ * (which unit replaces which, by `Replaces=`) must still cover all units.
  *
  * It replays the decisions on plain data, without the scheduler's state and indexes, and calls only
  * `violation` of each rule: see `constraints/constraint.ts`.

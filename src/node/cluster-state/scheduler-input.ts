@@ -75,6 +75,8 @@ export class SchedulerInput {
   /** Each volume with the machines that have it, and each volume with the units that use it. */
   readonly #volumes = new Pairs()
   readonly #volumeUsers = new Pairs()
+  /** Each group with its units, also the unloaded ones. */
+  readonly #groupMembers = new Pairs()
   /**
    * The changes that are not converted yet: names of units, ids of machines, placement keys, and volumes as
    * `volume/machine`.
@@ -188,6 +190,9 @@ export class SchedulerInput {
     if (isSameUnit(previous, unit)) return
     for (const volume of previous?.needs.volumes ?? []) this.#volumeUsers.set(volume, name, false)
     for (const volume of unit?.needs.volumes ?? []) this.#volumeUsers.set(volume, name, true)
+    if (previous?.rules.group !== undefined)
+      this.#groupMembers.set(previous.rules.group, name, false)
+    if (unit?.rules.group !== undefined) this.#groupMembers.set(unit.rules.group, name, true)
     if (unit === undefined) {
       this.#units.delete(name)
       lists.unitsGone.push(unitName(name))
@@ -276,11 +281,13 @@ export class SchedulerInput {
 
   /**
    * A snapshot of everything that `decisions` touch, for the plan verifier. It is made from the records and
-   * not from the scheduler's own state. It covers the machines of the decisions, the machines of their units
-   * and of all units that share a volume with them, and everything on these machines.
+   * not from the scheduler's own state. It covers the machines of the decisions, the machines of their units,
+   * of the other units of their groups and of all units that share a volume with any of these, and everything
+   * on these machines.
    */
   *snapshotAround(decisions: readonly Decision[], wallMs: number): Generator<undefined, Snapshot> {
-    const [unitNames, machineIds, volumeNames] = [
+    const [unitNames, machineIds, volumeNames, groups] = [
+      new Set<string>(),
       new Set<string>(),
       new Set<string>(),
       new Set<string>(),
@@ -289,8 +296,14 @@ export class SchedulerInput {
       unitNames.add(decision.unit)
       machineIds.add(decision.machine)
       if (decision.kind === 'move') machineIds.add(decision.from)
-      for (const volume of this.#units.get(decision.unit)?.needs.volumes ?? [])
-        volumeNames.add(volume)
+      const group = this.#units.get(decision.unit)?.rules.group
+      if (group !== undefined) groups.add(group)
+    })
+    yield* inParts(groups, (group) => {
+      for (const member of this.#groupMembers.secondsOf(group)) unitNames.add(member)
+    })
+    yield* inParts(unitNames, (name) => {
+      for (const volume of this.#units.get(name)?.needs.volumes ?? []) volumeNames.add(volume)
     })
     for (const volume of volumeNames) {
       for (const user of this.#volumeUsers.secondsOf(volume)) unitNames.add(user)

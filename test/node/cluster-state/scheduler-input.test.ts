@@ -1,4 +1,7 @@
 import t from 'tap'
+import { machineId, unitName } from '../../../src/base/ids.ts'
+import type { Decision } from '../../../src/core/placement/decisions.ts'
+import { violationsOf } from '../../../src/core/placement/verify.ts'
 import type {
   MachineRecord,
   PlacementRecord,
@@ -6,7 +9,7 @@ import type {
 } from '../../../src/core/records/schemas.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import { runWithoutPause } from '../../../src/base/parts.ts'
-import { snapshotInParts } from '../../../src/node/cluster-state/scheduler-input.ts'
+import { SchedulerInput, snapshotInParts } from '../../../src/node/cluster-state/scheduler-input.ts'
 
 const id = 'a'.repeat(32)
 const machine: MachineRecord = {
@@ -71,4 +74,55 @@ t.test('a unit that only a newer release can read stays where it is', async (t) 
   )
   // Units may reserve 50 % of the machine's 4 processors: see its metadata.
   t.same(snapshot.machines[0]?.capacity, { memoryBytes: 1024, nanoCpus: 2e9 })
+})
+
+const otherId = 'c'.repeat(32)
+const inGroup = (name: string, flags = '', desired: UnitRecord['desired'] = 'launched') => ({
+  ...unit(name, `[Service]\nExecStart=docker run ${flags} busybox\n[X-Fleet]\nGroup=shop`, desired),
+  hash: `${name} ${flags}`,
+})
+
+/** The verifier's findings for a plan that places `web.service` on `target`. The placement and the volume are on `id`. */
+function findings(
+  target: string,
+  other: UnitRecord,
+  { isPlaced = false, volume = '' },
+): readonly string[] {
+  const units = [inGroup('web.service'), other]
+  const input = new SchedulerInput({
+    machine: (each) => ({ ...machine, id: each }),
+    unit: (name) => units.find((each) => each.name === name),
+    crash: () => undefined,
+    placement: (_, name) => (isPlaced ? { ...placed(name), hash: other.hash } : undefined),
+    leaving: () => undefined,
+    volume: (name) => ({ v: 1, name, machine: id, driver: 'local', unit: other.name, sinceMs: 1 }),
+  })
+  for (const each of [id, otherId]) input.machineChanged(each)
+  for (const { name } of units) input.unitChanged(name)
+  input.placementChanged(id, other.name)
+  if (volume !== '') input.volumeChanged(volume, id)
+  input.takeChanges(Infinity, 0)
+  const decisions: Decision[] = [
+    { kind: 'place', unit: unitName('web.service'), machine: machineId(target) },
+  ]
+  const snapshot = runWithoutPause(input.snapshotAround(decisions, 0))
+  return violationsOf(snapshot, decisions).map(({ detail }) => detail)
+}
+
+t.test('the verifier refuses a plan that places a unit away from its group', async (t) => {
+  const db = inGroup('db.service')
+  t.same(findings(otherId, db, { isPlaced: true }), ['its group is on another machine'])
+  t.same(findings(id, db, { isPlaced: true }), [])
+})
+
+t.test('the verifier refuses a plan that places a group away from its volume', async (t) => {
+  for (const desired of ['launched', 'inactive'] as const) {
+    const db = inGroup('db.service', '-v data:/data', desired)
+    t.same(
+      findings(otherId, db, { volume: 'data' }),
+      ['data of its group is on another machine'],
+      `the unit with the volume is ${desired}`,
+    )
+    t.same(findings(id, db, { volume: 'data' }), [])
+  }
 })
