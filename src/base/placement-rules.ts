@@ -17,6 +17,10 @@ export interface PlacementRules {
   readonly replaces: readonly string[]
   /** For every key, the machine's label must have one of the values. */
   readonly metadata: Readonly<Record<string, readonly string[]>>
+  /** The unit never runs on these machines. The ids have the forms of `machineId`. */
+  readonly excludedMachineIds: readonly string[]
+  /** The unit never runs on a machine that has one of these labels. */
+  readonly excludedMetadata: readonly { readonly key: string; readonly value: string }[]
   /**
    * The instances of one template are spread over the values of these labels. Earlier labels take precedence.
    */
@@ -77,6 +81,8 @@ export const defaultPlacementRules: PlacementRules = {
   conflicts: [],
   replaces: [],
   metadata: {},
+  excludedMachineIds: [],
+  excludedMetadata: [],
   spread: [],
   prefer: [],
   strategy: 'spread',

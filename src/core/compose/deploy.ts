@@ -130,14 +130,36 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
   else if (key === 'node.role')
     field.hasNoEffect('the cluster chooses its voters itself, and all machines run units')
   else if (key === 'node.platform.os' && (value === 'linux') === (operator === '==')) return
-  else if (operator === '!=')
-    field.error('"!=" is not supported: label the machines that may run the service, and use "=="')
-  else if (key === 'node.hostname' || key === 'node.id') plan.machine = value
-  else if (/["\\]/.test(`${key}${value}`))
+  else if (key === 'node.hostname' || key === 'node.id') {
+    if (operator === '!=') plan.excluded.machines.push(value)
+    else plan.machine = value
+  } else if (/["\\]/.test(`${key}${value}`))
     field.error('write the label and its value without quotes and backslashes')
+  else if (label !== undefined && operator === '!=') plan.excluded.labels.push([label, value])
   else if (label !== undefined) plan.labels.set(label, value)
   else
     field.error(`${key} is not supported: use node.labels.NAME, and set it with "jangada metadata"`)
+}
+
+/** Refuses a constraint with `!=` if the service itself, or another one on its machine, has the opposite constraint. */
+export function checkExclusions(
+  services: readonly ServicePlan[],
+  fieldOf: (service: ServicePlan) => Field,
+): void {
+  const grouped = services.filter(({ group, replicas }) => group !== undefined && replicas !== 0)
+  for (const service of services) {
+    const { labels, machines } = service.excluded
+    const together = grouped.filter(({ group }) => group === service.group)
+    for (const other of together.includes(service) ? together : [service]) {
+      const label = labels.find(([key, value]) => other.labels.get(key) === value)
+      const machine = machines.find((each) => each === other.machine)
+      if (label === undefined && machine === undefined) continue
+      const what = label === undefined ? `the machine ${machine}` : `the label ${label.join('=')}`
+      const reason =
+        other === service ? 'it also' : `it runs on the same machine as ${other.name}, which`
+      fieldOf(service).error(`the service excludes ${what}, but ${reason} requires it`)
+    }
+  }
 }
 
 /** Without either key, a container that has ended stays ended, as in Compose and unlike in Swarm. */

@@ -64,6 +64,8 @@ export interface ServicePlan {
   readonly labels: Map<string, string>
   /** The name or id of the only machine that may run the service. */
   machine: string | undefined
+  /** The constraints with `!=`: labels, and names or ids of machines. */
+  readonly excluded: { readonly labels: [string, string][]; readonly machines: string[] }
   reservedCpus: string | undefined
   /** The labels over whose values the replicas are spread. */
   readonly spreadLabels: string[]

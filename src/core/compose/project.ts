@@ -7,7 +7,7 @@
 import { unitsOfService } from '../../base/projects.ts'
 import { parseUnit } from '../units/unit.ts'
 import { readImage } from './build.ts'
-import { readDeploy, readPullPolicy } from './deploy.ts'
+import { checkExclusions, readDeploy, readPullPolicy } from './deploy.ts'
 import type { LoadedProject } from './load.ts'
 import { readMounts } from './mounts.ts'
 import { canForwardPorts, hasFixedPort, readNetworks, sharedNameOf } from './networks.ts'
@@ -51,6 +51,7 @@ export function planProject(
   for (const [group, members] of Map.groupBy(services, (each) => each.group))
     if (group !== undefined) checkOneMachine(members, fieldOf, isSpread)
   if (!isSpread) checkGlobalServices(services, fieldOf)
+  checkExclusions(services, fieldOf)
   checkPorts(services, fieldOf)
   checkNestedPaths(services, fieldOf)
   const plan = { name: project.name, isSpread, services }
@@ -137,6 +138,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
     stopTimeoutSeconds,
     labels: new Map(),
     machine: undefined,
+    excluded: { labels: [], machines: [] },
     reservedCpus: undefined,
   }
   const context = { ...shared, service, plan }

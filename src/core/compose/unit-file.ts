@@ -26,7 +26,8 @@ export interface Resolved {
   /** The name under which the cluster stores this value of the secret. */
   secretNameOf(secret: SecretPlan): string
   imageOf(build: BuildPlan): string
-  machineIdOf(nameOrId: string): string
+  /** At least one. Several machines may have the same name. */
+  machineIdsOf(nameOrId: string): readonly string[]
 }
 
 /** For checking and showing a unit file without a cluster. */
@@ -34,7 +35,7 @@ export const placeholders: Resolved = {
   digestOf: () => '0'.repeat(64),
   secretNameOf: ({ name }) => name,
   imageOf: () => 'image-to-be-built',
-  machineIdOf: () => '0'.repeat(32),
+  machineIdsOf: () => ['0'.repeat(32)],
 }
 
 /**
@@ -124,9 +125,15 @@ function placementSection(
   return [
     ...(isGlobal ? ['Global=true'] : []),
     ...(group === undefined ? [] : [`Group=${group}`]),
-    ...(machine === undefined ? [] : [`MachineID=${resolved.machineIdOf(machine)}`]),
+    ...(machine === undefined ? [] : [`MachineID=${resolved.machineIdsOf(machine)[0]}`]),
     ...[...labels].map(
       ([label, value]) => `MachineMetadata="${`${label}=${value}`.replaceAll('%', '%%')}"`,
+    ),
+    ...service.excluded.machines
+      .flatMap((each) => resolved.machineIdsOf(each))
+      .map((id) => `ExcludeMachineID=${id}`),
+    ...service.excluded.labels.map(
+      (label) => `ExcludeMetadata="${label.join('=').replaceAll('%', '%%')}"`,
     ),
     ...(reservedCpus === undefined ? [] : [`Cpus=${reservedCpus}`]),
     ...new Set(conditions),

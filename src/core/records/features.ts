@@ -57,6 +57,8 @@ export const features = {
   imageUpgrades: 5,
   /** `/jangada/projects/NAME`, blobs, and what unit files have for them: groups, networks, the overlay and start conditions. */
   projects: 5,
+  /** `ExcludeMachineID=` and `ExcludeMetadata=` in unit files. */
+  exclusions: 5,
   /** The field `disk` of a volume. */
   volumeDisks: 5,
   /**

@@ -4,6 +4,7 @@
  */
 import { nearestWord } from '../../base/nearest.ts'
 import { preferenceKeys } from './preferences.ts'
+import { exclusionKeys } from './exclusions.ts'
 import { fencingKeys } from './fencing.ts'
 import { groupKeys } from './group.ts'
 import { overlayKeys } from './overlay.ts'
@@ -45,6 +46,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
   Install: ['WantedBy', 'RequiredBy', 'Also', 'Alias'],
   'X-Fleet': [
     ...Object.keys(fleetKeys),
+    ...exclusionKeys,
     ...Object.keys(preferenceKeys),
     ...fencingKeys,
     ...groupKeys,
@@ -86,6 +88,7 @@ export function featureOfKey({ section, name, value }: UnitOption): Feature | un
     (section === 'X-Fleet' && [...groupKeys, ...overlayKeys].includes(name))
   )
     return 'projects'
+  if (section === 'X-Fleet' && exclusionKeys.includes(name)) return 'exclusions'
   if (section === 'Container') return 'ownUnitKeys'
   const isUnknownToFleet = section === 'X-Fleet' && Object.hasOwn(preferenceKeys, name)
   return isUnknownToFleet ? preferenceKeys[name] : undefined

@@ -6,6 +6,7 @@ import type { Needs } from '../../base/resources.ts'
 import type { Feature } from '../records/features.ts'
 import { cut, parseBytes, parseInteger, parseNanoCpus } from './docker-values.ts'
 import type { Report } from './diagnostics.ts'
+import type { ExclusionRules } from './exclusions.ts'
 import type { FencingRules } from './fencing.ts'
 import { type FleetRules, valuesOf } from './placement.ts'
 import { valuesOfKey } from './service.ts'
@@ -34,8 +35,11 @@ const preferencesMax = 16
 const instancesMax = 10_000
 const priorityMax = 100
 
-/** The rules that fleet does not have, except those of `fencing.ts` and `group.ts`. */
-type OwnRules = Omit<PlacementRules, keyof FleetRules | keyof FencingRules | 'group'>
+/** The rules that fleet does not have, except those of `exclusions.ts`, `fencing.ts` and `group.ts`. */
+type OwnRules = Omit<
+  PlacementRules,
+  keyof FleetRules | keyof ExclusionRules | keyof FencingRules | 'group'
+>
 
 export function readPreferences(
   options: readonly LocatedOption[],

@@ -21,6 +21,7 @@ import {
   readUpdateRule,
 } from './group.ts'
 import { readForwardedPorts, readOverlay } from './overlay.ts'
+import { readExclusions } from './exclusions.ts'
 import { readFencing } from './fencing.ts'
 import {
   nameKeyOfFlag,
@@ -211,6 +212,7 @@ function readSettings(
     environmentFiles,
     placement: {
       ...rules,
+      ...readExclusions(options, name, report),
       ...readPreferences(options, name, report),
       ...readFencing(options, rules, report),
       ...readGroup(options, name, rules, report),

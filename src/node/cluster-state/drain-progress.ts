@@ -64,6 +64,7 @@ function isRestricted(unit: UnitRecord): boolean {
   const lists = [rules.conflicts, Object.keys(rules.metadata), needs.ports, needs.volumes ?? []]
   return (
     rules.machineId !== undefined ||
+    rules.excludedMachineIds.length + rules.excludedMetadata.length > 0 ||
     rules.group !== undefined ||
     rules.maxPerMachine !== undefined ||
     lists.some(({ length }) => length > 0)

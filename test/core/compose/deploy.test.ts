@@ -59,6 +59,49 @@ t.test('placement and reservations become rules of the unit', (t) => {
   t.end()
 })
 
+t.test('constraints with != exclude labels and machines', (t) => {
+  const constraints = [
+    'node.labels.zone != a',
+    'node.labels.zone!=5%',
+    'node.hostname != n1',
+    'node.id != x',
+  ]
+  const { service, unitFile } = web(`deploy: {placement: {constraints: [${constraints.join()}]}}`)
+  t.same(service().excluded.machines, ['n1', 'x'])
+  t.same(unitFile().match(/^(?:Exclude|Machine).*/gm), [
+    `ExcludeMachineID=${'0'.repeat(32)}`,
+    `ExcludeMachineID=${'0'.repeat(32)}`,
+    'ExcludeMetadata="zone=a"',
+    'ExcludeMetadata="zone=5%%"',
+  ])
+  t.end()
+})
+
+t.test('a constraint with != is refused if its machine must meet the opposite one', (t) => {
+  const errorsOf = (first: string, second: string, mode = 'replicated', spread = false): string =>
+    lines(
+      compose(
+        `services:
+      a: {image: a, deploy: {mode: ${mode}, placement: {constraints: [${first}]}}}
+      b: {image: a, deploy: {placement: {constraints: [${second}]}}}`,
+        { spread },
+      ).errors,
+    )
+  t.match(
+    errorsOf('node.hostname != n1', 'node.hostname == n1'),
+    /services.a: the service excludes the machine n1, but it runs on the same machine as b, which requires it/,
+  )
+  t.match(
+    errorsOf('node.labels.zone != a, node.labels.zone == a', '', 'global'),
+    /excludes the label zone=a, but it also requires it/,
+  )
+  t.equal(errorsOf('node.labels.zone != a', 'node.labels.zone == b'), '')
+  t.equal(errorsOf('node.labels.zone != a', 'node.labels.zone == a', 'global'), '')
+  t.equal(errorsOf('node.hostname != n1', 'node.hostname == n1', 'replicated', true), '')
+  t.match(errorsOf(`'node.labels.a != b" "c=d'`, ''), /without quotes/)
+  t.end()
+})
+
 t.test('on one machine, only one replica runs if the service publishes a fixed port', (t) => {
   const [fixed, any] = [
     web('scale: 3, ports: ["80:80"]', { spread: false }),

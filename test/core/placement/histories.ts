@@ -72,6 +72,14 @@ export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
       { weight: 4, arbitrary: fc.constant({}) },
       { weight: 1, arbitrary: fc.constantFrom({ disk: ['ssd'] }, { zone: ['a', 'b'] }) },
     ),
+    excludedMachineIds: fc.oneof(
+      { weight: 9, arbitrary: fc.constant([]) },
+      { weight: 1, arbitrary: fc.constant([id(1)]) },
+    ),
+    excludedMetadata: fc.oneof(
+      { weight: 9, arbitrary: fc.constant([]) },
+      { weight: 1, arbitrary: fc.constant([{ key: 'zone', value: 'a' }]) },
+    ),
     spread: upToTwo(['zone', 'disk']),
     prefer: upToTwo([
       { key: 'zone', value: 'a', weight: 50 },

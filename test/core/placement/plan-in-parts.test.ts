@@ -9,7 +9,8 @@ import type { SchedulerUnit, Snapshot } from '../../../src/core/placement/types.
 import { gib, id, machine, unit } from './fixture.ts'
 
 const machineCount = 400
-const unitsPerMachine = 10
+/** More than the number of rules: a part may check one unit on every machine, and each rule reads the unit once. */
+const unitsPerMachine = 12
 /**
  * A part must make fewer reads than this. A pass over all units makes at least as many, so no part contains a
  * whole pass.

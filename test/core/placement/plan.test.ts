@@ -17,6 +17,13 @@ const rulesArbitrary = fc.record({
   conflicts: fc.subarray(['a.*', 'b.service', '[cd].service', '?.service'], { maxLength: 1 }),
   replaces: fc.subarray(['a.service', 'e.*'], { maxLength: 1 }),
   metadata: fc.constantFrom<Record<string, string[]>>({}, {}, { k: ['x'] }, { k: ['x', 'y'] }),
+  excludedMachineIds: fc.constantFrom<readonly string[]>([], [], [], [id(1)]),
+  excludedMetadata: fc.constantFrom<PlacementRules['excludedMetadata']>(
+    [],
+    [],
+    [],
+    [{ key: 'k', value: 'x' }],
+  ),
   spread: fc.subarray(['k', 'none'], { maxLength: 2 }),
   prefer: fc.array(
     fc.record({

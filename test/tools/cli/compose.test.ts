@@ -2,8 +2,10 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import { machineId } from '../../../src/base/ids.ts'
 import { projectFiles } from '../../../src/platform/project-files.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
+import { ids, machine } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
 
 /** The project `shop`. Time passes only while a command sleeps. */
@@ -13,6 +15,7 @@ async function shop(t: Test, outcome?: Parameters<typeof simulateAgents>[2]) {
   const directory = t.testdir()
   let nowMs = 0
   return {
+    node,
     jangada,
     directory,
     write: (...services: readonly string[]): void => {
@@ -98,6 +101,20 @@ t.test('a file with a mistake changes nothing, and the error names its line', as
   write(db, 'web: {image: "web:1", prots: ["80:80"]}')
   t.match(await compose('up'), { code: 1, err: /compose\.yaml:4: .*prots/ })
   t.match((await compose('ls --json')).out, /"projects": ?\[\]/)
+})
+
+t.test('a constraint with != excludes every machine of that name', async (t) => {
+  const { node, write, compose, jangada } = await shop(t)
+  const twin = machineId('e'.repeat(32))
+  node.store.put(machine(twin, 'n2'))
+  const awayFrom = (name: string): string =>
+    `db: {image: "db:1", deploy: {placement: {constraints: [node.hostname != ${name}]}}}`
+  write(awayFrom('n9'))
+  t.match(await compose('up'), { code: 1, err: /services.db: the cluster has no machine n9/ })
+  write(awayFrom('n2'))
+  await compose('up')
+  const { out } = await jangada('cat shop-db@1')
+  t.same(new Set(out.match(/(?<=^ExcludeMachineID=).*/gm)), new Set([ids.n2, twin]))
 })
 
 t.test('"scale" refuses containers that would need the same port', async (t) => {

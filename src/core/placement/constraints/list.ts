@@ -14,6 +14,7 @@ import type { Constraint, DescribeContext, RemedyContext } from './constraint.ts
 import { crashLoop } from './crash-loop.ts'
 import { drain } from './drain.ts'
 import { engineReady } from './engine-ready.ts'
+import { exclusions } from './exclusions.ts'
 import { fencing } from './fencing.ts'
 import { groupConstraint, wholeGroupObstacle } from './group.ts'
 import { machineId } from './machine-id.ts'
@@ -32,6 +33,7 @@ const memberRules = [
   conflicts,
   replaces,
   maxPerMachine,
+  exclusions,
   volumes,
   fencing,
 ]
@@ -44,6 +46,7 @@ const constraints = {
   conflicts,
   replaces,
   maxPerMachine,
+  exclusions,
   crashLoop,
   drain,
   engineReady,

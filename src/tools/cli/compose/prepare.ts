@@ -43,7 +43,7 @@ export async function prepareServices(
   options: PrepareOptions,
   services = plan.services,
 ): Promise<readonly ServiceRecord[]> {
-  const machineIdOf = await machineIds(plan, options.node)
+  const machineIdsOf = await machineIds(plan, options.node)
   // Everything is checked before the first slow step.
   const packed = new Map<BlobMountPlan, PackedBlob>()
   for (const mount of services.flatMap(({ blobMounts }) => blobMounts))
@@ -64,7 +64,7 @@ export async function prepareServices(
     digestOf: (mount) => digests.get(mount) ?? '',
     secretNameOf: (secret) => secretNames.get(secret) ?? '',
     imageOf: ({ service }) => builds.get(service)?.image ?? '',
-    machineIdOf,
+    machineIdsOf,
   }
   return services.map((service) => {
     const { name, replicas, ports, image } = service
@@ -82,14 +82,16 @@ export async function prepareServices(
 async function machineIds(
   { services }: ProjectPlan,
   node: NodeClient,
-): Promise<Resolved['machineIdOf']> {
-  const pinned = services.filter(({ machine }) => machine !== undefined)
+): Promise<Resolved['machineIdsOf']> {
+  const named = services.flatMap(({ name, at, machine: only, excluded }) =>
+    [only ?? [], excluded.machines].flat().map((machine) => ({ name, at, machine })),
+  )
   const { machines } =
-    pinned.length === 0 ? { machines: [] } : await node.get<MachinesAnswer>('/v1/machines')
-  const idOf = (wanted = ''): string | undefined =>
-    machines.find(({ id, name }) => name === wanted || id === wanted)?.id
-  const lost = pinned.find(({ machine }) => idOf(machine) === undefined)
-  if (lost === undefined) return (machine) => idOf(machine) ?? ''
+    named.length === 0 ? { machines: [] } : await node.get<MachinesAnswer>('/v1/machines')
+  const idsOf = (wanted: string): readonly string[] =>
+    machines.flatMap(({ id, name }) => (name === wanted || id === wanted ? id : []))
+  const lost = named.find(({ machine }) => idsOf(machine).length === 0)
+  if (lost === undefined) return idsOf
   const reason = `services.${lost.name}: the cluster has no machine ${lost.machine}`
   throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...lost.at, reason }), {
     hint: 'jangada machines',

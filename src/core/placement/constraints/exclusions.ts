@@ -1,0 +1,40 @@
+/**
+ * `ExcludeMachineID=` and `ExcludeMetadata=`: the unit never runs on these machines, or on a machine with one of these
+ * labels. A machine without the label may run the unit, as with `!=` in Swarm.
+ */
+import { matchesMachineId } from '../../../base/ids.ts'
+import type { Constraint } from './constraint.ts'
+
+type ExclusionObstacle =
+  | { readonly kind: 'excludedMachine' }
+  | { readonly kind: 'excludedMetadata'; readonly key: string; readonly value: string }
+
+export const exclusions: Constraint<ExclusionObstacle> = {
+  enforced: 'always',
+  labels: { excludedMachine: 'ExcludeMachineID', excludedMetadata: 'ExcludeMetadata' },
+  obstacle({ rules }, { machine }) {
+    for (const id of rules.excludedMachineIds) {
+      if (matchesMachineId(id, machine.id)) return { kind: 'excludedMachine' }
+    }
+    for (const { key, value } of rules.excludedMetadata) {
+      if (machine.metadata[key] === value) return { kind: 'excludedMetadata', key, value }
+    }
+    return undefined
+  },
+  describe: (obstacle) =>
+    obstacle.kind === 'excludedMachine'
+      ? 'ExcludeMachineID excludes this machine'
+      : `ExcludeMetadata excludes machines with ${obstacle.key}=${obstacle.value}`,
+  // The label is probably correct, so the remedy does not propose to change it.
+  remedy: (obstacle) =>
+    obstacle.kind === 'excludedMachine'
+      ? 'add a machine, or change ExcludeMachineID= in the unit file'
+      : `add a machine without the label ${obstacle.key}=${obstacle.value}`,
+  violation({ rules }, { machine }) {
+    if (rules.excludedMachineIds.some((id) => machine.id.startsWith(id)))
+      return 'it excludes this machine'
+    const labels = new Map(Object.entries(machine.metadata))
+    const excluded = rules.excludedMetadata.find(({ key, value }) => labels.get(key) === value)
+    return excluded && `it excludes ${excluded.key}=${excluded.value}`
+  },
+}
