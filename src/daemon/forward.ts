@@ -331,7 +331,7 @@ export class NodeForwarder {
     input: AsyncIterable<ExecInput>,
     signal: AbortSignal,
   ): ReturnType<ApiContext['unitExec']> {
-    const request = { ...target, session: toHex(this.#options.entropy.bytes(16)), ...command }
+    const request = { ...command, ...target, session: toHex(this.#options.entropy.bytes(16)) }
     if (machine === this.#options.machineId) {
       yield* relayExec(this.#options.localExec, request, input, signal)
       return

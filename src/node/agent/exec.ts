@@ -25,10 +25,14 @@ const sizeSchema = Type.Object({
   rows: Type.Integer({ minimum: 1, maximum: 10_000 }),
   columns: Type.Integer({ minimum: 1, maximum: 10_000 }),
 })
-export const execCommandSchema = Type.Object({
-  command: Type.Array(Type.String({ maxLength: 65_536 }), { minItems: 1, maxItems: 4096 }),
-  terminal: Type.Optional(sizeSchema),
-})
+/** Clients write this object, and it becomes part of `agent.exec`. So it must not have fields such as `unit`. */
+export const execCommandSchema = Type.Object(
+  {
+    command: Type.Array(Type.String({ maxLength: 65_536 }), { minItems: 1, maxItems: 4096 }),
+    terminal: Type.Optional(sizeSchema),
+  },
+  { additionalProperties: false },
+)
 export type ExecCommand = Type.Static<typeof execCommandSchema>
 
 const checkStart = checker(

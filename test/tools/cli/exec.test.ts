@@ -4,7 +4,7 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { encodeExec, encodeExecJson } from '../../../src/base/exec-frames.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
-import { ids, type Node, placement, unitFile } from '../../node/api/fixture.ts'
+import { type Answer, ids, type Node, placement, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
 type UnitExecArguments = Parameters<ApiContext['unitExec']>
@@ -152,4 +152,23 @@ t.test('an event names who ran a command in a container, but not the command', a
     /10\.77\.0\.9|opened a terminal/,
     'only requests with a token see who it was',
   )
+})
+
+/** Sends the first frame of a request for `web.service` on n2. */
+async function open(node: Node, frame: object): Promise<Answer> {
+  await submit(node)
+  node.store.put(placement('web.service', ids.n2))
+  async function* upload(): AsyncGenerator<Uint8Array> {
+    yield* encodeExecJson('open', frame)
+    yield* encodeExec('end', new Uint8Array(0))
+  }
+  return node.ask('POST', '/v1/units/web.service/exec', undefined, { upload: upload() })
+}
+
+t.test('a client cannot name another unit after its rights were checked', async (t) => {
+  const { node } = await makeTestCluster(t, { unitExec: echo })
+  commands.length = 0
+  const answer = await open(node, { command: ['sh'], unit: 'privileged.service', hash: 'other' })
+  t.equal(answer.status, 400)
+  t.same(commands, [])
 })
