@@ -62,3 +62,6 @@ export async function* decodeExec(source: AsyncIterable<Uint8Array>): AsyncGener
     }
   }
 }
+
+/** `USER[:GROUP]`, as names or numbers. Events quote this text, so it has no other characters. */
+export const execUserPattern = /^[\w.$@-]+(?::[\w.$@-]+)?$/

@@ -23,12 +23,15 @@ const startCheckMs = 50
 export async function dockerExec(
   connection: DockerConnection,
   id: string,
-  { command, terminal }: ExecOptions,
+  { command, terminal, variables = [], user, directory }: ExecOptions,
   signal: AbortSignal,
 ): Promise<ExecProcess> {
   const exec = await connection.read((docker) =>
     docker.getContainer(id).exec({
       Cmd: [...command],
+      Env: [...variables],
+      ...(user !== undefined && { User: user }),
+      ...(directory !== undefined && { WorkingDir: directory }),
       AttachStdin: true,
       AttachStdout: true,
       AttachStderr: true,

@@ -59,6 +59,8 @@ export const features = {
   projects: 5,
   /** `ExcludeMachineID=` and `ExcludeMetadata=` in unit files. */
   exclusions: 5,
+  /** The variables, user and directory of `agent.exec`. An agent of an earlier release would ignore them. */
+  execSettings: 5,
   /** The field `disk` of a volume. */
   volumeDisks: 5,
   /**

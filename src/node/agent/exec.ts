@@ -6,6 +6,7 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../base/errors.ts'
+import { execUserPattern } from '../../base/exec-frames.ts'
 import type { ExecProcess } from '../../ports/containers.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import { checker } from '../replica/wire-schemas.ts'
@@ -30,6 +31,11 @@ export const execCommandSchema = Type.Object(
   {
     command: Type.Array(Type.String({ maxLength: 65_536 }), { minItems: 1, maxItems: 4096 }),
     terminal: Type.Optional(sizeSchema),
+    variables: Type.Optional(
+      Type.Array(Type.String({ maxLength: 65_536, pattern: '^[^=]+=' }), { maxItems: 1024 }),
+    ),
+    user: Type.Optional(Type.String({ maxLength: 128, pattern: execUserPattern.source })),
+    directory: Type.Optional(Type.String({ maxLength: 4096, pattern: '^/' })),
   },
   { additionalProperties: false },
 )
@@ -110,7 +116,7 @@ export class ExecSessions {
 
   #start(
     { unit, hash }: { readonly unit: string; readonly hash: string | undefined },
-    { command, terminal }: ExecCommand,
+    { command, terminal, variables, user, directory }: ExecCommand,
     signal: AbortSignal,
   ): Promise<ExecProcess> {
     const { listedContainers, clusterId, containers } = this.#context
@@ -128,7 +134,7 @@ export class ExecSessions {
         hint: `wait until the new file runs: jangada status ${unit}`,
       })
     }
-    return containers.exec(container.id, { command, terminal }, signal)
+    return containers.exec(container.id, { command, terminal, variables, user, directory }, signal)
   }
 
   /** The call `agent.exec-input`. */

@@ -153,7 +153,7 @@ await t.test('a failure is reported with the last output of the unit', async (t)
 })
 
 await t.test('a command runs in the container of a unit', async (t) => {
-  place('shell.service', 'busybox:jangada sleep 1000')
+  place('shell.service', '--user 1001 -e A=unit -e B=unit busybox:jangada sleep 1000')
   await untilSubState('shell.service', 'active/running')
   const peer: ExecPeer = {
     call: (_method, body) => agent.exec.input(body),
@@ -162,12 +162,13 @@ await t.test('a command runs in the container of a unit', async (t) => {
   const run = async (
     command: readonly string[],
     inputs: readonly Uint8Array[] = [],
+    settings = {},
   ): Promise<{ out: string; err: string; code: number | undefined }> => {
     const output = { stdout: [] as Uint8Array[], stderr: [] as Uint8Array[] }
     let code: number | undefined
     const { signal } = new AbortController()
     const session = randomBytes(16).toString('hex')
-    const request = { unit: 'shell.service', session, command: [...command] }
+    const request = { unit: 'shell.service', session, command: [...command], ...settings }
     async function* input(): AsyncGenerator<ExecInput> {
       for (const bytes of inputs) yield { kind: 'bytes', bytes }
       yield { kind: 'end' }
@@ -184,6 +185,10 @@ await t.test('a command runs in the container of a unit', async (t) => {
     err: 'err\n',
     code: 7,
   })
+  const describe = ['sh', '-c', 'echo $(id -u) $(pwd) $A $B']
+  t.equal((await run(describe)).out, '1001 / unit unit\n')
+  const settings = { user: '0', directory: '/bin', variables: ['B=command'] }
+  t.equal((await run(describe, [], settings)).out, '0 /bin unit command\n')
   const inputs = Array.from({ length: 40 }, () => Buffer.alloc(50_000, 'x'))
   const slowReader = await run(['sh', '-c', 'sleep 1; wc -c'], inputs)
   t.equal(

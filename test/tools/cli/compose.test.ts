@@ -3,19 +3,27 @@ import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
+import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import { projectFiles } from '../../../src/platform/project-files.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
 import { ids, machine } from '../../node/api/fixture.ts'
-import { makeTestCluster, simulateAgents } from './fixture.ts'
+import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
 
 /** The project `shop`. Time passes only while a command sleeps. */
 async function shop(t: Test, outcome?: Parameters<typeof simulateAgents>[2]) {
-  const { node, jangada } = await makeTestCluster(t)
+  const commands: unknown[] = []
+  const { node, jangada } = await makeTestCluster(t, {
+    async *unitExec(_target, command) {
+      commands.push(command)
+      yield { kind: 'exit', code: 0 }
+    },
+  })
   simulateAgents(t, node, outcome)
   const directory = t.testdir()
   let nowMs = 0
   return {
     node,
+    commands,
     jangada,
     directory,
     write: (...services: readonly string[]): void => {
@@ -24,7 +32,11 @@ async function shop(t: Test, outcome?: Parameters<typeof simulateAgents>[2]) {
     },
     compose: (line: string) =>
       jangada(`compose ${line}`, {
-        projectFiles: async () => projectFiles(directory),
+        projectFiles: async () => ({
+          ...projectFiles(directory),
+          variables: { FROM_SHELL: 'yes' },
+        }),
+        terminal: pipedTerminal(''),
         monotonicMs: () => nowMs,
         sleep: async (ms) => {
           nowMs += ms
@@ -146,6 +158,29 @@ t.test('a large path is not uploaded until the user has chosen what it is', asyn
   writeFileSync(path.join(directory, 'dump'), Buffer.alloc(17 * 2 ** 20))
   t.match(await compose('up'), { code: 1, err: /--upload \.\/dump.*--volume \.\/dump/ })
   t.match(await compose('up --volume ./dump'), { code: 0, out: /db-1 .*running/ })
+})
+
+t.test('"exec" passes on the variables, the user and the directory', async (t) => {
+  const { node, write, compose, commands } = await shop(t)
+  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
+  write(db)
+  await compose('up')
+  await compose('exec -e A=1=2 --env FROM_SHELL -e UNSET -u 0:0 -w /tmp db env -u A')
+  await compose('exec -e A= db env')
+  await compose('exec db env')
+  t.same(commands, [
+    {
+      command: ['env', '-u', 'A'],
+      variables: ['A=1=2', 'FROM_SHELL=yes'],
+      user: '0:0',
+      directory: '/tmp',
+    },
+    { command: ['env'], variables: ['A='] },
+    { command: ['env'] },
+  ])
+  t.match(await compose('exec -w tmp db ls'), { code: 2, err: /expected an absolute path/ })
+  t.match(await compose('exec -u a:b:c db ls'), { code: 2, err: /expected USER/ })
+  t.match(await compose('exec -e =1 db ls'), { code: 2, err: /name of the variable is missing/ })
 })
 
 t.test('"down" never deletes data', async (t) => {

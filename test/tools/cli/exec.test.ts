@@ -2,9 +2,17 @@ import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { encodeExec, encodeExecJson } from '../../../src/base/exec-frames.ts'
+import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
-import { type Answer, ids, type Node, placement, unitFile } from '../../node/api/fixture.ts'
+import {
+  type Answer,
+  ids,
+  machine as machineRecord,
+  type Node,
+  placement,
+  unitFile,
+} from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
 type UnitExecArguments = Parameters<ApiContext['unitExec']>
@@ -171,4 +179,20 @@ t.test('a client cannot name another unit after its rights were checked', async 
   const answer = await open(node, { command: ['sh'], unit: 'privileged.service', hash: 'other' })
   t.equal(answer.status, 400)
   t.same(commands, [])
+})
+
+t.test('the event names the user that a client has chosen, but no variable', async (t) => {
+  const { node } = await makeTestCluster(t, { unitExec: echo })
+  const frame = { command: ['sh'], user: 'root', variables: ['PASSWORD=hunter2'] }
+  t.match(
+    (await open(node, frame)).value.error,
+    { code: 'JGD_FEATURE_LEVEL', message: /on n2/ },
+    'an older agent would run the command as another user',
+  )
+  node.store.put(machineRecord(ids.n2, 'n2', { featureLevel: binaryFeatureLevel }))
+  t.equal((await open(node, { ...frame, user: 'root in db.service' })).status, 400)
+  t.equal((await open(node, frame)).status, 200)
+  const events = JSON.stringify((await node.ask('GET', '/v1/events')).value)
+  t.match(events, 'ran a command as root in the container of web.service')
+  t.notMatch(events, 'hunter2')
 })

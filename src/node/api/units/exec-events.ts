@@ -20,6 +20,8 @@ export interface ExecStarted {
   readonly unit: string
   readonly machine: string
   readonly hasTerminal: boolean
+  /** Undefined: the command runs as the user of the container. */
+  readonly containerUser: string | undefined
 }
 
 export class ExecEvents {
@@ -41,11 +43,12 @@ export class ExecEvents {
     started: ExecStarted,
   ): Promise<void> {
     const { store, clock, log } = this.#context
-    const { unit, machine, hasTerminal } = started
+    const { unit, machine, hasTerminal, containerUser } = started
     const nameOf = (id: string): string => records.machines.get(id)?.name ?? id
     const action = hasTerminal ? 'opened a terminal' : 'ran a command'
     const user = this.#describeCaller(caller, client)
-    const message = `${user} ${action} in the container of ${unit} on ${nameOf(machine)}`
+    const asUser = containerUser === undefined ? '' : ` as ${containerUser}`
+    const message = `${user} ${action}${asUser} in the container of ${unit} on ${nameOf(machine)}`
     log.info(message)
     if (!this.#isNew(message, clock.monotonicMs())) return
     const event = { kind: 'unit.exec', severity: 'info', message, unit, machine } as const

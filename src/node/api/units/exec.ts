@@ -6,7 +6,10 @@ import {
   type ExecFrame,
   readExecJson,
 } from '../../../base/exec-frames.ts'
-import { checkExecCommand, checkExecSize } from '../../agent/exec.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { features, firstFeatureLevel } from '../../../core/records/features.ts'
+import type { MachineRecord } from '../../../core/records/schemas.ts'
+import { checkExecCommand, checkExecSize, type ExecCommand } from '../../agent/exec.ts'
 import type { ExecInput } from '../../agent/exec-relay.ts'
 import { machineId } from '../../../base/ids.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
@@ -29,7 +32,8 @@ export function execRoutes(context: ApiContext): Route[] {
       method: 'POST',
       url: execUrl,
       // A client that may submit the unit could also submit one that runs the command, with the same image,
-      // volumes and rights. `requireMayExec` checks that the client may submit the unit.
+      // volumes and rights. `requireMayExec` checks that the client may submit the unit. This covers a command as
+      // root too, because `--user`, `--env` and `--workdir` are not privileged settings.
       access: 'deploy',
       limitedTokens: 'filtered',
       bodyFormat: 'bytes',
@@ -60,6 +64,7 @@ async function runInContainer(
     throw badRequest('the first frame must contain the command')
   }
   const command = checkExecCommand(readExecJson(first.value))
+  requireSettingsSupport(command, records.machines.get(machine))
   // The rights were checked against the current file. Pass its hash, so that the command is refused while the
   // container still runs with an earlier file.
   const output = context.unitExec(
@@ -72,9 +77,23 @@ async function runInContainer(
   void events.recordStart({ client, caller }, records, {
     unit,
     machine,
+    containerUser: command.user,
     hasTerminal: command.terminal !== undefined,
   })
   return reply.type('application/octet-stream').stream(chunks)
+}
+
+function requireSettingsSupport(
+  { variables, user, directory }: ExecCommand,
+  machine: MachineRecord | undefined,
+): void {
+  if (machine === undefined || (variables ?? user ?? directory) === undefined) return
+  if ((machine.featureLevel ?? firstFeatureLevel) >= features.execSettings) return
+  throw new JangadaError(
+    'JGD_FEATURE_LEVEL',
+    `the release on ${machine.name} cannot set the variables, user or directory of a command`,
+    { hint: `upgrade ${machine.name}: jangada upgrade status` },
+  )
 }
 
 async function* inputOf(frames: AsyncIterable<ExecFrame>): AsyncGenerator<ExecInput> {

@@ -1,10 +1,11 @@
 /** The commands that reach into the containers of a project: `logs` and `exec`. */
 import { utf8 } from '../../../base/bytes.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { defineCommand, usageError, wordsAfterDashes } from '../command.ts'
+import { execUserPattern } from '../../../base/exec-frames.ts'
+import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { text, wholeNumber } from '../options.ts'
-import { runInContainer } from '../units/exec.ts'
+import { text, texts, wholeNumber } from '../options.ts'
+import { type ExecSettings, runInContainer } from '../units/exec.ts'
 import { linesMax, outputLines } from '../units/logs.ts'
 import {
   chooseServices,
@@ -96,6 +97,12 @@ export const exec = defineCommand({
       .options({
         index: wholeNumber('Number of the container; by default the first that runs'),
         machine: text('Id or name of the machine, for a global service'),
+        env: {
+          alias: 'e',
+          ...texts('NAME=VALUE: set a variable; NAME alone: copy it from this shell'),
+        },
+        user: { alias: 'u', ...text('USER[:GROUP] that runs the command') },
+        workdir: { alias: 'w', ...text('Working directory of the command') },
         T: { type: 'boolean', describe: 'Give the command no terminal' },
         i: { type: 'boolean', hidden: true },
         t: { type: 'boolean', hidden: true },
@@ -103,12 +110,14 @@ export const exec = defineCommand({
       .example([
         ['$0 compose exec web sh', 'A shell'],
         ['$0 compose exec -T db pg_dump -U app > app.sql', ''],
+        ['$0 compose exec -u root web sh', 'A shell as root'],
       ]),
   handler: async (args) => {
     const { environment, machine, json, index } = args
     const command = wordsAfterDashes(args)
     if (command.length === 0)
       throw usageError('the command is missing', 'jangada compose exec SERVICE COMMAND')
+    const settings = await execSettingsOf(args)
     const unit = await findRunningUnit(
       openNode(args),
       await projectNameOf(args),
@@ -117,9 +126,41 @@ export const exec = defineCommand({
     )
     const hasTerminal =
       environment.terminal.isInputTty && environment.isOutputTty && !json && !args.T
-    args.setExitCode(await runInContainer(args, { unit, machine, command, hasTerminal }))
+    args.setExitCode(await runInContainer(args, { unit, machine, command, hasTerminal, settings }))
   },
 })
+
+interface ExecArguments extends Pick<GlobalArguments, 'environment'> {
+  readonly env: readonly string[] | undefined
+  readonly user: string | undefined
+  readonly workdir: string | undefined
+}
+
+async function execSettingsOf({
+  environment,
+  env = [],
+  user,
+  workdir,
+}: ExecArguments): Promise<ExecSettings> {
+  if (user !== undefined && !execUserPattern.test(user))
+    throw usageError(`--user ${user}: expected USER[:GROUP], as names or numbers`)
+  if (workdir?.startsWith('/') === false)
+    throw usageError(`--workdir ${workdir}: expected an absolute path`)
+  const variables: string[] = []
+  for (const each of env) {
+    if (!/^[^=]/.test(each)) throw usageError('--env: the name of the variable is missing')
+    if (each.includes('=')) variables.push(each)
+    else {
+      const shell = (await environment.projectFiles()).variables
+      if (Object.hasOwn(shell, each)) variables.push(`${each}=${shell[each]}`)
+    }
+  }
+  return {
+    ...(variables.length > 0 && { variables }),
+    ...(user !== undefined && { user }),
+    ...(workdir !== undefined && { directory: workdir }),
+  }
+}
 
 /** Rejects with JGD_NOT_FOUND, and with JGD_CONFLICT if no such container runs. */
 async function findRunningUnit(

@@ -56,11 +56,19 @@ export const exec = defineCommand({
   },
 })
 
+export interface ExecSettings {
+  /** Each as `NAME=VALUE`. */
+  readonly variables?: readonly string[]
+  readonly user?: string
+  readonly directory?: string
+}
+
 interface ExecRequest {
   readonly unit: string
   readonly machine: string | undefined
   readonly command: readonly string[]
   readonly hasTerminal: boolean
+  readonly settings?: ExecSettings
 }
 
 /** Runs the command and resolves with its exit code. */
@@ -118,11 +126,15 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
  */
 async function* inputFrames(
   { terminal }: Pick<CliEnvironment, 'terminal'>,
-  { command, hasTerminal }: ExecRequest,
+  { command, hasTerminal, settings }: ExecRequest,
   accepted: Promise<void>,
   commandEnded: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
-  yield* encodeExecJson('open', { command, ...(hasTerminal && { terminal: terminal.size() }) })
+  yield* encodeExecJson('open', {
+    command,
+    ...settings,
+    ...(hasTerminal && { terminal: terminal.size() }),
+  })
   await accepted
   if (commandEnded.aborted) return
   let hasResized = false
