@@ -23,6 +23,8 @@ import { namesIn } from './file-tree.ts'
 
 /** An empty file that is written last. A file with a later time of change was changed by a container. */
 const marker = 'unpacked'
+/** For a blob that is being unpacked or removed. */
+const temporarySuffix = '.part'
 /** Without set-user-id, set-group-id and the sticky bit. */
 const permissionBits = 0o777
 
@@ -34,11 +36,19 @@ export function blobDirectories(
   directory: string,
   reservedBytes = defaultReservedBytes,
 ): BlobDirectories {
-  const temporaryOf = (digest: string): string => path.join(directory, `${digest}.part`)
+  const temporaryOf = (digest: string): string =>
+    path.join(directory, `${digest}${temporarySuffix}`)
+  // This runs once, before this process creates a temporary directory of its own.
+  let cleanup: Promise<void> | undefined
+  const cleanUp = (): Promise<void> => (cleanup ??= removeTemporaries(directory))
   return {
-    list: async () => (await namesIn(directory)).filter(isSha256),
+    list: async () => {
+      await cleanUp()
+      return (await namesIn(directory)).filter(isSha256)
+    },
     pathOf: (digest) => path.join(directory, digest, mountEntries.content),
     unpack: async (digest, archive) => {
+      await cleanUp()
       const temporary = temporaryOf(digest)
       await rm(temporary, { recursive: true, force: true })
       await mkdir(temporary, { recursive: true, mode: 0o700 })
@@ -51,6 +61,7 @@ export function blobDirectories(
       }
     },
     removeUnchanged: async (digest) => {
+      await cleanUp()
       const root = path.join(directory, digest)
       const { ctimeMs } = await lstat(path.join(root, marker))
       if (await hasChangedAfter(path.join(root, mountEntries.content), ctimeMs)) return false
@@ -60,6 +71,16 @@ export function blobDirectories(
       return true
     },
   }
+}
+
+/** Removes what a crash has left. Never rejects: units can start without this, and the next process tries again. */
+async function removeTemporaries(directory: string): Promise<void> {
+  const names = await namesIn(directory).catch(() => [])
+  await Promise.allSettled(
+    names
+      .filter((name) => name.endsWith(temporarySuffix))
+      .map((name) => rm(path.join(directory, name), { recursive: true, force: true })),
+  )
 }
 
 /** Directories do not count, because the engine creates them for the mounts below a mount. */

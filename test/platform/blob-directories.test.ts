@@ -24,6 +24,23 @@ t.test('a blob is unpacked without special permissions, and removed again', asyn
   t.same(names(), ['files'])
 })
 
+t.test('the next process removes a blob that a crash left half unpacked', async (t) => {
+  const complete = 'b'.repeat(64)
+  const root = t.testdir({ [`${digest}.part`]: { content: { 'a.txt': 'hel' } }, [complete]: {} })
+  t.same(await blobDirectories(root).list(), [complete])
+  t.same(readdirSync(root), [complete])
+})
+
+t.test('a blob can be listed while another one is being unpacked', async (t) => {
+  const { directories } = setUp(t)
+  async function* archive(): AsyncGenerator<Uint8Array> {
+    t.same(await directories.list(), [])
+    yield* tarOf(top, file)
+  }
+  await directories.unpack(digest, archive())
+  t.same(await directories.list(), [digest])
+})
+
 t.test('a blob stays when a container has written there', async (t) => {
   const { directories, fileAt } = setUp(t)
   await directories.unpack(digest, tarOf(top, file))
