@@ -3,7 +3,7 @@
  * around each handler records the request when the handler ends. `toErrorBody` records all other refusals.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { isJangadaError } from '../../base/errors.ts'
+import { type ErrorCode, isJangadaError } from '../../base/errors.ts'
 import { cutText } from '../../base/text.ts'
 import { parseBearer } from '../../core/trust/token-text.ts'
 import type { AuditEntry } from '../audit/audit-entry.ts'
@@ -71,7 +71,10 @@ function auditedRoute(context: AuditContext, route: Route, recordedErrors: WeakS
           const writes: RequestWrites = { revision: undefined }
           try {
             const answer = await currentWrites.run(writes, () => route.handler(request, reply))
-            await record(context, route, request, { ...writes, result: 'ok' })
+            await record(context, route, request, {
+              ...writes,
+              result: route.recordsResult ? 'started' : 'ok',
+            })
             return answer
           } catch (error) {
             if (typeof error === 'object' && error !== null) recordedErrors.add(error)
@@ -85,6 +88,14 @@ function auditedRoute(context: AuditContext, route: Route, recordedErrors: WeakS
         },
   }
 }
+
+/** Records the result of a request to a route with `recordsResult`: `ok`, or the code of an error. Never rejects. */
+export const recordResult = (
+  context: AuditContext,
+  request: ApiRequest,
+  result: 'ok' | ErrorCode,
+): Promise<void> =>
+  context.audit.record({ ...entryOf(context, request, result), ...senderOf(request) })
 
 function noteUse(audit: ApiContext['audit'], caller: Caller): void {
   if (caller.kind === 'token' || caller.kind === 'user') audit.noteUse(caller.id)

@@ -145,6 +145,11 @@ export interface Route<
   readonly isNeverForwarded?: true
   /** Whether the audit log records the requests. By default it records all except GET and HEAD. */
   readonly isAudited?: boolean
+  /**
+   * The work goes on in the stream that the handler returns. The audit log records the request as `started`, and
+   * the stream calls `recordResult` of `audited.ts`.
+   */
+  readonly recordsResult?: true
   /** Default: `tls` and `socket`, which identify the client. */
   readonly listeners?: readonly ApiListener[]
   /**

@@ -26,7 +26,7 @@ export const auditEntrySchema = Type.Object({
   unit: Type.Optional(Type.String({ maxLength: 512 })),
   /** The revision of the store that the request wrote; absent if the request changed nothing in the store. */
   revision: Type.Optional(Type.Integer({ minimum: 0 })),
-  /** `ok`, or the code of the error. */
+  /** `ok`, or the code of the error. `started`: a later entry has the result, as for a build. */
   result: Type.String({ maxLength: 64 }),
   /**
    * Only summary entries have this: the number of similar requests that were counted, not listed, after the

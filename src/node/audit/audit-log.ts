@@ -85,7 +85,8 @@ export class AuditLog {
   record(entry: AuditEntry): Promise<void> {
     if (this.#isClosed) return Promise.resolve()
     const { changes, keys, failures } = this.#files
-    const file = entry.result !== 'ok' ? failures : entry.url.startsWith('/v1/kv') ? keys : changes
+    const hasFailed = entry.result !== 'ok' && entry.result !== 'started'
+    const file = hasFailed ? failures : entry.url.startsWith('/v1/kv') ? keys : changes
     return file.append(JSON.stringify(entry))
   }
 

@@ -48,6 +48,19 @@ t.test('a build answers with its output, and then with its blob or its error', a
   )
 })
 
+t.test('the audit log records the start of a build, and its result', async (t) => {
+  const resultsOf = async (finish: () => Promise<string>): Promise<string[]> => {
+    const { ask, context } = await makeNode({ builds: buildsWith(finish) })
+    await ask('POST', '/v1/builds', request)
+    return (await context.audit.read({ limit: 10 })).map(({ result }) => result)
+  }
+  t.same(await resultsOf(async () => 'id'), ['started', 'ok'])
+  t.same(
+    await resultsOf(() => Promise.reject(new JangadaError('JGD_BUILD_FAILED', 'exit code 2'))),
+    ['started', 'JGD_BUILD_FAILED'],
+  )
+})
+
 t.test('a third build is refused until one has ended', async (t) => {
   const end = Promise.withResolvers<string>()
   const builds = buildsWith(() => end.promise)

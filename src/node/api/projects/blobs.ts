@@ -4,9 +4,10 @@ import { describeError, isJangadaError, JangadaError } from '../../../base/error
 import { isSha256 } from '../../../base/image-manifest.ts'
 import { digest as digestSchema, text } from '../../../core/records/fields.ts'
 import type { BuildRequest } from '../../blobs/builds.ts'
+import { recordResult } from '../audited.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Route, route, uploadOf } from '../route.ts'
+import { type ApiRequest, type Route, route, uploadOf } from '../route.ts'
 import type { BuildLine } from './answers.ts'
 
 const texts = Type.Record(text, Type.String({ maxLength: 65_536 }), { maxProperties: 256 })
@@ -58,20 +59,21 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/builds',
     access: 'deploy',
+    recordsResult: true,
     schema: {
       summary: 'Builds an image and stores it as a blob; answers with lines of JSON',
       body: buildSchema,
     },
-    handler: ({ body, client }, reply) =>
-      reply.type('application/x-ndjson').stream(buildLines(context, body, client.disconnectSignal)),
+    handler: (request, reply) =>
+      reply.type('application/x-ndjson').stream(buildLines(context, request.body, request)),
   }),
 ]
 
 /** The build goes on only as fast as the client reads its output. */
 async function* buildLines(
-  { builds }: ApiContext,
-  request: BuildRequest,
-  signal: AbortSignal,
+  context: ApiContext,
+  body: BuildRequest,
+  request: ApiRequest,
 ): AsyncGenerator<string> {
   let next = Promise.withResolvers<{ readonly line: BuildLine; readonly onSent?: () => void }>()
   const ended = new AbortController()
@@ -81,12 +83,17 @@ async function* buildLines(
       else next.resolve({ line: { output }, onSent })
     })
   const build =
-    builds?.run(request, print, AbortSignal.any([signal, ended.signal])) ??
-    Promise.reject(new JangadaError('JGD_NOT_FOUND', 'this node builds no images'))
-  build.then(
-    (digest) => next.resolve({ line: { digest } }),
-    (error: unknown) => next.resolve({ line: { error: toBuildError(error).toBody() } }),
-  )
+    context.builds?.run(
+      body,
+      print,
+      AbortSignal.any([request.client.disconnectSignal, ended.signal]),
+    ) ?? Promise.reject(new JangadaError('JGD_NOT_FOUND', 'this node builds no images'))
+  const end = async (result: string | JangadaError): Promise<void> => {
+    const isBuilt = typeof result === 'string'
+    await recordResult(context, request, isBuilt ? 'ok' : result.code)
+    next.resolve({ line: isBuilt ? { digest: result } : { error: result.toBody() } })
+  }
+  void build.catch(toBuildError).then(end)
   let sent: (() => void) | undefined
   try {
     do {
