@@ -49,6 +49,8 @@ export interface HostConfig {
   /** `host-path-or-volume:container-path[:options]` */
   readonly Binds?: readonly string[]
   readonly Mounts?: readonly Mount[]
+  /** `container[:ro|rw]` */
+  readonly VolumesFrom?: readonly string[]
   /** Maps a path in the container to mount options. */
   readonly Tmpfs?: Readonly<Record<string, string>>
   readonly VolumeDriver?: string

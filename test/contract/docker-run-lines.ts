@@ -74,6 +74,7 @@ export const acceptedLines: readonly (readonly string[])[] = [
   withImage('--network', 'backend', '--ip', '10.1.2.3', '--ip6', '2001:db8::33'),
   withImage('--network', 'backend', '--link-local-ip', '169.254.1.1'),
   withImage('--link', 'db:database', '--link=cache'),
+  withImage('--volumes-from', 'db:ro', '--volumes-from=cache'),
   withImage('--network', 'name=backend,alias=web,driver-opt=a=b'),
   withImage('--mac-address', '92:d0:c6:0a:29:33'),
   withImage('-p', '8080:80', '-p80', '-p', '127.0.0.1:53:53/udp', '-p', '[::1]:9000:9000'),

@@ -33,8 +33,6 @@ import type { DockerFlag } from './docker-flag-kinds.ts'
 
 /** For `mode`: the flag also accepts `container:NAME`. */
 const dockerTakesContainer = true
-const volumesFromAdvice =
-  'its data would be deleted with that container. Use the same volume in both units: --volume NAME:/path'
 
 const processFlags: readonly DockerFlag[] = [
   valueFlag(
@@ -201,6 +199,14 @@ const storageFlags: readonly DockerFlag[] = [
     'volume-driver',
     text((draft, value) => (draft.host.VolumeDriver = value)),
   ),
+  valueFlag(
+    'volumes-from',
+    list(
+      'VolumesFrom',
+      (value) => /^[a-zA-Z0-9][\w.-]*(?::r[ow])?$/.test(value),
+      'name, name:ro or name:rw',
+    ),
+  ),
   valueFlag('mount', set.setMount),
   valueFlag('tmpfs', tmpfs),
   valueFlag(
@@ -350,7 +356,6 @@ const refusedFlags: readonly DockerFlag[] = [
     'no docker client writes this file: the id is in the state of the unit',
   ),
   unsupportedFlag('help', 'boolean', 'it prints the usage and starts no container'),
-  unsupportedFlag('volumes-from', 'value', volumesFromAdvice),
   unsupportedFlag(
     'platform',
     'value',

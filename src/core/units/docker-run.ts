@@ -38,7 +38,7 @@ export interface RunLine {
    */
   readonly unsafeEmptyVariables: readonly string[]
   readonly warnings: readonly string[]
-  /** The `--name` values of other units' containers that this line links to, or shares a namespace with. */
+  /** The `--name` values of other units' containers that this line links to, or shares volumes or a namespace with. */
   readonly links: readonly string[]
   /** The known uses of secrets. */
   readonly secrets: readonly SecretUse[]
@@ -99,11 +99,12 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
 
 const linkedContainers = ({
   Links = [],
+  VolumesFrom = [],
   NetworkMode,
   PidMode,
   IpcMode,
 }: Draft['host']): string[] => [
-  ...Links.map((link) => link.replace(/:.*$/s, '')),
+  ...[...Links, ...VolumesFrom].map((link) => link.replace(/:.*$/s, '')),
   ...[NetworkMode, PidMode, IpcMode].flatMap((mode) => containerInMode(mode) ?? []),
 ]
 
@@ -419,8 +420,15 @@ const canPublishPorts = ({ NetworkMode }: Draft['host']): boolean =>
 
 function warningsOf({ host, portBindings }: Draft): readonly string[] {
   const [port] = Object.keys(portBindings)
-  if (port === undefined || canPublishPorts(host)) return []
-  return [`--publish: no port is published with --network ${host.NetworkMode}`]
+  const warnings: string[] = []
+  if (port !== undefined && !canPublishPorts(host))
+    warnings.push(`--publish: no port is published with --network ${host.NetworkMode}`)
+  if (host.VolumesFrom !== undefined) {
+    warnings.push(
+      '--volumes-from: the other container must keep running, and its volumes without a name start empty when it restarts. To keep data, name the volume there: --volume NAME:/path',
+    )
+  }
+  return warnings
 }
 
 /** The engine's default of `--cpu-period`, in microseconds. */

@@ -96,6 +96,10 @@ const otherEnvironment = effectOf(
   'gives the container the environment of another one',
   'put both on a network with a name',
 )
+const otherMounts = effectOf(
+  'gives the container all mounts of another one, with its secrets and paths of the machine',
+  'use the same volume in both units: --volume NAME:/path',
+)
 /** For a line that is valid only on some machines, so that its effect cannot be determined here. */
 const unknownEffect = effectOf(
   'depends on the machine in a way that cannot be checked',
@@ -139,6 +143,7 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
         ...useIf(!isLocalDriver(Name), 'mount', target, enginePlugin),
       ]
     }),
+  VolumesFrom: (sources) => sources.map((source) => use('volumes-from', source, otherMounts)),
   Tmpfs: (mounts) =>
     Object.entries(mounts).flatMap(([path, options]) => {
       const isHarmless = options.split(',').every((option) => harmlessTmpfsOption.test(option))

@@ -193,7 +193,8 @@ export interface UnitSpec extends ParsedUnitName {
    */
   readonly containerName: string | undefined
   /**
-   * The container names in `--link` and in `container:NAME`. These containers must run on the same machine first.
+   * The container names in `--link`, `--volumes-from` and `container:NAME`. These containers must run on the same
+   * machine first.
    */
   readonly links: readonly string[]
   readonly dependencies: Dependencies

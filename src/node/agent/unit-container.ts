@@ -43,7 +43,8 @@ export async function containerForStart(
   start: Extract<Action, { kind: 'start' }>,
 ): Promise<ReadyContainer> {
   const ready = await resolveContainer(context, spec)
-  const container = withSharedNamespaces(withLinks(ready, context.engineContainerName), context)
+  const linked = withSharedNamespaces(withLinks(ready, context.engineContainerName), context)
+  const container = withVolumesFrom({ ...ready, container: linked }, context)
   return { ...ready, container: withAgentValues({ ...ready, container }, context, spec, start) }
 }
 
@@ -65,6 +66,22 @@ function withLinks(
     throw new JangadaError('JGD_UNIT_UNSUPPORTED', hideValues(reason, hiddenValues))
   })
   return { ...container, HostConfig: { ...container.HostConfig, Links: links } }
+}
+
+/** Replaces the names in `--volumes-from`, as `withLinks` does in links. */
+function withVolumesFrom(
+  { container, hiddenValues }: ReadyContainer,
+  { engineContainerName }: ContainerContext,
+): ContainerSpec {
+  const VolumesFrom = container.HostConfig?.VolumesFrom?.map((source) => {
+    const [name = '', ...mode] = source.split(':')
+    const engineName = engineContainerName(name)
+    if (engineName !== undefined) return [engineName, ...mode].join(':')
+    const reason = `--volumes-from ${source}: no unit on this machine runs a container named ${name}`
+    throw new JangadaError('JGD_UNIT_UNSUPPORTED', hideValues(reason, hiddenValues))
+  })
+  if (VolumesFrom === undefined) return container
+  return { ...container, HostConfig: { ...container.HostConfig, VolumesFrom } }
 }
 
 /** Replaces the names in `container:NAME`, as `withLinks` does in links. */

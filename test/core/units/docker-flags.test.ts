@@ -58,6 +58,7 @@ const values: Readonly<Record<string, string>> = {
   label: 'a=b',
   'label-file': '/etc/labels',
   link: 'db:db',
+  'volumes-from': 'db:ro',
   'link-local-ip': '169.254.0.9',
   'log-driver': 'journald',
   'log-opt': 'tag=web',

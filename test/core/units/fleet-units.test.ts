@@ -184,6 +184,13 @@ t.test('a long flag after one dash is read as Docker reads it, or refused', asyn
   t.ok(stored.ok, 'a stored unit of an earlier release is still accepted')
 })
 
+t.test('--volumes-from warns about the data that a restart would lose', async (t) => {
+  const run = (source: string): string =>
+    serviceFile(`ExecStart=docker run --volumes-from ${source} b`)
+  t.match(warnings(run('data:ro')), [/volumes without a name start empty/, /waits until data runs/])
+  t.match(refusals(run('data:z')), [/data:z is not name, name:ro or name:rw/])
+})
+
 t.test('shell syntax in a line that no shell reads causes a warning', async (t) => {
   for (const end of ['2>&1', '&', '| logger', '> /dev/null', '&& true']) {
     const text = serviceFile(`ExecStart=docker run b serve ${end}`)

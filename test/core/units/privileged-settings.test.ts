@@ -35,6 +35,8 @@ const privileged: readonly string[] = [
   '--network=%H',
   '--network name=back,driver-opt=a=b',
   '--link db',
+  '--volumes-from db',
+  '--volumes-from db:ro',
   '--cap-add ALL',
   '--cap-add CAP_SYS_ADMIN',
   '--cap-add=net_admin',

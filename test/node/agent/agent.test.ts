@@ -42,33 +42,43 @@ t.test('a placed unit runs within the time that its engine needs', async (t) => 
   t.same(unitsInHeartbeats(fixture), ['web.service'])
 })
 
-t.test('a unit with --link waits for the other container, and uses its real name', async (t) => {
-  const fixture = new AgentFixture()
-  const links: unknown[] = []
-  const { engine } = fixture
-  fixture.containers = new Proxy(engine, {
-    get: (target, name) => {
-      if (name === 'create') {
-        return (containerName: string, spec: ContainerSpec) => {
-          if (spec.HostConfig?.Links !== undefined) links.push(spec.HostConfig.Links)
-          return target.create(containerName, spec)
+t.test(
+  '--link and --volumes-from wait for the other container, and use its real name',
+  async (t) => {
+    const fixture = new AgentFixture()
+    const links: string[] = []
+    const volumeSources: string[] = []
+    const { engine } = fixture
+    fixture.containers = new Proxy(engine, {
+      get: (target, name) => {
+        if (name === 'create') {
+          return (containerName: string, spec: ContainerSpec) => {
+            const { Links, VolumesFrom } = spec.HostConfig ?? {}
+            links.push(...(Links ?? []))
+            volumeSources.push(...(VolumesFrom ?? []))
+            return target.create(containerName, spec)
+          }
         }
-      }
-      const value: unknown = Reflect.get(target, name)
-      return typeof value === 'function' ? value.bind(target) : value
-    },
-  })
-  const run = (flags: string): string[] => [
-    `ExecStart=/usr/bin/docker run ${flags} busybox:jangada sleep 100000`,
-  ]
-  fixture.place('web.service', run('--link db:mysql --link db'))
-  await fixture.restartAgent()
-  await fixture.untilState('web.service', 'activating/waiting')
-  fixture.place('store.service', run('--name db'))
-  await fixture.untilState('web.service', 'active/running')
-  const name = `jangada-store-${fixture.state('store.service')?.generation}`
-  t.same(links, [[`${name}:mysql`, `${name}:db`]])
-})
+        const value: unknown = Reflect.get(target, name)
+        return typeof value === 'function' ? value.bind(target) : value
+      },
+    })
+    const run = (flags: string): string[] => [
+      `ExecStart=/usr/bin/docker run ${flags} busybox:jangada sleep 100000`,
+    ]
+    fixture.place('web.service', run('--link db:mysql --link db'))
+    fixture.place('backup.service', run('--volumes-from db:ro --volumes-from db'))
+    await fixture.restartAgent()
+    await fixture.untilState('backup.service', 'activating/waiting')
+    await fixture.untilState('web.service', 'activating/waiting')
+    fixture.place('store.service', run('--name db'))
+    await fixture.untilState('web.service', 'active/running')
+    await fixture.untilState('backup.service', 'active/running')
+    const name = `jangada-store-${fixture.state('store.service')?.generation}`
+    t.same(links, [`${name}:mysql`, `${name}:db`])
+    t.same(volumeSources, [`${name}:ro`, name])
+  },
+)
 
 t.test('each container gets the name of its unit, its generation and its machine', async (t) => {
   const fixture = new AgentFixture()

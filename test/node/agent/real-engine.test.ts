@@ -360,6 +360,39 @@ await t.test('a read-only container can write only to its tmpfs', async (t) => {
   }
 })
 
+await t.test(
+  '--volumes-from shares the volumes of another unit, and deletes no named one',
+  async (t) => {
+    const run = (flags: string): string[] => [
+      '[Service]',
+      `ExecStart=/usr/bin/docker run --init ${flags} busybox:jangada sleep 1000`,
+    ]
+    placeFile('reader.service', run('--volumes-from owner:ro'))
+    placeFile('owner.service', run('--name owner --volume shared:/named --volume /unnamed'))
+    await untilSubState('reader.service', 'active/running')
+    const shell = (unit: string, script: string) =>
+      rack.exec('n1', ['docker', 'exec', stateOf(unit)?.containerId ?? '', 'sh', '-c', script])
+    await shell('owner.service', 'echo a >/named/file; echo b >/unnamed/file')
+    t.match(await shell('reader.service', 'cat /named/file /unnamed/file; touch /named/other'), {
+      stdout: 'a\nb\n',
+      stderr: /Read-only file system/,
+    })
+    for (const unit of ['owner.service', 'reader.service']) {
+      const id = stateOf(unit)?.containerId ?? ''
+      unplace(unit)
+      await until(deps.clock, { what: `${unit} is gone`, timeoutMs: 20_000 }, async () =>
+        (await rack.exec('n1', ['docker', 'inspect', id])).code === 0 ? undefined : true,
+      )
+    }
+    // The engine removes the volumes of a container after the container itself.
+    const volumes = () => rack.sh('n1', ['docker', 'volume', 'ls', '--quiet'])
+    const wait = { what: 'only the named volume is left', timeoutMs: 20_000, errorDetails: volumes }
+    t.ok(
+      await until(deps.clock, wait, async () => (await volumes()).trim() === 'shared' || undefined),
+    )
+  },
+)
+
 await t.test('a cancelled pull releases the download slots of the engine', async (t) => {
   const registry = path.join(import.meta.dirname, '../../support/registry.ts')
   await rack.startService('n1', 'registry', [process.execPath, registry, '5000'])
