@@ -153,7 +153,7 @@ await t.test('a failure is reported with the last output of the unit', async (t)
 })
 
 await t.test('a command runs in the container of a unit', async (t) => {
-  place('shell.service', 'busybox:jangada sleep 1000')
+  place('shell.service', '--user 1001 -e A=unit -e B=unit busybox:jangada sleep 1000')
   await untilSubState('shell.service', 'active/running')
   const peer: ExecPeer = {
     call: (_method, body) => agent.exec.input(body),
@@ -162,12 +162,13 @@ await t.test('a command runs in the container of a unit', async (t) => {
   const run = async (
     command: readonly string[],
     inputs: readonly Uint8Array[] = [],
+    settings = {},
   ): Promise<{ out: string; err: string; code: number | undefined }> => {
     const output = { stdout: [] as Uint8Array[], stderr: [] as Uint8Array[] }
     let code: number | undefined
     const { signal } = new AbortController()
     const session = randomBytes(16).toString('hex')
-    const request = { unit: 'shell.service', session, command: [...command] }
+    const request = { unit: 'shell.service', session, command: [...command], ...settings }
     async function* input(): AsyncGenerator<ExecInput> {
       for (const bytes of inputs) yield { kind: 'bytes', bytes }
       yield { kind: 'end' }
@@ -184,6 +185,10 @@ await t.test('a command runs in the container of a unit', async (t) => {
     err: 'err\n',
     code: 7,
   })
+  const describe = ['sh', '-c', 'echo $(id -u) $(pwd) $A $B']
+  t.equal((await run(describe)).out, '1001 / unit unit\n')
+  const settings = { user: '0', directory: '/bin', variables: ['B=command'] }
+  t.equal((await run(describe, [], settings)).out, '0 /bin unit command\n')
   const inputs = Array.from({ length: 40 }, () => Buffer.alloc(50_000, 'x'))
   const slowReader = await run(['sh', '-c', 'sleep 1; wc -c'], inputs)
   t.equal(
@@ -354,6 +359,39 @@ await t.test('a read-only container can write only to its tmpfs', async (t) => {
     unplace(unit)
   }
 })
+
+await t.test(
+  '--volumes-from shares the volumes of another unit, and deletes no named one',
+  async (t) => {
+    const run = (flags: string): string[] => [
+      '[Service]',
+      `ExecStart=/usr/bin/docker run --init ${flags} busybox:jangada sleep 1000`,
+    ]
+    placeFile('reader.service', run('--volumes-from owner:ro'))
+    placeFile('owner.service', run('--name owner --volume shared:/named --volume /unnamed'))
+    await untilSubState('reader.service', 'active/running')
+    const shell = (unit: string, script: string) =>
+      rack.exec('n1', ['docker', 'exec', stateOf(unit)?.containerId ?? '', 'sh', '-c', script])
+    await shell('owner.service', 'echo a >/named/file; echo b >/unnamed/file')
+    t.match(await shell('reader.service', 'cat /named/file /unnamed/file; touch /named/other'), {
+      stdout: 'a\nb\n',
+      stderr: /Read-only file system/,
+    })
+    for (const unit of ['owner.service', 'reader.service']) {
+      const id = stateOf(unit)?.containerId ?? ''
+      unplace(unit)
+      await until(deps.clock, { what: `${unit} is gone`, timeoutMs: 20_000 }, async () =>
+        (await rack.exec('n1', ['docker', 'inspect', id])).code === 0 ? undefined : true,
+      )
+    }
+    // The engine removes the volumes of a container after the container itself.
+    const volumes = () => rack.sh('n1', ['docker', 'volume', 'ls', '--quiet'])
+    const wait = { what: 'only the named volume is left', timeoutMs: 20_000, errorDetails: volumes }
+    t.ok(
+      await until(deps.clock, wait, async () => (await volumes()).trim() === 'shared' || undefined),
+    )
+  },
+)
 
 await t.test('a cancelled pull releases the download slots of the engine', async (t) => {
   const registry = path.join(import.meta.dirname, '../../support/registry.ts')
