@@ -65,3 +65,9 @@ export async function underLoad(
   }
   return JSON.parse(await load) as RequestsReport
 }
+
+/** The machine of each container of the service, sorted. */
+export const machinesOf = async (project: Project, service: string): Promise<readonly string[]> =>
+  (await project.containers())
+    .flatMap((each) => (each.service === service ? (each.machineName ?? '') : []))
+    .toSorted()

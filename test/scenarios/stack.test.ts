@@ -2,7 +2,7 @@
 import t from 'tap'
 import { jangadaPath, nodeService, startNode } from '../../src/tools/rack/cluster.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { image, pageAt, type Project, projectOn, underLoad, wait } from './compose-fixture.ts'
+import { image, machinesOf, pageAt, projectOn, underLoad, wait } from './compose-fixture.ts'
 import { startRack } from './rack-fixture.ts'
 
 t.setTimeout(900_000)
@@ -19,10 +19,6 @@ const page = (host: string, port: number, pattern: RegExp, path = ''): Promise<s
   pageAt(rack, 'n4', urlOf(host, port, path), pattern)
 const whoami = '#!/bin/sh\nprintf "Content-Type: text/plain\\n\\n%s\\n" "$REMOTE_ADDR"\n'
 const on = (host: string): string => `placement: {constraints: [node.hostname == ${host}]}`
-const machinesOf = async (project: Project, service: string): Promise<readonly string[]> =>
-  (await project.containers())
-    .flatMap((each) => (each.service === service ? (each.machineName ?? '') : []))
-    .toSorted()
 
 await t.test(
   'services on different machines start in order, and find each other by name',

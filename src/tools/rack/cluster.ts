@@ -71,7 +71,7 @@ export async function bringUpCluster(rack: Rack, options: ClusterOptions = {}): 
   )
 }
 
-async function joinToken(
+export async function joinToken(
   rack: Rack,
   host: string,
   options: readonly string[],
