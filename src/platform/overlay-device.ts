@@ -3,8 +3,9 @@
  * a route, a neighbour entry and a forwarding entry, as in flannel.
  */
 import { writeFile } from 'node:fs/promises'
-import { formatIpv4, ipv4 } from '../base/ipv4.ts'
+import { formatIpv4, ipv4, type Subnet } from '../base/ipv4.ts'
 import {
+  overlayLinkPrefix,
   type OverlayMachine,
   overlayMtu,
   type OverlayTables,
@@ -15,6 +16,7 @@ import type { OverlayDevice } from '../ports/overlay.ts'
 import { runCommand } from './commands.ts'
 import { readTextIfExists } from './file-tree.ts'
 import { serveNames } from './name-server.ts'
+import { parseRoutes } from './routes.ts'
 import { macOf, markOf, nftScript, nftTable, routesTo, rulePriority } from './overlay-rules.ts'
 
 const timeoutMs = 30_000
@@ -60,19 +62,32 @@ export class KernelOverlay implements OverlayDevice {
     const isIntact =
       counts?.[0].length === this.#peerCount &&
       counts[1].marks.length === this.#peerCount &&
-      (await succeeds(run('nft', `list chain ${nftTable} guard`)))
+      (await run('nft', `list chain ${nftTable} guard`).catch(() => '')).includes('drop')
     if (!isIntact) this.#applied = undefined
     return isIntact
   }
 
   async listeningPorts(): Promise<ReadonlySet<string>> {
     const lines = await run('ss', '--no-header --listening --numeric --tcp --udp')
-    const found = lines.matchAll(/^(tcp|udp)(?:\s+\S+){3}\s+\S+:(\d+)\s/gm)
+    // No service port answers on another loopback address than 127.0.0.1, such as that of systemd-resolved.
+    const found = lines.matchAll(/^(tcp|udp)(?:\s+\S+){3}\s+(?!127\.(?!0\.0\.1[:%]))\S+:(\d+)\s/gm)
     return new Set(found.map(([, protocol, port]) => `${port}/${protocol}`))
   }
 
   async prepareBridge(name: string): Promise<void> {
+    if ((await readTextIfExists(`${settingsDirectory}/${name}/route_localnet`))?.trim() === '1')
+      return
+    // With br_netfilter, a bridge does not send a translated packet back to its sender. Kubernetes' kubenet does the same.
+    await run('ip', `link set ${name} promisc on`)
     await setInterfaceOption(name, 'route_localnet', '1')
+  }
+
+  async otherRoutes(): Promise<readonly Subnet[]> {
+    const routes = parseRoutes((await readTextIfExists('/proc/net/route')) ?? '')
+    // A VPN replaces the default route by two halves.
+    return routes.filter(
+      ({ device, prefixLength }) => !device.startsWith(overlayLinkPrefix) && prefixLength >= 8,
+    )
   }
 }
 

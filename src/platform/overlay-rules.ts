@@ -92,7 +92,7 @@ chain guard { type filter hook prerouting priority raw;
   iifname ${anyLink} ip daddr 127.0.0.0/8 drop comment "route_localnet would let these in"
   iifname ${anyLink} ip saddr 127.0.0.0/8 drop
   iifname ${anyLink} iifname != ${vxlan} ip saddr != ${subnet} drop
-  iifname != ${anyLink} iifname != "lo" ip daddr @subnets drop
+  iifname != ${anyLink} ip daddr @subnets fib daddr type != local drop
 }
 chain guard-input { type filter hook input priority filter;
   udp dport ${vxlanPort} ip saddr != @machines drop
@@ -108,19 +108,21 @@ chain guard-forward { type filter hook forward priority filter;
  * Docker's chains have the priority `dstnat`. The name server comes before them, because a container may publish port
  * 53. Service ports come after them.
  */
-const natChains = ({ subnet, overlayAddress }: OverlayMachine): string => `
+const natChains = ({ subnet, overlayAddress, address }: OverlayMachine): string => `
 chain names { type nat hook prerouting priority dstnat - 10;
-  ip daddr ${overlayAddress} udp dport 53 dnat to ${overlayAddress}:${nameServerPort}
+  iifname != ${vxlan} ip daddr ${overlayAddress} udp dport 53 dnat to ${overlayAddress}:${nameServerPort}
 }
 chain ports-from-network { type nat hook prerouting priority dstnat + 10;
   iifname ${vxlan} accept comment "a connection is passed on only once"
   fib daddr type local ip daddr != 127.0.0.0/8 meta l4proto . th dport vmap @ports
 }
 chain ports-from-machine { type nat hook output priority -90;
+  ip daddr 127.0.0.0/8 ip daddr != 127.0.0.1 accept
   fib daddr type local meta l4proto . th dport vmap @ports
   ip daddr 127.0.0.1 meta l4proto . th dport vmap @loopback-ports
 }
 chain source-addresses { type nat hook postrouting priority srcnat;
+  udp dport ${vxlanPort} ip daddr @machines snat to ${address} comment "the machine may have other addresses"
   oifname != ${anyLink} ip saddr ${subnet} masquerade
   oifname != ${anyLink} accept
   ct status dnat ip saddr { ${subnet}, 127.0.0.0/8 } masquerade comment "the reply would bypass this machine"

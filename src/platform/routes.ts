@@ -1,4 +1,5 @@
-/** Reads the machine's default routes from the kernel. */
+/** Reads the machine's routes from the kernel. */
+import { ipv4, type Subnet } from '../base/ipv4.ts'
 import { readTextIfExists } from './file-tree.ts'
 
 /** The address of the default gateway of each interface that has one. */
@@ -24,4 +25,16 @@ export function parseDefaultGateways(text: string): ReadonlyMap<string, string> 
     found.set(name, { address: address.join('.'), metric })
   }
   return new Map([...found].map(([name, { address }]) => [name, address]))
+}
+
+/** The destinations in the text of `/proc/net/route`. */
+export function parseRoutes(text: string): readonly (Subnet & { readonly device: string })[] {
+  const numberOf = (hex: string): number => Buffer.from(hex, 'hex').readUInt32LE()
+  return [...text.matchAll(/^(\S+)\s+([0-9A-F]{8})(?:\s+\S+){5}\s+([0-9A-F]{8})\s/gm)].map(
+    ([, device = '', destination = '', mask = '']) => ({
+      device,
+      address: ipv4(numberOf(destination)),
+      prefixLength: Math.clz32(~numberOf(mask)),
+    }),
+  )
 }

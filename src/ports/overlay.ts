@@ -1,4 +1,5 @@
 /** The parts of the kernel's network configuration that belong to the overlay, and the socket of its name server. */
+import type { Subnet } from '../base/ipv4.ts'
 import type { OverlayTables } from '../base/overlay.ts'
 
 export interface OverlayDevice {
@@ -12,7 +13,9 @@ export interface OverlayDevice {
   isIntact(): Promise<boolean>
   /** The ports on which programs of this machine listen, as `portKey` writes them. Rejects with JGD_COMMAND_FAILED. */
   listeningPorts(): Promise<ReadonlySet<string>>
-  /** Lets programs of this machine reach containers on this bridge through a service port of 127.0.0.1. */
+  /** The networks to which the machine has routes, apart from the overlay and the default route. */
+  otherRoutes(): Promise<readonly Subnet[]>
+  /** Lets a service port lead to this bridge from 127.0.0.1, and from a container to itself. */
   prepareBridge(name: string): Promise<void>
   /** Answers DNS queries on `address` until `signal` aborts. Resolves when it listens. Rejects if it cannot. */
   serveNames(address: string, resolve: ResolveName, signal: AbortSignal): Promise<void>

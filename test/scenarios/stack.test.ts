@@ -57,6 +57,11 @@ volumes: {data: }`,
       'large packets pass',
     )
     t.match((await fetch('app', 'http://db:9000/cgi-bin/whoami')).stdout, /^10\.192\./)
+    t.equal(
+      (await fetch('db', urlOf('n1', 8070, 'n'))).stdout,
+      'x\n',
+      'a container reaches its own port',
+    )
     for (const name of ['db', 'vault']) {
       const { code } = await shop.shell(
         `jangada compose exec edge timeout 2 wget -qO- http://${name}:9000/n`,

@@ -18,6 +18,10 @@ export class SimulatedOverlay implements OverlayDevice {
     return new Set()
   }
 
+  async otherRoutes(): Promise<never[]> {
+    return []
+  }
+
   async prepareBridge(): Promise<void> {}
 
   async serveNames(_address: string, resolve: ResolveName): Promise<void> {

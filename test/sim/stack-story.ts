@@ -1,6 +1,6 @@
 /** A project with one spread service in a simulated cluster, and a story of updates under faults. */
 import { readLabels } from '../../src/core/reconcile/labels.ts'
-import type { ProjectsAnswer } from '../../src/node/api/projects/answers.ts'
+import type { ProjectRow, ProjectsAnswer } from '../../src/node/api/projects/answers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import { clusterInvariants } from './invariants/all.ts'
@@ -16,6 +16,7 @@ const fileOf = (version: string, order: Order): string =>
     `OrderScope=cluster\nOverlayNetwork=shop:web\nServicePort=80:8000\nUpdateOrder=${order}\nUpdateDelay=1s`,
     {
       flags: `--label version=${version} --health-cmd "sleep 1; ${version !== 'unhealthy'}"`,
+      ...(version === 'unpullable' && { image: 'busybox:mistyped' }),
       command: version === 'crashing' ? 'false' : '',
     },
   )
@@ -52,13 +53,17 @@ export class Stack {
     this.#replicas = replicas
     const canary = canaryOf && { replicas: 1, otherFile: fileOf(canaryOf, this.#order) }
     const service = { name: 'web', file: fileOf(version, this.#order), replicas, ports: [] }
-    const { projects } = await request<ProjectsAnswer>(this.cluster, 'GET', '/v1/projects')
+    const basedOn = (await this.project())?.number ?? 0
     await request(this.cluster, 'PUT', '/v1/projects/shop', {
       services: [{ ...service, ...(canary && { canary }) }],
       start: ['web'],
-      basedOn: projects[0]?.number ?? 0,
+      basedOn,
       ...(rollsBack && { rollsBack: { services: ['web'], monitorMs: 1000 } }),
     })
+  }
+
+  async project(): Promise<ProjectRow | undefined> {
+    return (await request<ProjectsAnswer>(this.cluster, 'GET', '/v1/projects')).projects[0]
   }
 
   losePower(machine: SimulatedMachine): void {

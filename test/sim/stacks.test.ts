@@ -39,6 +39,15 @@ t.test('a stop-first update takes one instance at a time, and pauses at a failur
   t.match(row?.message, /keeps running until shop-web@1.service is ready/)
 })
 
+t.test('an update whose image cannot be pulled is rolled back', async (t) => {
+  const stack = await Stack.start(3)
+  await stack.deploy('unpullable')
+  await stack.cluster.runFor(20_000)
+  t.match(await stack.project(), {
+    history: [{}, {}, { rollbackCause: /shop-web@\d.service has failed/ }],
+  })
+})
+
 t.test('canaries run the new file, and the others keep theirs on a new machine too', async (t) => {
   const stack = await Stack.start(5)
   await stack.deploy('v2', { canaryOf: 'v1' })

@@ -11,6 +11,8 @@ const conditions = {
   service_completed_successfully: 'completed',
 } as const
 
+const defaultMonitorMs = 5000
+
 export function readDeploy(context: ServiceContext): void {
   const { service, plan } = context
   const deploy = service.get('deploy')
@@ -37,11 +39,17 @@ export function readDeploy(context: ServiceContext): void {
 /** The defaults are those of Swarm. */
 function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
   if (isSpread)
-    plan.update = { parallelism: 1, delayMs: 0, monitorMs: 0, rollsBack: false, startsFirst: false }
+    plan.update = {
+      parallelism: 1,
+      delayMs: defaultMonitorMs,
+      monitorMs: defaultMonitorMs,
+      rollsBack: false,
+      startsFirst: false,
+    }
   if (!update.isSet) return
   const parallelism = update.get('parallelism').count() ?? 1
   const delayMs = durationMs(update.get('delay')) ?? 0
-  const monitorMs = durationMs(update.get('monitor')) ?? 5000
+  const monitorMs = durationMs(update.get('monitor')) ?? defaultMonitorMs
   const [order, action] = [update.get('order'), update.get('failure_action')]
   const rollsBack = action.choice(['pause', 'rollback', 'continue']) === 'rollback'
   if (action.text() === 'continue') action.hasNoEffect('an update pauses when a container fails')

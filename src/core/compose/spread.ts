@@ -75,7 +75,7 @@ function networkObstacles(project: string, root: Field): readonly Obstacle[] {
         return { field, reason: 'a network is internal', effect }
       }
       if (name === undefined) return []
-      const effect = `only projects that are spread too can meet this one on ${name}`
+      const effect = `only projects that are spread too can reach this project on ${name}`
       return { field, reason: `it shares ${name} with other projects`, effect }
     })
   return [...fixed, ...declared]

@@ -2,7 +2,7 @@
  * Decides the endpoints of a unit on one machine. The agent reports only addresses. The names and ports come from the
  * unit's file, so a machine cannot attract the traffic of units that are not placed on it.
  */
-import type { OverlaySettings, ServicePort } from '../../base/overlay.ts'
+import { type OverlaySettings, portKey, type ServicePort } from '../../base/overlay.ts'
 import type { MachineRecord, UnitStateRecord } from '../records/schemas.ts'
 import type { EndpointRecord } from '../records/service-schemas.ts'
 import { isContainerAddress, overlayAddressOf } from './subnets.ts'
@@ -19,14 +19,47 @@ export interface PlacedOverlayUnit {
     Pick<UnitStateRecord, 'addresses' | 'bootId' | 'active' | 'containerId' | 'health'> | undefined
 }
 
+/** The service to which each port leads, by `portKey`. Undefined in the map: the port leads to none. */
+export type PortOwners = ReadonlyMap<string, string | undefined>
+
+/**
+ * Decides by the files of all units, whether they run or not. So a port never leads to another service only because its
+ * own is down. A service port comes before a forwarded port, and then the first name wins. A port that several services
+ * forward answers only on their own machines.
+ */
+export function portOwners(
+  units: readonly Pick<PlacedOverlayUnit, 'service' | 'settings' | 'forwardedPorts'>[],
+): PortOwners {
+  const owners = new Map<string, string | undefined>()
+  for (const { service, forwardedPorts } of units) {
+    for (const key of forwardedPorts.map(portKey))
+      owners.set(key, !owners.has(key) || owners.get(key) === service ? service : undefined)
+  }
+  for (const { service, settings } of units.toSorted((a, b) => (a.service < b.service ? 1 : -1)))
+    for (const port of settings?.ports ?? []) owners.set(portKey(port), service)
+  return owners
+}
+
 /** `current`: the unit's endpoints so far, by address. */
 export function endpointsOf(
   placed: PlacedOverlayUnit,
+  owners: PortOwners,
   current: (address: string) => EndpointRecord | undefined,
 ): readonly EndpointRecord[] {
-  const { machine, subnet } = placed
-  if (machine.status === 'lost' || machine.silent === true || subnet === undefined) return []
-  return [...containerEndpoints(placed, subnet, current), ...machineEndpoints(placed, subnet)]
+  const { machine, subnet, service } = placed
+  if (subnet === undefined) return []
+  const isLost = machine.status === 'lost' || machine.silent === true
+  const all = [...containerEndpoints(placed, subnet, current), ...machineEndpoints(placed, subnet)]
+  return all.map(({ isLost: _isLost, contestedPorts: _contested, ...endpoint }) => {
+    const contestedPorts = endpoint.ports
+      .map(portKey)
+      .filter((key) => owners.has(key) && owners.get(key) !== service)
+    return {
+      ...endpoint,
+      ...(isLost && { isLost, isReady: false }),
+      ...(contestedPorts.length > 0 && { contestedPorts }),
+    }
+  })
 }
 
 /** The engine passes the published ports of the machine on to the container. */

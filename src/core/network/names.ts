@@ -1,7 +1,7 @@
 /** The names of the containers in the overlay. */
 import type { EndpointRecord } from '../records/service-schemas.ts'
 
-type Endpoint = Pick<EndpointRecord, 'address' | 'isReady' | 'networks'>
+type Endpoint = Pick<EndpointRecord, 'address' | 'isReady' | 'isLost' | 'networks'>
 
 export class NameTable {
   /** By network, then by name. */
@@ -9,6 +9,7 @@ export class NameTable {
 
   constructor(endpoints: Iterable<Endpoint>) {
     for (const endpoint of endpoints) {
+      if (endpoint.isLost === true) continue
       for (const { name: network, aliases } of endpoint.networks) {
         const byName = this.#endpoints.get(network) ?? new Map<string, Endpoint[]>()
         this.#endpoints.set(network, byName)

@@ -53,18 +53,16 @@ export interface SubnetsInput {
 export function assignSubnets(input: SubnetsInput): ReadonlyMap<string, string> {
   const range = subnetOf(input.range)
   const machines = input.machines.filter(({ status, silent }) => status !== 'left' || !silent)
+  // A subnet that contains the address of a machine would hide that machine from all others.
+  const ofMachines = subnetsAround(machines.map(({ address }) => address))
   const assigned = new Map<string, string>()
   for (const { id, status } of machines) {
     const subnet = input.current.get(id)
     if (subnet === undefined) continue
     const mayBeInUse = input.inUse.has(id) || status === 'lost'
-    if (mayBeInUse || isIn(range, subnetOf(subnet).address)) assigned.set(id, subnet)
+    const isUsable = isIn(range, subnetOf(subnet).address) && !ofMachines.has(subnet)
+    if (mayBeInUse || isUsable) assigned.set(id, subnet)
   }
-  // A subnet that contains the address of a machine would hide that machine from all others.
-  const ofMachines = machines.flatMap(({ address }) => {
-    const parsed = parseIpv4(address)
-    return parsed === undefined ? [] : formatSubnet({ address: parsed, prefixLength })
-  })
   const taken = new Set([...assigned.values(), ...ofMachines])
   const free = subnetsIn(range).filter((subnet) => !taken.has(subnet))
   for (const { id } of machines.filter((each) => !assigned.has(each.id))) {
@@ -73,6 +71,14 @@ export function assignSubnets(input: SubnetsInput): ReadonlyMap<string, string> 
   }
   return assigned
 }
+
+/** The subnets of the overlay's size that contain these addresses. */
+export const subnetsAround = (addresses: readonly string[]): ReadonlySet<string> =>
+  new Set(
+    addresses
+      .flatMap((each) => parseIpv4(each) ?? [])
+      .map((address) => formatSubnet({ address, prefixLength })),
+  )
 
 function* subnetsIn(range: Subnet): Generator<string, undefined> {
   for (let index = 0; index < 2 ** (prefixLength - range.prefixLength); index += 1) {

@@ -1,5 +1,5 @@
 /** Computes the tables of one machine from the records of the cluster. */
-import { parseIpv4 } from '../../base/ipv4.ts'
+import { overlap, parseIpv4, parseSubnet, type Subnet } from '../../base/ipv4.ts'
 import {
   type OverlayMachine,
   type OverlayTables,
@@ -7,7 +7,7 @@ import {
   type PortRoute,
 } from '../../base/overlay.ts'
 import type { EndpointRecord, OverlaySubnetRecord } from '../records/service-schemas.ts'
-import { overlayAddressOf } from './subnets.ts'
+import { overlayAddressOf, subnetsAround } from './subnets.ts'
 
 export interface TablesInput {
   readonly own: OverlaySubnetRecord
@@ -17,6 +17,25 @@ export interface TablesInput {
   readonly endpoints: readonly EndpointRecord[]
   /** The ports that programs of this machine use, as `portKey` writes them. They are not passed on to services. */
   readonly listeningPorts: ReadonlySet<string>
+}
+
+/**
+ * The subnets of the overlay that would hide another network from this machine: they overlap one of its `routes`, or
+ * contain the address of a machine. The tables must leave them out.
+ */
+export function findOverlaps(
+  subnets: readonly OverlaySubnetRecord[],
+  routes: readonly Subnet[],
+  machineAddresses: readonly string[],
+): readonly OverlaySubnetRecord[] {
+  const ofMachines = subnetsAround(machineAddresses)
+  return subnets.filter(({ subnet }) => {
+    const parsed = parseSubnet(subnet)
+    return (
+      ofMachines.has(subnet) ||
+      routes.some((route) => parsed !== undefined && overlap(route, parsed))
+    )
+  })
 }
 
 /** Undefined while the machine has no IPv4 address. */
@@ -40,26 +59,24 @@ const byText =
   (a: T, b: T): number =>
     textOf(a) < textOf(b) ? -1 : Number(textOf(a) > textOf(b))
 
-/**
- * A port leads to one service, whether that is ready or not. If several want it, a service port comes before a forwarded
- * port, and then the first name wins. A forwarded port still answers on its own machine.
- */
+/** A port never leads to two services, also not while the records of a changed owner arrive one by one. */
 function portRoutes({ own, endpoints, listeningPorts }: TablesInput): readonly PortRoute[] {
-  const rankOf = ({ networks, machine }: EndpointRecord): number =>
-    networks.length > 0 ? 1 : machine === own.machine ? 0 : 2
   const uses = endpoints
     .flatMap((endpoint) => endpoint.ports.map((port) => ({ endpoint, port })))
+    .filter(({ endpoint, port }) => endpoint.contestedPorts?.includes(portKey(port)) !== true)
     .filter(({ port }) => !listeningPorts.has(portKey(port)))
-    .toSorted(
-      byText(({ endpoint }) => `${rankOf(endpoint)} ${endpoint.service} ${endpoint.address}`),
-    )
+    .toSorted(byText(({ endpoint }) => `${endpoint.service} ${endpoint.address}`))
   return [...Map.groupBy(uses, ({ port }) => portKey(port))]
     .toSorted(byText(([key]) => key))
     .flatMap(([, all]) => {
-      const [first] = all
-      // The engine publishes the port here.
-      if (first === undefined || rankOf(first.endpoint) === 0) return []
-      const owner = first.endpoint.service
+      // The engine of this machine publishes a forwarded port itself.
+      if (
+        all.some(
+          ({ endpoint: { networks, machine } }) => networks.length === 0 && machine === own.machine,
+        )
+      )
+        return []
+      const owner = all[0]?.endpoint.service
       const ready = all.filter(({ endpoint }) => endpoint.service === owner && endpoint.isReady)
       if (ready[0] === undefined) return []
       const { protocol, port } = ready[0].port

@@ -240,6 +240,8 @@ export interface UnitState {
   readonly crashLoop?: 'run' | 'image'
   /** The unit is leaving this machine. None of its containers runs here any more, and none will start. */
   readonly released?: true
+  /** The earlier container runs, and the machine has failed several times to get the image or files for the new one. */
+  readonly isUpdateBlocked?: true
   /** Absent unless a container of the unit runs in the overlay. */
   readonly addresses?: ContainerAddress[]
   /** The unit has ended for good, and the leader must record that. */

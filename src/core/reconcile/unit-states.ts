@@ -9,6 +9,9 @@ import type { DesiredUnit, FinalState, UnitState, UnitHistory, UnitRules } from 
 /** The most characters of a health check's output that a message quotes. */
 const healthTextMax = 200
 
+/** A registry that fails once or twice must not cause a rollback. */
+const blockedAfterTries = 5
+
 const noContainer = { containerId: '', image: '', imageDigest: '' }
 
 const containerFields = (
@@ -145,6 +148,8 @@ export function pullingNewImage(view: UnitView): UnitState {
     sub: 'pulling',
     ...containerFields(view.containers.find(isRunning)),
     message: typeof newImagePull === 'string' ? message : `${message}: ${newImagePull.message}`,
+    ...(typeof newImagePull !== 'string' &&
+      newImagePull.tries >= blockedAfterTries && { isUpdateBlocked: true }),
   }
 }
 

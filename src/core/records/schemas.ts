@@ -363,6 +363,8 @@ export const unitStateSchema = Type.Object({
    * start.
    */
   released: Type.Optional(Type.Literal(true)),
+  /** The earlier container runs, and the machine has failed several times to get the image or files for the new one. */
+  isUpdateBlocked: Type.Optional(Type.Literal(true)),
   /** Absent unless a container of the unit runs in the overlay. */
   addresses: Type.Optional(containerAddressesSchema),
   /** The boot of the machine in which the unit has its `addresses`, or has become `active (exited)`. */

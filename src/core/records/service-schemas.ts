@@ -34,6 +34,10 @@ export const endpointSchema = Type.Object({
   machine: hexId,
   /** The container has passed its health check or has none, and is not about to stop. */
   isReady: Type.Boolean(),
+  /** The machine is lost. The record stays, because the container may still run with these names and ports. */
+  isLost: Type.Optional(Type.Literal(true)),
+  /** Those of `ports` that lead to no container of this service, because other services want them too. */
+  contestedPorts: Type.Optional(Type.Array(text)),
   networks: Type.Array(Type.Object({ name: text, aliases: Type.Array(text) })),
   ports: Type.Array(
     Type.Object({

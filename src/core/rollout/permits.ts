@@ -41,33 +41,48 @@ type Wait = PermitRecord['wait']
 export const isReady = (state: UnitStateRecord | undefined, hash: string): boolean =>
   state?.hash === hash && state.active === 'active' && (state.health ?? 'healthy') === 'healthy'
 
+/** Whether the container of an earlier file still runs, and has not failed its health check. */
+function runsEarlierFile(state: UnitStateRecord | undefined, hash: string): boolean {
+  if (state === undefined || state.containerId === '' || state.health === 'unhealthy') return false
+  if (state.sub === 'waiting' || state.sub === 'pulling' || state.active === 'unknown') return true
+  return state.active === 'active' && state.hash !== hash
+}
+
 /** Returns the permits of the units of one service: the instances of a template, or a single unit. */
 export function decidePermits(
   service: readonly OrderedUnit[],
-  findUnits: FindUnits,
+  dependencies: Dependencies,
 ): readonly PermitRecord[] {
-  const candidates = service
-    .toSorted((a, b) => a.name.length - b.name.length || (a.name < b.name ? -1 : 1))
-    .flatMap((unit) => {
-      const wait = waitForDependencies(unit, findUnits)
-      return unit.instances.map((instance) => ({ unit, instance, wait }))
-    })
   const earlier = new Map(
     service.flatMap(({ permits }) => permits.map((each) => [`${each.machine}/${each.unit}`, each])),
   )
-  const inTurn = new Set(
-    candidates.filter(
-      ({ unit, instance, wait }) =>
-        !wait && needsTurn(unit, instance, earlier.get(`${instance.machine}/${unit.name}`)),
-    ),
-  )
-  const unavailable = candidates
-    .filter((each) => !inTurn.has(each) && !isAvailable(each.unit, each.instance))
-    .map(({ unit }) => unit.name)
-  for (const candidate of inTurn) {
-    const { name, update } = candidate.unit
-    if (unavailable.length < (update?.parallelism ?? Infinity)) unavailable.push(name)
-    else candidate.wait = turnAfter(unavailable[0] === name ? undefined : unavailable[0])
+  const candidates = service
+    .toSorted((a, b) => a.name.length - b.name.length || (a.name < b.name ? -1 : 1))
+    .flatMap((unit) => {
+      const { name, hash, update, permits, startConditions } = unit
+      const hasPassed = permits.some(
+        (each) => each.hash === hash && each.wait?.kind !== 'dependency',
+      )
+      return unit.instances.map((instance) => {
+        const isServing = runsEarlierFile(instance.state, hash)
+        const wait = hasPassed ? undefined : dependencies.waitFor(startConditions, isServing)
+        const permit = earlier.get(`${instance.machine}/${name}`)
+        const isPermitted = permit?.hash === hash && permit.wait === undefined
+        // An instance that serves nobody loses nothing by its update, so it does not wait for a turn.
+        const needsTurn = update !== undefined && isServing && !isPermitted && wait === undefined
+        return { unit, instance, wait, needsTurn }
+      })
+    })
+  // Canaries have another file than the other instances, and do not wait for them.
+  for (const sameFile of Map.groupBy(candidates, ({ unit }) => unit.hash).values()) {
+    const unavailable = sameFile
+      .filter(({ unit, instance, needsTurn }) => !needsTurn && !isAvailable(unit, instance))
+      .map(({ unit }) => unit.name)
+    for (const candidate of sameFile.filter(({ needsTurn }) => needsTurn)) {
+      const { name, update } = candidate.unit
+      if (unavailable.length < (update?.parallelism ?? Infinity)) unavailable.push(name)
+      else candidate.wait = turnAfter(unavailable[0] === name ? undefined : unavailable[0])
+    }
   }
   const decided = candidates.map(({ unit: { name, hash }, instance: { machine }, wait }) => {
     return { v: 1 as const, unit: name, machine, hash, ...(wait && { wait }) }
@@ -83,36 +98,45 @@ const turnAfter = (other: string | undefined): Wait => ({
   message: `waits until ${other ?? 'its update on another machine'} is ready`,
 })
 
-/** An instance that serves nobody loses nothing by its update, so it does not wait for a turn. */
-function needsTurn(
-  { hash, update }: OrderedUnit,
-  { state }: Instance,
-  permit: PermitRecord | undefined,
-): boolean {
-  if (update === undefined || permit === undefined || isReady(state, hash)) return false
-  if (permit.hash === hash && permit.wait === undefined) return false
-  if (state === undefined || state.containerId === '' || state.health === 'unhealthy') return false
-  return state.active === 'active' || state.sub === 'waiting' || state.sub === 'pulling'
-}
-
 /** With start-first, the agent has watched the new container for `delayMs` before it reports it as active. */
 const isAvailable = ({ update }: OrderedUnit, { readyForMs, hasCompleted }: Instance): boolean =>
   hasCompleted ||
   (readyForMs !== undefined && readyForMs >= (update?.startsFirst === false ? update.delayMs : 0))
 
-function waitForDependencies(unit: OrderedUnit, findUnits: FindUnits): Wait {
-  const hasPassed = unit.permits.some(
-    ({ hash, wait }) => hash === unit.hash && wait?.kind !== 'dependency',
-  )
-  if (hasPassed) return undefined
-  for (const { unit: name, kind } of unit.startConditions) {
-    const others = findUnits(name)
-    const late = others.find((other) => !hasReached(other, kind))
-    if (others.length > 0 && late === undefined) continue
-    const message = late ? reasonToWaitFor(late, kind) : `needs ${name}, which is not launched`
-    return { kind: 'dependency', message }
+/** Checks conditions against one state of the cluster. It checks each only once, however many units have it. */
+export class Dependencies {
+  readonly #findUnits: FindUnits
+  readonly #results = new Map<string, Wait>()
+
+  constructor(findUnits: FindUnits) {
+    this.#findUnits = findUnits
   }
-  return undefined
+
+  /**
+   * `isServing`: an earlier container of the waiting unit runs. Without one, the earlier containers of a dependency are
+   * enough, so that the unit recovers while the update of the dependency is paused.
+   */
+  waitFor(conditions: readonly StartCondition[], isServing: boolean): Wait {
+    for (const condition of conditions) {
+      const key = `${condition.unit} ${condition.kind} ${isServing}`
+      if (!this.#results.has(key)) this.#results.set(key, this.#check(condition, isServing))
+      const wait = this.#results.get(key)
+      if (wait !== undefined) return wait
+    }
+    return undefined
+  }
+
+  #check({ unit: name, kind }: StartCondition, isServing: boolean): Wait {
+    const others = this.#findUnits(name)
+    if (others.length === 0)
+      return { kind: 'dependency', message: `needs ${name}, which is not launched` }
+    const hasEarlier = others.some(({ hash, instances }) =>
+      instances.some(({ state }) => runsEarlierFile(state, hash)),
+    )
+    if (hasEarlier && !isServing && kind !== 'completed') return undefined
+    const late = others.find((other) => !hasReached(other, kind))
+    return late && { kind: 'dependency', message: reasonToWaitFor(late, kind) }
+  }
 }
 
 function hasReached(

@@ -8,13 +8,16 @@ import { isReady } from './permits.ts'
 export interface UpdatedUnit {
   readonly name: string
   readonly hash: string
-  /** The unit's states on machines that are not lost. */
+  /** The unit's states on the machines where it is placed, except lost ones. */
   readonly states: readonly UnitStateRecord[]
 }
 
 export type UpdateOutcome =
-  | { readonly kind: 'running' | 'complete' }
+  | { readonly kind: 'running' | 'complete' | 'stalled' }
   | { readonly kind: 'failed'; readonly unit: string; readonly reason: string }
+
+/** An update has stalled when no container has passed for this long. A much later failure must not roll it back. */
+const stallMs = 3_600_000
 
 export class UpdateWatch {
   readonly #monitorMs: number
@@ -23,23 +26,30 @@ export class UpdateWatch {
   /** The keys of `#seen` that have been ready for long enough. Their later failures are not the update's. */
   readonly #passed = new Set<string>()
 
+  /** The units whose containers have all passed. They are not watched again after a move. */
+  readonly #finishedUnits = new Set<string>()
+  #progress: { readonly count: number; readonly atMs: number } | undefined
+
   constructor(monitorMs: number) {
     this.#monitorMs = monitorMs
   }
 
   /** `units`: the launched units that the update has replaced. */
   observe(units: readonly UpdatedUnit[], nowMs: number): UpdateOutcome {
-    let isComplete = true
-    for (const { name, hash, states } of units) {
-      if (states.length === 0) isComplete = false
-      for (const state of states) {
-        const key = `${state.machine}/${name}`
-        const reason = state.hash === hash ? this.#observeOne(key, state, nowMs) : undefined
+    const open = units.filter(({ name }) => !this.#finishedUnits.has(name))
+    for (const { name, hash, states } of open) {
+      const keyOf = ({ machine }: UnitStateRecord): string => `${machine}/${name}`
+      for (const state of states.filter((each) => each.hash === hash)) {
+        const reason = this.#observeOne(keyOf(state), state, nowMs)
         if (reason !== undefined) return { kind: 'failed', unit: name, reason }
-        isComplete &&= this.#passed.has(key)
       }
+      if (states.length > 0 && states.every((state) => this.#passed.has(keyOf(state))))
+        this.#finishedUnits.add(name)
     }
-    return { kind: isComplete ? 'complete' : 'running' }
+    if (open.every(({ name }) => this.#finishedUnits.has(name))) return { kind: 'complete' }
+    if (this.#progress?.count !== this.#passed.size)
+      this.#progress = { count: this.#passed.size, atMs: nowMs }
+    return { kind: nowMs - this.#progress.atMs > this.#monitorMs + stallMs ? 'stalled' : 'running' }
   }
 
   /** Returns the reason if the container has failed. */
@@ -48,7 +58,13 @@ export class UpdateWatch {
     const { active, sub, load, health, message, final } = state
     const { restarts, readySinceMs = nowMs } = this.#seen.get(key) ?? { restarts: state.restarts }
     const cannotRun = load === 'error' || sub === 'auto-restart' || sub === 'image-pull-backoff'
-    if (cannotRun || active === 'failed' || health === 'unhealthy') return message
+    if (
+      cannotRun ||
+      state.isUpdateBlocked === true ||
+      active === 'failed' ||
+      health === 'unhealthy'
+    )
+      return message
     if (state.restarts > restarts) return 'its container has ended and was started again'
     const isUp = isReady(state, state.hash)
     const hasCompleted = active === 'inactive' && (final === true || state.containerId !== '')

@@ -88,9 +88,13 @@ export function requireMaySubmit(rights: Rights, parsed: ParsedFile, fileName: s
     throw forbiddenError({ message, hint }, { settings: [first, ...more] })
   }
   if (rights.limits === undefined) return
-  if (spec.overlay !== undefined || spec.forwardedPorts.length > 0) {
+  if (
+    spec.overlay !== undefined ||
+    spec.forwardedPorts.length > 0 ||
+    spec.orderScope === 'cluster'
+  ) {
     throw forbiddenError({
-      message: `${fileName}: OverlayNetwork= and ForwardPorts= concern all machines, but your rights are limited`,
+      message: `${fileName}: OverlayNetwork=, ForwardPorts= and OrderScope=cluster concern all machines, but your rights are limited`,
       hint: 'use a token without --units and --machines',
     })
   }

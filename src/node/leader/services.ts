@@ -4,8 +4,8 @@
  * after each change, and writes the differences. In a cluster without such units, it follows only the unit files.
  */
 import { CoalescedTask } from '../../base/coalesced-task.ts'
-import { describeError } from '../../base/errors.ts'
-import { endpointsOf } from '../../core/network/endpoints.ts'
+import { describeError, isJangadaError } from '../../base/errors.ts'
+import { endpointsOf, portOwners } from '../../core/network/endpoints.ts'
 import { assignSubnets } from '../../core/network/subnets.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord, PlacementRecord, UnitRecord } from '../../core/records/schemas.ts'
@@ -13,6 +13,7 @@ import type { EndpointRecord, PermitRecord } from '../../core/records/service-sc
 import { defaults } from '../../core/records/settings.ts'
 import {
   decidePermits,
+  Dependencies,
   type Instance,
   isReady,
   type LaunchedUnit,
@@ -33,6 +34,11 @@ const serviceOf = (unit: string): string => unit.replace(/@.*\./s, '@.')
 
 const needsOverlay = (unit: UnitRecord): boolean =>
   (unitFileOf(unit).overlay ?? unitFileOf(unit).forwardedPorts) !== undefined
+
+function claimsOf(unit: UnitRecord) {
+  const { overlay: settings, forwardedPorts = [] } = unitFileOf(unit)
+  return { unit: unit.name, service: serviceOf(unit.name), settings, forwardedPorts }
+}
 
 const isCoordinated = (unit: UnitRecord): boolean =>
   needsOverlay(unit) || unitFileOf(unit).order !== undefined
@@ -95,8 +101,11 @@ export class Services {
         return
       await this.#update(views)
     } catch (error) {
-      log.debug('cannot write the endpoints and permits', { cause: describeError(error) })
-      await sleep(clock, retryMs, signal)
+      if (signal.aborted) return
+      // An error without a code is a bug. It does not end the process, because the next leader would meet it too.
+      const level = isJangadaError(error) ? 'debug' : 'error'
+      log[level]('cannot write the endpoints and permits', { cause: describeError(error) })
+      await sleep(clock, isJangadaError(error) ? retryMs : 50 * retryMs, signal)
       this.#task.request()
     }
   }
@@ -113,7 +122,7 @@ export class Services {
     }
     const subnets = this.#decideSubnets(views)
     const endpoints = this.#decideEndpoints(views, byUnit, subnets)
-    const permits = this.#decidePermits(views, byUnit)
+    const permits = await slices.runToEnd(this.#decidePermits(views, byUnit))
     const computedMs = clock.monotonicMs() - startMs
     await this.#subnets.write([...subnets].map(([machine, subnet]) => ({ v: 1, machine, subnet })))
     await this.#endpoints.write(endpoints)
@@ -149,18 +158,25 @@ export class Services {
       ...this.#coordinated.values.map(({ name }) => name),
       ...this.#endpoints.values.map(({ unit }) => unit),
     ])
+    const owners = portOwners(
+      this.#coordinated.values.filter(({ name }) => !name.includes('@.')).map(claimsOf),
+    )
     const placed = [...names].flatMap((name) => byUnit.get(name) ?? [])
     return placed.flatMap(({ unit, machine: id }) => {
       const [record, machine] = [units.get(unit)?.value, machines.get(id)?.value]
       if (record === undefined || machine === undefined) return []
-      const { overlay: settings, forwardedPorts = [] } = unitFileOf(record)
-      const own = { unit, service: serviceOf(unit), settings, forwardedPorts }
       const place = { machine, subnet: subnets.get(id), state: states.get(id, unit)?.value }
-      return endpointsOf({ ...own, ...place }, (address) => this.#endpoints.get(address, unit))
+      return endpointsOf({ ...claimsOf(record), ...place }, owners, (address) =>
+        this.#endpoints.get(address, unit),
+      )
     })
   }
 
-  #decidePermits(views: Views, byUnit: PlacementsByUnit): readonly PermitRecord[] {
+  /** Yields after each service. */
+  *#decidePermits(
+    views: Views,
+    byUnit: PlacementsByUnit,
+  ): Generator<undefined, readonly PermitRecord[]> {
     const readySinceMs = new Map<string, number>()
     const toLaunched = (unit: UnitRecord): LaunchedUnit => ({
       name: unit.name,
@@ -174,22 +190,21 @@ export class Services {
     // dependency that the same deployment has changed.
     const launched = views.units.values.filter(({ desired }) => desired === 'launched')
     const services = Map.groupBy(launched, ({ name }) => serviceOf(name))
-    const found = new Map<string, readonly LaunchedUnit[]>()
-    const findUnits = (name: string): readonly LaunchedUnit[] => {
-      const isTemplate = name === serviceOf(name)
-      const units = services.get(serviceOf(name)) ?? []
-      if (!found.has(name))
-        found.set(name, units.filter((unit) => isTemplate || unit.name === name).map(toLaunched))
-      return found.get(name) ?? []
-    }
+    const byName = Map.groupBy(launched, ({ name }) => name)
+    const dependencies = new Dependencies((name) =>
+      (services.get(name) ?? byName.get(name) ?? []).map(toLaunched),
+    )
     const earlier = Map.groupBy(this.#permits.values, ({ unit }) => unit)
-    const permits = [...services.values()].flatMap((units) => {
+    const permits: PermitRecord[] = []
+    for (const units of services.values()) {
       const ordered = units.flatMap((unit) => {
         const { order } = unitFileOf(unit)
         return order ? { ...toLaunched(unit), ...order, permits: earlier.get(unit.name) ?? [] } : []
       })
-      return decidePermits(ordered, findUnits)
-    })
+      if (ordered.length === 0) continue
+      for (const permit of decidePermits(ordered, dependencies)) permits.push(permit)
+      yield undefined
+    }
     this.#readySinceMs = readySinceMs
     return permits
   }

@@ -1,5 +1,9 @@
 import t from 'tap'
-import { endpointsOf, type PlacedOverlayUnit } from '../../../src/core/network/endpoints.ts'
+import {
+  endpointsOf,
+  portOwners,
+  type PlacedOverlayUnit,
+} from '../../../src/core/network/endpoints.ts'
 
 const ports = [{ protocol: 'tcp', port: 80, target: 8000 }] as const
 const running = (address: string, bootId = 'boot') =>
@@ -19,11 +23,13 @@ const web: PlacedOverlayUnit = {
   state: running('10.192.6.9'),
 }
 const decide = (change: Partial<PlacedOverlayUnit>) =>
-  endpointsOf({ ...web, ...change }, () => undefined)
+  endpointsOf({ ...web, ...change }, new Map(), () => undefined)
 
-t.test('a container has no endpoint if its machine is lost or has rebooted since', async (t) => {
+t.test('a container gets no traffic if its machine is lost or has rebooted since', async (t) => {
   t.match(decide({}), [{ address: '10.192.6.9', isReady: true, ports }])
-  t.same(decide({ machine: { ...web.machine, status: 'lost' } }), [])
+  t.match(decide({ machine: { ...web.machine, status: 'lost' } }), [
+    { isLost: true, isReady: false },
+  ])
   t.same(decide({ state: running('10.192.6.9', 'earlier') }), [])
 })
 
@@ -36,7 +42,7 @@ t.test('the earlier container of an update keeps the ports of its own file', asy
   const [earlier] = decide({})
   const changed = { ...web, settings: { networks: [], ports: [{ ...ports[0], target: 9000 }] } }
   t.same(
-    endpointsOf(changed, () => earlier),
+    endpointsOf(changed, new Map(), () => earlier),
     [earlier],
   )
 })
@@ -55,3 +61,15 @@ t.test(
     ])
   },
 )
+
+t.test('a port leads to the service that the files name, whether it runs or not', async (t) => {
+  const plain = (service: string) => ({ service, settings: undefined, forwardedPorts: ports })
+  t.equal(portOwners([plain('a'), plain('a')]).get('80/tcp'), 'a')
+  t.same([...portOwners([plain('a'), plain('b'), plain('a')])], [['80/tcp', undefined]])
+  t.equal(portOwners([web, plain('a')]).get('80/tcp'), 'web@.service')
+  const owners = portOwners([web, { ...web, service: 'api@.service' }])
+  t.match(
+    endpointsOf(web, owners, () => undefined),
+    [{ contestedPorts: ['80/tcp'] }],
+  )
+})

@@ -1,5 +1,6 @@
 import t from 'tap'
-import { tablesFor, type TablesInput } from '../../../src/core/network/tables.ts'
+import { parseSubnet } from '../../../src/base/ipv4.ts'
+import { findOverlaps, tablesFor, type TablesInput } from '../../../src/core/network/tables.ts'
 import type { EndpointRecord } from '../../../src/core/records/service-schemas.ts'
 
 const own = { v: 1, machine: 'a', subnet: '10.192.0.0/22' } as const
@@ -38,10 +39,21 @@ t.test('a port never mixes two services, also while its owner is not ready', asy
   t.same(backends([endpoint('x'), endpoint('y', { service: 'api@.service', isReady: false })]), [])
 })
 
-t.test('a forwarded port yields to a service port, except on its own machine', async (t) => {
-  const forwarded = { service: 'api@.service', networks: [] }
-  t.same(backends([endpoint('x'), endpoint('y', forwarded)]), ['x'])
-  t.same(backends([endpoint('x'), endpoint('y', { ...forwarded, machine: 'a' })]), [])
+t.test(
+  'a contested port leads nowhere, and a forwarded port not back to its own machine',
+  async (t) => {
+    t.same(backends([endpoint('x', { contestedPorts: ['80/tcp'] })]), [])
+    t.same(backends([endpoint('y', { networks: [] })]), ['y'])
+    t.same(backends([endpoint('y', { networks: [], machine: 'a' })]), [])
+  },
+)
+
+t.test('a subnet that would hide a machine or another network is found', async (t) => {
+  const hiding = (route: string, address: string) =>
+    findOverlaps(input.subnets, [parseSubnet(route)!], [address]).map(({ machine }) => machine)
+  t.same(hiding('10.1.0.0/16', '192.168.0.1'), [])
+  t.same(hiding('10.1.0.0/16', '10.192.5.1'), ['b'])
+  t.same(hiding('10.0.0.0/8', '192.168.0.1'), ['a', 'b'])
 })
 
 t.test('a machine whose record has no plain IPv4 address is left out', async (t) => {

@@ -2,6 +2,7 @@ import t from 'tap'
 import type { UnitStateRecord } from '../../../src/core/records/schemas.ts'
 import {
   decidePermits,
+  Dependencies,
   type Instance,
   type OrderedUnit,
 } from '../../../src/core/rollout/permits.ts'
@@ -35,24 +36,29 @@ const unit = (name: string, more: Partial<OrderedUnit> = {}): OrderedUnit => ({
 const permit = (name: string, hash: string, machine = 'a') =>
   ({ v: 1, unit: name, machine, hash }) as const
 const waits = (service: readonly OrderedUnit[], others: readonly OrderedUnit[] = []) =>
-  decidePermits(service, () => others).map(({ wait }) => wait?.message ?? 'starts')
+  decidePermits(service, new Dependencies(() => others)).map(
+    ({ wait }) => wait?.message ?? 'starts',
+  )
 
 const app = unit('app', { startConditions: [{ unit: 'db', kind: 'healthy' }] })
 const db = (reported: UnitStateRecord) => unit('db', { instances: [on('b', { state: reported })] })
 
 t.test('a unit waits for the current file of its dependency', async (t) => {
   t.same(waits([app]), ['needs db, which is not launched'])
-  t.same(waits([app], [db(state('old', { health: 'healthy' }))]), ['waits until db is healthy'])
+  const serving = { ...app, instances: [on('a', { state: state('old') })] }
+  t.same(waits([serving], [db(state('old', { health: 'healthy' }))]), ['waits until db is healthy'])
+  t.same(
+    waits([app], [db(state('old'))]),
+    ['starts'],
+    'unless it has no container, and the earlier one runs',
+  )
   t.match(waits([app], [db(state('new'))]), [/has no health check/])
   t.same(waits([app], [db(state('new', { health: 'healthy' }))]), ['starts'])
 })
 
 t.test('a unit that moves does not wait for its dependencies again', async (t) => {
   const permits = [permit('app', 'new', 'lost')]
-  t.same(
-    decidePermits([{ ...app, instances: [], permits }], () => []),
-    permits,
-  )
+  t.same(decidePermits([{ ...app, instances: [], permits }], new Dependencies(() => [])), permits)
   t.same(waits([{ ...app, permits }]), ['starts'])
 })
 
@@ -75,6 +81,23 @@ t.test('instances take turns in the order of their numbers, each after the delay
 t.test('an unhealthy instance is updated first, and the healthy ones wait for it', async (t) => {
   const broken = old('web@2', state('old', { health: 'unhealthy' }))
   t.same(waits([old('web@1'), broken]), ['waits until web@2 is ready', 'starts'])
+})
+
+t.test(
+  'an instance without a permit takes its turn too, and a canary waits only for canaries',
+  async (t) => {
+    const returned = { ...old('web@2'), permits: [] }
+    t.same(waits([updated('web@1', 0), returned]), ['starts', 'waits until web@1 is ready'])
+    const broken = { ...old('web@2', state('old', { health: 'unhealthy' })), hash: 'old' }
+    t.same(waits([old('web@1'), broken]), ['starts', 'starts'])
+  },
+)
+
+t.test('a dependency is checked once for all instances', async (t) => {
+  let lookups = 0
+  const dependencies = new Dependencies(() => ((lookups += 1) < 0 ? [] : [db(state('new'))]))
+  decidePermits([app, { ...app, name: 'app2' }], dependencies)
+  t.equal(lookups, 1)
 })
 
 t.test('a global unit is updated one machine at a time', async (t) => {

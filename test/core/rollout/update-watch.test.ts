@@ -42,10 +42,23 @@ t.test(
       { sub: 'auto-restart' },
       { health: 'unhealthy' },
       { restarts: 1 },
+      { isUpdateBlocked: true },
     ] as const) {
       const watch = new UpdateWatch(5000)
       watch.observe([unit('a')], 0)
       t.match(watch.observe([unit('a', change)], 4000), { kind: 'failed', unit: 'a' })
     }
+  },
+)
+
+t.test(
+  'an update that cannot finish is not rolled back for a failure long afterwards',
+  async (t) => {
+    const watch = new UpdateWatch(0)
+    const unplaced = { ...unit('b'), states: [] }
+    watch.observe([unit('a'), unplaced], 0)
+    const moved = unit('a', { machine: 'other', active: 'failed' })
+    t.match(watch.observe([moved, unplaced], 1000), { kind: 'running' })
+    t.match(watch.observe([moved, unplaced], 3_600_001), { kind: 'stalled' })
   },
 )

@@ -3,11 +3,11 @@
  * until the leader has given the machine a subnet. Without contact to the cluster, the last tables and names stay.
  */
 import { CoalescedTask } from '../../../base/coalesced-task.ts'
-import { describeError } from '../../../base/errors.ts'
+import { describeError, JangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { portKey } from '../../../base/overlay.ts'
 import { NameTable } from '../../../core/network/names.ts'
-import { tablesFor } from '../../../core/network/tables.ts'
+import { findOverlaps, tablesFor } from '../../../core/network/tables.ts'
 import { endpoints, machines, overlaySubnets } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
@@ -134,17 +134,27 @@ export class MachineOverlay {
       new Set(all.flatMap(({ ports }) => ports.map(portKey))),
       isCheck,
     )
-    const own = this.#subnets.get(machineId)?.value
     const addressOf = (id: string): string | undefined =>
       id === machineId ? address() : this.#machines.get(id)?.value.address
-    const tables =
-      own &&
-      tablesFor({ own, subnets: this.#subnets.values, addressOf, endpoints: all, listeningPorts })
-    if (tables === undefined) return
-    await overlay.apply(tables)
-    await this.#serveNames(tables.own.overlayAddress)
-    this.#status = { kind: 'ready', subnet: tables.own.subnet }
-    if (isCheck) void prepareBridges()
+    const machineAddresses = [address(), ...this.#machines.values.map((each) => each.address)]
+    const overlaps = findOverlaps(
+      this.#subnets.values,
+      await overlay.otherRoutes(),
+      machineAddresses,
+    )
+    const hidden = new Set(overlaps)
+    const subnets = this.#subnets.values.filter((each) => !hidden.has(each))
+    const own = subnets.find(({ machine }) => machine === machineId)
+    const tables = own && tablesFor({ own, subnets, addressOf, endpoints: all, listeningPorts })
+    if (tables !== undefined) {
+      await overlay.apply(tables)
+      await this.#serveNames(tables.own.overlayAddress)
+      this.#status = { kind: 'ready', subnet: tables.own.subnet }
+      if (isCheck) void prepareBridges()
+    }
+    if (overlaps[0] === undefined) return
+    const message = `${overlaps[0].subnet} overlaps another network; choose other addresses with "jangada settings overlay-range=…"`
+    throw new JangadaError('JGD_CONFLICT', message)
   }
 
   /** The service ports that programs of this machine use themselves. */

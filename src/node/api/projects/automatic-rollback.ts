@@ -6,6 +6,7 @@ import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text.ts'
 import {
   machines,
+  placements,
   projectRevisions,
   projects,
   states,
@@ -15,6 +16,7 @@ import type { ProjectRecord } from '../../../core/records/project-schemas.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { textMax, type UnitStateRecord } from '../../../core/records/schemas.ts'
 import { type UpdatedUnit, UpdateWatch } from '../../../core/rollout/update-watch.ts'
+import type { Operation } from '../../../core/store/types.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
@@ -71,7 +73,7 @@ async function watchUpdate(
       const { compare, then } =
         outcome.kind === 'failed'
           ? await decideRollback(context, project, `${outcome.unit} has failed: ${outcome.reason}`)
-          : endOfWatch(project)
+          : endOfWatch(project, outcome.kind === 'stalled' ? [stalledEvent(context, project)] : [])
       await store.transact({ compare, then, otherwise: [], term })
     } catch (error) {
       log.debug('cannot check an update', {
@@ -88,9 +90,13 @@ async function readUnits(
   allStates: readonly UnitStateRecord[],
 ): Promise<readonly UpdatedUnit[]> {
   const alive: UnitStateRecord[] = []
-  for (const [machine, own] of Map.groupBy(allStates, (state) => state.machine))
-    if ((await readLocalRecord(store, machines, machine))?.value.status === 'ready')
-      alive.push(...own)
+  for (const state of allStates) {
+    // Any machine can report a state for any unit, so only the machines that run the unit count.
+    const isPlaced =
+      (await readLocalRecord(store, placements, state.machine, state.unit)) !== undefined
+    const machine = isPlaced ? await readLocalRecord(store, machines, state.machine) : undefined
+    if (machine?.value.status === 'ready') alive.push(state)
+  }
   const byUnit = Map.groupBy(alive, ({ unit }) => unit)
   const found: UpdatedUnit[] = []
   for (const name of update.units) {
@@ -100,9 +106,19 @@ async function readUnits(
   return found
 }
 
-function endOfWatch(project: Project) {
+const stalledEvent = (context: ControllerContext, { value: { name } }: Project): Operation =>
+  putEvent(context, {
+    kind: 'project.update-stalled',
+    severity: 'warning',
+    message: `the update of the project ${name} makes no progress, and is no longer rolled back automatically. Next: jangada compose -p ${name} ps`,
+  })
+
+function endOfWatch(project: Project, events: readonly Operation[] = []) {
   const { update: _update, ...record } = project.value
-  return { compare: [unchanged(project.key, project)], then: [projects.put(record, record.name)] }
+  return {
+    compare: [unchanged(project.key, project)],
+    then: [projects.put(record, record.name), ...events],
+  }
 }
 
 /** The rollback has the rights of the user who has deployed the update. Stopped services stay stopped. */
@@ -116,7 +132,7 @@ async function decideRollback(context: ControllerContext, project: Project, fail
     isMonitor: false,
   }
   const report = (severity: 'warning' | 'alarm', result: string) => {
-    const message = `revision ${from} of the project ${name} ${result}, because ${failure}`
+    const message = `revision ${from} of the project ${name} ${result}`
     return putEvent(context, { kind: 'project.rolled-back', severity, message })
   }
   try {
@@ -130,7 +146,10 @@ async function decideRollback(context: ControllerContext, project: Project, fail
       rollbackCause,
     }
     const { compare, then } = await decideDeployment({ ...context, rights }, deployment)
-    return { compare, then: [...then, report('warning', `was rolled back to revision ${to}`)] }
+    return {
+      compare,
+      then: [...then, report('warning', `was rolled back to revision ${to}, because ${failure}`)],
+    }
   } catch (error) {
     const refusals = [
       'JGD_FORBIDDEN',
@@ -140,8 +159,7 @@ async function decideRollback(context: ControllerContext, project: Project, fail
       'JGD_TOO_MANY',
     ] as const
     if (!refusals.some((code) => isJangadaError(error, code))) throw error
-    const { compare, then } = endOfWatch(project)
-    const result = `cannot be rolled back (${describeError(error)}), but should be`
-    return { compare, then: [...then, report('alarm', result)] }
+    const result = `has failed, and cannot be rolled back: ${describeError(error)}. Next: jangada compose -p ${name} rollback`
+    return endOfWatch(project, [report('alarm', result)])
   }
 }

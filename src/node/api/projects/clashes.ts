@@ -14,6 +14,8 @@ import type { StoreContext } from '../context.ts'
 interface Claims {
   /** The service ports, as `portKey` writes them. */
   readonly ports: readonly string[]
+  /** The ports that the engine publishes on all addresses of a machine. They would hide a service port there. */
+  readonly machinePorts: readonly string[]
   readonly overlayNetworks: readonly string[]
   /** The bridges that other projects may use too. */
   readonly sharedBridges: readonly string[]
@@ -25,9 +27,11 @@ function claimsOf(project: string, { name, replicas, file }: ServiceRecord): Cla
     replicas: replicas === 'global' ? replicas : 1,
   })
   const parsed = parseUnit(unit, file)
-  const { overlay, steps = [] } = parsed.ok ? parsed.spec : {}
+  const { overlay, needs, steps = [] } = parsed.ok ? parsed.spec : {}
   return {
     ports: overlay?.ports.map(portKey) ?? [],
+    machinePorts:
+      needs?.ports.flatMap(({ port, ip }) => (ip === '' || ip === '0.0.0.0' ? port : [])) ?? [],
     overlayNetworks: overlay?.networks.map((each) => each.name) ?? [],
     sharedBridges: createdNetworks({ steps }).flatMap((each) =>
       each.acceptsExisting ? each.network.Name : [],
@@ -36,7 +40,7 @@ function claimsOf(project: string, { name, replicas, file }: ServiceRecord): Cla
 }
 
 /**
- * Rejects with JGD_CONFLICT when another project has one of the service ports, or uses a shared network in the other
+ * Rejects with JGD_CONFLICT when a service port of one project is also published by another, or when another project uses a shared network in the other
  * way: as a bridge on one machine, or in the overlay.
  */
 export async function requireNoClash(
@@ -52,7 +56,8 @@ export async function requireNoClash(
     own('overlayNetworks'),
     own('sharedBridges'),
   ]
-  if (overlayNetworks.size + bridges.size === 0) return
+  const machinePorts = own('machinePorts')
+  if (overlayNetworks.size + bridges.size + machinePorts.size === 0) return
   const slices = new TimeSlices(clock)
   for (const { value: other } of await listRecords(store, projects, 'local')) {
     if (other.name === project) continue
@@ -60,11 +65,12 @@ export async function requireNoClash(
     const revision = await readLocalRecord(store, projectRevisions, other.name, number)
     for (const service of revision?.value.services ?? []) {
       const theirs = claimsOf(other.name, service)
-      const port = theirs.ports.find((each) => ports.has(each))
+      const port =
+        theirs.ports.find((each) => ports.has(each) || machinePorts.has(each)) ??
+        theirs.machinePorts.find((each) => ports.has(each))
       if (port !== undefined) {
-        const message = `the project ${other.name} already publishes ${port} on every machine`
-        const hint =
-          'choose another port, or publish it only on the machine of the container, with "mode: host"'
+        const message = `the project ${other.name} already publishes ${port}, and a port of a spread project belongs to all machines`
+        const hint = 'choose another port, or run both projects with --no-spread'
         throw new JangadaError('JGD_CONFLICT', message, { hint })
       }
       const spread = theirs.overlayNetworks.find((each) => bridges.has(each))

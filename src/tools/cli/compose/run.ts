@@ -1,5 +1,6 @@
 /** `compose run`. The container is a unit in the group of the project, but belongs to no revision. */
 import { oneOffOf } from '../../../core/compose/one-off.ts'
+import { isJangadaError } from '../../../base/errors.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import type { UnitAnswer, UnitRow } from '../../../node/api/answers.ts'
 import { defineCommand, wordsAfterDashes } from '../command.ts'
@@ -13,6 +14,9 @@ import { type PrepareOptions, prepareServices } from './prepare.ts'
 import { deploy, type ProjectArguments, withProjectOptions } from './project.ts'
 import { statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
+import { unplacedMsMax } from './wait.ts'
+
+const newline = 10
 
 export const run = defineCommand({
   command: 'run <service>',
@@ -57,7 +61,12 @@ export const run = defineCommand({
     } finally {
       // Ctrl-C ends the other requests, but must not leave the container running.
       const environment = { ...args.environment, signal: new AbortController().signal }
-      await openNode({ ...args, environment }).call('DELETE', path)
+      await openNode({ ...args, environment })
+        .call('DELETE', path)
+        .catch((error: unknown) => {
+          // The unit was refused, and that error must not be hidden.
+          if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
+        })
     }
   },
 })
@@ -86,23 +95,35 @@ async function followToEnd(
 ): Promise<number> {
   const { environment, json } = args
   const isOver = (row: UnitRow): boolean => row.active === 'failed' || hasEnded(row)
+  const startMs = environment.monotonicMs()
   let printed = ''
   const until = async (isReached: (row: UnitRow) => boolean): Promise<UnitRow> => {
     for (;;) {
       const [row] = (await node.get<UnitAnswer>(path)).states
       if (row !== undefined && isReached(row)) return row
-      const status = row === undefined || row.message === '' ? printed : statusText(row)
+      const isUnplaced =
+        (row?.machine ?? null) === null && environment.monotonicMs() - startMs > unplacedMsMax
+      const news = row === undefined || row.message === '' ? printed : statusText(row)
+      const status = isUnplaced
+        ? `waiting for a machine; next: jangada why ${decodeURIComponent(path.replace(/.*\//, ''))}`
+        : news
       if (status !== printed && !json) environment.stderr(`${status}\n`)
       printed = status
       await environment.sleep(pollMs)
     }
   }
   const { containerId } = await until((row) => row.active === 'active' || isOver(row))
+  let lineCount = 0
   if (containerId !== undefined) {
     for await (const chunk of await node.stream(`${path}/logs?tail=${linesMax}&follow=1`)) {
+      lineCount += chunk.filter((byte) => byte === newline).length
       await (json ? environment.stderrBytes(chunk) : environment.stdoutBytes(chunk))
     }
   }
+  if (lineCount >= linesMax)
+    environment.stderr(
+      `warning: the first lines of the output may be missing. For more than ${linesMax} lines, use "compose exec"\n`,
+    )
   const { active, message } = await until(isOver)
   const code = /^exit code (\d+)/.exec(message)?.[1]
   const exitCode = active === 'failed' ? Number(code ?? 1) : 0

@@ -16,7 +16,7 @@ import { containerName, printContainers, statusText } from './ps.ts'
 /** A container that has restarted this often during the wait is not going to stay up. */
 const restartsMax = 8
 /** The leader places a unit within milliseconds, if a machine may run it. */
-const unplacedMsMax = 2000
+export const unplacedMsMax = 2000
 /** A container that exits immediately is reported as running for a moment. */
 const steadyMs = 1000
 /** The leader needs a fraction of this to end the watch of an update, or to roll it back. */
