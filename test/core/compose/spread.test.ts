@@ -47,7 +47,9 @@ t.test(
   f: {image: a, volumes: ["./conf:/c:ro"]}
 volumes: {one: , two: }`
     const setup = { spread: true, files: { conf: 'x' } }
-    const groups = ['a', 'b', 'c', 'd', 'e', 'f'].map((name) => compose(file, setup).service(name).group)
+    const groups = ['a', 'b', 'c', 'd', 'e', 'f'].map(
+      (name) => compose(file, setup).service(name).group,
+    )
     t.same(groups, ['shop-a', 'shop-a', 'shop-a', 'shop-d', 'shop-d', undefined])
     t.equal(compose(file, { ...setup, services: ['b'] }).service('b').group, 'shop-a')
   },
