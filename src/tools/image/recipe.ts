@@ -16,6 +16,8 @@ export const rootPackages = [
   'iproute2',
   'iptables',
   'nftables',
+  // `wg` configures the encryption of the overlay network.
+  'wireguard-tools',
   'ca-certificates',
   'kmod',
   'docker.io',
