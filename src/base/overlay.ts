@@ -7,12 +7,16 @@
 export const nameServerPort = 7383
 /** The UDP port of VXLAN. It is not the standard port 4789, which Swarm, flannel or Calico may use on the same machine. */
 export const vxlanPort = 7384
+/** The UDP port of WireGuard, which carries the VXLAN packets between machines that both have it. */
+export const wireguardPort = 7385
 /** The ports of Jangada itself, which no service can publish. */
 export const isNodePort = (port: number): boolean => port >= 7380 && port <= 7389
 
 /** The names of the VXLAN device and of the bridges of the overlay begin with this. */
 export const overlayLinkPrefix = 'jgd-o'
 export const vxlanDevice = `${overlayLinkPrefix}verlay`
+/** The name does not begin with `overlayLinkPrefix`, because the device carries no packets of containers directly. */
+export const wireguardDevice = 'jgd-wireguard'
 /** An Ethernet payload of 1500 bytes, less the headers of VXLAN (50) and WireGuard (60). */
 export const overlayMtu = 1390
 
@@ -54,6 +58,23 @@ export interface OverlayMachine {
   readonly address: string
 }
 
+/** Why a machine cannot encrypt. Records contain these words. */
+export const plainReasons = ['no-kernel-support', 'no-wg-program', 'setup-failed'] as const
+export type PlainReason = (typeof plainReasons)[number]
+
+/** 32 bytes in base64. The last character has two unused bits, which must be zero, so each key has only one text. */
+export const publicKeyPattern = '^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$'
+
+export type Transport =
+  | { readonly kind: 'wireguard'; readonly publicKey: string }
+  | { readonly kind: 'plain' }
+  /** It is not known yet whether the peer can encrypt. No packet passes, so that none is sent in clear by mistake. */
+  | { readonly kind: 'blocked' }
+
+export interface OverlayPeer extends OverlayMachine {
+  readonly transport: Transport
+}
+
 export interface PortRoute extends Omit<ServicePort, 'target'> {
   /** New connections are shared among them. At least one. */
   readonly backends: readonly { readonly address: string; readonly port: number }[]
@@ -62,6 +83,8 @@ export interface PortRoute extends Omit<ServicePort, 'target'> {
 /** Everything that the kernel of one machine has to know. Equal tables have equal JSON. */
 export interface OverlayTables {
   readonly own: OverlayMachine
-  readonly peers: readonly OverlayMachine[]
+  /** The key of this machine's WireGuard device. Without one, the transport to all peers is `plain`. */
+  readonly publicKey: string | undefined
+  readonly peers: readonly OverlayPeer[]
   readonly ports: readonly PortRoute[]
 }

@@ -1,5 +1,5 @@
 /**
- * Implements `ports/OverlayDevice` with iproute2 and nftables. The VXLAN device learns nothing by itself: each peer has
+ * Implements `ports/OverlayDevice` with iproute2, nftables and `wg`. The VXLAN device learns nothing by itself: each peer has
  * a route, a neighbour entry and a forwarding entry, as in flannel.
  */
 import { writeFile } from 'node:fs/promises'
@@ -10,12 +10,22 @@ import {
   type OverlayTables,
   vxlanDevice,
   vxlanPort,
+  wireguardDevice,
 } from '../base/overlay.ts'
 import type { OverlayDevice } from '../ports/overlay.ts'
 import { runCommand } from './commands.ts'
 import { readTextIfExists } from './file-tree.ts'
 import { serveNames } from './name-server.ts'
-import { macOf, markOf, nftScript, nftTable, routesTo, rulePriority } from './overlay-rules.ts'
+import {
+  forwardingTo,
+  macOf,
+  markOf,
+  nftScript,
+  nftTable,
+  routesTo,
+  rulePriority,
+} from './overlay-rules.ts'
+import { connectWireguardPeers, isWireguardIntact, setUpWireguard } from './overlay-wireguard.ts'
 
 const timeoutMs = 30_000
 const settingsDirectory = '/proc/sys/net/ipv4/conf'
@@ -35,32 +45,41 @@ const succeeds = (command: Promise<unknown>): Promise<boolean> =>
 
 export class KernelOverlay implements OverlayDevice {
   readonly serveNames = serveNames
+  readonly setUpEncryption = setUpWireguard
   /** The script and the machines that the kernel has, as text. Undefined when that is not known. */
   #applied: { readonly script: string; readonly machines: string } | undefined
-  #peerCount = 0
+  /** The tables of the last `apply` that has succeeded. */
+  #tables: OverlayTables | undefined
 
   async apply(tables: OverlayTables): Promise<void> {
-    const { own, peers } = tables
-    const wanted = { script: nftScript(tables), machines: JSON.stringify([own, peers]) }
+    const { own, publicKey, peers } = tables
+    const wanted = { script: nftScript(tables), machines: JSON.stringify([own, publicKey, peers]) }
     const applied = this.#applied
     this.#applied = undefined
     // The rules come first, because they guard the device.
     if (applied?.script !== wanted.script) await run('nft', '-f -', wanted.script)
     if (applied?.machines !== wanted.machines) {
       await setUpDevice(own)
-      await connectPeers(own, peers)
+      await connectPeers(tables)
+      if (publicKey !== undefined) {
+        await loosenPathFilter(wireguardDevice)
+        await connectWireguardPeers(tables)
+      }
     }
     this.#applied = wanted
-    this.#peerCount = peers.length
+    this.#tables = tables
   }
 
   async isIntact(): Promise<boolean> {
+    const tables = this.#tables
+    if (tables === undefined) return true
     // systemd-networkd removes the routes and rules of other programs when it restarts.
     const counts = await Promise.all([listRoutes(), listRules()]).catch(() => undefined)
     const isIntact =
-      counts?.[0].length === this.#peerCount &&
-      counts[1].marks.length === this.#peerCount &&
-      (await succeeds(run('nft', `list chain ${nftTable} guard`)))
+      counts?.[0].length === tables.peers.length &&
+      counts[1].marks.length === tables.peers.length &&
+      (await succeeds(run('nft', `list chain ${nftTable} guard`))) &&
+      (await isWireguardIntact(tables))
     if (!isIntact) this.#applied = undefined
     return isIntact
   }
@@ -98,10 +117,17 @@ async function setUpDevice(own: OverlayMachine): Promise<void> {
   ])
   // A client of this machine connects from 127.0.0.1.
   await setInterfaceOption(vxlanDevice, 'route_localnet', '1')
-  // Packets of outside clients arrive on this device, although the route to the clients is elsewhere. A strict filter
-  // would drop them. The kernel uses the higher of two values, and 2 is the loose filter.
+  await loosenPathFilter(vxlanDevice)
+}
+
+/**
+ * Packets arrive on both devices although the route to their sender is elsewhere: those of outside clients on the VXLAN
+ * device, and all on the WireGuard device. A strict filter would drop them. The kernel uses the higher of two values,
+ * and 2 is the loose filter.
+ */
+async function loosenPathFilter(device: string): Promise<void> {
   const isFiltered = (await readTextIfExists(`${settingsDirectory}/all/rp_filter`))?.trim() !== '0'
-  await setInterfaceOption(vxlanDevice, 'rp_filter', isFiltered ? '2' : '0')
+  await setInterfaceOption(device, 'rp_filter', isFiltered ? '2' : '0')
 }
 
 /** The subnets to which the device has routes. */
@@ -118,7 +144,7 @@ async function listRules(): Promise<{ marks: readonly number[]; priorities: Read
   }
 }
 
-async function connectPeers(own: OverlayMachine, peers: readonly OverlayMachine[]): Promise<void> {
+async function connectPeers({ own, peers }: OverlayTables): Promise<void> {
   const [routes, { marks, priorities }] = await Promise.all([listRoutes(), listRules()])
   const [wantedSubnets, wantedMarks] = [
     new Set(peers.map(({ subnet }) => subnet)),
@@ -126,9 +152,7 @@ async function connectPeers(own: OverlayMachine, peers: readonly OverlayMachine[
   ]
   const staleMarks = marks.filter((mark) => !wantedMarks.has(mark))
   const [before, after] = [rulePriority - 1, rulePriority + 1]
-  const forward = (peer: OverlayMachine): string =>
-    `fdb replace ${macOf(peer)} dev ${vxlanDevice} dst ${peer.address} self permanent`
-  await batch('bridge', peers.map(forward))
+  await batch('bridge', peers.map(forwardingTo))
   await batch('ip', [
     ...routes
       .filter((each) => !wantedSubnets.has(each))

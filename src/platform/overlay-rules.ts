@@ -1,13 +1,16 @@
-/** Writes the tables of the overlay as input for `nft` and `ip`. */
+/** Writes the tables of the overlay as input for `nft`, `ip`, `bridge` and `wg`. */
 import { parseIpv4 } from '../base/ipv4.ts'
 import {
   nameServerPort,
   overlayLinkPrefix,
   type OverlayMachine,
+  type OverlayPeer,
   type OverlayTables,
   type PortRoute,
   vxlanDevice,
   vxlanPort,
+  wireguardDevice,
+  wireguardPort,
 } from '../base/overlay.ts'
 
 export const nftTable = 'ip jangada'
@@ -26,11 +29,13 @@ export const markOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'
 
 const anyLink = `"${overlayLinkPrefix}*"`
 const vxlan = `"${vxlanDevice}"`
+const wireguard = `"${wireguardDevice}"`
 
 /** The script replaces the whole table in one transaction. Established connections continue. */
 export function nftScript(tables: OverlayTables): string {
   const { own, peers, ports } = tables
   const machines = [own, ...peers]
+  const plainPeers = peers.filter(({ transport }) => transport.kind === 'plain')
   const portMap = (name: string, routes: readonly PortRoute[]): string =>
     declare(
       `map ${name}`,
@@ -42,7 +47,8 @@ export function nftScript(tables: OverlayTables): string {
     `table ${nftTable}`,
     `delete table ${nftTable}`,
     `table ${nftTable} {`,
-    declare('set machines', 'type ipv4_addr', [...new Set(machines.map(({ address }) => address))]),
+    declare('set machines', 'type ipv4_addr', addressesOf(machines)),
+    declare('set plain-peers', 'type ipv4_addr', addressesOf(plainPeers)),
     declare(
       'set subnets',
       'type ipv4_addr; flags interval',
@@ -77,6 +83,10 @@ export function nftScript(tables: OverlayTables): string {
 const declare = (name: string, type: string, elements: readonly string[]): string =>
   `${name} { ${type}; ${elements.length === 0 ? '' : `elements = { ${elements.join(', ')} }; `}}`
 
+const addressesOf = (machines: readonly OverlayMachine[]): readonly string[] => [
+  ...new Set(machines.map(({ address }) => address)),
+]
+
 const chainOf = ({ protocol, port }: PortRoute): string => `${protocol}-${port}`
 
 function portChain(route: PortRoute): string {
@@ -86,22 +96,31 @@ function portChain(route: PortRoute): string {
   return `chain ${chainOf(route)} { meta l4proto ${protocol} dnat ip addr . port to ${choice}; }`
 }
 
-/** Only containers of the overlay reach other containers directly, and only machines of the cluster send VXLAN packets. */
-const guardChains = ({ subnet, address }: OverlayMachine): string => `
+/**
+ * Only containers of the overlay reach other containers directly, and only machines of the cluster send VXLAN packets.
+ * A peer that has a tunnel to this machine must use it.
+ */
+const guardChains = ({ subnet, address, overlayAddress }: OverlayMachine): string => `
 chain guard { type filter hook prerouting priority raw;
+  iifname ${wireguard} ip daddr ${overlayAddress} udp dport ${vxlanPort} accept
+  iifname ${wireguard} drop
   iifname ${anyLink} ip daddr 127.0.0.0/8 drop comment "route_localnet would let these in"
   iifname ${anyLink} ip saddr 127.0.0.0/8 drop
   iifname ${anyLink} iifname != ${vxlan} ip saddr != ${subnet} drop
   iifname != ${anyLink} iifname != "lo" ip daddr @subnets drop
 }
 chain guard-input { type filter hook input priority filter;
-  udp dport ${vxlanPort} ip saddr != @machines drop
+  iifname ${wireguard} accept
+  udp dport ${vxlanPort} ip saddr != @plain-peers drop
   udp dport ${vxlanPort} ip daddr != ${address} drop
   udp dport ${vxlanPort} fib saddr . iif oif missing drop
   udp dport ${nameServerPort} iifname ${vxlan} drop
 }
 chain guard-forward { type filter hook forward priority filter;
   udp dport ${vxlanPort} ip daddr @machines drop comment "a container leaves with the address of its machine"
+}
+chain guard-output { type filter hook postrouting priority filter;
+  oifname != ${anyLink} oifname != { "lo", ${wireguard} } ip daddr @subnets drop comment "a route is missing"
 }`
 
 /**
@@ -121,6 +140,7 @@ chain ports-from-machine { type nat hook output priority -90;
   ip daddr 127.0.0.1 meta l4proto . th dport vmap @loopback-ports
 }
 chain source-addresses { type nat hook postrouting priority srcnat;
+  oifname ${wireguard} accept
   oifname != ${anyLink} ip saddr ${subnet} masquerade
   oifname != ${anyLink} accept
   ct status dnat ip saddr { ${subnet}, 127.0.0.0/8 } masquerade comment "the reply would bypass this machine"
@@ -153,5 +173,31 @@ export const routesTo = (peer: OverlayMachine, own: OverlayMachine): readonly st
     `neighbour replace ${peer.overlayAddress} lladdr ${macOf(peer)} dev ${vxlanDevice} nud permanent`,
     `route replace ${peer.subnet} ${via} src ${own.overlayAddress}`,
     `route replace default ${via} table ${markOf(peer)}`,
+  ]
+}
+
+/** The line for `bridge -batch` that sends the VXLAN packets for a peer. WireGuard drops those for a blocked peer. */
+export function forwardingTo(peer: OverlayPeer): string {
+  const target =
+    peer.transport.kind === 'plain' ? peer.address : `${peer.overlayAddress} via ${wireguardDevice}`
+  return `fdb replace ${macOf(peer)} dev ${vxlanDevice} dst ${target} self permanent`
+}
+
+/** The arguments for `wg set`, for a device that has the peers with the keys `present`. */
+export function wireguardChanges(
+  peers: readonly OverlayPeer[],
+  present: readonly string[],
+): readonly string[] {
+  const wanted = new Map(
+    peers.flatMap((peer) =>
+      peer.transport.kind === 'wireguard' ? [[peer.transport.publicKey, peer] as const] : [],
+    ),
+  )
+  return [
+    ...present.filter((key) => !wanted.has(key)).map((key) => `peer ${key} remove`),
+    ...[...wanted].map(
+      ([key, { address, overlayAddress }]) =>
+        `peer ${key} endpoint ${address}:${wireguardPort} allowed-ips ${overlayAddress}/32`,
+    ),
   ]
 }

@@ -1,7 +1,17 @@
 /** The parts of the kernel's network configuration that belong to the overlay, and the socket of its name server. */
-import type { OverlayTables } from '../base/overlay.ts'
+import type { OverlayTables, PlainReason } from '../base/overlay.ts'
+
+export type EncryptionSetup =
+  | { readonly publicKey: string }
+  /** `cause` is the text of the error, for the log. */
+  | { readonly reason: PlainReason; readonly cause: string }
 
 export interface OverlayDevice {
+  /**
+   * Creates the WireGuard device with a new private key, unless it exists. Only the kernel has that key, so it lasts
+   * until the machine restarts. Never rejects.
+   */
+  setUpEncryption(): Promise<EncryptionSetup>
   /**
    * Makes the devices, routes and firewall rules match `tables`. The rules change in one step. Everything stays in
    * place when the process ends. The caller waits for one call before it makes the next. Rejects with

@@ -44,6 +44,10 @@ volumes: {data: }`,
     const output = await shop.run('jangada compose up')
     t.match(output, /db-1: running \(healthy\)[^]*app-1: running/)
     t.match(output, /db-1 +n1 +\*:8070->9000\/tcp[^]*every machine/)
+    // The result depends on this computer's kernel. `npm run test:long -- wireguard` tests the tunnel.
+    const [, overlay = ''] = /^overlay +(.*)$/m.exec(await jangada('status')) ?? []
+    t.match(overlay, /^(encrypted by WireGuard|not encrypted to and from n1, n2, n3 \()/)
+    t.equal(/^warning: .* not encrypted/m.test(output), overlay.startsWith('not'))
     t.match(
       await shop.run('jangada compose logs migrate'),
       /\| x/,

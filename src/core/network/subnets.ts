@@ -4,7 +4,7 @@
  *
  * | addresses of a subnet | use |
  * |---|---|
- * | 0 | the machine itself: its VXLAN device and its name server |
+ * | 0 | the machine itself: its VXLAN and WireGuard devices, and its name server |
  * | 4 to 511 | private bridges of four addresses, each for one container |
  * | 512 to 1023 | the shared bridge |
  *

@@ -7,10 +7,13 @@ import {
   type PortRoute,
 } from '../../base/overlay.ts'
 import type { EndpointRecord, OverlaySubnetRecord } from '../records/service-schemas.ts'
+import { transportTo } from './encryption.ts'
 import { overlayAddressOf } from './subnets.ts'
 
 export interface TablesInput {
   readonly own: OverlaySubnetRecord
+  /** The key of this machine's WireGuard device, whether the leader has accepted it yet or not. */
+  readonly publicKey: string | undefined
   readonly subnets: readonly OverlaySubnetRecord[]
   /** The address of a machine in its own network; undefined for an unknown machine. */
   readonly addressOf: (machine: string) => string | undefined
@@ -27,12 +30,16 @@ export function tablesFor(input: TablesInput): OverlayTables | undefined {
     if (!/^[\d.]+$/.test(address) || parseIpv4(address) === undefined) return undefined
     return { subnet, overlayAddress: overlayAddressOf(subnet), address }
   }
+  const { publicKey } = input
   const own = toMachine(input.own)
   const peers = input.subnets
     .filter(({ machine }) => machine !== input.own.machine)
-    .flatMap((each) => toMachine(each) ?? [])
+    .flatMap((each) => {
+      const peer = toMachine(each)
+      return peer ? { ...peer, transport: transportTo(each.encryption, publicKey) } : []
+    })
     .toSorted(byText(({ subnet }) => subnet))
-  return own && { own, peers, ports: portRoutes(input) }
+  return own && { own, publicKey, peers, ports: portRoutes(input) }
 }
 
 const byText =

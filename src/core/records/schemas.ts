@@ -6,7 +6,7 @@ import { macPattern } from '../../base/ids.ts'
 import { previousCasMax } from '../../base/previous-cas.ts'
 import { cutText } from '../../base/text.ts'
 import { count, digest, hexId, text, timeMs, version } from './fields.ts'
-import { containerAddressesSchema } from './service-schemas.ts'
+import { containerAddressesSchema, encryptionSchema } from './service-schemas.ts'
 
 export { textMax } from './fields.ts'
 
@@ -179,6 +179,8 @@ export const machineSchema = Type.Object({
   /** The highest feature level that the machine's binary knows. Absent: the first level. */
   featureLevel: Type.Optional(count),
   liveRestore: Type.Boolean(),
+  /** Absent until the machine has joined the overlay. Other machines use the copy in its subnet's record. */
+  encryption: Type.Optional(encryptionSchema),
 })
 export type MachineRecord = Type.Static<typeof machineSchema>
 

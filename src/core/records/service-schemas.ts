@@ -1,5 +1,6 @@
 /** The records with which the leader coordinates units on different machines: their addresses, and their order. */
 import * as Type from 'typebox'
+import { publicKeyPattern } from '../../base/overlay.ts'
 import { hexId, text, version } from './fields.ts'
 
 const ipv4Address = Type.String({ pattern: '^(?:\\d{1,3}\\.){3}\\d{1,3}$' })
@@ -12,12 +13,22 @@ export const containerAddressesSchema = Type.Array(
   { maxItems: containerAddressesMax },
 )
 
+/** The public WireGuard key of a machine, or why it has none. The key becomes part of a command on other machines. */
+export const encryptionSchema = Type.Object({
+  publicKey: Type.Optional(Type.String({ pattern: publicKeyPattern })),
+  /** A `PlainReason`, only without a key. A later release may add reasons. */
+  reason: Type.Optional(Type.String({ pattern: '^[a-z-]{1,32}$' })),
+})
+export type EncryptionRecord = Type.Static<typeof encryptionSchema>
+
 /** `/jangada/overlay-subnets/MACHINE`: the addresses that the machine may give to its containers. */
 export const overlaySubnetSchema = Type.Object({
   v: version,
   machine: hexId,
   /** For example `10.192.4.0/22`. */
   subnet: text,
+  /** The machine's report, once the leader has accepted it. No two of these records have the same key. */
+  encryption: Type.Optional(encryptionSchema),
 })
 export type OverlaySubnetRecord = Type.Static<typeof overlaySubnetSchema>
 

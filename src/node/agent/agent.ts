@@ -297,6 +297,7 @@ export class Agent {
       networks,
       addresses: new UnitAddresses({
         ...options,
+        onEncryptionChange: () => this.#registerTask.request(),
         onEvent: (event) => void this.#writeEvent(event),
       }),
       permits: new Permits({ ...options, onChange: () => this.#reconcile('placements') }),
@@ -722,6 +723,7 @@ export class Agent {
     const bootAddresses = this.#options.bootAddresses?.() ?? []
     const dhcpSubnets = this.#options.dhcpSubnets?.() ?? []
     const caKeyHash = this.#options.caKeyHash?.()
+    const { encryption } = this.#resources.addresses
     return {
       ...this.#options.facts,
       ...(caKeyHash !== undefined && { caKeyHash }),
@@ -735,6 +737,7 @@ export class Agent {
       cpus: Math.min(cpus, engine?.cpus ?? cpus),
       memoryBytes: Math.min(memoryBytes, engine?.memoryBytes ?? memoryBytes),
       liveRestore: engine?.liveRestore ?? false,
+      ...(encryption && { encryption }),
     }
   }
 

@@ -61,8 +61,7 @@ export async function register(
       ? labelsBeforeRegistration?.value.overrides
       : previousRecord.overrides
   const record: MachineRecord = {
-    ...facts,
-    ...(keepsBootSlot(previousRecord, facts) && { hasBootSlot: true }),
+    ...withEarlierFacts(facts, previousRecord),
     ...(overrides === undefined
       ? {}
       : { overrides, metadata: withOverrides(facts.metadata, overrides) }),
@@ -96,6 +95,14 @@ export async function register(
   return result.succeeded ? 'written' : 'conflict'
 }
 
-/** The key is on the same disk as the boot slots, so a machine with the same key still has them. */
-const keepsBootSlot = (previous: MachineRecord | undefined, { keyHash }: MachineFacts): boolean =>
-  previous?.hasBootSlot === true && previous.keyHash === keyHash
+function withEarlierFacts(facts: MachineFacts, previous: MachineRecord | undefined): MachineFacts {
+  // The key is on the same disk as the boot slots, so a machine with the same key still has them.
+  const keepsBootSlot = previous?.hasBootSlot === true && previous.keyHash === facts.keyHash
+  // A new agent registers before it has read the key of its WireGuard device.
+  const encryption = facts.encryption ?? previous?.encryption
+  return {
+    ...facts,
+    ...(keepsBootSlot && { hasBootSlot: true }),
+    ...(encryption && { encryption }),
+  }
+}

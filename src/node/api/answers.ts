@@ -1,4 +1,5 @@
 /** The types of the API's answers, for the handlers that build them and the clients that read them. */
+import type { PlainReason } from '../../base/overlay.ts'
 import type {
   ClusterSettingsRecord,
   DiskRecord,
@@ -51,7 +52,12 @@ export interface MachineRow {
   readonly units: number
   /** Empty when nothing is wrong. */
   readonly conditions: readonly MachineConditionRow[]
+  /** Absent while the machine is not in the overlay. The traffic of two machines is encrypted if both have WireGuard. */
+  readonly overlay?: OverlayRow
 }
+
+export type OverlayRow =
+  { readonly isEncrypted: true } | { readonly isEncrypted: false; readonly reason: PlainReason }
 
 /**
  * One unit on one machine. A unit without a machine has one row with `machine: null`. The state that a

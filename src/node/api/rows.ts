@@ -1,4 +1,5 @@
 /** Turns records into the rows of answers. An answer holds only the fields that are named here. */
+import { plainReasons } from '../../base/overlay.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
 import { type Capacity, noNeeds } from '../../base/resources.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
@@ -17,6 +18,7 @@ import type {
   UnitStateRecord,
   VolumeRecord,
 } from '../../core/records/schemas.ts'
+import type { EncryptionRecord } from '../../core/records/service-schemas.ts'
 import { capacityOf } from '../../core/units/capacity.ts'
 import { parseUnitName } from '../../core/units/names.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
@@ -27,6 +29,7 @@ import type {
   MachineDetails,
   MachineRow,
   MemberRow,
+  OverlayRow,
   PublicEvent,
   PublicUnitRow,
   Staleness,
@@ -62,7 +65,7 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
     counts.set(value.machine, (counts.get(value.machine) ?? 0) + 1)
   }
   return sortedMachines(records).map(
-    ({ id, name, address, status, metadata, conditions = [] }) => ({
+    ({ id, name, address, status, metadata, conditions = [], encryption }) => ({
       id,
       name,
       address,
@@ -70,9 +73,16 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
       metadata,
       units: counts.get(id) ?? 0,
       conditions: conditions.map(conditionRow),
+      ...(encryption && { overlay: overlayRow(encryption) }),
     }),
   )
 }
+
+/** The row is public, so it has only the reasons that this release knows. */
+const overlayRow = ({ publicKey, reason }: EncryptionRecord): OverlayRow =>
+  publicKey === undefined
+    ? { isEncrypted: false, reason: plainReasons.find((each) => each === reason) ?? 'setup-failed' }
+    : { isEncrypted: true }
 
 const conditionRow = ({ type, status, reason, sinceMs }: ConditionRecord): MachineConditionRow => ({
   type,

@@ -5,11 +5,16 @@
  */
 import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
+import { acceptEncryption } from '../../core/network/encryption.ts'
 import { endpointsOf } from '../../core/network/endpoints.ts'
 import { assignSubnets } from '../../core/network/subnets.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord, PlacementRecord, UnitRecord } from '../../core/records/schemas.ts'
-import type { EndpointRecord, PermitRecord } from '../../core/records/service-schemas.ts'
+import type {
+  EndpointRecord,
+  OverlaySubnetRecord,
+  PermitRecord,
+} from '../../core/records/service-schemas.ts'
 import { defaults } from '../../core/records/settings.ts'
 import {
   decidePermits,
@@ -115,7 +120,7 @@ export class Services {
     const endpoints = this.#decideEndpoints(views, byUnit, subnets)
     const permits = this.#decidePermits(views, byUnit)
     const computedMs = clock.monotonicMs() - startMs
-    await this.#subnets.write([...subnets].map(([machine, subnet]) => ({ v: 1, machine, subnet })))
+    await this.#subnets.write(this.#subnetRecords(views, subnets))
     await this.#endpoints.write(endpoints)
     await this.#permits.write(permits)
     this.#timer?.cancel()
@@ -137,6 +142,20 @@ export class Services {
           networks.length > 0 ? machine : [],
         ),
       ),
+    })
+  }
+
+  #subnetRecords(
+    { machines }: Views,
+    subnets: ReadonlyMap<string, string>,
+  ): readonly OverlaySubnetRecord[] {
+    const accepted = acceptEncryption(
+      [...machines.items.values()],
+      new Map(this.#subnets.values.map(({ machine, encryption }) => [machine, encryption])),
+    )
+    return [...subnets].map(([machine, subnet]) => {
+      const encryption = accepted.get(machine)
+      return { v: 1, machine, subnet, ...(encryption && { encryption }) }
     })
   }
 

@@ -8,6 +8,7 @@ const input: TablesInput = {
   subnets: [own, { v: 1, machine: 'b', subnet: '10.192.4.0/22' }],
   addressOf: (machine) => (machine === 'a' ? '192.168.0.1' : '192.168.0.2'),
   endpoints: [],
+  publicKey: undefined,
   listeningPorts: new Set(),
 }
 const endpoint = (address: string, more: Partial<EndpointRecord> = {}): EndpointRecord => ({

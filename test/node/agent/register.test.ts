@@ -54,3 +54,10 @@ t.test(
     t.same(await metadata(), { zone: 'own', rack: '8', owner: 'ada' })
   },
 )
+
+t.test('a new agent keeps the reported WireGuard key until it has read the device', async (t) => {
+  const context = { machineId: id, store: new LocalStore(), clock, entropy }
+  const encryption = { publicKey: `${'A'.repeat(43)}=` }
+  t.equal(await register(context, () => ({ ...facts, encryption })), 'written')
+  t.equal(await register(context, () => facts), 'unchanged')
+})

@@ -6,10 +6,12 @@ import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import { describeError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { portKey } from '../../../base/overlay.ts'
+import { sameJson } from '../../../base/same-json.ts'
 import { NameTable } from '../../../core/network/names.ts'
 import { tablesFor } from '../../../core/network/tables.ts'
 import { endpoints, machines, overlaySubnets } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas.ts'
+import type { EncryptionRecord } from '../../../core/records/service-schemas.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
 import type { Log } from '../../../ports/log.ts'
@@ -22,6 +24,8 @@ import type { StoreAccess } from '../../replica/store-access.ts'
 const checkEveryMs = 5000
 /** The shortest time between two changes of the tables. A deployment changes many endpoints within a second. */
 const applyEveryMs = 50
+/** A machine without WireGuard tries again after this time, because an operator may have installed it. */
+const encryptionRetryMs = 30_000
 
 export interface MachineOverlayOptions {
   readonly machineId: MachineId
@@ -37,6 +41,7 @@ export interface MachineOverlayOptions {
   readonly networksOf: (address: string) => readonly string[]
   /** Configures the bridges that the engine has for the overlay. */
   readonly prepareBridges: () => Promise<void>
+  readonly onEncryptionChange: () => void
   readonly onEvent: (event: Pick<EventRecord, 'kind' | 'severity' | 'message'>) => void
 }
 
@@ -63,6 +68,9 @@ export class MachineOverlay {
   /** The service ports for which the machine's listeners were last read, with the result. */
   #ports: { readonly wanted: ReadonlySet<string>; readonly taken: ReadonlySet<string> } | undefined
   #isCheckDue = false
+  #encryption: EncryptionRecord | undefined
+  /** When the WireGuard device must be set up again, on the monotonic clock. */
+  #encryptionDueMs = -Infinity
   /** The last failure that an event has reported. */
   #failure: string | undefined
   #status: OverlayStatus = {
@@ -83,6 +91,10 @@ export class MachineOverlay {
     return this.#status
   }
 
+  get encryption(): EncryptionRecord | undefined {
+    return this.#encryption
+  }
+
   /** Whether the cluster lists a container at this address. */
   isListed(address: string): boolean {
     this.#addresses ??= new Set(this.#endpoints.values.map((each) => each.address))
@@ -100,6 +112,7 @@ export class MachineOverlay {
     } catch (error) {
       const reason = describeError(error)
       this.#status = { kind: 'waiting', reason }
+      this.#encryptionDueMs = -Infinity
       if (reason !== this.#failure && !signal.aborted) {
         const message = `cannot configure the overlay network of ${facts.name}: ${reason}. Next: see "jangada docs networks"`
         log.warn(message)
@@ -127,8 +140,11 @@ export class MachineOverlay {
     const { machineId, overlay, address, log, prepareBridges } = this.#options
     const isCheck = this.#isCheckDue
     this.#isCheckDue = false
-    if (isCheck && this.#status.kind === 'ready' && !(await overlay.isIntact()))
+    if (isCheck && this.#status.kind === 'ready' && !(await overlay.isIntact())) {
       log.warn('another program has changed the routes or rules of the overlay; restoring them')
+      this.#encryptionDueMs = -Infinity
+    }
+    await this.#setUpEncryption()
     const all = this.#endpoints.values
     const listeningPorts = await this.#takenPorts(
       new Set(all.flatMap(({ ports }) => ports.map(portKey))),
@@ -137,14 +153,32 @@ export class MachineOverlay {
     const own = this.#subnets.get(machineId)?.value
     const addressOf = (id: string): string | undefined =>
       id === machineId ? address() : this.#machines.get(id)?.value.address
+    const [subnets, publicKey] = [this.#subnets.values, this.#encryption?.publicKey]
     const tables =
-      own &&
-      tablesFor({ own, subnets: this.#subnets.values, addressOf, endpoints: all, listeningPorts })
+      own && tablesFor({ own, publicKey, subnets, addressOf, endpoints: all, listeningPorts })
     if (tables === undefined) return
     await overlay.apply(tables)
     await this.#serveNames(tables.own.overlayAddress)
     this.#status = { kind: 'ready', subnet: tables.own.subnet }
     if (isCheck) void prepareBridges()
+  }
+
+  async #setUpEncryption(): Promise<void> {
+    const { overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
+    if (clock.monotonicMs() < this.#encryptionDueMs) return
+    const setup = await overlay.setUpEncryption()
+    const hasKey = 'publicKey' in setup
+    this.#encryptionDueMs = hasKey ? Infinity : clock.monotonicMs() + encryptionRetryMs
+    const encryption = hasKey ? setup : { reason: setup.reason }
+    if (sameJson(encryption, this.#encryption)) return
+    const hadKey = this.#encryption?.publicKey !== undefined
+    this.#encryption = encryption
+    onEncryptionChange()
+    if (hasKey) return
+    const message = `the overlay traffic of ${facts.name} is not encrypted: ${setup.cause}. Next: see "jangada docs networks"`
+    log.warn(message)
+    if (hadKey || setup.reason === 'setup-failed')
+      onEvent({ kind: 'overlay.not-encrypted', severity: 'warning', message })
   }
 
   /** The service ports that programs of this machine use themselves. */

@@ -9,6 +9,7 @@ import {
   overlayAddressOf,
 } from '../../../core/network/subnets.ts'
 import { overlayLabels, ownerOf } from '../../../core/reconcile/labels.ts'
+import type { EncryptionRecord } from '../../../core/records/service-schemas.ts'
 import type { UnitSpec } from '../../../core/units/types.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { ContainerFacts } from '../../../ports/containers.ts'
@@ -60,6 +61,11 @@ export class UnitAddresses {
   /** Runs until the signal aborts. Never rejects. */
   run(): Promise<void> {
     return this.#machine.run()
+  }
+
+  /** For the machine's record. Undefined while the machine is not in the overlay. */
+  get encryption(): EncryptionRecord | undefined {
+    return this.#machine.encryption
   }
 
   /** Call this after each list of the engine. `isStarting`: the agent is starting a container for the unit. */

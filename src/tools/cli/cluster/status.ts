@@ -3,6 +3,7 @@ import { machineArgument } from '../../../base/machine-argument.ts'
 import type { NodeAnswer, StatusCounts, StatusReport } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, sizeText } from '../format.ts'
+import { encryptionText } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { formatColumns, printJson } from '../output.ts'
@@ -75,6 +76,7 @@ function clusterLines(report: StatusReport, nowMs: number): string[] {
   const ended = launched.filter(({ active, sub }) => active === 'inactive' && sub === 'dead')
   const endedText = ended.length === 0 ? '' : `, ${ended.length} ended`
   const quorum = report.stale === false ? 'quorum' : 'no quorum'
+  const encryption = encryptionText(machines)
   const rows = [
     ['cluster', report.cluster],
     ['node', `${node.name} (${node.role}), version ${node.version}`],
@@ -82,6 +84,7 @@ function clusterLines(report: StatusReport, nowMs: number): string[] {
     ['voters', `${voters.map(({ name }) => name).join(', ')} (${quorum}, term ${report.term})`],
     ['machines', `${ready.length} of ${machines.length} ready`],
     ['units', `${running.length} of ${launched.length} running${endedText}`],
+    ...(encryption === undefined ? [] : [['overlay', encryption]]),
     ['store', storeText(report)],
     ['revision', String(report.revision)],
   ]

@@ -6,6 +6,7 @@ import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts
 import type { VolumesAnswer } from '../../../node/api/answers.ts'
 import type { RevisionAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
+import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { texts, wholeNumber } from '../options.ts'
 import { withCanaries } from './canary.ts'
@@ -85,12 +86,16 @@ export const up = defineCommand({
     const deployment = { services, start, basedOn: current.number, ...rollbackRule(plan) }
     const answer = await deploy(node, plan.name, deployment)
     const restarted = args['force-recreate'] ? start : blockedUpdates(plan, current, prepared)
-    if (restarted.length > 0) return restartServices({ ...args, services: restarted }, plan.name)
     const replaced = plan.services.filter(({ name }) =>
       answer.units.some(({ service, change }) => service === name && change === 'replaced'),
     )
     const monitorMs = monitorMsOf(replaced)
-    return finishDeployment(args, node, { project: plan.name, answer, services, start, monitorMs })
+    const result = { project: plan.name, answer, services, start, monitorMs }
+    if (restarted.length > 0) await restartServices({ ...args, services: restarted }, plan.name)
+    else await finishDeployment(args, node, result)
+    // The machines set up their encryption only when the first project is spread, so the warning comes last.
+    const warning = plan.isSpread ? await encryptionWarning(node) : undefined
+    if (warning !== undefined) args.environment.stderr(warning)
   },
 })
 

@@ -6,6 +6,7 @@ import type {
 } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, idText, metadataText, sizeText } from '../format.ts'
+import { machineEncryptionText } from '../network/encryption.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
@@ -36,6 +37,7 @@ const columns: readonly Column<MachineDetails>[] = [
       `${sizeText(reserved.memoryBytes)}/${sizeText(capacity.memoryBytes)}`,
   },
   { name: 'disk', isExtra: true, cell: ({ disks }) => disksText(disks) },
+  { name: 'overlay', isExtra: true, cell: machineEncryptionText },
   { name: 'version', isExtra: true, cell: ({ version }) => version },
 ]
 

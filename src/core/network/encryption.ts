@@ -1,0 +1,43 @@
+/**
+ * Decides which WireGuard key belongs to which machine, and how two machines reach each other.
+ *
+ * WireGuard identifies a peer by its public key, and every machine can read all keys. A machine that reported the key
+ * of another one would replace that peer everywhere. So machines use only the keys that the leader has accepted.
+ */
+import type { Transport } from '../../base/overlay.ts'
+import type { Stored } from '../records/record.ts'
+import type { MachineRecord } from '../records/schemas.ts'
+import type { EncryptionRecord } from '../records/service-schemas.ts'
+
+type Report = Pick<Stored<Pick<MachineRecord, 'id' | 'encryption'>>, 'value' | 'modRevision'>
+
+/**
+ * Returns the accepted reports by machine. `current` has those so far. A key stays with the machine that has it, and a
+ * new key goes to the machine that has written it first. A machine whose report is refused keeps its earlier one.
+ */
+export function acceptEncryption(
+  machines: readonly Report[],
+  current: ReadonlyMap<string, EncryptionRecord | undefined>,
+): ReadonlyMap<string, EncryptionRecord | undefined> {
+  const accepted = new Map(current)
+  const taken = new Set(current.values().map((each) => each?.publicKey))
+  for (const { value } of machines.toSorted((a, b) => a.modRevision - b.modRevision)) {
+    if (value.encryption === undefined) continue
+    const { publicKey, reason } = value.encryption
+    if (publicKey === undefined) accepted.set(value.id, reason === undefined ? {} : { reason })
+    else if (!taken.has(publicKey)) accepted.set(value.id, { publicKey })
+    taken.add(publicKey)
+  }
+  return accepted
+}
+
+/** `peer`: the accepted report of the other machine. */
+export function transportTo(
+  peer: EncryptionRecord | undefined,
+  ownKey: string | undefined,
+): Transport {
+  if (ownKey === undefined) return { kind: 'plain' }
+  if (peer === undefined) return { kind: 'blocked' }
+  const { publicKey } = peer
+  return publicKey === undefined ? { kind: 'plain' } : { kind: 'wireguard', publicKey }
+}
