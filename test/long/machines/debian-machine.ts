@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline'
 import type { DebianDisk } from './debian-disk.ts'
 import { start, type Lan } from './lan.ts'
 
-const bootMsMax = 180_000
+const bootMsMax = 600_000
 const commandMsMax = 120_000
 /** Without a limit, QEMU takes up to 1.9 GiB for translated code. */
 const translationCacheMb = 512
@@ -21,6 +21,7 @@ export interface DebianMachineOptions {
   readonly media: string
   readonly memoryMb: number
   readonly cpus: number
+  readonly kernelArguments?: readonly string[]
   /** The file with the output of kernel and systemd. */
   readonly consoleFile: string
 }
@@ -88,7 +89,10 @@ export async function bootDebian(options: DebianMachineOptions): Promise<DebianM
 function qemuArguments(machine: DebianMachineOptions): string[] {
   const { disk } = machine
   // Docker refuses to start containers when the kernel has AppArmor but the parser of AppArmor is missing.
-  const kernelArguments = 'root=/dev/vda console=ttyS0 net.ifnames=0 apparmor=0 selinux=0 quiet'
+  const kernelArguments = [
+    'root=/dev/vda console=ttyS0 net.ifnames=0 apparmor=0 selinux=0 quiet',
+    ...(machine.kernelArguments ?? []),
+  ].join(' ')
   const options: readonly (readonly [string, string])[] = [
     ['-accel', `tcg,thread=multi,tb-size=${translationCacheMb}`],
     ['-machine', 'pc,graphics=off'],
