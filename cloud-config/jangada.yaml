@@ -68,6 +68,8 @@ write_files:
       ProtectKernelTunables=yes
       # The node reserves the published ports of units, so that the kernel does not use them for other connections.
       ReadWritePaths=-/proc/sys/net/ipv4/ip_local_reserved_ports
+      # The node sets route_localnet and rp_filter on the devices of the overlay network.
+      ReadWritePaths=-/proc/sys/net/ipv4/conf
       # "jangada upgrade" replaces the binary.
       ReadWritePaths=-/usr/local/bin
       LockPersonality=yes
@@ -75,7 +77,7 @@ write_files:
       RestrictRealtime=yes
       RestrictSUIDSGID=yes
       UMask=0077
-      # Netlink is for the list of network interfaces, and for iptables.
+      # Netlink is for the list of network interfaces, for iptables, and for the overlay network.
       RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
       # The second group is for a machine that joins with a clock that is far off: the node sets it.
       SystemCallFilter=@system-service @clock
@@ -83,7 +85,7 @@ write_files:
       SystemCallArchitectures=native
       # CHOWN: files with secrets belong to the users of containers.
       # DAC_OVERRIDE: env files and disks with other owners. KILL: the fencer. NET_BIND_SERVICE: DHCP and TFTP.
-      # NET_ADMIN, NET_RAW: iptables shows whether the engine's rules exist. SYS_NICE: the node runs before
+      # NET_ADMIN, NET_RAW: the firewall and the overlay network. SYS_NICE: the node runs before
       # containers. SYS_PTRACE: the mounts of process 1. SYS_TIME: the clock.
       CapabilityBoundingSet=CAP_CHOWN CAP_DAC_OVERRIDE CAP_KILL CAP_NET_BIND_SERVICE CAP_NET_ADMIN CAP_NET_RAW
       CapabilityBoundingSet=CAP_SYS_NICE CAP_SYS_PTRACE CAP_SYS_TIME

@@ -1,8 +1,18 @@
 /** The parts of the kernel's network configuration that belong to the overlay, and the socket of its name server. */
 import type { Subnet } from '../base/ipv4.ts'
-import type { OverlayTables } from '../base/overlay.ts'
+import type { OverlayTables, PlainReason } from '../base/overlay.ts'
+
+export type EncryptionSetup =
+  | { readonly publicKey: string }
+  /** `cause` is the text of the error, for the log. */
+  | { readonly reason: PlainReason; readonly cause: string }
 
 export interface OverlayDevice {
+  /**
+   * Creates the WireGuard device with a new private key, unless it exists. Only the kernel has that key, so it lasts
+   * until the machine restarts. Never rejects.
+   */
+  setUpEncryption(): Promise<EncryptionSetup>
   /**
    * Makes the devices, routes and firewall rules match `tables`. The rules change in one step. Everything stays in
    * place when the process ends. The caller waits for one call before it makes the next. Rejects with
@@ -15,7 +25,7 @@ export interface OverlayDevice {
   listeningPorts(): Promise<ReadonlySet<string>>
   /** The networks to which the machine has routes, apart from the overlay and the default route. */
   otherRoutes(): Promise<readonly Subnet[]>
-  /** Lets a service port lead to this bridge from 127.0.0.1, and from a container to itself. */
+  /** Lets a service port lead to this bridge from 127.0.0.1, and from each of its containers to itself. */
   prepareBridge(name: string): Promise<void>
   /** Answers DNS queries on `address` until `signal` aborts. Resolves when it listens. Rejects if it cannot. */
   serveNames(address: string, resolve: ResolveName, signal: AbortSignal): Promise<void>

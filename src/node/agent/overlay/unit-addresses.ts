@@ -1,4 +1,5 @@
 /** Connects the containers of units to the overlay, and takes them out of it before they stop. */
+import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import type { ContainerSpec, NetworkSpec } from '../../../base/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
@@ -9,6 +10,7 @@ import {
   overlayAddressOf,
 } from '../../../core/network/subnets.ts'
 import { overlayLabels, ownerOf } from '../../../core/reconcile/labels.ts'
+import type { EncryptionRecord } from '../../../core/records/service-schemas.ts'
 import type { UnitSpec } from '../../../core/units/types.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { ContainerFacts } from '../../../ports/containers.ts'
@@ -46,6 +48,9 @@ export class UnitAddresses {
   #listed: ReadonlyMap<string, Attachment> = new Map()
   /** Networks are created one after the other. Never rejects. */
   #lastChange: Promise<unknown> = Promise.resolve()
+  readonly #prepareTask = new CoalescedTask(() => this.#prepareBridges())
+  /** The ids of the running containers at the last `update`. A new container has a new port on its bridge. */
+  #prepared: ReadonlySet<string> = new Set()
   #sequence: number | undefined
 
   constructor(options: UnitAddressesOptions) {
@@ -53,7 +58,7 @@ export class UnitAddresses {
     this.#machine = new MachineOverlay({
       ...options,
       networksOf: (address) => this.#attachmentAt(address)?.networks ?? [],
-      prepareBridges: () => this.#prepareBridges(),
+      prepareBridges: () => this.#prepareTask.request(),
     })
   }
 
@@ -62,10 +67,20 @@ export class UnitAddresses {
     return this.#machine.run()
   }
 
+  /** For the machine's record. Undefined while the machine is not in the overlay. */
+  get encryption(): EncryptionRecord | undefined {
+    return this.#machine.encryption
+  }
+
   /** Call this after each list of the engine. `isStarting`: the agent is starting a container for the unit. */
   update(containers: readonly ContainerFacts[], isStarting: (unit: UnitName) => boolean): void {
     const running = containers.filter(({ state }) => state !== 'exited' && state !== 'dead')
     const attachments = running.flatMap((container) => ownerOf(container)?.overlay ?? [])
+    const hasNew = running.some(
+      (each) => each.state === 'running' && !this.#prepared.has(each.id) && ownerOf(each)?.overlay,
+    )
+    this.#prepared = new Set(running.flatMap(({ id, state }) => (state === 'running' ? id : [])))
+    if (hasNew) this.#prepareTask.request()
     this.#listed = new Map(attachments.map((each) => [each.address, each]))
     for (const unit of this.#reserved.keys()) if (!isStarting(unit)) this.#reserved.delete(unit)
   }
@@ -134,7 +149,7 @@ export class UnitAddresses {
 
   /** The networks are never removed while the machine keeps its subnet, because their number is limited. */
   async #createNetwork(network: NetworkSpec, subnet: string): Promise<void> {
-    const { networks, overlay } = this.#options
+    const { networks } = this.#options
     const all = await networks.list()
     if (all.some(({ name }) => name === network.Name)) return
     for (const { id, name } of all) {
@@ -143,7 +158,6 @@ export class UnitAddresses {
         await networks.remove(id)
     }
     await networks.create(network)
-    await overlay.prepareBridge(bridgeOfNetwork(network.Name)?.device ?? '')
   }
 
   /** The engine creates its bridges again when it restarts. Never rejects. */
