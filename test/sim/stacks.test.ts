@@ -39,6 +39,22 @@ t.test('a stop-first update takes one instance at a time, and pauses at a failur
   t.match(row?.message, /keeps running until shop-web@1.service is ready/)
 })
 
+t.test('an update that follows another at once still takes one instance at a time', async (t) => {
+  const stack = await Stack.start(3)
+  const firstHash = stack.cluster.records.units.values[0]?.hash
+  await stack.deploy('v2')
+  // The last instance has switched, and its agent is still removing the earlier container.
+  const hasSwitched = (): boolean =>
+    stack.cluster.machines
+      .flatMap(({ process }) => process?.agent?.unitStates() ?? [])
+      .every(({ active, hash }) => active === 'active' && hash !== firstHash)
+  await stack.cluster.runUntil(hasSwitched, 60_000)
+  await stack.deploy('unhealthy', { rollsBack: false })
+  await stack.cluster.runFor(6000)
+  const running = stack.cluster.machines.flatMap(({ engine }) => engine.running)
+  t.equal(running.filter(({ labels }) => labels['version'] === 'unhealthy').length, 1)
+})
+
 t.test('an update whose image cannot be pulled is rolled back', async (t) => {
   const stack = await Stack.start(3)
   await stack.deploy('unpullable')

@@ -334,14 +334,23 @@ function pullNewImageFirst(
  */
 function decideDuringWork(view: UnitView, rules: UnitRules | undefined): Decision {
   const { work, desired, name } = view
-  const isBesideEarlier = work?.kind === 'remove' && earlierContainer(view, rules) !== undefined
-  const unitState = isBesideEarlier ? unitStates.startingBeside(view) : unitStates.duringWork(view)
+  const unitState = stateDuringWork(view, rules)
   if (work?.kind !== 'start') return { unitState }
   const isStillWanted =
     desired?.desiredState === 'launched' &&
     desired.hash === work.hash &&
     desired.ended === undefined
   return isStillWanted ? { unitState } : { unitState, action: { kind: 'cancel', unit: name } }
+}
+
+/** The state must show an earlier container that keeps running. Otherwise the leader gives the unit a turn at once. */
+function stateDuringWork(view: UnitView, rules: UnitRules | undefined): UnitState {
+  const { work, desired, current } = view
+  if (work?.kind === 'start' && work.hash === desired?.hash) return unitStates.duringWork(view)
+  if (desired?.desiredState === 'launched' && awaitsTurn({ ...view, work: undefined }))
+    return unitStates.waitingForTurn(view, 'waits until the previous change is complete')
+  const isBesideEarlier = current !== undefined && earlierContainer(view, rules) !== undefined
+  return isBesideEarlier ? unitStates.startingBeside(view) : unitStates.duringWork(view)
 }
 
 function decideWhileRunning(
