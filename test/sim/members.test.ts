@@ -206,14 +206,14 @@ t.test(
     }
     t.equal(await quorumText(), '3 voters, can lose 1')
     slowFollower.disk.faults.stalledSync = 1
-    for (let at = 0; at < 40; at += 1) {
+    // Each sync stalls for a random time, so the follower falls behind and catches up in turns.
+    let text = ''
+    for (let at = 0; at < 200 && !text.includes('behind'); at += 1) {
       await write(cluster, putKey('key', `${at}`))
       await cluster.runFor(50)
+      text = await quorumText()
     }
-    t.match(
-      await quorumText(),
-      new RegExp(`3 voters, .*${slowFollower.name} is \\d\\.\\d s behind`),
-    )
+    t.match(text, new RegExp(`3 voters, .*${slowFollower.name} is \\d\\.\\d s behind`))
     const id = memberIdOf(slowFollower)
     slowFollower.disk.faults.stalledSync = 0
     slowFollower.losePower()
