@@ -1,4 +1,4 @@
-/** Compose projects on three hosts with real engines. The commands are typed on n1, which alone has the files. */
+/** Compose projects that run on one of three hosts with real engines. `stack.test.ts` has those that are spread. */
 import t from 'tap'
 import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
 import { until } from '../../src/tools/rack/until.ts'
@@ -37,14 +37,14 @@ await t.test('services start in order, find each other by name, and keep their d
 networks: {front: , back: {internal: true}}
 volumes: {log: }`,
   )
-  const output = await shop.run('jangada compose up -d')
+  const output = await shop.run('jangada compose up --no-spread -d')
   t.match(output, /store-1: running \(healthy\)[^]*web-1: running/)
   const host = await shop.host()
   t.match(output, new RegExp(`web-1 +${host} +${rack.host(host).address}:8080->80/tcp +running`))
   t.equal(await page(host, 8080, /x/), 'x\n')
   t.equal(await shop.run('ls'), 'compose.yaml\n', 'no directory appears beside the file')
   t.notMatch(
-    await shop.run('jangada compose up'),
+    await shop.run('jangada compose up --no-spread'),
     /created|replaced|started/,
     'a second "up" changes nothing',
   )
@@ -90,7 +90,7 @@ secrets: {pin: {file: ./pin.txt}}`,
     'app/Dockerfile',
     'FROM busybox:jangada\nARG WORD\nRUN --mount=type=cache,target=/c echo $WORD >/word\n',
   )
-  t.match(await site.run('jangada compose up'), /Building app\n[^]*RUN --mount/)
+  t.match(await site.run('jangada compose up --no-spread'), /Building app\n[^]*RUN --mount/)
   const before = await site.host()
   await jangada('drain', before)
   const host = await site.host()
@@ -107,11 +107,11 @@ secrets: {pin: {file: ./pin.txt}}`,
   await jangada('undrain', before)
 
   await site.write('www/index.html', 'second page\n')
-  const update = await site.run('jangada compose up')
+  const update = await site.run('jangada compose up --no-spread')
   t.match(update, 'site-1: replaced')
   t.notMatch(update, /Building|app-1: replaced/, 'only the service with the changed file restarts')
   t.equal(await page(host, 8081, /page/), 'second page\n')
-  t.match(await site.run('WORD=second jangada compose up'), 'app-1: replaced')
+  t.match(await site.run('WORD=second jangada compose up --no-spread'), 'app-1: replaced')
   t.match(await site.run('jangada compose logs app'), 'app-1 | second\n')
 
   await site.run('jangada compose rollback --to 1')
@@ -136,7 +136,7 @@ await t.test('a service shares the network of another, and restarts with it', as
   site: {${image}, command: "sh -c 'echo up >/tmp/index.html; exec httpd -fp 80 -h /tmp'", network_mode: "service:tunnel"}
   worker: {${image}, command: "sh -c 'wget -qO- http://tunnel/ && sleep 99999'", restart: on-failure, depends_on: [site]}`,
   )
-  await vpn.run('jangada compose up')
+  await vpn.run('jangada compose up --no-spread')
   const host = await vpn.host()
   await page(host, 8090, /up/)
   const idsOf = async (service: string): Promise<(string | undefined)[]> =>
@@ -173,8 +173,8 @@ await t.test('replicas are updated one by one, and a failed update is rolled bac
     environment: [V], healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1/"], interval: 500ms, retries: 60},
     deploy: {replicas: 3, update_config: {monitor: 1s, failure_action: rollback}}}`,
   )
-  await api.run('V=1 jangada compose up')
-  await api.run('V=2 jangada compose up')
+  await api.run('V=1 jangada compose up --no-spread')
+  await api.run('V=2 jangada compose up --no-spread')
   const [host, containers] = [await api.host(), await api.containers()]
   const ids = containers.map(({ containerId = '' }) => containerId)
   const starts = await rack.sh(host, ['docker', 'inspect', '-f', '{{.State.StartedAt}}', ...ids])
@@ -187,7 +187,7 @@ await t.test('replicas are updated one by one, and a failed update is rolled bac
     'each has run before the next was replaced',
   )
 
-  t.match(await api.shell('V=bad jangada compose up'), {
+  t.match(await api.shell('V=bad jangada compose up --no-spread'), {
     code: 1,
     stderr: /has failed[^]*Going back from revision 3 to the services of revision 2/,
   })
@@ -197,7 +197,10 @@ await t.test('replicas are updated one by one, and a failed update is rolled bac
 
   const network = '\nnetworks: {default: {internal: true}}\n'
   await api.shell('cat >>compose.yaml', network)
-  await t.resolves(api.run('V=2 jangada compose up'), 'a changed network does not block the update')
+  await t.resolves(
+    api.run('V=2 jangada compose up --no-spread'),
+    'a changed network does not block the update',
+  )
   await api.run('jangada compose down')
 })
 
@@ -207,13 +210,13 @@ await t.test('"up" says what has failed', async (t) => {
     'compose.yaml',
     `services:\n  job: {${image}, command: "sh -c 'echo no database; exit 3'"}`,
   )
-  t.match(await broken.shell('jangada compose up'), {
+  t.match(await broken.shell('jangada compose up --no-spread'), {
     code: 1,
     stderr: /job-1 has failed: exit code 3/,
   })
   await broken.write('Dockerfile', 'FROM busybox:jangada\nRUN echo no compiler; exit 7\n')
   await broken.write('compose.yaml', 'services: {job: {build: .}}')
-  t.match(await broken.shell('jangada compose up'), {
+  t.match(await broken.shell('jangada compose up --no-spread'), {
     code: 1,
     stderr: /no compiler[^]*cannot build job: .*7/,
   })
