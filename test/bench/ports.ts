@@ -114,10 +114,8 @@ async function measureThroughput(rack: Rack, runs: number, progress: Progress): 
 async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): Promise<Figure> {
   const project = projectOn(rack, 'cut')
   const command = `sh -c 'hostname >/tmp/index.html; exec httpd -fp 80 -h /tmp'`
-  await project.write(
-    'compose.yaml',
-    `services: {web: {${image}, command: "${command}", ports: ["8003:80"], deploy: {mode: global}}}`,
-  )
+  const file = `services: {web: {${image}, command: "${command}", ports: ["8003:80"], deploy: {mode: global}}}`
+  await project.write('compose.yaml', file)
   await project.run('jangada compose up')
   const hosts = ['n1', 'n2', 'n3']
   const samples: number[] = []
@@ -146,6 +144,8 @@ async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): P
     )
     await rack.powerOn(victim)
     await waitForNode(rack, victim)
+    // The file is in memory on n1.
+    await project.write('compose.yaml', file)
   }
   return {
     name: 'last failed request after a recorded loss',

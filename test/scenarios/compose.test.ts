@@ -189,7 +189,7 @@ await t.test('replicas are updated one by one, and a failed update is rolled bac
 
   t.match(await api.shell('V=bad jangada compose up --no-spread'), {
     code: 1,
-    stderr: /has failed[^]*Going back from revision 3 to the services of revision 2/,
+    stderr: /has failed[^]*The cluster goes back from revision 3 to the services of revision 2/,
   })
   const kept = (await api.containers()).filter(({ containerId = '' }) => ids.includes(containerId))
   t.equal(kept.length, 2, 'the other replicas have not restarted')
