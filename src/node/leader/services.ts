@@ -205,7 +205,7 @@ export class Services {
         .filter(({ machine }) => isAlive(views.machines.get(machine)?.value))
         .map((placement) => this.#instanceOf(views, unit, placement, readySinceMs)),
     })
-    // One view has all files at the same revision. So a unit never sees its new file beside the earlier file of a
+    // The view has all unit files at one revision. So a unit never sees its new file beside the earlier file of a
     // dependency that the same deployment has changed.
     const launched = views.units.values.filter(({ desired }) => desired === 'launched')
     const services = Map.groupBy(launched, ({ name }) => serviceOf(name))
