@@ -64,7 +64,7 @@ export function openEngine(
       (await registryCredentials(registry)) ?? ownCredentials(registry, abort),
     signal,
   })
-  const connection = new DockerConnection(dockerSocket, signal)
+  const connection = new DockerConnection({ socketPath: dockerSocket, signal })
   const archives = dockerArchives(connection)
   return {
     containers,

@@ -574,7 +574,7 @@ export class RunningNode {
 
   #maintainContainerFirewall({ store }: ClusterCore): void {
     const { signal } = this.#stopController
-    const engine = new DockerConnection(this.#config.dockerSocket, signal)
+    const engine = new DockerConnection({ socketPath: this.#config.dockerSocket, signal })
     void maintainContainerFirewall({
       store,
       clock: this.#clock,

@@ -9,7 +9,7 @@ import { describeError, JangadaError } from '../base/errors.ts'
 import { engineError, statusOf } from './docker-errors.ts'
 
 /** An engine that does not answer a read request in this time counts as down. */
-const readTimeoutMs = 5_000
+const readTimeoutMsDefault = 5_000
 /**
  * For requests that change something. Creating and starting a container use the disk and the kernel, and take
  * seconds on a busy machine.
@@ -45,9 +45,20 @@ class BrieflyDescribedAgent extends Agent {
   }
 }
 
+export interface ConnectionOptions {
+  readonly socketPath: string
+  /** When it aborts, open requests end and later requests are refused. */
+  readonly signal?: AbortSignal | undefined
+  /** The time limit of a read request. The default is 5 s. */
+  readonly readTimeoutMs?: number | undefined
+  /** With false, each request opens its own connection. The default is true. */
+  readonly keepAlive?: boolean
+}
+
 export class DockerConnection {
   readonly #socketPath: string
   readonly #signal: AbortSignal | undefined
+  readonly #readTimeoutMs: number
   /** Holds the sockets of all requests. */
   readonly #agent: Agent
   #client: Promise<Docker> | undefined
@@ -59,11 +70,8 @@ export class DockerConnection {
    */
   #apiVersion = apiVersion
 
-  /**
-   * When `signal` aborts, open requests end and later requests are refused. Without `keepAlive` each request
-   * opens its own connection.
-   */
-  constructor(socketPath: string, signal?: AbortSignal, keepAlive = true) {
+  constructor({ socketPath, signal, readTimeoutMs, keepAlive = true }: ConnectionOptions) {
+    this.#readTimeoutMs = readTimeoutMs ?? readTimeoutMsDefault
     this.#socketPath = socketPath
     this.#signal = signal
     this.#agent = new BrieflyDescribedAgent({ keepAlive, timeout: idleMs })
@@ -72,7 +80,7 @@ export class DockerConnection {
 
   /** Sends a read request. Like all methods of this class, it rejects with the errors of `engineError`. */
   read<T>(send: (docker: Docker, signal: AbortSignal) => Promise<T>): Promise<T> {
-    return this.#withTimeout(readTimeoutMs, send)
+    return this.#withTimeout(this.#readTimeoutMs, send)
   }
 
   change<T>(

@@ -35,6 +35,8 @@ export interface DockerOptions {
   readonly root?: string
   /** When it aborts, open requests end and later requests are refused. */
   readonly signal?: AbortSignal
+  /** An engine that does not answer a read request in this time counts as down. The default is 5 s. */
+  readonly readTimeoutMs?: number
   /** Called before each pull. */
   readonly credentials?: RegistryCredentials
 }
@@ -78,11 +80,17 @@ const probes: readonly {
 ]
 
 export function dockerContainers(options: DockerOptions = {}): Containers {
-  const { socketPath = defaultDockerSocket, root = '/', signal } = options
+  const { socketPath = defaultDockerSocket, root = '/', signal, readTimeoutMs } = options
   const credentials = options.credentials ?? (() => Promise.resolve(undefined))
-  const connection = new DockerConnection(socketPath, signal)
+  const connection = new DockerConnection({ socketPath, signal, readTimeoutMs })
+  const newConnections = new DockerConnection({
+    socketPath,
+    signal,
+    readTimeoutMs,
+    keepAlive: false,
+  })
   const images = new DockerImages(connection, root, credentials)
-  return new DockerEngine(connection, new DockerConnection(socketPath, signal, false), images, root)
+  return new DockerEngine(connection, newConnections, images, root)
 }
 
 class DockerEngine implements Containers {

@@ -8,7 +8,7 @@ import { dockerContainers } from '../../src/platform/docker.ts'
 import { engineSocket } from '../../src/tools/rack/engine.ts'
 import { rackDown, rackUp } from '../../src/tools/rack/lifecycle.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { SimulatedTime } from '../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
 import { SimulatedEngine } from '../sim/engine.ts'
 import { rackDependencies } from '../tools/rack/dependencies.ts'
 import { containersContract } from './containers.ts'
@@ -23,6 +23,7 @@ await t.test('the simulated engine', (t) => {
   const engine = new SimulatedEngine({ time, random })
   containersContract(t, {
     engine,
+    clock: new SimulatedClock(time, random.fork()),
     run: (promise) => time.runUntilSettled(promise, 3_600_000),
     crash: () => Promise.resolve(engine.crash()),
     restart: () => Promise.resolve(engine.restart()),
@@ -40,11 +41,13 @@ await t.test('a real Docker engine', async (t) => {
   const { initPid } = await rack.status('n1')
   const root = `/proc/${initPid}/root`
   const socketPath = engineSocket(initPid ?? 0)
-  const engine = dockerContainers({ socketPath, root })
+  // The agent repeats a request that a busy engine does not answer in time. The contract sends each request once.
+  const engine = dockerContainers({ socketPath, root, readTimeoutMs: 60_000 })
   const docker = new Docker({ socketPath })
   await t.test('fulfils the contract', (t) => {
     containersContract(t, {
       engine,
+      clock: deps.clock,
       run: (promise) => promise,
       crash: async () => {
         await rack.stopService('n1', 'dockerd', { signal: 'KILL' })

@@ -4,11 +4,14 @@
  */
 import type { Test } from 'tap'
 import type { ContainerSpec } from '../../src/base/container-spec.ts'
+import { type Clock, sleep } from '../../src/ports/clock.ts'
 import type { ContainerEvent, ContainerFacts, Containers } from '../../src/ports/containers.ts'
 import { pullOptions } from '../support/pull-options.ts'
 
 export interface ContainersFixture {
   readonly engine: Containers
+  /** The clock by which `engine` measures grace periods. */
+  readonly clock: Clock
   /** Lets time pass until `promise` settles. A real engine only needs to wait. */
   readonly run: <T>(promise: Promise<T>) => Promise<T>
   /** Kills the process of the engine. Its containers keep running. */
@@ -56,6 +59,10 @@ class EngineTester {
     return (await this.run(this.engine.list(label, value))).find((each) => each.id === id)
   }
 
+  pause(ms: number): Promise<void> {
+    return this.run(sleep(this.fixture.clock, ms))
+  }
+
   listen(value: string): Listener {
     return new Listener(this.engine, value)
   }
@@ -88,26 +95,42 @@ function reportsInfo(t: Test, tester: EngineTester): void {
 }
 
 function reportsLifecycle(t: Test, tester: EngineTester): void {
-  t.test('a container is created, runs and ends, and its exit code is known', async (t) => {
-    const id = await tester.create('life', ['sh', '-c', 'sleep 0.3; exit 3'])
-    t.match(await tester.facts('life', id), { state: 'created', exitCode: undefined })
-    const listener = tester.listen('life')
-    t.equal(await tester.run(listener.next()), 'subscribed')
-    await tester.run(tester.engine.start(id))
-    t.equal(await tester.run(listener.until(id, 'start')), 'start')
-    const running = await tester.facts('life', id)
-    t.match(running, { state: 'running', image, exitCode: undefined, labels: { [label]: 'life' } })
-    t.equal(running?.imageDigest, await tester.run(tester.engine.imageId(image)))
+  t.test(
+    'a container is created, runs, ends and is removed, and its times are known',
+    async (t) => {
+      const id = await tester.create('life', ['sleep', '1000'])
+      t.match(await tester.facts('life', id), { state: 'created', exitCode: undefined })
+      const listener = tester.listen('life')
+      t.equal(await tester.run(listener.next()), 'subscribed')
+      await tester.run(tester.engine.start(id))
+      t.equal(await tester.run(listener.until(id, 'start')), 'start')
+      const running = await tester.facts('life', id)
+      t.match(running, {
+        state: 'running',
+        image,
+        exitCode: undefined,
+        labels: { [label]: 'life' },
+      })
+      t.equal(running?.imageDigest, await tester.run(tester.engine.imageId(image)))
+      await tester.pause(300)
+      await tester.run(tester.engine.sendSignal(id, 'SIGKILL'))
+      t.equal(await tester.run(listener.until(id, 'die')), 'die')
+      const { startedAtMs = Infinity, finishedAtMs = 0 } = (await tester.facts('life', id)) ?? {}
+      t.ok(finishedAtMs - startedAtMs >= 250, 'it ran at least as long as the pause')
+      await tester.run(tester.engine.remove(id))
+      t.equal(await tester.run(listener.until(id, 'destroy')), 'destroy')
+      t.equal(await tester.facts('life', id), undefined)
+      listener.close()
+    },
+  )
+
+  t.test('a container ends by itself, and its exit code is known', async (t) => {
+    const listener = tester.listen('end')
+    await tester.run(listener.next())
+    const id = await tester.startContainer('end', ['sh', '-c', 'exit 3'])
     t.equal(await tester.run(listener.until(id, 'die')), 'die')
-    const ended = await tester.facts('life', id)
-    t.match(ended, { state: 'exited', exitCode: 3 })
-    t.ok(
-      (ended?.finishedAtMs ?? 0) - (ended?.startedAtMs ?? Infinity) >= 250,
-      'it ran for about 0.3 s',
-    )
+    t.match(await tester.facts('end', id), { state: 'exited', exitCode: 3 })
     await tester.run(tester.engine.remove(id))
-    t.equal(await tester.run(listener.until(id, 'destroy')), 'destroy')
-    t.equal(await tester.facts('life', id), undefined)
     listener.close()
   })
 }
@@ -116,13 +139,12 @@ function reportsUsage(t: Test, tester: EngineTester): void {
   t.test(
     'a running container uses memory and processor time; an ended container uses nothing',
     async (t) => {
-      const running = await tester.startContainer('use', ['sh', '-c', 'sleep 1000'])
-      const ended = await tester.startContainer('use', ['true'])
       const listener = tester.listen('use')
       await tester.run(listener.next())
-      const hasEnded = async (): Promise<boolean> =>
-        (await tester.facts('use', ended))?.state === 'exited'
-      while (!(await hasEnded())) await tester.run(tester.engine.info())
+      const running = await tester.startContainer('use', ['sh', '-c', 'sleep 1000'])
+      const ended = await tester.startContainer('use', ['true'])
+      await tester.run(listener.until(ended, 'die'))
+      t.match(await tester.facts('use', ended), { state: 'exited' })
       const first = await tester.run(tester.engine.usage([running, ended, 'f'.repeat(64)]))
       t.same([...first.keys()], [running])
       const { memoryBytes = 0, cpuMs = -1 } = first.get(running) ?? {}
@@ -180,7 +202,8 @@ function stops(t: Test, tester: EngineTester): void {
     const cancel = new AbortController()
     const stopping = tester.engine.stop(id, undefined, 300, cancel.signal)
     stopping.catch(() => undefined)
-    await tester.run(tester.engine.info())
+    // The grace period is a timer of this process, so this shorter pause always ends before it.
+    await tester.pause(200)
     cancel.abort()
     await t.rejects(tester.run(stopping))
     // Stopping another container takes longer than the cancelled grace period.

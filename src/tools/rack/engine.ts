@@ -2,10 +2,9 @@
  * Talks to the Docker engine of a host from outside, through /proc/PID/root. It starts no client program and
  * enters no namespace.
  */
-import { requestSocket, requestStream } from './socket.ts'
+import { requestSocket, requestStream, requestTimeoutMs } from './socket.ts'
 import { rackError } from './until.ts'
 
-const requestTimeoutMs = 3_000
 /** Loading copies hundreds of megabytes on a slow disk. */
 const loadTimeoutMs = 300_000
 /** The label of every container that an agent started. */

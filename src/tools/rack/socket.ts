@@ -4,6 +4,11 @@ import { stat } from 'node:fs/promises'
 import { type IncomingMessage, request } from 'node:http'
 import { rackError, timeLimit } from './until.ts'
 
+/**
+ * The time limit of an ordinary request. It only ends a request to a process that hangs: on a shared computer, a
+ * healthy process sometimes stands still for several seconds.
+ */
+export const requestTimeoutMs = 30_000
 /** The largest accepted answer. The answers that the rack requests are far smaller. */
 const answerBytesMax = 8 * 1024 * 1024
 

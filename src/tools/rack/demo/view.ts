@@ -4,10 +4,9 @@ import { listUnitContainers } from '../engine.ts'
 import { inNetwork } from '../network.ts'
 import { runOrThrow } from '../processes.ts'
 import type { Rack } from '../rack.ts'
-import { requestSocket } from '../socket.ts'
+import { requestSocket, requestTimeoutMs } from '../socket.ts'
 import type { ObservedMachine, ObservedUnit } from './unit-rules.ts'
 
-const requestTimeoutMs = 3000
 const plainPort = 7380
 
 export interface ObservedContainer extends ObservedUnit {
