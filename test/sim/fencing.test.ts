@@ -147,9 +147,9 @@ t.test(
     t.ok(await cluster.runUntil(isOverdue, timeoutMs))
     cluster.network.healAll()
     t.ok(await cluster.runUntil(() => !isOverdue(), 1000), 'a heartbeat is acknowledged')
-    // The exit of another container wakes the agent, which then stops the unit before its fencer answers. The
-    // reason is the gap between acknowledged heartbeats. It has ended by now, but the invariant `healthy
-    // containers` must remember it, or it would report that the agent stops a unit without a reason.
+    // The exit of another container wakes the agent, which then stops the unit before its fencer answers. The agent
+    // does so because of the gap between acknowledged heartbeats. That gap is over by now. The invariant
+    // `healthy containers` must remember the gap, or it would report a stop without a reason.
     const other = original.engine.running.find(({ id }) => id !== originalContainer?.id)
     original.engine.killContainer(other!.id)
     await cluster.runFor(longMs)

@@ -1,4 +1,4 @@
-/** The memory of a simulated machine in which its agent keeps secrets. */
+/** The secret files of a simulated machine. They are kept in memory, so a restart erases them. */
 import type { SecretFile, SecretFiles } from '../../src/ports/secret-files.ts'
 
 export class SimulatedSecretFiles implements SecretFiles {

@@ -3,7 +3,7 @@
  * only in these cases:
  * - It carries the label of this cluster and the id of this machine.
  * - The admission of the machine allows a disk, and the disk is empty, or its preparation was interrupted.
- * - An operator has allowed to erase this disk by its id. Only disks with our label have an id.
+ * - An operator has named this disk in `--erase-disk`. Only disks with Jangada's label have an id.
  */
 import type { BlockDevice, DiskLabel } from '../../base/block-device.ts'
 import { cutText } from '../../base/text.ts'
@@ -24,7 +24,7 @@ export interface DiskInput {
   readonly clusterId: string | undefined
   /** Undefined when the machine may not use a new disk. */
   readonly permission: DiskPermission | undefined
-  /** Why disks could not be used although they were chosen, by name. They are not chosen again. */
+  /** By disk name: why a chosen disk could not be used. These disks are not chosen again. */
   readonly failures: ReadonlyMap<string, string>
 }
 
@@ -53,8 +53,8 @@ export function decideDisk(input: DiskInput): DiskDecision {
 }
 
 /**
- * The name of the disk with this machine's state, if the disk has become ready since the machine reported the disks
- * `known`. If `known` contains the disk with its label, the disk was ready then, and is unused for another reason.
+ * Returns the name of the disk with this machine's state, if that disk became ready after the machine's last report.
+ * `known` is that report. A disk that it lists with its label was already ready, and is unused for another reason.
  */
 export function findLateDisk(input: DiskInput, known: readonly DiskRecord[]): string | undefined {
   const ownDisk = findOwnDisk(input)
@@ -73,9 +73,9 @@ const isLabelled = (disk: BlockDevice): boolean => labelOf(disk) !== undefined
  * the others. Undefined when two were prepared at the same time: one of them is a copy, and a member that
  * continues with an old copy of its log could lose data that the cluster has acknowledged.
  *
- * The id of a machine can change with its mainboard. So when a machine starts, the only disk of this cluster also
- * counts, whatever machine it names. The caller then compares the network cards (`core/trust/hardware.ts`). A
- * machine that has just joined has a new identity, which must not replace the one of another machine.
+ * The id of a machine can change with its mainboard. So a starting machine also accepts a disk with another machine id,
+ * if no other disk belongs to this cluster. The caller then compares the network cards (`core/trust/hardware.ts`). This
+ * does not apply to a machine that has just joined: its new identity must not overwrite another machine's identity.
  */
 function findOwnDisk(input: DiskInput): BlockDevice | undefined {
   const { disks, machineIds, clusterId, permission } = input
@@ -188,7 +188,7 @@ export const eraseCommand = (machineId: string, diskId: string): string =>
 
 /**
  * The permission that an operator gives with `jangada admit --disk`, or with `--erase-disk` and the beginning
- * of a disk's id. A text when no disk of the machine would be used.
+ * of a disk's id. Returns the reason instead if the machine has no such disk.
  */
 export function permissionFor(
   disks: readonly DiskRecord[],

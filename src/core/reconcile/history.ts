@@ -182,8 +182,8 @@ function withRunningContainer(
 
 /**
  * Whether a container exited by itself. False when the engine may have stopped it during its own shutdown:
- * then the engine run that reports the exit is not the run that created the container. An exit that an agent
- * has already seen counts as the container's own, because an engine that shuts down reports no exits.
+ * then the engine run that reports the exit is not the run that created the container. True if an agent has already
+ * seen the exit, because an engine that shuts down reports no exits.
  */
 function exitedByItself(
   { id, owner, reportedBy }: OwnedContainer,
@@ -237,8 +237,7 @@ function withFinishedRun(
       ...history,
       restarts: Math.max(history.restarts, exitedContainer.owner.restarts),
     }
-    // If a label of the container names the engine run that created it, `exitedByItself` has already excluded
-    // that the engine ended it.
+    // For a container with `engineInstance`, `exitedByItself` has already ruled out an engine shutdown.
     const mayBeEndedByEngine =
       exitedContainer.owner.engineInstance === undefined && history.running?.engineWasDown === true
     const ranMs = runLengthMs(exitedContainer, history, nowMs)

@@ -227,7 +227,7 @@ function reportRunLine(
   options: readonly LocatedOption[],
   diagnostics: Diagnostics,
 ): void {
-  // These errors catch people who expect a shell. In a Compose file, `$(…)` is known to be plain text.
+  // `errorsIfNew` mainly refuses shell syntax such as `$(…)`. In a unit from a Compose file, that is plain text.
   const isFromCompose = options.some(({ section }) => section === 'X-Compose')
   for (const reason of [...(isFromCompose ? [] : run.errorsIfNew), ...run.unsafeEmptyVariables]) {
     diagnostics.errorIfNew(plan.line, reason)

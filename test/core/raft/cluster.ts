@@ -28,7 +28,7 @@ interface Packet {
 }
 
 /**
- * What a new member of a group with these voters reads from its disk: a snapshot at index 1, which
+ * The initial disk state of a member in a new group with these voters: a snapshot at index 1, which
  * contains the configuration, and no entries after it.
  */
 export const restoredWithVoters = (...voters: readonly number[]): RestoredState => ({

@@ -43,7 +43,7 @@ export interface RoutedNetwork {
   readonly connect: (lan: Lan, port: string) => string
 }
 
-/** Everything ends with the test. */
+/** The test's teardown stops the relay and removes the namespaces. */
 export async function makeRoutedNetwork(t: Test, relay: Relay): Promise<RoutedNetwork> {
   const router = makeNamespace(t)
   const onRouter = (...args: string[]) => execFileSync('ip', ['-n', router, ...args])

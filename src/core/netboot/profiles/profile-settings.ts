@@ -203,7 +203,7 @@ export const profileSettings: readonly ProfileSetting[] = [
   define('cloudConfigMs', {
     name: 'cloud-config',
     values: 'a file with --cloud-config',
-    // The API stores the text, which is secret, and sets the time.
+    // The record holds only the time of the last change. The API sets it, and stores the secret text separately.
     parse: () => undefined,
     format: (changedMs) => `stored ${new Date(changedMs).toISOString().slice(0, 16)}Z`,
   }),

@@ -116,18 +116,18 @@ export class BootsSource {
     const timeout = sleep(clock, answerTimeoutMs, answered.signal).then(() => undefined)
     try {
       const answer = await Promise.race([readBoots(machine), timeout])
-      return answer && bootsAt(answer, clock.wallMs())
+      return answer && withLocalTimes(answer, clock.wallMs())
     } finally {
       answered.abort()
     }
   }
 }
 
-/** Smaller differences between two clocks do not matter, and cannot be told from the delay of an answer. */
+/** A smaller clock skew does not matter, and looks the same as network latency. */
 const clockDifferenceMsMin = 1000
 
-/** The boots with times of this node's clock. `nowMs` is when the answer arrived. */
-function bootsAt({ wallMs, boots }: BootsOfNode, nowMs: number): readonly Boot[] {
+/** Converts the times of the boots to this node's clock. `nowMs` is when the answer arrived. */
+function withLocalTimes({ wallMs, boots }: BootsOfNode, nowMs: number): readonly Boot[] {
   // Rounded, so that the times stay the same from answer to answer.
   const aheadMs = Math.round((wallMs - nowMs) / clockDifferenceMsMin) * clockDifferenceMsMin
   const shift = <T extends { readonly beganMs: number; readonly lastMs: number }>(stage: T): T => ({
