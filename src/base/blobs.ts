@@ -1,6 +1,6 @@
 /**
  * A blob is a tar archive that the cluster stores by its SHA-256: files that a container mounts, or an image that the
- * cluster has built. This file has the forms in which unit files refer to blobs.
+ * cluster has built. This file defines how unit files refer to blobs.
  */
 
 /** `--mount type=blob,source=DIGEST,target=PATH[,readonly]` */
@@ -32,7 +32,7 @@ export interface FileAccess {
 
 /** The files or the text that a client packs into a blob. */
 export type BlobSource =
-  /** A file or directory for a mount. Without `access`, each file keeps its own. */
+  /** A file or directory for a mount. Without `access`, each file keeps its owner and permissions. */
   | {
       readonly kind: 'path'
       readonly origin: string
@@ -61,5 +61,5 @@ export type BlobSource =
 export const mountEntries = { origin: 'origin', content: 'content' } as const
 /** The name of the Dockerfile in the archive of a build. */
 export const dockerfileEntry = '.jangada.Dockerfile'
-/** The most files, directories and links in the archive of a mount or a build. */
+/** The maximum number of files, directories and links in the archive of a mount or a build. */
 export const blobEntriesMax = 200_000

@@ -27,7 +27,7 @@ export interface OverlayNetwork {
   readonly aliases: readonly string[]
 }
 
-/** `ServicePort=`: a port of every machine that leads to the ready containers of a service. */
+/** `ServicePort=`: a port that every machine forwards to the ready containers of a service. */
 export interface ServicePort {
   readonly protocol: 'tcp' | 'udp'
   readonly port: number
@@ -62,7 +62,7 @@ export interface OverlayMachine {
 export const plainReasons = ['no-kernel-support', 'no-wg-program', 'setup-failed'] as const
 export type PlainReason = (typeof plainReasons)[number]
 
-/** 32 bytes in base64. The last character has two unused bits, which must be zero, so each key has only one text. */
+/** 32 bytes in base64. The last character has two unused bits, which must be zero, so a key has only one encoding. */
 export const publicKeyPattern = '^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$'
 
 export type Transport =
@@ -76,11 +76,11 @@ export interface OverlayPeer extends OverlayMachine {
 }
 
 export interface PortRoute extends Omit<ServicePort, 'target'> {
-  /** New connections are shared among them. At least one. */
+  /** New connections are balanced across the backends. Never empty. */
   readonly backends: readonly { readonly address: string; readonly port: number }[]
 }
 
-/** Everything that the kernel of one machine has to know. Equal tables have equal JSON. */
+/** The overlay configuration of one machine's kernel. Equal tables have equal JSON. */
 export interface OverlayTables {
   readonly own: OverlayMachine
   /** The key of this machine's WireGuard device. Without one, the transport to all peers is `plain`. */

@@ -21,7 +21,7 @@ import { isSha256 } from '../base/image-manifest.ts'
 import type { BlobDirectories } from '../ports/blobs.ts'
 import { namesIn } from './file-tree.ts'
 
-/** An empty file that is written last. A file with a later time of change was changed by a container. */
+/** An empty file that is written last. If a file has a later ctime, a container has changed it. */
 const marker = 'unpacked'
 /** For a blob that is being unpacked or removed. */
 const temporarySuffix = '.part'
@@ -73,7 +73,10 @@ export function blobDirectories(
   }
 }
 
-/** Removes what a crash has left. Never rejects: units can start without this, and the next process tries again. */
+/**
+ * Removes the temporary directories that a crash has left. Never rejects: units can start without this, and the next
+ * process tries again.
+ */
 async function removeTemporaries(directory: string): Promise<void> {
   const names = await namesIn(directory).catch(() => [])
   await Promise.allSettled(
@@ -83,7 +86,7 @@ async function removeTemporaries(directory: string): Promise<void> {
   )
 }
 
-/** Directories do not count, because the engine creates them for the mounts below a mount. */
+/** Directories do not count, because the engine creates them as mount points for nested mounts. */
 async function hasChangedAfter(file: string, ms: number): Promise<boolean> {
   const status = await lstat(file)
   if (!status.isDirectory()) return status.ctimeMs > ms
@@ -98,7 +101,7 @@ const invalidArchive = (reason: string): JangadaError =>
 
 /**
  * An entry is created only in a directory that an earlier entry has created, and never replaces another one. So
- * nothing is written through a link. The mounted entry itself is no link, because the engine would follow it.
+ * nothing is written through a link. The mounted entry itself must not be a link, because the engine would follow it.
  */
 async function unpackInto(
   root: string,

@@ -48,7 +48,7 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
   }
 }
 
-/** A layer or a configuration, in the archives of Docker 25 and later, and in those before. */
+/** The path of a layer or an image configuration, in the archive formats both before and since Docker 25. */
 const imagePartPattern = /^(?:blobs\/sha256\/[0-9a-f]{64}|[0-9a-f]{64}(?:\.json|\/layer\.tar))$/
 /** Before Docker 25, a layer that occurs twice in an image is a link. */
 const layerLinkPattern = /^\.\.\/[0-9a-f]{64}\/layer\.tar$/
@@ -56,9 +56,10 @@ const manifestName = 'manifest.json'
 const manifestBytesMax = 2 ** 20
 
 /**
- * The engine gives a loaded image the names that its archive lists, and takes them from other images. Any `deploy`
- * token may upload a blob, and must not replace the image of a privileged unit. So the engine gets a new archive, with
- * only the layers, the configuration and a manifest without names. Throws JGD_IMAGE_PULL, and the errors of `archive`.
+ * The engine gives a loaded image the names that its archive lists, and removes these names from other images. Any
+ * `deploy` token may upload a blob, and must not replace the image of a privileged unit. So the engine gets a new
+ * archive, with only the layers, the configuration and a manifest without names. Throws JGD_IMAGE_PULL, and the errors
+ * of `archive`.
  */
 export async function* withoutImageNames(
   archive: AsyncIterable<Uint8Array>,

@@ -10,7 +10,7 @@ import { nameServerPort } from '../base/overlay.ts'
 import type { ResolveName } from '../ports/overlay.ts'
 
 const refused = 5
-/** The containers of a service change within seconds. nginx and Java keep an answer for as long as it allows. */
+/** The containers of a service change within seconds. nginx and Java cache an answer for its whole TTL. */
 const ttlSeconds = 1
 /** The size of an answer without EDNS (RFC 1035), and the largest one that fits into a packet of the overlay. */
 const [answerBytesMin, answerBytesMax] = [512, 1232]

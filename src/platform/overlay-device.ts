@@ -48,7 +48,10 @@ const succeeds = (command: Promise<unknown>): Promise<boolean> =>
 export class KernelOverlay implements OverlayDevice {
   readonly serveNames = serveNames
   readonly setUpEncryption = setUpWireguard
-  /** The script and the machines that the kernel has, as text. Undefined when that is not known. */
+  /**
+   * The nftables script and the list of machines that are applied to the kernel, as text. Undefined when that is not
+   * known.
+   */
   #applied: { readonly script: string; readonly machines: string } | undefined
   /** The tables of the last `apply` that has succeeded. */
   #tables: OverlayTables | undefined
@@ -88,7 +91,8 @@ export class KernelOverlay implements OverlayDevice {
 
   async listeningPorts(): Promise<ReadonlySet<string>> {
     const lines = await run('ss', '--no-header --listening --numeric --tcp --udp')
-    // No service port answers on another loopback address than 127.0.0.1, such as that of systemd-resolved.
+    // Ignore listeners on loopback addresses other than 127.0.0.1, such as systemd-resolved. Service ports do not
+    // answer there.
     const found = lines.matchAll(/^(tcp|udp)(?:\s+\S+){3}\s+(?!127\.(?!0\.0\.1[:%]))\S+:(\d+)\s/gm)
     return new Set(found.map(([, protocol, port]) => `${port}/${protocol}`))
   }
@@ -105,7 +109,7 @@ export class KernelOverlay implements OverlayDevice {
 
   async otherRoutes(): Promise<readonly Subnet[]> {
     const routes = parseRoutes((await readTextIfExists('/proc/net/route')) ?? '')
-    // A VPN replaces the default route by two halves.
+    // Prefixes shorter than /8 count as default routes, because a VPN replaces the default route with two /1 routes.
     return routes.filter(
       ({ device, prefixLength }) => !device.startsWith(overlayLinkPrefix) && prefixLength >= 8,
     )
@@ -132,15 +136,15 @@ async function setUpDevice(own: OverlayMachine): Promise<void> {
     `address replace ${own.overlayAddress}/32 dev ${vxlanDevice}`,
     `link set ${vxlanDevice} up`,
   ])
-  // A client of this machine connects from 127.0.0.1.
+  // A client on this machine may reach a service port from 127.0.0.1.
   await setInterfaceOption(vxlanDevice, 'route_localnet', '1')
   await loosenPathFilter(vxlanDevice)
 }
 
 /**
- * Packets arrive on both devices although the route to their sender is elsewhere: those of outside clients on the VXLAN
- * device, and all on the WireGuard device. A strict filter would drop them. The kernel uses the higher of two values,
- * and 2 is the loose filter.
+ * A strict reverse path filter would drop the packets of outside clients on the VXLAN device, and all packets on the
+ * WireGuard device: the routes to their senders use other devices. The kernel applies the higher of the device's
+ * `rp_filter` and the value for `all`, and 2 means loose mode.
  */
 async function loosenPathFilter(device: string): Promise<void> {
   const isFiltered = (await readTextIfExists(`${settingsDirectory}/all/rp_filter`))?.trim() !== '0'

@@ -23,7 +23,7 @@ export const macOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'>
     ...overlayAddress.split('.').map((part) => Number(part).toString(16).padStart(2, '0')),
   ].join(':')
 
-/** The firewall mark of connections that have come through this machine, and the routing table that leads back to it. */
+/** The firewall mark of connections that entered through the given machine, and the routing table for their replies. */
 export const markOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'>): number =>
   parseIpv4(overlayAddress) ?? 0
 
@@ -167,10 +167,10 @@ chain forget-entry { type filter hook postrouting priority mangle;
   oifname ${vxlan} meta mark set 0 comment "the outer packet would be routed by the mark too"
 }`
 
-/** The priority of the routing rules for marks. The numbers before and after it let all other packets skip them. */
+/** The priority of the routing rules for marks. Rules at the two adjacent priorities let unmarked packets skip them. */
 export const rulePriority = 7380
 
-/** The lines for `ip -batch` that lead to a peer. */
+/** The `ip -batch` lines that add the neighbour entry and the routes for a peer. */
 export const routesTo = (peer: OverlayMachine, own: OverlayMachine): readonly string[] => {
   const via = `via ${peer.overlayAddress} dev ${vxlanDevice} onlink`
   return [
@@ -180,14 +180,14 @@ export const routesTo = (peer: OverlayMachine, own: OverlayMachine): readonly st
   ]
 }
 
-/** The line for `bridge -batch` that sends the VXLAN packets for a peer. WireGuard drops those for a blocked peer. */
+/** The `bridge -batch` line that sets the VXLAN destination of a peer. WireGuard drops packets to a blocked peer. */
 export function forwardingTo(peer: OverlayPeer): string {
   const target =
     peer.transport.kind === 'plain' ? peer.address : `${peer.overlayAddress} via ${wireguardDevice}`
   return `fdb replace ${macOf(peer)} dev ${vxlanDevice} dst ${target} self permanent`
 }
 
-/** The arguments for `wg set`, for a device that has the peers with the keys `present`. */
+/** The arguments for `wg set`. `present` lists the public keys of the device's current peers. */
 export function wireguardChanges(
   peers: readonly OverlayPeer[],
   present: readonly string[],

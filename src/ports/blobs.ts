@@ -9,8 +9,8 @@ export interface BlobDirectories {
   /** The path of the blob's file or directory, as the container engine sees it. */
   pathOf(digest: string): string
   /**
-   * Unpacks the archive. The blob is listed only when it is complete and durable. Rejects with JGD_BAD_REQUEST for an
-   * archive with paths that leave it, or with devices, and with the errors of `archive`.
+   * Unpacks the archive. The blob is listed only when it is complete and durable. Rejects with JGD_BAD_REQUEST if the
+   * archive contains devices, or paths outside its directory. Also rejects with the errors of `archive`.
    */
   unpack(digest: string, archive: AsyncIterable<Uint8Array>): Promise<void>
   /** Removes the blob, unless a container has written a file there. Resolves with true when it was removed. */

@@ -25,7 +25,7 @@ export interface OverlayDevice {
   listeningPorts(): Promise<ReadonlySet<string>>
   /** The networks to which the machine has routes, apart from the overlay and the default route. */
   otherRoutes(): Promise<readonly Subnet[]>
-  /** Lets a service port lead to this bridge from 127.0.0.1, and from each of its containers to itself. */
+  /** Lets service ports route to this bridge from 127.0.0.1, and from a container back to itself (hairpin mode). */
   prepareBridge(name: string): Promise<void>
   /** Answers DNS queries on `address` until `signal` aborts. Resolves when it listens. Rejects if it cannot. */
   serveNames(address: string, resolve: ResolveName, signal: AbortSignal): Promise<void>

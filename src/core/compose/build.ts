@@ -110,7 +110,7 @@ function baseImagesOf(
   { at }: Field,
 ): readonly string[] {
   const variables = new Map<string, string>()
-  // The engine reports what is wrong with a Dockerfile.
+  // Interpolation errors are discarded, because the engine reports errors in a Dockerfile.
   const expand = (text: string): string =>
     interpolate(text.replaceAll(/["']/g, ''), (name) => variables.get(name), at, new Report())
   const stages = new Set(['scratch'])

@@ -53,11 +53,11 @@ function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
   const [order, action] = [update.get('order'), update.get('failure_action')]
   const rollsBack = action.choice(['pause', 'rollback', 'continue']) === 'rollback'
   if (action.text() === 'continue') action.hasNoEffect('an update pauses when a container fails')
-  const isWanted = order.choice(['stop-first', 'start-first']) === 'start-first'
-  const obstacle = isWanted ? startFirstObstacle(plan) : undefined
+  const wantsStartFirst = order.choice(['stop-first', 'start-first']) === 'start-first'
+  const obstacle = wantsStartFirst ? startFirstObstacle(plan) : undefined
   if (obstacle !== undefined)
     order.hasNoEffect(`two containers cannot ${obstacle}, so the earlier one stops first`)
-  const startsFirst = isWanted && obstacle === undefined
+  const startsFirst = wantsStartFirst && obstacle === undefined
   update.get('max_failure_ratio').hasNoEffect('one failed container fails the update')
   update.rejectOtherKeys()
   if (plan.replicas === 'global' && !isSpread)
@@ -87,7 +87,7 @@ function readResources(context: ServiceContext, resources: Field): void {
   addValues(context, limits.get('memory'), 'memory')
   addValues(context, limits.get('pids'), 'pids-limit')
   addValues(context, reservations.get('memory'), 'memory-reservation')
-  // A limit on processors reserves nothing in Compose, and a file often allows each service all of them.
+  // In Compose, a CPU limit reserves nothing. Many files set each service's limit to all processors.
   const hasLimit = context.plan.flags.some(({ name }) => name === 'cpus' || name === 'cpu-quota')
   const cpus = reservations.get('cpus').text() || (hasLimit ? '0' : undefined)
   if (cpus === undefined || parseNanoCpus(cpus) !== undefined) context.plan.reservedCpus = cpus
@@ -170,7 +170,7 @@ export function checkExclusions(
   }
 }
 
-/** Without either key, a container that has ended stays ended, as in Compose and unlike in Swarm. */
+/** Without `restart` and `restart_policy`, an exited container is not restarted, as in Compose. Swarm restarts it. */
 function readRestart({ service, plan }: ServiceContext, policy: Field): void {
   const restart = service.get('restart')
   const [, name, attempts] =

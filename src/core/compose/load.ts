@@ -1,4 +1,4 @@
-/** Finds the Compose files of a project, and merges them with what they include and extend. */
+/** Finds the Compose files of a project, resolves `include` and `extends`, and merges the files. */
 import { fromUtf8 } from '../../base/bytes.ts'
 import { isProjectName, type LocalComputer } from '../../base/projects.ts'
 import { mergeMappings, normalize, withoutResets } from './merge.ts'
@@ -20,7 +20,7 @@ export interface LoadOptions {
 export interface LoadedProject {
   readonly name: string
   readonly directory: string
-  /** In the form of `merge.ts`, and without `include` and `extends`. */
+  /** Normalized by `merge.ts`, with `include` and `extends` resolved. */
   readonly root: Mapping
   /** The variables of the shell and of `.env`. */
   readonly lookup: Lookup
@@ -94,7 +94,7 @@ export function loadProject(
   return { name, directory, root, lookup, computer }
 }
 
-/** The last `name` in the files, or else the name of the directory. The files may use it as a variable. */
+/** The last `name` in the files, or else the name of the directory. The files may use it as `$COMPOSE_PROJECT_NAME`. */
 function defaultNameOf(paths: readonly string[], context: Context): string {
   // The files are read again when the name is known, and their problems are reported then.
   const report = new Report()
@@ -146,7 +146,7 @@ function withVariableFiles(
   return combined
 }
 
-/** Later files override earlier ones. The relative paths of all of them begin at the context's directory. */
+/** Later files override earlier ones. Relative paths in all files are resolved against `context.directory`. */
 function loadFiles(paths: readonly string[], context: Context): Mapping {
   const documents = paths.flatMap((path) =>
     readDocuments(path, context).map((root) => withIncludes(withExtends(root, context), context)),
@@ -180,7 +180,7 @@ function withIncludes(root: Mapping, context: Context): Mapping {
   const { report } = context
   let merged = without(root, 'include')
   for (const item of new Field(root, root.at, '', report).get('include').items()) {
-    // After an error, a cycle with several includes in each file would take for ever.
+    // Stop at the first error: a cycle with several includes in each file would take exponential time.
     if (report.errors.length > 0) break
     const resolve = (path: string): string => resolvePath(item.at.directory, path)
     const paths = (item.isMapping ? item.get('path') : item).texts().map(resolve)

@@ -1,14 +1,14 @@
 /**
  * Merges Compose files, and a service with the one that it extends. Source: "Merge and override" in the Compose
- * specification. Keys that have several forms are first brought into one of them, which is also the only form that the
- * other files of this folder read.
+ * specification. `normalize` first converts each key that has several forms to one form. The other files of this folder
+ * read only that form.
  */
 import { type Mapping, mappingOf, type Value } from './values.ts'
 
 type Normalizer = (value: Value) => Value
 
 /** Applies each normalizer to the entry with its key, and `*` to all entries. */
-const within =
+const forKeys =
   (normalizers: Readonly<Record<string, Normalizer>>): Normalizer =>
   (value) => {
     if (value.kind !== 'mapping') return value
@@ -56,13 +56,13 @@ const longForm =
         : value,
     )
 
-const withLabels = within({ labels: toMapping })
+const withLabels = forKeys({ labels: toMapping })
 
-export const normalize = within({
-  services: within({
-    '*': within({
+export const normalize = forKeys({
+  services: forKeys({
+    '*': forKeys({
       annotations: toMapping,
-      build: longForm('context', within({ args: toMapping, labels: toMapping })),
+      build: longForm('context', forKeys({ args: toMapping, labels: toMapping })),
       depends_on: toMapping,
       deploy: withLabels,
       dns: toList,
@@ -77,11 +77,11 @@ export const normalize = within({
       tmpfs: toList,
     }),
   }),
-  networks: within({ '*': withLabels }),
-  volumes: within({ '*': withLabels }),
+  networks: forKeys({ '*': withLabels }),
+  volumes: forKeys({ '*': withLabels }),
 }) as (root: Mapping) => Mapping
 
-/** These lists of a service are one value each. Other lists are joined. */
+/** An override replaces these lists as a whole. Other lists are concatenated. */
 const commandPath = /^\/services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)$/
 /** In these mappings, a key without a value has a meaning. Elsewhere it changes nothing. */
 const variablePath = /^\/services\/[^/]*\/(?:environment|labels|build\/args)\//
@@ -114,7 +114,7 @@ function merge(base: Value, override: Value, path: string): Value {
 const textOf = (value: Value | undefined): string | null | undefined =>
   value?.kind === 'scalar' ? value.text : undefined
 
-/** A log driver refuses the options of another one. */
+/** A log driver refuses the options of other drivers, so `logging` is not merged when the driver changes. */
 function changesLogDriver(base: Mapping, override: Mapping, path: string): boolean {
   if (!/^\/services\/[^/]*\/logging$/.test(path)) return false
   const [earlier, later] = [base, override].map(({ entries }) => textOf(entries.get('driver')))

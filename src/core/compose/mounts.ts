@@ -1,8 +1,8 @@
 /**
  * The keys of a service that give it files: `volumes`, `volumes_from`, `configs` and `secrets`.
  *
- * A relative path never means a path of the machine that runs the container. If it has files, they are uploaded.
- * Otherwise it is a place for the container's data, and becomes a volume.
+ * A relative path never means a path of the machine that runs the container. If the path contains files, the client
+ * uploads them. Otherwise the path becomes a volume for the container's data.
  */
 import type { BlobSource, FileAccess } from '../../base/blobs.ts'
 import { toHex, utf8 } from '../../base/bytes.ts'
@@ -32,7 +32,7 @@ const systemPath =
   /^\/(?:$|(?:dev|proc|run|sys|tmp|lib|etc\/(?:localtime|timezone)|var\/(?:run|log|lib\/docker))(?:\/|$))/
 /** Every machine has these too, but a service may write its data there, as in `/etc/letsencrypt`. */
 const readableSystemPath = /^\/(?:etc|usr)(?:\/|$)/
-/** A deeper tree of empty directories counts as files. The limit also ends a cycle of symbolic links. */
+/** A deeper tree of empty directories counts as not empty. The limit also ends a cycle of symbolic links. */
 const emptyDepthMax = 4
 
 export function readMounts(context: ServiceContext): void {
@@ -79,7 +79,7 @@ function mountsOf(
     .items()
     .flatMap((item) => (item.isMapping ? longMount(item) : shortMount(item)) ?? [])
   const instance = name === context.plan.name ? instanceTemplate : '1'
-  // With a name, an anonymous volume survives updates, as it does with Docker Compose.
+  // An anonymous volume gets a name, so that it survives updates as it does with Docker Compose.
   const withName = (mount: Mount): Mount =>
     mount.type === 'volume' && mount.source === ''
       ? {
@@ -126,7 +126,7 @@ function longMount(field: Field): Mount | undefined {
     ...(size === undefined ? [] : [`size=${size.replace(/i?b$/i, '')}`]),
     ...(mode === undefined ? [] : [`mode=${mode.toString(8)}`]),
   ]
-  // These two change nothing on Linux, where a missing path is created anyway.
+  // Accept and ignore these two keys. They change nothing on Linux, where a missing path is created anyway.
   field.get('consistency')
   bind.get('create_host_path')
   volume.get('subpath').isUnsupported('mount the whole volume, or declare another one')
@@ -167,7 +167,7 @@ function addVolumeFlag(
   )
 }
 
-/** The name that the engine knows, for a volume, network, config or secret of the top level. */
+/** The full name of a top-level volume, network, config or secret. */
 export function declaredName(
   project: string,
   key: string,
@@ -243,7 +243,7 @@ function localPath(
   return !written.startsWith('/') || isInProject ? path : undefined
 }
 
-/** The path as people know it, and the same on every computer: `./conf`, `../data`, `~/.config`. */
+/** A readable form of the path that is the same on every computer: `./conf`, `../data`, `~/.config`. */
 function labelOf({ directory, computer }: LoadedProject, path: string, written: string): string {
   if (written.startsWith('~')) return `~/${relativePath(computer.homeDirectory, path)}`
   return relativePath(directory, path).replace(/^(?!\.\.?(?:\/|$))/, './')
@@ -291,7 +291,7 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
   return addVolumeFlag(context, { ...mount, options: volumeOptions }, volume)
 }
 
-/** A tree of empty directories, such as `data/db/.gitkeep`, is a place for data too. */
+/** A tree with only empty directories and placeholders, such as `data/db/.gitkeep`, contains no files. */
 function containsFiles(computer: LocalComputer, path: string, depth: number): boolean {
   try {
     const kind = computer.kindOf(path)

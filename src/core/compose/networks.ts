@@ -59,7 +59,7 @@ function aliasesOf({ root, service, plan }: ServiceContext): readonly string[] {
     link.startsWith(`${plan.name}:`) ? link.slice(plan.name.length + 1) : [],
   )
   const names = [plan.name, ...service.get('container_name').texts(), ...linkAliases]
-  // In Swarm, this name has the addresses of all instances, as the plain name has here.
+  // In Swarm, `tasks.NAME` resolves to all instances. Here the plain name does too.
   return service.get('deploy').isSet ? [...names, `tasks.${plan.name}`] : names
 }
 
@@ -138,7 +138,7 @@ function joinOverlay(
   for (const field of [use.get('driver_opts'), declared.get('driver_opts'), declared.get('labels')])
     field.hasNoEffect('all spread projects use one overlay network, which has no options')
   declared.get('ipam').hasNoEffect('containers get addresses from the setting overlay-range')
-  // `decideSpread` has checked the first three.
+  // Accept these keys. `decideSpread` has already checked the first three.
   for (const key of ['driver', 'internal', 'enable_ipv6', 'enable_ipv4', 'attachable'])
     declared.get(key)
   declared.rejectOtherKeys()
@@ -152,7 +152,7 @@ export function sharedNameOf(project: string, key: string, declared: Field): str
 
 function readDeclaration(declared: Field, name: string, isShared: boolean): NetworkPlan {
   const driver = declared.get('driver').text() ?? 'bridge'
-  // All containers of a project are on one machine, so a bridge connects them as an overlay network would.
+  // The project is not spread, so a bridge on its machine can replace an overlay network.
   const isOverlay = driver === 'overlay'
   if (isOverlay) declared.get('driver_opts').hasNoEffect('the network is a bridge on one machine')
   const ipam = declared.get('ipam')
@@ -173,7 +173,7 @@ function readDeclaration(declared: Field, name: string, isShared: boolean): Netw
       .map((pair) => `--label=${pair}`),
     name,
   ]
-  // Any container can attach to a bridge.
+  // Accept and ignore this key: any container can attach to a bridge.
   declared.get('attachable')
   if (declared.get('enable_ipv4').boolean() === false)
     declared.get('enable_ipv4').isUnsupported('remove it')
@@ -239,7 +239,7 @@ function readPorts(context: ServiceContext): void {
   }
 }
 
-/** A port with `mode: host` stays on its machine, and so do the ports of a service that every machine runs. */
+/** A service forwards no ports if it is global, or if one of its ports has `mode: host`. */
 export function canForwardPorts({ service, plan }: ServiceContext): boolean {
   const hasHostMode = service
     .get('ports')
@@ -260,13 +260,13 @@ function longPort(port: Field): string {
     'target',
     'protocol',
   ].map((key) => port.get(key).text())
-  // The caller reads the mode. The other two keys are only for people.
+  // Accept these keys. The caller reads `mode`, and the other two are only documentation.
   for (const key of ['mode', 'name', 'app_protocol']) port.get(key)
   port.rejectOtherKeys()
   const address = ip === undefined ? '' : `${ip.includes(':') ? `[${ip}]` : ip}:`
   return `${address}${published}:${target}/${protocol}`
 }
 
-/** Whether only one container on a machine can have these ports, which are those of `ServicePlan.ports`. */
+/** Whether `ports` (see `ServicePlan.ports`) has a fixed host port, which only one container per machine can bind. */
 export const hasFixedPort = (ports: readonly string[]): boolean =>
   ports.some((port) => !port.includes('any->') && !port.startsWith('*'))

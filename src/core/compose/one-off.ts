@@ -6,7 +6,7 @@ export interface OneOffOptions {
   readonly name: string
   /** Empty: the command of the service. */
   readonly command: readonly string[]
-  /** They follow the flags of the service, and so take precedence. */
+  /** These flags come after the flags of the service, so they take precedence. */
   readonly flags: readonly Flag[]
 }
 

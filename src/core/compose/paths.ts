@@ -21,7 +21,7 @@ export const directoryOf = (path: string): string => resolvePath(path, '..')
 
 export const baseName = (path: string): string => path.slice(path.lastIndexOf('/') + 1)
 
-/** The way from `directory` to `path`, both absolute: `.`, `conf/app.ini` or `../data`. */
+/** The relative path from `directory` to `path`, which are both absolute: `.`, `conf/app.ini` or `../data`. */
 export function relativePath(directory: string, path: string): string {
   const partsOf = (text: string): string[] => text.split('/').filter((part) => part !== '')
   const [from, to] = [partsOf(directory), partsOf(path)]

@@ -1,4 +1,4 @@
-/** The plan of a project: what its services become, and what the client must upload and build for them. */
+/** The plan of a project: the unit settings of each service, and the uploads and builds that the services need. */
 import type { BlobSource } from '../../base/blobs.ts'
 import type { OverlayNetwork } from '../../base/overlay.ts'
 import type { StartCondition } from '../../base/placement-rules.ts'
@@ -29,7 +29,7 @@ export interface ServicePlan {
   /** The number of words at the start of `command` that come from `entrypoint`. */
   entrypointLength?: number
   readonly blobMounts: BlobMountPlan[]
-  /** The paths of the user's computer that are volumes, as in `BlobMountPlan.label`. */
+  /** The paths on the user's computer that become volumes, in the format of `BlobMountPlan.label`. */
   readonly volumePaths: string[]
   readonly secrets: SecretPlan[]
   readonly networks: NetworkPlan[]
@@ -37,7 +37,7 @@ export interface ServicePlan {
   readonly overlayNetworks: OverlayNetwork[]
   /** The values of `ServicePort=`. */
   readonly servicePorts: string[]
-  /** The other machines pass the ports of the service's machine on to it. */
+  /** The other machines forward the service's published ports to the machine that runs it. */
   forwardsPorts: boolean
   readonly dependencies: Dependency[]
   /** The published ports as `docker ps` shows them. The address `*` stands for every machine. */
@@ -48,7 +48,7 @@ export interface ServicePlan {
     readonly attemptsMax?: number
   }
   stopTimeoutSeconds: number
-  /** From `update_config`. Without it, all containers are replaced at once. */
+  /** From `update_config`, or the defaults of a spread project. Undefined: all containers are replaced at once. */
   update?: {
     /** 0: all at once. */
     readonly parallelism: number
@@ -119,7 +119,7 @@ export interface NetworkPlan {
 export interface Dependency {
   readonly service: string
   readonly kind: StartCondition['kind']
-  /** The service uses a namespace of the other's container, and so restarts with it. */
+  /** The dependent service joins a namespace of this service's container, so it restarts with that container. */
   readonly isBound?: true
 }
 
@@ -129,7 +129,7 @@ export interface PlanOptions {
   readonly services: readonly string[]
   /** Paths that become volumes even if they exist, relative to the working directory. */
   readonly volumePaths: readonly string[]
-  /** The volumes that the cluster has. A path that has become a volume stays one. */
+  /** The volumes that the cluster has. A path that has become a volume remains a volume. */
   readonly existingVolumes: ReadonlySet<string>
   /** Whether to spread the project over machines. Undefined: the file decides. */
   readonly spread?: boolean | undefined

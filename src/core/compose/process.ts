@@ -1,4 +1,4 @@
-/** The keys of a service that describe its process: command, variables, health check, and those that are one flag. */
+/** The keys that describe a service's process: command, variables, health check, and keys that map to one flag. */
 import { fromUtf8, utf8 } from '../../base/bytes.ts'
 import { parseDuration } from '../units/docker-values.ts'
 import { isVariableName } from '../units/environment.ts'
@@ -138,7 +138,7 @@ function readCommand(context: ServiceContext): void {
     entrypoint.warn('an empty entrypoint also removes the command of the image. Add "command"')
 }
 
-/** Quoted text, an escape, or `$(…)` and its form with backquotes, which stay as they are. */
+/** Matches quoted text, an escape, or a command substitution (`$(…)` or backquotes). Substitutions stay unchanged. */
 const wordPart = /"((?:[^"\\]|\\.)*)"|'([^']*)'|\\(.)|\$\([^)]*\)|`[^`]*`/gs
 const shellWord = new RegExp(`(?:${wordPart.source}|[^ \\t\\r\\n"'\\\\;&|<>])+`, 'sy')
 const nextWord = /[^ \t\r\n]|$/
@@ -198,7 +198,7 @@ function readEnvironment(context: ServiceContext): void {
   }
   const lines: string[] = []
   for (const [name, value] of fromFiles) {
-    // The format of the secret has no names such as `discovery.type`.
+    // The secret's env-file format does not allow names such as `discovery.type`.
     if (isVariableName(name)) lines.push(`${name}="${value.replaceAll(/["\\`$]/g, '\\$&')}"\n`)
     else {
       const field = service.get('env_file')
@@ -216,7 +216,7 @@ function readEnvironment(context: ServiceContext): void {
   })
 }
 
-/** Adds the variables of a file to `variables`, which has those of the files before it. */
+/** Adds the variables of a file to `variables`, which already contains the variables of earlier files. */
 function readVariableFile(
   { project, report }: ServiceContext,
   item: Field,

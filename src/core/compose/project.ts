@@ -60,7 +60,7 @@ export function planProject(
   return plan
 }
 
-/** The names of the chosen services and of all that they need, each after its dependencies. */
+/** The names of the chosen services and of their transitive dependencies. Dependencies come first. */
 function chooseServices(
   { lookup }: LoadedProject,
   root: Field,
@@ -248,7 +248,7 @@ function checkGlobalServices(
   }
 }
 
-/** A machine gives a port to only one unit. */
+/** Warns if several services publish the same port. Only one unit on a machine can bind it. */
 function checkPorts(
   services: readonly ServicePlan[],
   fieldOf: (service: ServicePlan) => Field,

@@ -12,8 +12,8 @@ interface Obstacle {
 }
 
 /**
- * `wanted` is the user's choice, or how the project runs already. Without it, a stack file is spread unless something
- * in it works only on one machine.
+ * `wanted` is the user's choice, or else the mode of the running project. If it is undefined, a stack file is spread
+ * unless it uses a feature that works only on one machine.
  */
 export function decideSpread(project: string, root: Field, wanted: boolean | undefined): boolean {
   if (wanted === false || (wanted === undefined && !isStack(root))) return false
@@ -34,7 +34,7 @@ export function decideSpread(project: string, root: Field, wanted: boolean | und
   return true
 }
 
-/** Whether the file asks for more than one engine gives. Limits on resources do not count, because Compose has them too. */
+/** Whether the file uses cluster features. Resource limits do not count, because Docker Compose supports them too. */
 function isStack(root: Field): boolean {
   const asksForCluster = ([, service]: readonly [string, Field]): boolean => {
     const deploy = service.get('deploy')
@@ -81,7 +81,10 @@ function networkObstacles(project: string, root: Field): readonly Obstacle[] {
   return [...fixed, ...declared]
 }
 
-/** A global service wants the engine of each machine. Other services look there for the containers of their project. */
+/**
+ * A service that mounts docker.sock usually looks for the other containers of its project. A global service is exempt,
+ * because it expects to see only the engine of its own machine.
+ */
 function socketObstacles(root: Field): readonly Obstacle[] {
   return root
     .get('services')
@@ -107,8 +110,8 @@ function socketObstacles(root: Field): readonly Obstacle[] {
 }
 
 /**
- * Services that share a volume or a namespace must run on one machine. Returns the groups by service. A group has the
- * name of its first service, and a service that is alone has none.
+ * Services that share a volume or a namespace must run on one machine. Returns the groups by service. A group is named
+ * after its first service in alphabetical order. A service that shares nothing has no group.
  */
 export function groupsOf(
   project: string,
@@ -117,10 +120,10 @@ export function groupsOf(
   const candidates = services.filter(({ replicas }) => replicas !== 'global')
   let sets = candidates.map((service) => ({
     names: [service.name],
-    shared: new Set(sharedBy(service)),
+    shared: new Set(shareableResourcesOf(service)),
   }))
-  for (const thing of new Set(candidates.flatMap(sharedBy))) {
-    const users = sets.filter(({ shared }) => shared.has(thing))
+  for (const resource of new Set(candidates.flatMap(shareableResourcesOf))) {
+    const users = sets.filter(({ shared }) => shared.has(resource))
     const merged = {
       names: users.flatMap(({ names }) => names).toSorted(),
       shared: new Set(users.flatMap(({ shared }) => [...shared])),
@@ -134,7 +137,7 @@ export function groupsOf(
   )
 }
 
-function sharedBy({ name, flags, dependencies }: ServicePlan): readonly string[] {
+function shareableResourcesOf({ name, flags, dependencies }: ServicePlan): readonly string[] {
   const volumes = flags.flatMap(({ name: flag, value = '' }) => {
     // A volume with options or another driver is usually on a file server, which all machines reach.
     const isLocal = /,volume-driver=local(?:,|$)/.test(value) && !value.includes('volume-opt=')

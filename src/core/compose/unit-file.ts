@@ -20,7 +20,7 @@ const spreadLine = 'OrderScope=cluster'
 
 export const isSpreadFile = (file: string): boolean => file.includes(`\n${spreadLine}\n`)
 
-/** The results of the uploads and builds, and what only the cluster knows. */
+/** The results of the uploads and builds, and the secret names and machine ids that only the cluster knows. */
 export interface Resolved {
   digestOf(mount: BlobMountPlan): string
   /** The name under which the cluster stores this value of the secret. */
@@ -120,7 +120,7 @@ function placementSection(
     const isGlobal = project.services.find((each) => each.name === name)?.replicas === 'global'
     return `DependsOn=${project.name}-${name}${isGlobal ? '' : '@'}.service:${kind}`
   })
-  // A global unit that may run on only one machine is an ordinary unit there.
+  // A global service that is pinned to one machine becomes an ordinary unit on that machine.
   const isGlobal = replicas === 'global' && machine === undefined
   return [
     ...(isGlobal ? ['Global=true'] : []),
@@ -176,7 +176,7 @@ function flagText({ name, value }: Flag): string {
   return `--${name} ${templateFlags.has(name) ? text.replaceAll(templatePattern, specifierOf) : text}`
 }
 
-/** Writes a word so that systemd's rules for command lines give it back unchanged. */
+/** Quotes a word so that systemd's command-line parsing returns it unchanged. */
 function quote(word: string): string {
   const literal = word.replaceAll('%', '%%').replaceAll('$', '$$$$')
   if (

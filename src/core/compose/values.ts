@@ -20,7 +20,7 @@ export interface Scalar extends Common {
   readonly kind: 'scalar'
   /** Numbers and booleans are texts too, because a variable may stand in their place. */
   readonly text: string | null
-  /** YAML has read a number, which `text` has in decimal. */
+  /** The YAML value was a number. `text` contains it in decimal. */
   readonly isNumber?: true
 }
 
@@ -82,8 +82,8 @@ const inFileOrder = (problems: ReadonlyMap<string, Problem>): Problem[] =>
   )
 
 /**
- * A value that may be absent. A method that finds the wrong type reports it, and returns what it returns for an absent
- * value. The field remembers which keys were read, so that no key is ignored silently.
+ * A value that may be absent. If the value has the wrong type, a method reports an error and treats the value as
+ * absent. The field remembers which keys were read, so that no key is ignored silently.
  */
 export class Field {
   readonly value: Value | undefined
@@ -150,7 +150,7 @@ export class Field {
       : this.error(`expected a whole number, not "${text}"`)
   }
 
-  /** The permissions of a file. A text is octal. */
+  /** The permissions of a file. A string is parsed as octal. */
   mode(): number | undefined {
     const text = this.text()
     if (text === undefined) return undefined
@@ -197,7 +197,7 @@ export class Field {
     return new Field(this.#mapping.get(key), this.at, path, this.#report)
   }
 
-  /** Call this after all known keys were read. Keys that begin with `x-` are extensions, which mean nothing. */
+  /** Call this after all known keys were read. Keys that begin with `x-` are extensions, and are ignored. */
   rejectOtherKeys(): void {
     const known = [...this.#readKeys]
     for (const key of this.#mapping.keys()) {

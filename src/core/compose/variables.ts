@@ -8,10 +8,10 @@ export type Lookup = (name: string) => string | undefined
 
 /** Each line such as `A=$A$A` doubles a value. No unit file holds a text of this length. */
 const charactersMax = 2 ** 20
-/** The most braces that are open at once. Each default within a default needs a recursive call. */
+/** The maximum nesting depth of braces. Each nested default needs a recursive call. */
 const depthMax = 32
 
-/** Replaces `$NAME`, `${NAME}` and `${NAME:-default}` with its relatives. `$$` is a dollar sign. */
+/** Expands `$NAME`, `${NAME}`, `${NAME:-default}` and the other operators. `$$` is a dollar sign. */
 export function interpolate(text: string, lookup: Lookup, at: Place, report: Report): string {
   let result = ''
   let from = 0
@@ -34,7 +34,7 @@ export function interpolate(text: string, lookup: Lookup, at: Place, report: Rep
   return result + text.slice(from)
 }
 
-/** The beginning of `text`, up to the brace that closes its first one. */
+/** The prefix of `text` up to the brace that matches the first opening brace. */
 function bracedAt(text: string): string | undefined {
   let depth = 0
   for (const { 0: brace, index } of text.matchAll(/[{}]/g)) {
@@ -81,8 +81,9 @@ const escapes: Readonly<Record<string, string>> = {
 }
 
 /**
- * Parses a file of variables. A value may use other variables: those of `lookup`, or else earlier ones. A name
- * without a value takes it from `lookup`. `variables` has the variables of earlier files, and is the result.
+ * Parses a file of variables. A value may refer to the variables of `lookup`, or else to variables defined earlier. A
+ * name without a value gets its value from `lookup`. Adds the results to `variables`, which contains the variables of
+ * earlier files, and returns that map.
  */
 export function parseVariables(
   written: string,
@@ -118,7 +119,7 @@ export function parseVariables(
   }
 }
 
-/** The messages of `interpolate` quote the text after a dollar sign, which here may be a part of a password. */
+/** Like `interpolate`, but its messages never quote the value, which may be a password. */
 function expandHidden(
   name: string,
   value: string,

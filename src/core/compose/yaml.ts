@@ -13,7 +13,7 @@ import { interpolate, type Lookup } from './variables.ts'
 /** A few aliases that refer to each other can stand for billions of values. */
 const valuesMax = 200_000
 const depthMax = 100
-/** A text counts as one more value for each this many characters. */
+/** Long strings count towards `valuesMax`: this many characters count as one value. */
 const charactersPerValue = 100
 
 interface Context {

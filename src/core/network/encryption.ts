@@ -12,8 +12,9 @@ import type { EncryptionRecord } from '../records/service-schemas.ts'
 type Report = Pick<Stored<Pick<MachineRecord, 'id' | 'encryption'>>, 'value' | 'modRevision'>
 
 /**
- * Returns the accepted reports by machine. `current` has those so far. A key stays with the machine that has it, and a
- * new key goes to the machine that has written it first. A machine whose report is refused keeps its earlier one.
+ * Returns the accepted reports by machine. `current` contains the reports accepted so far. An accepted key never moves
+ * to another machine. If several machines report the same new key, the first writer gets it. A machine whose report is
+ * refused keeps its earlier report.
  */
 export function acceptEncryption(
   machines: readonly Report[],

@@ -19,13 +19,14 @@ export interface PlacedOverlayUnit {
     Pick<UnitStateRecord, 'addresses' | 'bootId' | 'active' | 'containerId' | 'health'> | undefined
 }
 
-/** The service to which each port leads, by `portKey`. Undefined in the map: the port leads to none. */
+/** The service that owns each port, by `portKey`. The value is undefined if several services forward the port. */
 export type PortOwners = ReadonlyMap<string, string | undefined>
 
 /**
- * Decides by the files of all units, whether they run or not. So a port never leads to another service only because its
- * own is down. A service port comes before a forwarded port, and then the first name wins. A port that several services
- * forward answers only on their own machines.
+ * Assigns ports from the files of all units, whether they run or not. So a port never moves to another service because
+ * its owner is down. A service port takes precedence over a forwarded port. Among service ports, the first service in
+ * alphabetical order wins. If several services forward the same port, the port answers only on the machines that run
+ * them.
  */
 export function portOwners(
   units: readonly Pick<PlacedOverlayUnit, 'service' | 'settings' | 'forwardedPorts'>[],
@@ -62,13 +63,14 @@ export function endpointsOf(
   })
 }
 
-/** The engine passes the published ports of the machine on to the container. */
+/** For `ForwardPorts=true`, the endpoint is the machine itself. Its engine forwards the ports to the container. */
 function machineEndpoints(
   { unit, service, forwardedPorts, machine, state }: PlacedOverlayUnit,
   subnet: string,
 ): readonly EndpointRecord[] {
   if (forwardedPorts.length === 0 || state === undefined) return []
-  // An earlier container still runs while its update waits, and the engine may be silent while a container runs.
+  // A container may also run in the states `activating` (its update is waiting) and `unknown` (the engine does not
+  // answer).
   const isRunning =
     ['active', 'activating', 'unknown'].includes(state.active) && state.containerId !== ''
   const isReady = isRunning && (state.health ?? 'healthy') === 'healthy'

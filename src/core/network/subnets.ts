@@ -113,8 +113,8 @@ export interface AddressRequest {
 }
 
 /**
- * Chooses an address, and the network of the engine that has it. Undefined when all are used. The addresses of the
- * shared bridge are used in turn, so that a client with an old DNS answer rarely reaches another container.
+ * Chooses an address, and the engine network that contains it. Undefined when all addresses are used. The addresses of
+ * the shared bridge are assigned round-robin, so that a client with an old DNS answer rarely reaches another container.
  */
 export function chooseAddress(
   request: AddressRequest,
@@ -154,7 +154,7 @@ function bridgeAt(address: string, size: number): NetworkSpec {
     Options: {
       'com.docker.network.bridge.name': deviceAt(address),
       'com.docker.network.driver.mtu': String(overlayMtu),
-      // Docker would also hide the addresses of packets to other machines of the overlay.
+      // Docker would also masquerade packets to other machines of the overlay.
       'com.docker.network.bridge.enable_ip_masquerade': 'false',
       // Without this, Docker 28 drops packets that other machines send to a container. Earlier engines ignore it.
       'com.docker.network.bridge.trusted_host_interfaces': vxlanDevice,

@@ -44,7 +44,7 @@ export function findOverlaps(
 /** Undefined while the machine has no IPv4 address. */
 export function tablesFor(input: TablesInput): OverlayTables | undefined {
   const toMachine = ({ machine, subnet }: OverlaySubnetRecord): OverlayMachine | undefined => {
-    // A machine writes its address itself, and the text becomes part of a command on all other machines.
+    // Validate the address: a machine reports it itself, and it becomes part of a command on all other machines.
     const address = input.addressOf(machine) ?? ''
     if (!/^[\d.]+$/.test(address) || parseIpv4(address) === undefined) return undefined
     return { subnet, overlayAddress: overlayAddressOf(subnet), address }
@@ -66,7 +66,7 @@ const byText =
   (a: T, b: T): number =>
     textOf(a) < textOf(b) ? -1 : Number(textOf(a) > textOf(b))
 
-/** A port never leads to two services, also not while the records of a changed owner arrive one by one. */
+/** A port never routes to two services, even while its owner changes and the endpoint records arrive one by one. */
 function portRoutes({ own, endpoints, listeningPorts }: TablesInput): readonly PortRoute[] {
   const uses = endpoints
     .flatMap((endpoint) => endpoint.ports.map((port) => ({ endpoint, port })))

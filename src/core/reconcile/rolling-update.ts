@@ -34,8 +34,8 @@ export function waitForTurn(
 }
 
 /**
- * Whether the unit runs an earlier file, and its update has not begun. A container that is not healthy serves nobody,
- * so its replacement need not wait.
+ * Whether the unit runs an earlier file, and its update has not begun. An unhealthy container serves no traffic, so its
+ * replacement need not wait.
  */
 export const awaitsTurn = ({ current, containers, history, work }: UnitView): boolean =>
   current === undefined &&
@@ -49,7 +49,9 @@ export const awaitsTurn = ({ current, containers, history, work }: UnitView): bo
       history?.stoppedOnPurpose.includes(each.id) !== true,
   )
 
-/** When the healthy container of an instance has started. Infinity if the instance has none. */
+/**
+ * The start time of the instance's healthy container. Infinity if there is none; -Infinity if the unit has completed.
+ */
 export function steadySinceMs({ current, history, desired }: UnitView): number {
   if (desired?.ended?.active === 'inactive') return -Infinity
   const isHealthy = current !== undefined && (current.health?.status ?? 'healthy') === 'healthy'

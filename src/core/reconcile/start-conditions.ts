@@ -1,10 +1,10 @@
 /**
- * `DependsOn=`: a unit waits with its first start until other units on its machine have started, are healthy or have
- * completed. Source: `depends_on` in the Compose specification. As there, a restart does not wait again, and a unit
- * keeps running when its dependency ends. Units that depend on each other start together.
+ * `DependsOn=`: a unit delays its first start until other units on its machine have started, are healthy or have
+ * completed. Source: `depends_on` in the Compose specification. As in Compose, a restart does not wait again, and a
+ * unit keeps running when its dependency ends. Units that depend on each other start together.
  *
  * After a reboot the units start in their order again. But a unit that has run on this machine does not wait for a
- * dependency that only an operator can start.
+ * dependency that is not launched or has ended, because only an operator can start that dependency.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { StartCondition } from '../../base/placement-rules.ts'

@@ -1,6 +1,6 @@
 /**
  * `UpdateOrder=start-first`: the container of an earlier file keeps running, and keeps its traffic, until the new one is
- * healthy and has run for `UpdateDelay=`. If the new one never gets there, the earlier one never stops.
+ * healthy and has run for `UpdateDelay=`. If that never happens, the earlier container never stops.
  */
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
 import { nameWithHash } from './labels.ts'
@@ -25,7 +25,7 @@ export function earlierContainer(
   view: UnitView,
   rules: UnitRules | undefined,
 ): OwnedContainer | undefined {
-  // After a restart the agent has not read the unit's file yet. The name of the new container shows the order then.
+  // A restarted agent may not have read the unit's file yet. A hash in the container's name then indicates start-first.
   const startsFirst = rules === undefined ? hasHashInName(view.current) : rules.update?.startsFirst
   if (startsFirst !== true) return undefined
   const [oldest] = keptContainers(view)

@@ -50,7 +50,7 @@ export const projectSchema = Type.Object({
       createdMs: timeMs,
       blobs: Type.Array(digest),
       secrets: Type.Array(text),
-      /** The leader has made this revision by a rollback, after this failure. */
+      /** Set if the leader created this revision by an automatic rollback: the failure that caused it. */
       rollbackCause: Type.Optional(text),
     }),
     { minItems: 1 },
@@ -61,7 +61,7 @@ export const projectSchema = Type.Object({
       units: Type.Array(text, { maxItems: projectUnitsMax }),
       /** A unit's update has succeeded when the new container has been ready for this long. */
       monitorMs: count,
-      /** The user who has deployed the update may submit privileged units. */
+      /** Whether the user who deployed the update may submit privileged units. */
       isPrivileged: Type.Boolean(),
     }),
   ),

@@ -47,7 +47,7 @@ export const endpointSchema = Type.Object({
   isReady: Type.Boolean(),
   /** The machine is lost. The record stays, because the container may still run with these names and ports. */
   isLost: Type.Optional(Type.Literal(true)),
-  /** Those of `ports` that lead to no container of this service, because other services want them too. */
+  /** The entries of `ports` that are not routed to this service, because another service claims them too. */
   contestedPorts: Type.Optional(Type.Array(text)),
   networks: Type.Array(Type.Object({ name: text, aliases: Type.Array(text) })),
   ports: Type.Array(
@@ -68,7 +68,7 @@ export const permitSchema = Type.Object({
   machine: hexId,
   /** The hash of the unit file that the permit is for. */
   hash: text,
-  /** Absent: the unit may start. Once it may, it never has to wait again for this `hash`. */
+  /** Absent: the unit may start. A granted permit is never withdrawn for the same `hash`. */
   wait: Type.Optional(
     Type.Object({
       /** `dependency`: for `DependsOn=`. `turn`: for other instances in a rolling update. */

@@ -20,7 +20,7 @@ export interface LaunchedUnit {
 export interface Instance {
   readonly machine: string
   readonly state: UnitStateRecord | undefined
-  /** For how long `isReady` has been true, as far as the caller has seen it. Undefined while it is false. */
+  /** How long the caller has observed `isReady` to be true. Undefined while it is false. */
   readonly readyForMs: number | undefined
   readonly hasCompleted: boolean
 }
@@ -28,7 +28,7 @@ export interface Instance {
 export interface OrderedUnit extends LaunchedUnit {
   readonly startConditions: readonly StartCondition[]
   readonly update: UpdateRule | undefined
-  /** The unit's permits so far, also those for machines that it has left. */
+  /** The unit's existing permits, including permits for machines that it has left. */
   readonly permits: readonly PermitRecord[]
 }
 
@@ -60,15 +60,17 @@ export function decidePermits(
     .toSorted((a, b) => a.name.length - b.name.length || (a.name < b.name ? -1 : 1))
     .flatMap((unit) => {
       const { name, hash, update, permits, startConditions } = unit
-      const hasPassed = permits.some(
+      const hasPassedDependencies = permits.some(
         (each) => each.hash === hash && each.wait?.kind !== 'dependency',
       )
       return unit.instances.map((instance) => {
         const isServing = runsEarlierFile(instance.state, hash)
-        const wait = hasPassed ? undefined : dependencies.waitFor(startConditions, isServing)
+        const wait = hasPassedDependencies
+          ? undefined
+          : dependencies.waitFor(startConditions, isServing)
         const permit = earlier.get(`${instance.machine}/${name}`)
         const isPermitted = permit?.hash === hash && permit.wait === undefined
-        // An instance that serves nobody loses nothing by its update, so it does not wait for a turn.
+        // Updating an instance that serves no traffic costs no availability, so it does not wait for a turn.
         const needsTurn = update !== undefined && isServing && !isPermitted && wait === undefined
         return { unit, instance, wait, needsTurn }
       })
@@ -87,7 +89,7 @@ export function decidePermits(
   const decided = candidates.map(({ unit: { name, hash }, instance: { machine }, wait }) => {
     return { v: 1 as const, unit: name, machine, hash, ...(wait && { wait }) }
   })
-  // A unit between two machines keeps its permit, so that it does not wait for its dependencies again.
+  // A unit that is moving and has no machine keeps its permit, so that it does not wait for its dependencies again.
   const unplaced = service.filter(({ instances }) => instances.length === 0)
   return [...decided, ...unplaced.flatMap(({ permits }) => permits)]
 }
@@ -103,7 +105,7 @@ const isAvailable = ({ update }: OrderedUnit, { readyForMs, hasCompleted }: Inst
   hasCompleted ||
   (readyForMs !== undefined && readyForMs >= (update?.startsFirst === false ? update.delayMs : 0))
 
-/** Checks conditions against one state of the cluster. It checks each only once, however many units have it. */
+/** Checks conditions against one state of the cluster, and caches each result. */
 export class Dependencies {
   readonly #findUnits: FindUnits
   readonly #results = new Map<string, Wait>()
@@ -113,8 +115,8 @@ export class Dependencies {
   }
 
   /**
-   * `isServing`: an earlier container of the waiting unit runs. Without one, the earlier containers of a dependency are
-   * enough, so that the unit recovers while the update of the dependency is paused.
+   * `isServing`: the waiting unit still runs an earlier container. If it does not, an earlier container of a dependency
+   * satisfies `started` and `healthy`. So the unit can recover while the update of the dependency is paused.
    */
   waitFor(conditions: readonly StartCondition[], isServing: boolean): Wait {
     for (const condition of conditions) {

@@ -1,6 +1,6 @@
 /**
  * `failure_action: rollback`: decides whether an update has failed or is complete. As in Swarm, a single failure of a
- * new container counts, until that container has been ready for the monitoring time.
+ * new container fails the update. A container *passes* once it has been ready for the monitoring time.
  */
 import type { UnitStateRecord } from '../records/schemas.ts'
 import { isReady } from './permits.ts'
@@ -23,7 +23,7 @@ export class UpdateWatch {
   readonly #monitorMs: number
   /** By machine and unit: the restarts at the first report of the new file, and since when the container is ready. */
   readonly #seen = new Map<string, { readonly restarts: number; readonly readySinceMs?: number }>()
-  /** The keys of `#seen` that have been ready for long enough. Their later failures are not the update's. */
+  /** The keys of `#seen` whose containers have passed. A later failure does not fail the update. */
   readonly #passed = new Set<string>()
 
   /** The units whose containers have all passed. They are not watched again after a move. */

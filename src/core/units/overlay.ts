@@ -53,7 +53,10 @@ export function readOverlay(
   return networks.length === 0 ? undefined : { networks, ports }
 }
 
-/** `ForwardPorts=true`: the other machines pass the ports that the unit publishes on all addresses on to its machine. */
+/**
+ * `ForwardPorts=true`: other machines forward the unit's published ports to its machine. This applies only to ports
+ * that are published on all addresses.
+ */
 export function readForwardedPorts(
   options: readonly LocatedOption[],
   { ports }: Needs,

@@ -46,8 +46,8 @@ export class UnitBlobs {
   }
 
   /**
-   * Adds the mounts to the container of a start. Waits while a blob cannot be unpacked, and reports why. Rejects when
-   * `signal` aborts.
+   * Adds the blob mounts to the spec of a container that is about to start. Waits while a blob cannot be unpacked, and
+   * reports why. Rejects when `signal` aborts.
    */
   async addTo(
     container: ContainerSpec,
@@ -134,7 +134,7 @@ export class UnitBlobs {
   }
 }
 
-/** The same images, but `pull` loads the image of a blob, and lets the engine pull only the others. */
+/** Wraps `images`: `pull` loads a blob image from the cluster, and lets the engine pull all other images. */
 export const withBlobImages = (images: Images, blobs: AgentBlobs): Images => ({
   imageId: (reference) => images.imageId(reference),
   images: () => images.images(),

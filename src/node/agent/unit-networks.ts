@@ -76,7 +76,7 @@ export class UnitNetworks {
     const needed = new Set(specs.flatMap(createdNetworks).map(({ network }) => network.Name))
     const unneeded = all.filter((each) => this.#isOwn(each) && !needed.has(each.name))
     if (unneeded.length === 0) return true
-    // A unit that only joins a network could not create it again for its next start.
+    // Keep the networks that a unit joins without creating them. That unit would need them at its next start.
     const joined = new Set(specs.flatMap((spec) => namedNetworks({ spec, options: [] })))
     let isComplete = true
     for (const { id, name } of unneeded) {

@@ -9,12 +9,15 @@ import type { Disk, DiskFile } from '../../ports/disk.ts'
 import { streamFile } from '../assets/stream-file.ts'
 
 const directory = 'blobs'
-/** Unfinished files. The directory is emptied before the first file of a process is received. */
+/** Unfinished files. Each process empties the directory before it receives its first file. */
 const incomingDirectory = `${directory}/incoming`
 
 /** Enough for a large image. */
 const blobBytesMax = 16 * 2 ** 30
-/** Otherwise the disk would write the whole file at the end, and a sync of the member's log would wait for it. */
+/**
+ * Without regular syncs, the disk would write the whole file at the end, and a sync of the member's log would wait for
+ * it.
+ */
 const syncEveryBytes = 8 * 2 ** 20
 /** Blobs leave this space on the disk, because the member's log needs it. */
 const reservedBytes = 256 * 2 ** 20
@@ -24,7 +27,7 @@ export class BlobFiles {
   readonly #newSha256: NewSha256
   #preparation: Promise<void> | undefined
   #receivedCount = 0
-  /** The bytes of all transfers together since the last check of the free space. */
+  /** The bytes that all transfers have written since the last check of the free space. */
   #uncheckedBytes = 0
 
   constructor(disk: Disk, newSha256: NewSha256) {

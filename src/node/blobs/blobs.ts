@@ -67,7 +67,7 @@ export class Blobs {
   readonly #changes = new DigestQueues()
   /** The blobs of projects that this member could not copy at its last attempt. */
   readonly #failedCopies = new Map<string, { readonly pauseMs: number; readonly retryMs: number }>()
-  /** Since when nothing has used or asked for each blob on this node, on the monotonic clock. */
+  /** By digest: since when the blob has been neither used nor requested on this node, on the monotonic clock. */
   readonly #unusedSinceMs = new Map<string, number>()
 
   constructor(options: BlobsOptions) {
@@ -88,7 +88,7 @@ export class Blobs {
 
   /** Whether this node or a member that answers has the blob. That machine then keeps it for `unusedMsMax`. */
   async exists(digest: string): Promise<boolean> {
-    if (await this.#hasAndHolds(digest)) return true
+    if (await this.#hasAndDelayRemoval(digest)) return true
     for (const machine of this.#otherMembers) {
       if (await this.#ask(machine, 'blob.has', digest, answerTimeoutMs)) return true
     }
@@ -101,7 +101,7 @@ export class Blobs {
    */
   async replicate(digest: string): Promise<void> {
     const { machineId, members, log } = this.#options
-    let copies = members().includes(machineId) && (await this.#keep(digest, [])) ? 1 : 0
+    let copies = members().includes(machineId) && (await this.#ensureLocalCopy(digest, [])) ? 1 : 0
     for (const machine of this.#otherMembers) {
       if (copies >= copiesMin) return
       if (await this.#ask(machine, 'blob.keep', digest, copyTimeoutMs)) copies += 1
@@ -113,9 +113,9 @@ export class Blobs {
   }
 
   /**
-   * Passes the blob to `use`, from this node or from a member. The chunks end with JGD_DIGEST_MISMATCH if they are not
-   * the blob. When `use` rejects, it is called again with the next source. Rejects with the first error that says
-   * more than that a machine lacks the blob, or else with JGD_NOT_FOUND.
+   * Passes the blob to `use`, from this node or from a member. The iterator throws JGD_DIGEST_MISMATCH if the bytes do
+   * not match the digest. When `use` rejects, it is called again with the next source. If all sources fail, rejects
+   * with the first error other than JGD_NOT_FOUND, or else with JGD_NOT_FOUND.
    */
   async read<T>(
     digest: string,
@@ -157,10 +157,10 @@ export class Blobs {
 
   methods(): CallMethods {
     const keep = (body: unknown, { peer }: CallContext): Promise<boolean> =>
-      this.#keep(checkRequest(body).digest, [peer.machineId])
+      this.#ensureLocalCopy(checkRequest(body).digest, [peer.machineId])
     return {
       calls: new Map([
-        ['blob.has', (body) => this.#hasAndHolds(checkRequest(body).digest)],
+        ['blob.has', (body) => this.#hasAndDelayRemoval(checkRequest(body).digest)],
         ['blob.keep', keep],
       ]),
       streamingCalls: new Map([
@@ -220,22 +220,22 @@ export class Blobs {
     for (const digest of missing) {
       const failed = this.#failedCopies.get(digest)
       if (failed !== undefined && clock.monotonicMs() < failed.retryMs) continue
-      if (await this.#keep(digest, [])) continue
+      if (await this.#ensureLocalCopy(digest, [])) continue
       const pauseMs = Math.min(copyPauseMsMax, failed ? 2 * failed.pauseMs : checkEveryMs)
       this.#failedCopies.set(digest, { pauseMs, retryMs: clock.monotonicMs() + pauseMs })
     }
   }
 
-  #hasAndHolds(digest: string): Promise<boolean> {
+  #hasAndDelayRemoval(digest: string): Promise<boolean> {
     this.#unusedSinceMs.delete(digest)
     return this.#files.has(digest)
   }
 
-  /** Resolves with true when this node has the blob, after it has tried to copy it from `sources` and the members. */
-  #keep(digest: string, sources: readonly string[]): Promise<boolean> {
+  /** Copies a missing blob from `sources` or the members. Resolves with true if this node then has the blob. */
+  #ensureLocalCopy(digest: string, sources: readonly string[]): Promise<boolean> {
     const { log, signal } = this.#options
     return this.#changes.run(digest, async () => {
-      if (await this.#hasAndHolds(digest)) return true
+      if (await this.#hasAndDelayRemoval(digest)) return true
       const machines = [...new Set([...sources, ...this.#otherMembers])]
       try {
         await this.read(digest, (chunks) => this.#files.receive(chunks), signal, machines)

@@ -91,7 +91,7 @@ export class Builds {
     signal: AbortSignal,
   ): Promise<string> {
     const { blobs, archives } = this.#options
-    // A failed build is a result. As an error, it would be repeated with every copy of the context.
+    // Return a build failure instead of throwing it. Otherwise `blobs.read` would retry the build with each source.
     const buildFrom = async (
       context: AsyncIterable<Uint8Array>,
     ): Promise<string | JangadaError> => {

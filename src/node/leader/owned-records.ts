@@ -1,4 +1,4 @@
-/** The records of a kind that only one controller writes. It remembers its writes, and so needs no watch. */
+/** The records of a kind that only one controller writes. The class caches its writes, so it needs no watch. */
 import { assert } from '../../base/assert.ts'
 import { sameJson } from '../../base/same-json.ts'
 import type { RecordKind } from '../../core/records/record.ts'
@@ -6,7 +6,7 @@ import type { Operation } from '../../core/store/types.ts'
 import { listAll } from '../cluster-state/follow.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 
-/** An endpoint with all names and ports that a unit may have takes about 80 kB, and a transaction 1.5 MiB. */
+/** The largest endpoint takes about 80 kB, and a transaction holds at most 1.5 MiB. */
 const bytesPerTransaction = 1_000_000
 const operationsPerTransaction = 256
 

@@ -30,9 +30,9 @@ import { type ControllerContext, type LeaderTerm, viewOf } from './context.ts'
 import { OwnedRecords } from './owned-records.ts'
 
 const retryMs = 100
-/** While a unit waits for its turn, time alone may end the wait. */
+/** The polling interval while a unit waits for its turn. `UpdateDelay=` can expire without any change of a record. */
 const turnCheckMs = 250
-/** After a pass, the controller pauses this many times as long as it has computed. */
+/** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
 const pauseFactor = 3
 
 const serviceOf = (unit: string): string => unit.replace(/@.*\./s, '@.')
@@ -59,7 +59,7 @@ export class Services {
   readonly #coordinated
   /** Undefined until the cluster has such units or their records. */
   #views: ReturnType<typeof clusterViews> | undefined
-  /** When this leader first saw a container as ready, by its id. */
+  /** When this leader first saw a container as ready, by machine, unit and container id. */
   #readySinceMs: ReadonlyMap<string, number> = new Map()
   #timer: Timer | undefined
 
@@ -107,7 +107,7 @@ export class Services {
       await this.#update(views)
     } catch (error) {
       if (signal.aborted) return
-      // An error without a code is a bug. It does not end the process, because the next leader would meet it too.
+      // An error without a code is a bug. It does not end the process, because the next leader would hit the same bug.
       const level = isJangadaError(error) ? 'debug' : 'error'
       log[level]('cannot write the endpoints and permits', { cause: describeError(error) })
       await sleep(clock, isJangadaError(error) ? retryMs : 50 * retryMs, signal)

@@ -1,7 +1,7 @@
 /**
  * The time limits for opening connections to peers. The limit is short, so that a caller soon tries another member.
  * But an overloaded machine may always need longer for its handshake, and could then never be reached. So the limit
- * for a host doubles each time that its kernel has accepted a connection and its process was too late.
+ * for a host doubles each time that the host's kernel accepts a connection but the handshake times out.
  */
 const timeoutMsMin = 1000
 const timeoutMsMax = 8000

@@ -8,7 +8,7 @@
 export interface SlowClock {
   /** The real seconds that pass during one second of the rack. Above 1. */
   readonly slowdown: number
-  /** The real time at which the rack's clock showed the real time. */
+  /** The moment at which the rack's clock and the real clock were equal. */
   readonly sinceMs: number
 }
 

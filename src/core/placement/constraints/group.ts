@@ -2,10 +2,10 @@
  * `Group=`: the units of a group run on one machine, like the containers of a pod in Kubernetes.
  *
  * The *home* of a group is the machine on which its units can stay. A unit is placed only there. A group without a
- * home is new, or its machine is lost or being drained. Then a machine gets a unit only if it may run the whole group,
- * and `plan.ts` places the other units directly after the first one. Units that have ended do not make a machine the
- * home. They follow the others, so that a unit on the new machine still finds that its dependency has completed.
- * An unloaded unit reserves nothing, but its volumes still decide where the group may go.
+ * home is new, or its machine is lost or being drained. Its first unit is placed only on a machine that may run the
+ * whole group, and `plan.ts` places the other units directly after the first one. Units that have ended do not make a
+ * machine the home. They move with the other units, so that a unit on the new machine still sees that its dependency
+ * has completed. An unloaded unit reserves nothing, but its volumes still decide where the group may go.
  */
 import { assertPresent } from '../../../base/assert.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
@@ -30,7 +30,7 @@ export type GroupObstacle =
   | { readonly kind: 'groupMember'; readonly member: UnitName; readonly cause: OtherObstacle }
   | { readonly kind: 'groupCapacity'; readonly group: string; readonly cause: CapacityObstacle }
 
-/** `memberRules`: the rules that a machine must meet for every unit of a group, before it gets the first one. */
+/** `memberRules`: a machine must meet these rules for every unit of a group before the first unit is placed there. */
 export function groupConstraint(
   memberRules: readonly Constraint<OtherObstacle>[],
 ): Constraint<GroupObstacle> {
@@ -131,7 +131,7 @@ interface Member {
   readonly staysOn: readonly MachineId[]
 }
 
-/** The units of one group. The lists follow from `members`, and are made when they are first needed. */
+/** The units of one group. `sortedUnits` and `homes` are caches, computed from `members` on first use. */
 interface Group {
   readonly members: Map<UnitName, Member>
   sortedUnits?: readonly SchedulerUnit[] | undefined
@@ -172,7 +172,7 @@ export class Groups {
     return group.homes
   }
 
-  /** Whether a unit of the group has not ended. */
+  /** Whether at least one unit of the group has not ended. */
   isActive(name: string): boolean {
     const members = this.#groups.get(name)?.members
     return members?.values().some(({ unit }) => unit.endedOn === undefined) === true

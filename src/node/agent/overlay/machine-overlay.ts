@@ -65,7 +65,7 @@ export class MachineOverlay {
   #addresses: ReadonlySet<string> | undefined
   #isFollowing = false
   #nameServer: { readonly address: string; readonly stop: AbortController } | undefined
-  /** The service ports for which the machine's listeners were last read, with the result. */
+  /** The last check for local listeners: the service ports that it checked, and those that were in use. */
   #ports: { readonly wanted: ReadonlySet<string>; readonly taken: ReadonlySet<string> } | undefined
   #isCheckDue = false
   #encryption: EncryptionRecord | undefined

@@ -44,7 +44,7 @@ export class UnitAddresses {
   readonly #machine: MachineOverlay
   /** The address of each unit's latest start. The engine lists a container only after it has begun to run. */
   readonly #reserved = new Map<UnitName, Attachment>()
-  /** The containers of the engine's last list, by address. They stay while the engine does not answer. */
+  /** The containers that the engine last listed, by address. The map is kept while the engine does not answer. */
   #listed: ReadonlyMap<string, Attachment> = new Map()
   /** Networks are created one after the other. Never rejects. */
   #lastChange: Promise<unknown> = Promise.resolve()
@@ -85,7 +85,10 @@ export class UnitAddresses {
     for (const unit of this.#reserved.keys()) if (!isStarting(unit)) this.#reserved.delete(unit)
   }
 
-  /** Returns the container with its address. Rejects with `StartNotAllowed` while the overlay cannot take it. */
+  /**
+   * Returns the container with its address. Rejects with `StartNotAllowed` while the overlay is not ready or has no
+   * free address.
+   */
   async addTo(
     container: ContainerSpec,
     unit: UnitName,
@@ -121,7 +124,10 @@ export class UnitAddresses {
     }
   }
 
-  /** Resolves when no machine sends new connections to the address. The agent has already reported that it stops. */
+  /**
+   * Resolves when no machine sends new connections to the address. The agent must first have reported that the
+   * container is stopping.
+   */
   async waitUntilWithdrawn(address: string, signal: AbortSignal): Promise<void> {
     const { clock } = this.#options
     const deadlineMs = clock.monotonicMs() + withdrawalMsMax
@@ -147,7 +153,9 @@ export class UnitAddresses {
     )
   }
 
-  /** The networks are never removed while the machine keeps its subnet, because their number is limited. */
+  /**
+   * Removes only the networks of an earlier subnet. Unused networks of the current subnet stay: there are at most 128.
+   */
   async #createNetwork(network: NetworkSpec, subnet: string): Promise<void> {
     const { networks } = this.#options
     const all = await networks.list()

@@ -13,7 +13,7 @@ export interface ProjectRow {
   readonly history: readonly {
     readonly number: number
     readonly createdMs: number
-    /** The leader has made the revision by a rollback, after this failure. */
+    /** Set if the leader created this revision by an automatic rollback: the failure that caused it. */
     readonly rollbackCause?: string
   }[]
   /** The leader rolls the current revision back if one of these units fails. Empty once the update is complete. */
@@ -45,6 +45,6 @@ export interface DeploymentAnswer {
   readonly units: readonly DeployedUnit[]
 }
 
-/** A line of the answer to a build. The last line has `digest`, the blob with the image, or `error`. */
+/** A line of the answer to a build. The last line has either `digest` (the blob with the image) or `error`. */
 export type BuildLine =
   { readonly output: string } | { readonly digest: string } | { readonly error: ErrorBody }

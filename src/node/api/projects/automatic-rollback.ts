@@ -29,7 +29,7 @@ type Project = Stored<ProjectRecord>
 type Update = NonNullable<ProjectRecord['update']>
 
 export function startAutomaticRollbacks(context: ControllerContext, leaderTerm: LeaderTerm): void {
-  /** By the revision of the store that has written the project's record. */
+  /** The running watches, by the `modRevision` of the project's record. */
   const watches = new Map<number, AbortController>()
   const view = viewOf(context, projects, leaderTerm, () => {
     const current = new Map(view.items.values().map((each) => [each.modRevision as number, each]))
@@ -49,7 +49,7 @@ export function startAutomaticRollbacks(context: ControllerContext, leaderTerm: 
   })
 }
 
-/** Runs until the project's record changes, which is also how it ends after its own write. Never rejects. */
+/** Runs until the project's record changes. The watch's own final write is such a change. Never rejects. */
 async function watchUpdate(
   context: ControllerContext,
   leaderTerm: LeaderTerm,

@@ -1,4 +1,4 @@
-/** Refuses a deployment that would disturb another project without any error of its own. */
+/** Refuses a deployment whose ports or networks would silently conflict with another project. */
 import { JangadaError } from '../../../base/errors.ts'
 import { portKey } from '../../../base/overlay.ts'
 import { unitsOfService } from '../../../base/projects.ts'
@@ -40,8 +40,8 @@ function claimsOf(project: string, { name, replicas, file }: ServiceRecord): Cla
 }
 
 /**
- * Rejects with JGD_CONFLICT when a service port of one project is also published by another, or when another project uses a shared network in the other
- * way: as a bridge on one machine, or in the overlay.
+ * Rejects with JGD_CONFLICT if two projects publish the same port and at least one uses it as a service port. Also
+ * rejects if one project uses a shared network as a bridge, and the other uses it in the overlay.
  */
 export async function requireNoClash(
   { store, clock }: StoreContext,

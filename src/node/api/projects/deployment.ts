@@ -45,7 +45,7 @@ import type { DeployedUnit, DeploymentAnswer } from './answers.ts'
 
 export interface Deployment {
   readonly project: string
-  /** All services of the project from now on. */
+  /** All services that the project has after the deployment. */
   readonly services: readonly ServiceRecord[]
   /** The services that must run afterwards. The units of the others keep their desired state. */
   readonly start: readonly string[]
@@ -53,7 +53,7 @@ export interface Deployment {
   readonly basedOn: number
   /** The leader rolls the deployment back if the update of one of these services fails. */
   readonly rollsBack?: { readonly services: readonly string[]; readonly monitorMs: number }
-  /** The failure after which the leader makes this deployment. */
+  /** Set for an automatic rollback: the failure that caused it. */
   readonly rollbackCause?: string
 }
 
@@ -85,7 +85,7 @@ export function usesOf(
   }
 }
 
-/** The service with each of its files: one, or two while it has canaries. */
+/** One record for each unit file of the service. A service with canaries has two files. */
 const versionsOf = ({ canary, ...service }: ServiceRecord): readonly ServiceRecord[] =>
   canary === undefined ? [service] : [service, { ...service, file: canary.otherFile }]
 
@@ -102,7 +102,7 @@ const unitsOf = (
     }),
   )
 
-/** Parses the file as that of the service's first unit. */
+/** Parses the service's file under the name of its first unit. */
 function parseService(
   project: string,
   { name, replicas, file }: ServiceRecord,
@@ -114,8 +114,8 @@ function parseService(
   return parseNewFile(unit, { text: file, fileName: unit })
 }
 
-/** A file without units is checked too, because a user with more rights may scale it up. */
-function requireMaySubmitIdle(
+/** Checks the new files that no unit uses yet, because a user with more rights may later scale the service up. */
+function requireMaySubmitUnusedFiles(
   rights: Rights,
   { project, services }: Deployment,
   before: readonly ServiceRecord[],
@@ -156,7 +156,7 @@ export async function decideDeployment(
     const message = `somebody else has changed the project ${project} meanwhile`
     throw new JangadaError('JGD_CONFLICT', message, { hint: 'run the command again' })
   }
-  requireMaySubmitIdle(context.rights, deployment, current.services)
+  requireMaySubmitUnusedFiles(context.rights, deployment, current.services)
   await requireNoClash(context, project, services)
   const unitDecisions = await decideUnits(context, deployment, current.services)
   const answer = { number: current.number, units: unitDecisions.map(({ value }) => value) }
@@ -329,7 +329,7 @@ async function decideUnit(
   return { ...decision, then, value: then.length === 0 ? same : { ...same, change: 'started' } }
 }
 
-/** The secrets that the project has stored, except `kept` and those that units other than `ownUnits` use. */
+/** The project's secrets that are not in `kept`, and that no unit outside `ownUnits` uses. */
 async function findUnusedSecrets(
   { store }: StoreContext,
   project: string,
@@ -348,7 +348,7 @@ async function findUnusedSecrets(
   return found.filter(({ value }) => !used.has(value.name))
 }
 
-/** Also deletes those of the secrets for which the transaction has room. A later one deletes the others. */
+/** Adds as many deletions of secrets as fit into the transaction. A later transaction deletes the rest. */
 function withDeletions<T>(
   { value, compare, then }: Decision<T>,
   unused: readonly Stored<SecretRecord>[],

@@ -1,4 +1,4 @@
-/** Gives the cluster what the services of a plan need: files, secrets and built images. */
+/** Uploads the files and secrets of a plan's services, and builds their images. */
 import { blobImageName, blobOfImage, type BlobSource } from '../../../base/blobs.ts'
 import { toBase64, toHex, utf8 } from '../../../base/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
@@ -90,10 +90,10 @@ async function machineIds(
     named.length === 0 ? { machines: [] } : await node.get<MachinesAnswer>('/v1/machines')
   const idsOf = (wanted: string): readonly string[] =>
     machines.flatMap(({ id, name }) => (name === wanted || id === wanted ? id : []))
-  const lost = named.find(({ machine }) => idsOf(machine).length === 0)
-  if (lost === undefined) return idsOf
-  const reason = `services.${lost.name}: the cluster has no machine ${lost.machine}`
-  throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...lost.at, reason }), {
+  const unknownMachine = named.find(({ machine }) => idsOf(machine).length === 0)
+  if (unknownMachine === undefined) return idsOf
+  const reason = `services.${unknownMachine.name}: the cluster has no machine ${unknownMachine.machine}`
+  throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...unknownMachine.at, reason }), {
     hint: 'jangada machines',
   })
 }

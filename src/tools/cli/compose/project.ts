@@ -17,7 +17,7 @@ import { encodeUrlPart, type NodeClient } from '../node-client.ts'
 import { text, texts } from '../options.ts'
 import type { CommandOutput } from '../output-filter.ts'
 
-/** They may stand before or after the subcommand. */
+/** These options may come before or after the subcommand. */
 export const projectOptions = {
   file: { alias: 'f', ...texts('Compose file; later ones override earlier ones [$COMPOSE_FILE]') },
   'project-name': {
@@ -31,7 +31,7 @@ export const projectOptions = {
 
 export type ProjectArguments = GlobalArguments & InferredOptionTypes<typeof projectOptions>
 
-/** The group `compose` has declared the options. This only tells the compiler. */
+/** Only a type cast: the parent command `compose` has already declared the options. */
 export const withProjectOptions = (yargs: Argv<GlobalArguments>): Argv<ProjectArguments> =>
   yargs as Argv<ProjectArguments>
 

@@ -27,7 +27,7 @@ export const containerName = (project: string, unit: string): string =>
     .replace(/\.service$/, '')
     .replace('@', '-')
 
-/** The state in the words of Docker Compose, where it has one. */
+/** The state in Docker Compose's terms, if Compose has a term for it. */
 function stateText(row: UnitRow): string {
   const { active, sub, health, desired, machine } = row
   if (active === 'active')
@@ -49,11 +49,11 @@ function stateText(row: UnitRow): string {
 
 export const statusText = (row: UnitRow): string => {
   const state = stateText(row)
-  const hasNews =
+  const showsMessage =
     row.message !== '' &&
     !['completed', 'waiting for a machine'].includes(state) &&
     !/not reported|not confirmed/.test(row.message)
-  return hasNews ? `${state}: ${row.message}` : state
+  return showsMessage ? `${state}: ${row.message}` : state
 }
 
 export function printContainers(

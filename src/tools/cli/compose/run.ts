@@ -64,7 +64,7 @@ export const run = defineCommand({
       await openNode({ ...args, environment })
         .call('DELETE', path)
         .catch((error: unknown) => {
-          // The unit was refused, and that error must not be hidden.
+          // If the cluster refused the unit, the unit does not exist. JGD_NOT_FOUND must not hide that refusal.
           if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
         })
     }
@@ -103,10 +103,10 @@ async function followToEnd(
       if (row !== undefined && isReached(row)) return row
       const isUnplaced =
         (row?.machine ?? null) === null && environment.monotonicMs() - startMs > unplacedMsMax
-      const news = row === undefined || row.message === '' ? printed : statusText(row)
+      const latestStatus = row === undefined || row.message === '' ? printed : statusText(row)
       const status = isUnplaced
         ? `waiting for a machine; next: jangada why ${decodeURIComponent(path.replace(/.*\//, ''))}`
-        : news
+        : latestStatus
       if (status !== printed && !json) environment.stderr(`${status}\n`)
       printed = status
       await environment.sleep(pollMs)

@@ -19,7 +19,7 @@ const restartsMax = 8
 export const unplacedMsMax = 2000
 /** A container that exits immediately is reported as running for a moment. */
 const steadyMs = 1000
-/** The leader needs a fraction of this to end the watch of an update, or to roll it back. */
+/** The longest wait for the leader to complete an update or roll it back. The leader normally needs much less. */
 const verdictMsMax = 10_000
 
 export const waitOptions = {
@@ -45,7 +45,7 @@ interface WaitResult {
   readonly code: number
   /** The service that has failed, or is not ready in time. */
   readonly failed?: string
-  /** The leader has rolled the deployment back, after this failure. */
+  /** Set if the leader has rolled the deployment back: the failure that caused it. */
   readonly rollbackCause?: string
 }
 
@@ -103,7 +103,7 @@ async function followRollback(
     cause,
     `The cluster goes back from revision ${failed.number} to the services of revision ${failed.number - 1}`,
   ])
-  // The same services change nothing, and the answer has the hashes to wait for.
+  // Deploying the same services again changes nothing, but returns the hashes to wait for.
   const answer = await deploy(node, project, { services, start: [], basedOn: number })
   await finishDeployment(args, node, { project, answer, services, start })
 }
@@ -143,7 +143,7 @@ class RolloutWait {
       const { rollbackCause } = history.find(({ number }) => number === revision + 1) ?? {}
       if (rollbackCause !== undefined) return { code: 1, rollbackCause }
       const units = this.#units.map((unit) => {
-        // While a unit moves, its row on the lost machine says nothing.
+        // Ignore the unit's row on a lost machine once it has a row on another machine.
         const own = allRows.filter(({ name }) => name === unit.name)
         const rows = own.some(({ sub }) => sub !== 'lost')
           ? own.filter(({ sub }) => sub !== 'lost')
@@ -236,6 +236,6 @@ function outcomeOf(row: UnitRow): Outcome {
   const { active, sub, health, load } = row
   const cannotStart = load === 'error' || sub === 'image-pull-backoff' || sub === 'start-limit-hit'
   if (active === 'failed' || health === 'unhealthy' || cannotStart) return 'failed'
-  // Until the end of a unit is recorded, it would run again after a power cut.
+  // Wait until the store records that the unit has ended. Before that, a power cut would make the unit run again.
   return row.ended === true || (active === 'active' && health !== 'starting') ? 'ready' : 'waiting'
 }
