@@ -18,6 +18,7 @@ import { extract, type Header } from 'tar-stream'
 import { blobEntriesMax, mountEntries } from '../base/blobs.ts'
 import { JangadaError } from '../base/errors.ts'
 import { isSha256 } from '../base/image-manifest.ts'
+import { syncDirectory } from './disk.ts'
 import type { BlobDirectories } from '../ports/blobs.ts'
 import { namesIn } from './file-tree.ts'
 
@@ -55,7 +56,9 @@ export function blobDirectories(
       try {
         await unpackInto(temporary, archive, reservedBytes)
         await writeDurably(path.join(temporary, marker), [])
+        await syncDirectory(temporary)
         await rename(temporary, path.join(directory, digest))
+        await syncDirectory(directory)
       } finally {
         await rm(temporary, { recursive: true, force: true })
       }
@@ -132,6 +135,7 @@ async function unpackInto(
   }
   await reading
   if (names.size === 0) throw invalidArchive('it has no files')
+  for (const name of directories) await syncDirectory(path.join(root, name))
 }
 
 async function requireSpace(root: string, bytes: number): Promise<void> {

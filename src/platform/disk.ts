@@ -172,7 +172,7 @@ class DirectoryFile implements DiskFile {
 
 const dataSync = promisify(fdatasync)
 
-async function syncDirectory(absolute: string): Promise<void> {
+export async function syncDirectory(absolute: string): Promise<void> {
   const handle = await open(absolute, constants.O_RDONLY | constants.O_DIRECTORY)
   try {
     await handle.sync()
