@@ -17,7 +17,7 @@ import {
   withProjectOptions,
 } from './project.ts'
 import { containerName } from './ps.ts'
-import { finishDeployment, type WaitArguments, waitOptions } from './wait.ts'
+import { finishDeployment, type Rollout, type WaitArguments, waitOptions } from './wait.ts'
 
 /** Resolves with true when no machine that answers has a container of these units. */
 async function waitUntilStopped(
@@ -104,10 +104,14 @@ async function stopServices(
   return units
 }
 
+/** The services to wait for, if they are more than those that start, and their monitoring time. */
+type AwaitedServices = Pick<Rollout, 'start' | 'monitorMs'>
+
 async function startServices(
   args: WaitArguments & { services: string[] },
   node: NodeClient,
   project: string,
+  awaited?: AwaitedServices,
 ): Promise<void> {
   // Ctrl-C ends a wait, but must not leave the services of a restart stopped.
   const uninterrupted = openNode({
@@ -118,7 +122,7 @@ async function startServices(
   const { services, number } = current
   const start = chooseServices(current, args.services).map(({ name }) => name)
   const answer = await deploy(uninterrupted, project, { services, start, basedOn: number })
-  await finishDeployment(args, node, { project, answer, services, start })
+  await finishDeployment(args, node, { project, answer, services, start, ...awaited })
 }
 
 const withServices = (yargs: Parameters<typeof withProjectOptions>[0]) =>
@@ -151,11 +155,12 @@ export const restart = defineCommand({
 export async function restartServices(
   args: WaitArguments & { services: string[] },
   project: string,
+  awaited?: AwaitedServices,
 ): Promise<void> {
   const node = openNode(args)
   try {
     await stopServices({ ...args, wait: true }, node, project)
   } finally {
-    await startServices(args, node, project)
+    await startServices(args, node, project, awaited)
   }
 }

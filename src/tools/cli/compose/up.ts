@@ -91,7 +91,8 @@ export const up = defineCommand({
     )
     const monitorMs = monitorMsOf(replaced)
     const result = { project: plan.name, answer, services, start, monitorMs }
-    if (restarted.length > 0) await restartServices({ ...args, services: restarted }, plan.name)
+    if (restarted.length > 0)
+      await restartServices({ ...args, services: restarted }, plan.name, { start, monitorMs })
     else await finishDeployment(args, node, result)
     // The machines set up their encryption only when the first project is spread, so the warning comes last.
     const warning = plan.isSpread ? await encryptionWarning(node) : undefined

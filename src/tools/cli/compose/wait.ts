@@ -49,7 +49,7 @@ interface WaitResult {
   readonly rollbackCause?: string
 }
 
-interface Rollout {
+export interface Rollout {
   readonly project: string
   readonly answer: DeploymentAnswer
   readonly services: readonly ServiceRecord[]
