@@ -56,7 +56,7 @@ export interface ServicePlan {
     readonly delayMs: number
     /** `up` watches the last new container for this long. */
     readonly monitorMs: number
-    /** `up` deploys the earlier revision again if the service fails. */
+    /** The leader deploys the earlier revision again if the service fails. */
     readonly rollsBack: boolean
     readonly startsFirst: boolean
   }

@@ -28,7 +28,7 @@ export interface EventQuotas {
   readonly others: number
 }
 
-/** Returns the oldest `atMost` of `items` that exceed the quotas, as key ranges. */
+/** Returns up to `atMost` of the `items` that exceed the quotas, as key ranges: the oldest refusals first. */
 export function oldestRanges(
   items: readonly Item[],
   quotas: EventQuotas,

@@ -1,4 +1,4 @@
-/** `compose run`. The container is a unit in the group of the project, but belongs to no revision. */
+/** `compose run`. The container is a unit of the project, but belongs to no revision. */
 import { oneOffOf } from '../../../core/compose/one-off.ts'
 import { isJangadaError } from '../../../base/errors.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
