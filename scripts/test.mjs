@@ -63,6 +63,7 @@ const groups = [
       'test/node/boot/wake',
       'test/platform/address-probe',
       'test/platform/datagrams',
+      'test/platform/overlay-device',
       'test/regressions/laptops-of-another-network',
       'test/regressions/port-in-use',
       'test/regressions/rack-switched-on-together',

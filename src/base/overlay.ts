@@ -10,7 +10,9 @@ export const vxlanPort = 7384
 /** The UDP port of WireGuard, which carries the VXLAN packets between machines that both have it. */
 export const wireguardPort = 7385
 /** The ports of Jangada itself, which no service can publish. */
-export const isNodePort = (port: number): boolean => port >= 7380 && port <= 7389
+export const reservedPorts = { first: 7380, last: 7389 } as const
+export const isReservedPort = (port: number): boolean =>
+  port >= reservedPorts.first && port <= reservedPorts.last
 
 /** The names of the VXLAN device and of the bridges of the overlay begin with this. */
 export const overlayLinkPrefix = 'jgd-o'
@@ -59,7 +61,7 @@ export interface OverlayMachine {
 }
 
 /** Why a machine cannot encrypt. Records contain these words. */
-export const plainReasons = ['no-kernel-support', 'no-wg-program', 'setup-failed'] as const
+export const plainReasons = ['no-kernel-support', 'no-wg-program'] as const
 export type PlainReason = (typeof plainReasons)[number]
 
 /** 32 bytes in base64. The last character has two unused bits, which must be zero, so a key has only one encoding. */

@@ -78,13 +78,7 @@ export class KernelOverlay implements OverlayDevice {
   async isIntact(): Promise<boolean> {
     const tables = this.#tables
     if (tables === undefined) return true
-    // systemd-networkd removes the routes and rules of other programs when it restarts.
-    const counts = await Promise.all([listRoutes(), listRules()]).catch(() => undefined)
-    const isIntact =
-      counts?.[0].length === tables.peers.length &&
-      counts[1].marks.length === tables.peers.length &&
-      (await run('nft', `list chain ${nftTable} guard`).catch(() => '')).includes('drop') &&
-      (await isWireguardIntact(tables))
+    const isIntact = await matchesKernel(tables).catch(() => false)
     if (!isIntact) this.#applied = undefined
     return isIntact
   }
@@ -116,9 +110,27 @@ export class KernelOverlay implements OverlayDevice {
   }
 }
 
+/** Rejects if the device or the nftables table is missing. */
+async function matchesKernel(tables: OverlayTables): Promise<boolean> {
+  const { peers, publicKey } = tables
+  // systemd-networkd removes the routes and rules of other programs when it restarts.
+  const [routes, { marks }] = await Promise.all([listRoutes(), listRules()])
+  return (
+    routes.length === peers.length &&
+    marks.length === peers.length &&
+    (await run('nft', `list chain ${nftTable} guard`)).includes('drop') &&
+    !(await hasStrictPathFilter(vxlanDevice)) &&
+    (publicKey === undefined || !(await hasStrictPathFilter(wireguardDevice))) &&
+    (await isWireguardIntact(tables))
+  )
+}
+
+const readInterfaceOption = async (name: string, option: string): Promise<string | undefined> =>
+  (await readTextIfExists(`${settingsDirectory}/${name}/${option}`))?.trim()
+
 async function setInterfaceOption(name: string, option: string, value: string): Promise<void> {
-  const file = `${settingsDirectory}/${name}/${option}`
-  if ((await readTextIfExists(file))?.trim() !== value) await writeFile(file, value)
+  if ((await readInterfaceOption(name, option)) !== value)
+    await writeFile(`${settingsDirectory}/${name}/${option}`, value)
 }
 
 async function setUpDevice(own: OverlayMachine): Promise<void> {
@@ -147,8 +159,16 @@ async function setUpDevice(own: OverlayMachine): Promise<void> {
  * `rp_filter` and the value for `all`, and 2 means loose mode.
  */
 async function loosenPathFilter(device: string): Promise<void> {
-  const isFiltered = (await readTextIfExists(`${settingsDirectory}/all/rp_filter`))?.trim() !== '0'
+  const isFiltered = (await readInterfaceOption('all', 'rp_filter')) !== '0'
   await setInterfaceOption(device, 'rp_filter', isFiltered ? '2' : '0')
+}
+
+/** `sysctl --system` may set the filter of all devices at any time. */
+async function hasStrictPathFilter(device: string): Promise<boolean> {
+  const modes = await Promise.all(
+    ['all', device].map((each) => readInterfaceOption(each, 'rp_filter')),
+  )
+  return modes.includes('1') && !modes.includes('2')
 }
 
 /** The subnets to which the device has routes. */

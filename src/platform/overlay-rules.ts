@@ -104,6 +104,7 @@ const guardChains = ({ subnet, address, overlayAddress }: OverlayMachine): strin
 chain guard { type filter hook prerouting priority raw;
   iifname ${wireguard} ip daddr ${overlayAddress} udp dport ${vxlanPort} accept
   iifname ${wireguard} drop
+  iifname != ${anyLink} iifname != "lo" ip saddr @subnets drop comment "a loose rp_filter would let these in"
   iifname ${anyLink} ip daddr 127.0.0.0/8 drop comment "route_localnet would let these in"
   iifname ${anyLink} ip saddr 127.0.0.0/8 drop
   iifname ${anyLink} iifname != ${vxlan} ip saddr != ${subnet} drop
@@ -116,7 +117,7 @@ chain guard-input { type filter hook input priority filter;
   udp dport ${nameServerPort} iifname ${vxlan} drop
 }
 chain guard-forward { type filter hook forward priority filter;
-  udp dport ${vxlanPort} ip daddr @machines drop comment "a container leaves with the address of its machine"
+  udp dport { ${vxlanPort}, ${wireguardPort} } ip daddr @machines drop comment "a container leaves with the address of its machine"
   ct status dnat accept
   ct direction reply accept
   iifname != ${anyLink} ip daddr @subnets drop

@@ -22,33 +22,38 @@ const vxlanHeaderBytes = 50
 const run = (program: string, args: string): Promise<string> =>
   runCommand(program, args.split(' '), { timeoutMs })
 
-/** Undefined if the device or its key is missing. */
+const show = async (what: string): Promise<readonly string[]> =>
+  (await run('wg', `show ${what}`)).match(/\S+/g) ?? []
+
+/** Undefined if the device or its key is missing. Rejects if `wg` fails, because the device may have a key then. */
 async function readPublicKey(): Promise<string | undefined> {
-  const shown = await run('wg', `show ${wireguardDevice} public-key`).catch(() => '')
-  return new RegExp(publicKeyPattern).exec(shown.trim())?.[0]
+  if (!(await show('interfaces')).includes(wireguardDevice)) return undefined
+  const [shown = ''] = await show(`${wireguardDevice} public-key`)
+  return new RegExp(publicKeyPattern).exec(shown)?.[0]
 }
 
-export async function setUpWireguard(): Promise<EncryptionSetup> {
+export async function setUpWireguard(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup> {
   if (!(await hasProgram('wg')))
     return { reason: 'no-wg-program', cause: 'the program wg is not installed' }
-  try {
-    const publicKey = (await readPublicKey()) ?? (await createDevice())
-    // This fails if another program has the port.
-    await run('wg', `set ${wireguardDevice} listen-port ${wireguardPort}`)
-    await run('ip', `link set ${wireguardDevice} mtu ${overlayMtu + vxlanHeaderBytes} up`)
-    return { publicKey }
-  } catch (error) {
-    const cause = describeError(error)
-    const isUnknown = /Unknown device type|Operation not supported/.test(cause)
-    return { reason: isUnknown ? 'no-kernel-support' : 'setup-failed', cause }
+  if (!(await show('interfaces')).includes(wireguardDevice)) {
+    try {
+      await run('ip', `link add ${wireguardDevice} type wireguard`)
+    } catch (error) {
+      const cause = describeError(error)
+      if (!/Unknown device type|Operation not supported/.test(cause)) throw error
+      return { reason: 'no-kernel-support', cause }
+    }
   }
+  const present = await readPublicKey()
+  const publicKey = present === undefined || takenKeys.has(present) ? await createKey() : present
+  // This fails if another program has the port.
+  await run('wg', `set ${wireguardDevice} listen-port ${wireguardPort}`)
+  await run('ip', `link set ${wireguardDevice} mtu ${overlayMtu + vxlanHeaderBytes} up`)
+  return { publicKey }
 }
 
 /** Resolves with the public key. */
-async function createDevice(): Promise<string> {
-  // An earlier process may have ended before it gave its device a key.
-  await run('ip', `link delete ${wireguardDevice}`).catch(() => undefined)
-  await run('ip', `link add ${wireguardDevice} type wireguard`)
+async function createKey(): Promise<string> {
   // The private key passes through a pipe, and never enters this process.
   const script = `wg genkey | wg set ${wireguardDevice} private-key /dev/stdin`
   await runCommand('sh', ['-c', script], { timeoutMs })
@@ -62,8 +67,19 @@ async function isUpWithAddress({ overlayAddress }: OverlayMachine): Promise<bool
   return shown.includes(` ${overlayAddress}/32 `)
 }
 
-export const isWireguardIntact = async ({ own, publicKey }: OverlayTables): Promise<boolean> =>
-  publicKey === undefined || ((await isUpWithAddress(own)) && (await readPublicKey()) === publicKey)
+/** Rejects if `wg` fails. */
+export async function isWireguardIntact({
+  own,
+  publicKey,
+  peers,
+}: OverlayTables): Promise<boolean> {
+  if (publicKey === undefined) return true
+  if (!(await isUpWithAddress(own)) || (await readPublicKey()) !== publicKey) return false
+  const present = new Set(await show(`${wireguardDevice} peers`))
+  return peers.every(
+    ({ transport }) => transport.kind !== 'wireguard' || present.has(transport.publicKey),
+  )
+}
 
 /** The sessions with unchanged peers continue. `wg syncconf` is not used, because it needs the private key. */
 export async function connectWireguardPeers({ own, peers }: OverlayTables): Promise<void> {
@@ -71,7 +87,6 @@ export async function connectWireguardPeers({ own, peers }: OverlayTables): Prom
     await run('ip', `-4 address flush dev ${wireguardDevice}`)
     await run('ip', `address add ${own.overlayAddress}/32 dev ${wireguardDevice}`)
   }
-  const present = (await run('wg', `show ${wireguardDevice} peers`)).match(/\S+/g) ?? []
-  const changes = wireguardChanges(peers, present)
+  const changes = wireguardChanges(peers, await show(`${wireguardDevice} peers`))
   if (changes.length > 0) await run('wg', `set ${wireguardDevice} ${changes.join(' ')}`)
 }

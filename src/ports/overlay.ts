@@ -10,9 +10,10 @@ export type EncryptionSetup =
 export interface OverlayDevice {
   /**
    * Creates the WireGuard device with a new private key, unless it exists. Only the kernel has that key, so it lasts
-   * until the machine restarts. Never rejects.
+   * until the machine restarts. A device whose public key is in `takenKeys` gets a new key. Resolves without a key
+   * only if the machine lacks WireGuard. Rejects after any other failure, so that a failure never turns encryption off.
    */
-  setUpEncryption(): Promise<EncryptionSetup>
+  setUpEncryption(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup>
   /**
    * Makes the devices, routes and firewall rules match `tables`. The rules change in one step. Everything stays in
    * place when the process ends. The caller waits for one call before it makes the next. Rejects with

@@ -1,5 +1,6 @@
-/** WireGuard keys on their way from the device of one machine to the tables of the others. */
+/** WireGuard keys on their way from the device of one machine to the tables of the others, and failures on that way. */
 import t from 'tap'
+import { parseSubnet } from '../../src/base/ipv4.ts'
 import type { MachinesAnswer } from '../../src/node/api/answers.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import { Stack } from './stack-story.ts'
@@ -40,4 +41,50 @@ t.test('machines learn new keys, and a copied key stays with its first machine',
   await cluster.runFor(10_000)
   t.equal(third.tables?.publicKey, keyOf(3).publicKey)
   t.strictSame(first.tables, before)
+  const rows = await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')
+  t.match(rows.machines[2]?.overlay, { isEncrypted: false }, 'the status shows what the peers do')
+
+  third.spareKey = keyOf(4).publicKey
+  const bothKeys = [3, 4].map((byte) => keyOf(byte).publicKey).join()
+  t.ok(
+    await cluster.runUntil(
+      () => keysOnFirst().split(',').sort().join() === bothKeys,
+      4 * timeoutMs,
+    ),
+    'an honest machine whose key is taken creates another one',
+  )
 })
+
+t.test('a failure of the setup does not turn encryption off', async (t) => {
+  const { cluster } = await Stack.start(6)
+  const overlays = cluster.machines.map(({ overlay }) => overlay)
+  const isEncrypted = (): boolean =>
+    overlays.every(({ tables }) => tables?.peers.every(({ transport }) => 'publicKey' in transport))
+  overlays.forEach((overlay, at) => overlay.replaceDevice(keyOf(at)))
+  t.ok(await cluster.runUntil(isEncrypted, 4 * timeoutMs))
+
+  const failing = overlays[1]!
+  failing.setupError = new Error('wg was killed after its time limit')
+  failing.replaceDevice(keyOf(9))
+  t.notOk(await cluster.runUntil(() => !isEncrypted(), 40_000))
+  failing.setupError = undefined
+  t.ok(await cluster.runUntil(() => failing.tables?.publicKey === keyOf(9).publicKey, 10_000))
+})
+
+t.test(
+  'a machine whose network overlaps one subnet avoids it, and guards the others',
+  async (t) => {
+    const { cluster } = await Stack.start(6)
+    const { overlay } = cluster.machines[0]!
+    const backends = () => overlay.tables?.ports[0]?.backends.length
+    t.same([overlay.tables?.peers.length, backends()], [4, 3])
+
+    const other = cluster.machines.slice(1).find(({ engine }) => engine.running.length === 1)
+    overlay.routes = [parseSubnet(other?.overlay.tables?.own.subnet ?? '')!]
+    t.ok(await cluster.runUntil(() => overlay.tables?.peers.length === 3, 10_000))
+    t.equal(backends(), 2, 'no connection goes to the other network')
+
+    overlay.flush()
+    t.ok(await cluster.runUntil(() => overlay.tables !== undefined, 10_000), 'the rules return')
+  },
+)

@@ -1,4 +1,5 @@
 /** A simulated overlay device. It remembers the last tables, and lets a test ask the name server. */
+import type { Subnet } from '../../src/base/ipv4.ts'
 import type { OverlayTables } from '../../src/base/overlay.ts'
 import type { EncryptionSetup, OverlayDevice, ResolveName } from '../../src/ports/overlay.ts'
 
@@ -7,6 +8,12 @@ export class SimulatedOverlay implements OverlayDevice {
   resolve: ResolveName = () => undefined
   #encryption: EncryptionSetup = { reason: 'no-kernel-support', cause: 'Unknown device type' }
   #isIntact = true
+  /** The setup of the WireGuard device fails with this error. */
+  setupError: Error | undefined
+  /** The device gets this key if another machine has its present one. Without it, the device keeps its key. */
+  spareKey: string | undefined
+  /** The networks to which the machine has routes of its own. */
+  routes: readonly Subnet[] = []
 
   /** Another program removes the WireGuard device. The next one has this key. */
   replaceDevice(encryption: EncryptionSetup): void {
@@ -14,25 +21,36 @@ export class SimulatedOverlay implements OverlayDevice {
     this.#isIntact = false
   }
 
-  async setUpEncryption(): Promise<EncryptionSetup> {
-    this.#isIntact = true
+  /** Another program removes the firewall rules. */
+  flush(): void {
+    this.tables = undefined
+    this.#isIntact = false
+  }
+
+  async setUpEncryption(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup> {
+    if (this.setupError !== undefined) throw this.setupError
+    const isTaken = 'publicKey' in this.#encryption && takenKeys.has(this.#encryption.publicKey)
+    if (isTaken && this.spareKey !== undefined) this.#encryption = { publicKey: this.spareKey }
     return this.#encryption
   }
 
   async apply(tables: OverlayTables): Promise<void> {
-    this.tables = tables
+    // Like the real device, this one notices missing rules only in `isIntact`.
+    if (this.#isIntact) this.tables = tables
   }
 
   async isIntact(): Promise<boolean> {
-    return this.#isIntact
+    const wasIntact = this.#isIntact
+    this.#isIntact = true
+    return wasIntact
   }
 
   async listeningPorts(): Promise<ReadonlySet<string>> {
     return new Set()
   }
 
-  async otherRoutes(): Promise<never[]> {
-    return []
+  async otherRoutes(): Promise<readonly Subnet[]> {
+    return this.routes
   }
 
   async prepareBridge(): Promise<void> {}

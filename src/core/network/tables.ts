@@ -24,18 +24,21 @@ export interface TablesInput {
 
 /**
  * The subnets of the overlay that would hide another network from this machine: they overlap one of its `routes`, or
- * contain the address of a machine. The tables must leave them out.
+ * contain its `address`. The tables must leave them out.
+ *
+ * The addresses of other machines do not count. A machine reports its address itself, and could otherwise take any
+ * subnet out of the overlay. `assignSubnets` avoids those addresses instead.
  */
 export function findOverlaps(
   subnets: readonly OverlaySubnetRecord[],
   routes: readonly Subnet[],
-  machineAddresses: readonly string[],
+  address: string,
 ): readonly OverlaySubnetRecord[] {
-  const ofMachines = subnetsAround(machineAddresses)
+  const aroundAddress = subnetsAround([address])
   return subnets.filter(({ subnet }) => {
     const parsed = parseSubnet(subnet)
     return (
-      ofMachines.has(subnet) ||
+      aroundAddress.has(subnet) ||
       routes.some((route) => parsed !== undefined && overlap(route, parsed))
     )
   })
@@ -43,10 +46,13 @@ export function findOverlaps(
 
 /** Undefined while the machine has no IPv4 address. */
 export function tablesFor(input: TablesInput): OverlayTables | undefined {
+  const subnets = new Set(input.subnets.map(({ subnet }) => subnet))
   const toMachine = ({ machine, subnet }: OverlaySubnetRecord): OverlayMachine | undefined => {
     // Validate the address: a machine reports it itself, and it becomes part of a command on all other machines.
     const address = input.addressOf(machine) ?? ''
     if (!/^[\d.]+$/.test(address) || parseIpv4(address) === undefined) return undefined
+    // The tunnel to such an address would lead into the overlay itself.
+    if (!subnetsAround([address]).isDisjointFrom(subnets)) return undefined
     return { subnet, overlayAddress: overlayAddressOf(subnet), address }
   }
   const { publicKey } = input

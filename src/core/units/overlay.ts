@@ -1,6 +1,6 @@
 /** The keys of `[X-Fleet]` that connect a unit to the overlay: `OverlayNetwork=`, `ServicePort=` and `ForwardPorts=`. */
 import {
-  isNodePort,
+  isReservedPort,
   type OverlayNetwork,
   type OverlaySettings,
   portKey,
@@ -68,7 +68,7 @@ export function readForwardedPorts(
     .map(({ port }) => cut(port, '/'))
     .flatMap(([number, protocol]): ServicePort | [] => {
       const port = Number(number)
-      const isPossible = (protocol === 'tcp' || protocol === 'udp') && !isNodePort(port)
+      const isPossible = (protocol === 'tcp' || protocol === 'udp') && !isReservedPort(port)
       return isPossible ? { protocol, port, target: port } : []
     })
   const line = valuesOfKey(options, 'X-Fleet', 'ForwardPorts').at(-1)?.line ?? 0
@@ -105,5 +105,7 @@ export function parseServicePort(value: string): readonly ServicePort[] | string
     const port = { protocol, port: host + at, target: from + at } as const
     return hostIp === '127.0.0.1' ? { ...port, isLoopback: true } : port
   })
-  return ports.some(({ port }) => isNodePort(port)) ? "7380 to 7389 are Jangada's own ports" : ports
+  return ports.some(({ port }) => isReservedPort(port))
+    ? "7380 to 7389 are Jangada's own ports"
+    : ports
 }

@@ -3,7 +3,7 @@
  * host namespaces and others. Only a token with the right `privileged` may submit such a unit.
  *
  * The rules follow the `baseline` level of the Kubernetes Pod Security Standards, with two differences.
- * Host ports are allowed, because a unit is reached through them, and the scheduler assigns them. The rules also
+ * Host ports other than Jangada's own are allowed, because a unit is reached through them, and the scheduler assigns them. The rules also
  * cover Docker options that have no equivalent in Kubernetes.
  *
  * The rules apply to the request that the engine would get, so it does not matter how a file writes a
@@ -12,6 +12,7 @@
  */
 import type { ContainerSpec, HostConfig } from '../../base/container-spec.ts'
 import { machineId } from '../../base/ids.ts'
+import { reservedPorts } from '../../base/overlay.ts'
 import { wordBudget } from './budget.ts'
 import { containerFor } from './container.ts'
 import { isUserDefinedNetwork } from './docker-setters.ts'
@@ -100,6 +101,7 @@ const otherMounts = effectOf(
   'gives the container all mounts of another one, with its secrets and paths of the machine',
   'use the same volume in both units: --volume NAME:/path',
 )
+const reservedPort = effectOf("takes one of Jangada's own ports, 7380 to 7389", 'use another port')
 /** For a line that is valid only on some machines, so that its effect cannot be determined here. */
 const unknownEffect = effectOf(
   'depends on the machine in a way that cannot be checked',
@@ -124,6 +126,12 @@ const seccompProfile = 'seccomp=…'
 
 const dependsOnMachine = (value: string): boolean =>
   Object.values(anyMachine).some((fact) => value.includes(fact))
+
+/** `hostPorts` is empty, a number, or a range from which the engine chooses. */
+function hasReservedPort(hostPorts: string): boolean {
+  const [first = 0, last = first] = hostPorts.split('-').map(Number)
+  return first <= reservedPorts.last && last >= reservedPorts.first
+}
 
 type Fields = Required<HostConfig>
 
@@ -163,7 +171,12 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
     ...useIf(mode.startsWith('container:'), 'network', mode, otherNamespace),
   ],
   Links: (links) => links.map((link) => use('link', link, otherEnvironment)),
-  PortBindings: none,
+  PortBindings: (bindings) =>
+    Object.values(bindings)
+      .flat()
+      .flatMap(({ HostPort }) =>
+        useIf(hasReservedPort(HostPort), 'publish', HostPort, reservedPort),
+      ),
   PublishAllPorts: none,
   Dns: none,
   DnsOptions: none,

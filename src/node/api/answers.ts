@@ -57,7 +57,8 @@ export interface MachineRow {
 }
 
 export type OverlayRow =
-  { readonly isEncrypted: true } | { readonly isEncrypted: false; readonly reason: PlainReason }
+  | { readonly isEncrypted: true }
+  | { readonly isEncrypted: false; readonly reason: PlainReason | 'unknown' }
 
 /**
  * One unit on one machine. A unit without a machine has one row with `machine: null`. The state that a

@@ -64,8 +64,10 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
   for (const { value } of records.placements) {
     counts.set(value.machine, (counts.get(value.machine) ?? 0) + 1)
   }
-  return sortedMachines(records).map(
-    ({ id, name, address, status, metadata, conditions = [], encryption }) => ({
+  return sortedMachines(records).map(({ id, name, address, status, metadata, conditions = [] }) => {
+    // The machines act on the report that the leader has accepted, which may differ from the machine's latest one.
+    const encryption = records.overlaySubnets.get(id)?.encryption
+    return {
       id,
       name,
       address,
@@ -74,14 +76,14 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
       units: counts.get(id) ?? 0,
       conditions: conditions.map(conditionRow),
       ...(encryption && { overlay: overlayRow(encryption) }),
-    }),
-  )
+    }
+  })
 }
 
 /** The row is public, so it has only the reasons that this release knows. */
 const overlayRow = ({ publicKey, reason }: EncryptionRecord): OverlayRow =>
   publicKey === undefined
-    ? { isEncrypted: false, reason: plainReasons.find((each) => each === reason) ?? 'setup-failed' }
+    ? { isEncrypted: false, reason: plainReasons.find((each) => each === reason) ?? 'unknown' }
     : { isEncrypted: true }
 
 const conditionRow = ({ type, status, reason, sinceMs }: ConditionRecord): MachineConditionRow => ({

@@ -16,6 +16,7 @@ import type {
   UnitStateRecord,
   VolumeRecord,
 } from '../../core/records/schemas.ts'
+import type { OverlaySubnetRecord } from '../../core/records/service-schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { Consistency } from '../replica/store-access.ts'
@@ -40,6 +41,8 @@ export interface ClusterRecords {
   /** Units that were taken off a machine where their containers still exist. */
   readonly leaving: readonly LeavingRecord[]
   readonly volumes: readonly VolumeRecord[]
+  /** By machine. Empty in a cluster that does not use the overlay. */
+  readonly overlaySubnets: ReadonlyMap<string, OverlaySubnetRecord>
   /** By `machine/unit`. */
   readonly states: ReadonlyMap<string, UnitStateRecord>
 }
@@ -109,6 +112,7 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
   const crashes = await read<CrashRecord>(keyspace.crashes)
   const leaving = await read<LeavingRecord>(keyspace.leavingUnits)
   const volumes = await read<VolumeRecord>(keyspace.volumes)
+  const subnets = await read<OverlaySubnetRecord>(keyspace.overlaySubnets)
   const [alarm] = await read<QuotaAlarmRecord>(keyspace.quotaAlarm)
   const [settings] = first.items
   return {
@@ -121,6 +125,7 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
     storeFull: alarm?.value,
     leaving: leaving.map(({ value }) => value),
     volumes: volumes.map(({ value }) => value),
+    overlaySubnets: new Map(subnets.map(({ value }) => [value.machine, value])),
     crashes: new Map(crashes.map(({ value }) => [value.unit, value])),
     states: new Map(states.map(({ value }) => [`${value.machine}/${value.unit}`, value])),
   }

@@ -49,13 +49,25 @@ t.test(
   },
 )
 
-t.test('a subnet that would hide a machine or another network is found', async (t) => {
+t.test('a subnet that would hide this machine or another network is found', async (t) => {
   const hiding = (route: string, address: string) =>
-    findOverlaps(input.subnets, [parseSubnet(route)!], [address]).map(({ machine }) => machine)
+    findOverlaps(input.subnets, [parseSubnet(route)!], address).map(({ machine }) => machine)
   t.same(hiding('10.1.0.0/16', '192.168.0.1'), [])
   t.same(hiding('10.1.0.0/16', '10.192.5.1'), ['b'])
   t.same(hiding('10.0.0.0/8', '192.168.0.1'), ['a', 'b'])
 })
+
+t.test(
+  'a machine that reports an address in the overlay is left out, and no other one',
+  async (t) => {
+    const subnets = [...input.subnets, { v: 1, machine: 'liar', subnet: '10.192.8.0/22' } as const]
+    const addressOf = (id: string) => (id === 'liar' ? '10.192.4.9' : input.addressOf(id))
+    t.same(
+      tablesFor({ ...input, subnets, addressOf })?.peers.map(({ subnet }) => subnet),
+      ['10.192.4.0/22'],
+    )
+  },
+)
 
 t.test('a machine whose record has no plain IPv4 address is left out', async (t) => {
   t.equal(tablesFor(input)?.peers.length, 1)

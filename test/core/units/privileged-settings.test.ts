@@ -35,6 +35,8 @@ const privileged: readonly string[] = [
   '--network=%H',
   '--network name=back,driver-opt=a=b',
   '--link db',
+  '--publish 7385:1/udp',
+  '--publish 7000-8000:80',
   '--volumes-from db',
   '--volumes-from db:ro',
   '--cap-add ALL',

@@ -18,7 +18,7 @@ export interface DriverResult {
 }
 
 const overlay = new KernelOverlay()
-const setup = await overlay.setUpEncryption()
+const setup = await overlay.setUpEncryption(new Set())
 if (existsSync('/run/records.json')) {
   const records = JSON.parse(readFileSync('/run/records.json', 'utf8')) as DriverRecords
   const tables = tablesFor({

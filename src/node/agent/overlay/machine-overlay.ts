@@ -11,7 +11,7 @@ import { NameTable } from '../../../core/network/names.ts'
 import { findOverlaps, tablesFor } from '../../../core/network/tables.ts'
 import { endpoints, machines, overlaySubnets } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas.ts'
-import type { EncryptionRecord } from '../../../core/records/service-schemas.ts'
+import type { EncryptionRecord, EndpointRecord } from '../../../core/records/service-schemas.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
 import type { Log } from '../../../ports/log.ts'
@@ -63,6 +63,8 @@ export class MachineOverlay {
   /** These two are created at their first use after a change of the endpoints. */
   #names: NameTable | undefined
   #addresses: ReadonlySet<string> | undefined
+  /** The machines whose subnets overlap another network. Packets to their containers would go to that network. */
+  #hiddenMachines: ReadonlySet<string> = new Set()
   #isFollowing = false
   #nameServer: { readonly address: string; readonly stop: AbortController } | undefined
   /** The last check for local listeners: the service ports that it checked, and those that were in use. */
@@ -140,26 +142,21 @@ export class MachineOverlay {
     const { machineId, overlay, address, log, prepareBridges } = this.#options
     const isCheck = this.#isCheckDue
     this.#isCheckDue = false
-    if (isCheck && this.#status.kind === 'ready' && !(await overlay.isIntact())) {
+    if (isCheck && !(await overlay.isIntact())) {
       log.warn('another program has changed the routes or rules of the overlay; restoring them')
       this.#encryptionDueMs = -Infinity
     }
     await this.#setUpEncryption()
-    const all = this.#endpoints.values
+    const overlaps = findOverlaps(this.#subnets.values, await overlay.otherRoutes(), address())
+    this.#hide(new Set(overlaps.map(({ machine }) => machine)))
+    const all = this.#reachableEndpoints()
     const listeningPorts = await this.#takenPorts(
       new Set(all.flatMap(({ ports }) => ports.map(portKey))),
       isCheck,
     )
     const addressOf = (id: string): string | undefined =>
       id === machineId ? address() : this.#machines.get(id)?.value.address
-    const machineAddresses = [address(), ...this.#machines.values.map((each) => each.address)]
-    const overlaps = findOverlaps(
-      this.#subnets.values,
-      await overlay.otherRoutes(),
-      machineAddresses,
-    )
-    const hidden = new Set(overlaps)
-    const subnets = this.#subnets.values.filter((each) => !hidden.has(each))
+    const subnets = this.#subnets.values.filter(({ machine }) => !this.#hiddenMachines.has(machine))
     const own = subnets.find(({ machine }) => machine === machineId)
     const publicKey = this.#encryption?.publicKey
     const tables =
@@ -175,10 +172,28 @@ export class MachineOverlay {
     throw new JangadaError('JGD_CONFLICT', message)
   }
 
+  #hide(machines: ReadonlySet<string>): void {
+    if (machines.symmetricDifference(this.#hiddenMachines).size > 0) this.#names = undefined
+    this.#hiddenMachines = machines
+  }
+
+  #reachableEndpoints(): readonly EndpointRecord[] {
+    return this.#endpoints.values.filter(({ machine }) => !this.#hiddenMachines.has(machine))
+  }
+
   async #setUpEncryption(): Promise<void> {
-    const { overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
-    if (clock.monotonicMs() < this.#encryptionDueMs) return
-    const setup = await overlay.setUpEncryption()
+    const { machineId, overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
+    // If another machine has reported this machine's public key first, the leader refuses that key for ever.
+    const takenKeys = new Set(
+      this.#subnets.values.flatMap(({ machine, encryption }) =>
+        machine === machineId ? [] : (encryption?.publicKey ?? []),
+      ),
+    )
+    const isKeyTaken = takenKeys.has(this.#encryption?.publicKey ?? '')
+    if (!isKeyTaken && clock.monotonicMs() < this.#encryptionDueMs) return
+    if (isKeyTaken)
+      log.warn('another machine has reported the WireGuard key of this one; creating a new key')
+    const setup = await overlay.setUpEncryption(takenKeys)
     const hasKey = 'publicKey' in setup
     this.#encryptionDueMs = hasKey ? Infinity : clock.monotonicMs() + encryptionRetryMs
     const encryption = hasKey ? setup : { reason: setup.reason }
@@ -189,8 +204,7 @@ export class MachineOverlay {
     if (hasKey) return
     const message = `the overlay traffic of ${facts.name} is not encrypted: ${setup.cause}. Next: see "jangada docs networks"`
     log.warn(message)
-    if (hadKey || setup.reason === 'setup-failed')
-      onEvent({ kind: 'overlay.not-encrypted', severity: 'warning', message })
+    if (hadKey) onEvent({ kind: 'overlay.not-encrypted', severity: 'warning', message })
   }
 
   /** The service ports that programs of this machine use themselves. */
@@ -226,7 +240,7 @@ export class MachineOverlay {
   /** Most clients use the first address, so the order changes with each answer. */
   #resolve(name: string, from: string): readonly string[] | undefined {
     const { networksOf, entropy } = this.#options
-    this.#names ??= new NameTable(this.#endpoints.values)
+    this.#names ??= new NameTable(this.#reachableEndpoints())
     const addresses = this.#names.resolve(name, networksOf(from))
     if (addresses === undefined) return undefined
     const first = entropy.integer(0, addresses.length - 1)

@@ -7,10 +7,10 @@ type Machine = Pick<MachineRow, 'name' | 'overlay'>
 
 const namesShown = 3
 
-const reasonTexts: Readonly<Record<PlainReason, string>> = {
+const reasonTexts: Readonly<Record<PlainReason | 'unknown', string>> = {
   'no-kernel-support': 'the kernel has no WireGuard',
   'no-wg-program': 'wireguard-tools is not installed',
-  'setup-failed': 'WireGuard has failed; see jangada events',
+  unknown: 'see the log of its node',
 }
 
 /** For example `to and from n2, n3 (the kernel has no WireGuard)`. Undefined if all traffic is encrypted. */
