@@ -14,6 +14,8 @@ import { rackDependencies } from '../tools/rack/dependencies.ts'
 import { containersContract } from './containers.ts'
 
 t.setTimeout(120_000)
+/** The agent repeats a request that a busy engine does not answer in time. The contract sends each request once. */
+const readTimeoutMs = 60_000
 /** Starts the host's dockerd again after `stopService`. */
 const dockerd = ['sh', '-c', 'rm -f /run/docker.pid; exec dockerd']
 
@@ -41,8 +43,7 @@ await t.test('a real Docker engine', async (t) => {
   const { initPid } = await rack.status('n1')
   const root = `/proc/${initPid}/root`
   const socketPath = engineSocket(initPid ?? 0)
-  // The agent repeats a request that a busy engine does not answer in time. The contract sends each request once.
-  const engine = dockerContainers({ socketPath, root, readTimeoutMs: 60_000 })
+  const engine = dockerContainers({ socketPath, root, readTimeoutMs })
   const docker = new Docker({ socketPath })
   await t.test('fulfils the contract', (t) => {
     containersContract(t, {

@@ -238,6 +238,8 @@ await t.test(
       `address add ${address}/24 dev br0`,
       `route replace ${nodeAddress}/32 dev br0 src ${address}`,
     ])
+    // Otherwise the node sends its answers to the machine's MAC address for another half minute.
+    await rack.sh('n1', ['ip', 'neighbour', 'flush', 'to', address])
     t.same(await replay(address), { state: 'refused', code: 'JGD_NONCE_REUSED' })
     t.match(await waitForEvent(rack, 'n1', 'JGD_NONCE_REUSED'), {
       kind: 'access.refused',
