@@ -128,6 +128,9 @@ export interface PortBinding {
   readonly HostPort: string
 }
 
+/** The names of the volumes that the agent creates for `KeepAnonymousVolumes=` begin with this. */
+export const keptVolumePrefix = 'jangada-anonymous-'
+
 export interface Mount {
   readonly Type: 'bind' | 'volume' | 'tmpfs'
   readonly Source?: string

@@ -10,10 +10,12 @@ import { dockerArchives } from '../platform/docker-archives.ts'
 import { dockerConfigCredentials } from '../platform/docker-config.ts'
 import { DockerConnection } from '../platform/docker-connection.ts'
 import { dockerNetworks } from '../platform/docker-networks.ts'
+import { dockerVolumes } from '../platform/docker-volumes.ts'
 import { dockerContainers } from '../platform/docker.ts'
 import { KernelOverlay } from '../platform/overlay-device.ts'
 import type { Containers } from '../ports/containers.ts'
 import type { Networks } from '../ports/networks.ts'
+import type { Volumes } from '../ports/volumes.ts'
 import type { OverlayDevice } from '../ports/overlay.ts'
 import type { RegistryCredentials } from '../ports/registry-auth.ts'
 import type { UpConfig } from './config.ts'
@@ -21,6 +23,7 @@ import type { UpConfig } from './config.ts'
 export interface EngineAccess {
   readonly containers: Containers
   readonly networks: Networks
+  readonly volumes: Volumes
   readonly overlay: OverlayDevice
   readonly agentBlobs: AgentBlobs
   readonly builds: Builds
@@ -69,6 +72,7 @@ export function openEngine(
   return {
     containers,
     networks: dockerNetworks(connection),
+    volumes: dockerVolumes(connection),
     overlay: new KernelOverlay(),
     agentBlobs: {
       read: (...args) => blobs.read(...args),

@@ -474,7 +474,7 @@ export class RunningNode {
 
   #startAgent(
     core: ClusterCore,
-    { containers, networks, overlay, agentBlobs }: EngineAccess,
+    { containers, networks, volumes, overlay, agentBlobs }: EngineAccess,
     keyHash: string,
     disk: Disk,
     metricsRegistry: MetricsRegistry,
@@ -486,6 +486,7 @@ export class RunningNode {
       store: core.store,
       containers,
       networks,
+      volumes,
       overlay,
       blobs: agentBlobs,
       disk,

@@ -3,7 +3,7 @@
  */
 import type Docker from 'dockerode'
 import { JangadaError } from '../base/errors.ts'
-import type { ContainerSpec } from '../base/container-spec.ts'
+import { type ContainerSpec, keptVolumePrefix } from '../base/container-spec.ts'
 import type {
   ContainerEvent,
   ContainerFacts,
@@ -590,7 +590,7 @@ function volumesOf(
 ): Pick<ContainerFacts, 'volumes' | 'anonymousVolumePaths'> {
   const all = mounts.filter(({ Type }) => Type === 'volume')
   const isUnnamed = ({ Name = '' }: { Name?: string | undefined }): boolean =>
-    /^[0-9a-f]{64}$/.test(Name)
+    /^[0-9a-f]{64}$/.test(Name) || Name.startsWith(keptVolumePrefix)
   const volumes = all.flatMap((each) => (isUnnamed(each) ? [] : (each.Name ?? [])))
   const unnamedVolumes = all.filter(isUnnamed).map(({ Destination }) => Destination)
   return {

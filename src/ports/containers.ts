@@ -182,7 +182,7 @@ export interface ContainerFacts {
   /** Paths of the machine that are mounted in the container. Absent when there are none. */
   readonly hostPaths?: readonly string[]
   /**
-   * Paths in the container that have anonymous volumes, which are removed with the container. Absent when
+   * Paths in the container that have anonymous volumes, also those of `KeepAnonymousVolumes=`. Absent when
    * there are none.
    */
   readonly anonymousVolumePaths?: readonly string[]

@@ -39,6 +39,7 @@ import type { HttpsServer } from './pinned-https.ts'
 import { type LogSink, noMetrics, logTo } from './logs-and-metrics.ts'
 import { simulatedBroadcasts } from './broadcasts.ts'
 import { noBlobs, SimulatedNetworks } from './networks.ts'
+import { noVolumes } from './volumes.ts'
 import type { SimulatedOverlay } from './overlay.ts'
 import { SimulatedStreams, type SimulatedEndpoints } from './streams.ts'
 
@@ -349,6 +350,7 @@ export class SimulatedProcess {
     const { machine, disk, clock, entropy, containers, featureLevel, system } = this.#options
     return new Agent({
       networks: new SimulatedNetworks(),
+      volumes: noVolumes,
       overlay: this.#options.overlay,
       blobs: noBlobs,
       machineId: files.machineId,

@@ -138,6 +138,8 @@ function placementSection(
     ...(reservedCpus === undefined ? [] : [`Cpus=${reservedCpus}`]),
     ...new Set(conditions),
     ...(service.forwardsPorts ? ['ForwardPorts=true'] : []),
+    // Docker Compose gives the anonymous volumes of a container to its replacement.
+    ...(service.update?.startsFirst === true ? [] : ['KeepAnonymousVolumes=true']),
     ...updateLines(service),
     ...(project.isSpread ? spreadLines(service) : []),
   ]

@@ -19,6 +19,7 @@ export const groupKeys: readonly string[] = [
   'UpdateDelay',
   'UpdateOrder',
   'OrderScope',
+  'KeepAnonymousVolumes',
 ]
 
 /** The agent checks each of them at every reconciliation while the unit waits. */
@@ -91,6 +92,11 @@ export function readUpdateRule(
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>
   readChoice(options, 'OrderScope', ['machine', 'cluster'], report) ?? 'machine'
 
+export const readKeepsAnonymousVolumes = (
+  options: readonly LocatedOption[],
+  report: Report,
+): boolean => readChoice(options, 'KeepAnonymousVolumes', ['true', 'false'], report) === 'true'
+
 export function readChoice<const T extends string>(
   options: readonly LocatedOption[],
   key: string,
@@ -106,16 +112,22 @@ export function readChoice<const T extends string>(
 
 /** With `UpdateOrder=start-first`, two containers of the unit run on one machine for a while. */
 export function checkStartFirst(
-  { update, placement, needs }: Pick<UnitSpec, 'update' | 'placement' | 'needs'>,
+  spec: Pick<UnitSpec, 'update' | 'placement' | 'needs' | 'keepsAnonymousVolumes'>,
   options: readonly LocatedOption[],
   report: Report,
 ): void {
+  const { update, placement, needs, keepsAnonymousVolumes } = spec
   if (update?.startsFirst !== true) return
   const line = valuesOfKey(options, 'X-Fleet', 'UpdateOrder').at(-1)?.line ?? 0
   if (placement.fencing === 'stop')
     report(
       line,
       'UpdateOrder=start-first cannot be used with Fencing=stop, which never runs a unit twice',
+    )
+  if (keepsAnonymousVolumes)
+    report(
+      line,
+      'UpdateOrder=start-first cannot be used with KeepAnonymousVolumes=true: two containers would write to the same volumes',
     )
   if (needs.ports.length > 0)
     report(

@@ -202,6 +202,8 @@ export interface UnitSpec extends ParsedUnitName {
   /** `UpdateParallelism=`, `UpdateDelay=` and `UpdateOrder=`. Undefined when the file has none of them. */
   readonly update: UpdateRule | undefined
   readonly orderScope: OrderScope
+  /** `KeepAnonymousVolumes=`: they last as long as the placement, instead of one container. */
+  readonly keepsAnonymousVolumes: boolean
   /** Undefined for a unit without `OverlayNetwork=`. */
   readonly overlay: OverlaySettings | undefined
   /** `ForwardPorts=`: the ports of the unit's machine that answer on the other machines too. */

@@ -16,6 +16,7 @@ import type { RunLine } from './docker-run.ts'
 import {
   checkStartFirst,
   readGroup,
+  readKeepsAnonymousVolumes,
   readOrderScope,
   readStartConditions,
   readUpdateRule,
@@ -207,6 +208,7 @@ function readSettings(
     startConditions: readStartConditions(options, name, report),
     update: readUpdateRule(options, report),
     orderScope: readOrderScope(options, report),
+    keepsAnonymousVolumes: readKeepsAnonymousVolumes(options, report),
     overlay: readOverlay(options, name, report),
     environment,
     environmentFiles,

@@ -9,6 +9,7 @@ import type { Host } from '../../ports/host.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import type { Networks } from '../../ports/networks.ts'
+import type { Volumes } from '../../ports/volumes.ts'
 import type { OverlayDevice } from '../../ports/overlay.ts'
 import type { SecretFiles } from '../../ports/secret-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
@@ -33,6 +34,7 @@ export interface AgentOptions {
   readonly store: StoreAccess
   readonly containers: Containers
   readonly networks: Networks
+  readonly volumes: Volumes
   readonly overlay: OverlayDevice
   readonly blobs: AgentBlobs
   /** The state directory. */

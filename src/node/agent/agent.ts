@@ -54,6 +54,7 @@ import { ExitsWhileEngineDown } from './exits-while-engine-down.ts'
 import { Usage, type UsageContext } from './usage.ts'
 import { ActionRunner } from './action-runner.ts'
 import { UnitBlobs, withBlobImages } from './unit-blobs.ts'
+import { KeptVolumes } from './kept-volumes.ts'
 import { UnitNetworks } from './unit-networks.ts'
 import { UnusedResources } from './unused-resources.ts'
 import { UnitSecrets } from './unit-secrets.ts'
@@ -72,6 +73,7 @@ const toStopped = (unit: DesiredUnit): DesiredUnit =>
 interface UnitResources {
   readonly blobs: UnitBlobs
   readonly networks: UnitNetworks
+  readonly keptVolumes: KeptVolumes
   readonly addresses: UnitAddresses
   readonly permits: Permits
   readonly unused: UnusedResources
@@ -274,7 +276,7 @@ export class Agent {
     return new PlacedUnits({
       ...this.#options,
       onChange: () => {
-        this.#resources.unused.update(this.#placedUnits.specs)
+        this.#resources.unused.update(this.#placedUnits.specs, this.#placedUnits.desired)
         this.#reconcile('placements')
       },
       onListed: () => this.#reportGoneTask.request(),
@@ -287,14 +289,19 @@ export class Agent {
       ...this.#options,
       signal: this.#stop.signal,
       specs: () => this.#placedUnits.specs,
+      placedUnits: () => this.#placedUnits.desired,
       listedContainers: () => this.#engineWatch.containers,
     }
+    const keptVolumes = new KeptVolumes(options)
     const [blobs, networks] = [new UnitBlobs(options), new UnitNetworks(options)]
-    const removeUnused = async (): Promise<boolean> =>
-      !(await Promise.all([blobs.removeUnused(), networks.removeUnused()])).includes(false)
+    const removeUnused = async (): Promise<boolean> => {
+      const removals = [blobs, networks, keptVolumes].map((each) => each.removeUnused())
+      return !(await Promise.all(removals)).includes(false)
+    }
     return {
       blobs,
       networks,
+      keptVolumes,
       addresses: new UnitAddresses({
         ...options,
         onEncryptionChange: () => this.#registerTask.request(),
@@ -449,6 +456,7 @@ export class Agent {
       secrets: this.#unitSecrets,
       blobs: this.#resources.blobs,
       networks: this.#resources.networks,
+      keptVolumes: this.#resources.keptVolumes,
       addresses: this.#resources.addresses,
       refresh: () => this.#engineWatch.refresh(),
       onStartEnded: (action, outcome) => this.#recordStart(action, outcome),
@@ -621,7 +629,9 @@ export class Agent {
       this.#unlistedContainers.setLatest(state.unit as UnitName, container.id)
     this.#volumeGuard.recordDisks(container.volumes ?? [])
     const now = { monotonicMs, wallMs: this.#options.clock.wallMs() }
-    for (const event of this.#unitEvents.unnamedVolumes(state, container, now)) {
+    const spec = this.#placedUnits.specOf(state.unit as UnitName, state.hash)
+    const areKept = spec?.keepsAnonymousVolumes === true
+    for (const event of this.#unitEvents.unnamedVolumes(state, container, now, areKept)) {
       void this.#writeEvent(event)
     }
   }

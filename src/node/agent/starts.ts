@@ -18,6 +18,7 @@ import type { Clock } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/containers.ts'
 import type { PullLimits } from '../../ports/images.ts'
 import { type Fence, StartNotAllowed } from './fence.ts'
+import type { KeptVolumes } from './kept-volumes.ts'
 import type { UnitAddresses } from './overlay/unit-addresses.ts'
 import { PullQueue } from './pull-queue.ts'
 import { StartTimeout } from './start-timeout.ts'
@@ -68,6 +69,7 @@ export interface StartsOptions extends ContainerContext {
   readonly secrets: Pick<UnitSecrets, 'addTo' | 'findProblem' | 'hide'>
   readonly blobs: Pick<UnitBlobs, 'addTo' | 'unpack'>
   readonly networks: Pick<UnitNetworks, 'create'>
+  readonly keptVolumes: Pick<KeptVolumes, 'addTo'>
   readonly addresses: Pick<UnitAddresses, 'addTo' | 'waitUntilWithdrawn'>
   /**
    * True while a container on this machine is being stopped. It may still hold a port or memory that is
@@ -423,7 +425,10 @@ export class Starts {
       signal.throwIfAborted()
       attempt.timeout.resume()
       attempt.report('starting', '')
-      const spec = await this.#withEngineLabel(ready.container)
+      const container = attempt.spec.keepsAnonymousVolumes
+        ? await this.#options.keptVolumes.addTo(ready.container, action)
+        : ready.container
+      const spec = await this.#withEngineLabel(container)
       const permit = await this.#permit(attempt)
       let id: string
       try {

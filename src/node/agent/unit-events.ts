@@ -84,11 +84,13 @@ export class UnitEvents {
     { unit, machine, restarts }: Pick<UnitStateRecord, 'unit' | 'machine' | 'restarts'>,
     { anonymousVolumePaths: [path] = [], startedAtMs = 0 }: ContainerFacts,
     now: { readonly wallMs: number; readonly monotonicMs: number },
+    areKept = false,
   ): readonly UnitEvent[] {
     if (path === undefined || restarts > 0 || now.wallMs - startedAtMs > newContainerMs) return []
+    const when = areKept ? 'when it moves, or its machine is lost' : 'each time it starts again'
     const message =
-      `${unit} loses its data in ${path} each time it starts again, because the volume there has no name. ` +
-      `Next: name the volume with -v NAME:${path}`
+      `${unit} loses its data in ${path} ${when}, because the volume there has no name. ` +
+      `Next: name the volume with -v NAME:${path}${areKept ? ', or under "volumes" in the Compose file' : ''}`
     const event = {
       kind: 'unit.unnamed-volume',
       severity: 'warning',

@@ -1,5 +1,6 @@
-/** Decides when the agent removes the networks and unpacked blobs that its units no longer use. */
+/** Decides when the agent removes the networks, unpacked blobs and kept volumes that its units no longer use. */
 import { CoalescedTask } from '../../base/coalesced-task.ts'
+import type { DesiredUnit } from '../../core/reconcile/types.ts'
 import { createdNetworks } from '../../core/units/network-create.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -18,7 +19,7 @@ export interface UnusedResourcesOptions {
 export class UnusedResources {
   readonly #options: UnusedResourcesOptions
   readonly #task = new CoalescedTask(() => this.#removeUntilDone())
-  /** The networks and blobs of the units, at the last call of `update`. */
+  /** The networks, blobs and placements that the units need, at the last call of `update`. */
   #used: string | undefined
   #delayMs = firstDelayMs
 
@@ -26,10 +27,11 @@ export class UnusedResources {
     this.#options = options
   }
 
-  /** Call this when the placed units change. `specs` is undefined while their files are not all known. */
-  update(specs: readonly UnitSpec[] | undefined): void {
+  /** Call this when the placed units change. `specs` has their files in the same order, once all are known. */
+  update(specs: readonly UnitSpec[] | undefined, units: readonly DesiredUnit[] = []): void {
     const used = specs
-      ?.flatMap((spec) => [
+      ?.flatMap((spec, at) => [
+        ...(spec.keepsAnonymousVolumes ? [spec.name, units[at]?.generation] : []),
         ...spec.blobs,
         ...createdNetworks(spec).map(({ network }) => network.Name),
       ])

@@ -45,6 +45,7 @@ t.test('placement and reservations become rules of the unit', (t) => {
     /\[X-Fleet\]\n(.*?)\n\n/s
       .exec(web(`deploy: {${keys}}`, { spread: false }).unitFile())?.[1]
       ?.split('\n')
+      .filter((line) => line !== 'KeepAnonymousVolumes=true')
   t.same(rulesOf('mode: global'), ['Global=true'])
   t.same(rulesOf('placement: {constraints: [node.labels.disk == ssd]}'), [
     'Group=shop',

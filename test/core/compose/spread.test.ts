@@ -58,5 +58,6 @@ volumes: {one: , two: }`
 t.test('start-first is used where two containers can run side by side', async (t) => {
   const keys = 'ports: ["80:80"], deploy: {update_config: {order: start-first}}'
   t.match(web(keys).unitFile(), 'UpdateOrder=start-first')
+  t.notMatch(web(keys).unitFile(), 'KeepAnonymousVolumes', 'two containers would share them')
   t.match(lines(web(keys, { spread: false }).warnings), /cannot publish the same port/)
 })

@@ -24,6 +24,7 @@ ExecStart=/usr/bin/docker run \\
 
 [X-Fleet]
 Group=shop
+KeepAnonymousVolumes=true
 
 [X-Compose]
 Project=shop

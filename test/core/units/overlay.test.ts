@@ -33,6 +33,7 @@ t.test('settings that cannot work are refused', async (t) => {
     ['OverlayNetwork=a\nServicePort=80:80\nServicePort=80:81', /only once/],
     ['OverlayNetwork=a\nServicePort=1000-2000:1000-2000', /at most 256 ports/],
     ['UpdateOrder=start-first\nFencing=stop', /never runs a unit twice/],
+    ['UpdateOrder=start-first\nKeepAnonymousVolumes=true', /write to the same volumes/],
     ['UpdateOrder=start-first', /cannot publish the same port/, '-p 80:80'],
     ['OrderScope=rack', /expected machine or cluster/],
   ] as const) {

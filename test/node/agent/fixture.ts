@@ -25,6 +25,7 @@ import { SimulatedFencer } from '../../sim/fencer.ts'
 import { SimulatedSecretFiles } from '../../sim/secret-files.ts'
 import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
 import { SimulatedOverlay } from '../../sim/overlay.ts'
+import { noVolumes } from '../../sim/volumes.ts'
 import { LocalStore } from '../../support/local-store.ts'
 
 export const ownId = machineId('1'.repeat(32))
@@ -95,6 +96,7 @@ export class AgentFixture {
     const clock = new SimulatedClock(this.time, this.random.fork())
     return new Agent({
       networks: this.networks,
+      volumes: noVolumes,
       overlay: new SimulatedOverlay(),
       blobs: noBlobs,
       machineId: ownId,

@@ -11,6 +11,8 @@ import { unknownSecretError } from '../../../src/core/trust/secret-access.ts'
 import { Agent } from '../../../src/node/agent/agent.ts'
 import { type ExecInput, type ExecPeer, relayExec } from '../../../src/node/agent/exec-relay.ts'
 import { dockerContainers } from '../../../src/platform/docker.ts'
+import { DockerConnection } from '../../../src/platform/docker-connection.ts'
+import { dockerVolumes } from '../../../src/platform/docker-volumes.ts'
 import { kernelEntropy } from '../../../src/platform/entropy.ts'
 import { systemHost } from '../../../src/platform/host.ts'
 import { directorySecretFiles } from '../../../src/platform/secret-files.ts'
@@ -24,7 +26,9 @@ import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
 import { SimulatedOverlay } from '../../sim/overlay.ts'
 import { rackDependencies } from '../../tools/rack/dependencies.ts'
 
-t.setTimeout(120_000)
+t.setTimeout(600_000)
+/** The limit of each wait. No test here is about speed. */
+const timeoutMs = 60_000
 const ownId = machineId('1'.repeat(32))
 const deps = rackDependencies()
 const name = `a${process.pid}`
@@ -37,6 +41,7 @@ const secrets = new Map<string, string>()
 const makeAgent = (): Agent =>
   new Agent({
     networks: new SimulatedNetworks(),
+    volumes: dockerVolumes(new DockerConnection({ socketPath: engineSocket(initPid ?? 0) })),
     overlay: new SimulatedOverlay(),
     blobs: noBlobs,
     machineId: ownId,
@@ -96,7 +101,7 @@ const untilSubState = (unit: string, expected: string): Promise<true> =>
     deps.clock,
     {
       what: `${unit} is ${expected}`,
-      timeoutMs: 20_000,
+      timeoutMs,
       errorDetails: () => Promise.resolve(JSON.stringify(agent.unitStates())),
     },
     async () => (subState(unit) === expected ? true : undefined),
@@ -124,7 +129,7 @@ await t.test('placed units run, as `docker ps` confirms', async (t) => {
 })
 
 await t.test('a container knows its unit, and its output can be read', async (t) => {
-  place('say.service', "busybox:jangada sh -c 'env; sleep 1000'")
+  place('say.service', "busybox:jangada sh -c 'env; echo printed; sleep 1000'")
   await untilSubState('say.service', 'active/running')
   const { generation } = agent.unitStates().find(({ unit }) => unit === 'say.service') ?? {}
   const read = async (): Promise<string> => {
@@ -134,8 +139,11 @@ await t.test('a container knows its unit, and its output can be read', async (t)
     for await (const part of output) parts.push(part)
     return Buffer.concat(parts).toString()
   }
-  const wait = { what: 'the container has printed its variables', timeoutMs: 10_000 }
-  const text = await until(deps.clock, wait, async () => (await read()) || undefined)
+  const wait = { what: 'the container has printed its variables', timeoutMs }
+  const text = await until(deps.clock, wait, async () => {
+    const output = await read()
+    return output.endsWith('printed\n') ? output : undefined
+  })
   t.match(text, /JANGADA_UNIT=say.service\n/)
   t.match(text, new RegExp(`JANGADA_GENERATION=${generation}\n`))
   t.match(text, new RegExp(`JANGADA_MACHINE=${ownId}\n`))
@@ -147,7 +155,7 @@ await t.test('a failure is reported with the last output of the unit', async (t)
   const message = (): string | undefined =>
     agent.unitStates().find(({ unit }) => unit === 'dying.service')?.message
   const errorDetails = (): Promise<string> => Promise.resolve(message() ?? '')
-  const wait = { what: 'the message contains the output', timeoutMs: 20_000, errorDetails }
+  const wait = { what: 'the message contains the output', timeoutMs, errorDetails }
   const output = 'exit code 3: "the disk is gone"'
   t.ok(await until(deps.clock, wait, async () => message() === output || undefined))
 })
@@ -202,15 +210,20 @@ await t.test('the unit state shows a failing health check and a lack of memory',
   const check = "--health-cmd 'echo no answer; exit 1' --health-interval 1s --health-retries 1"
   place('sick.service', `${check} busybox:jangada sleep 1000`)
   // The engine may report a kill in the first moments of a container without its cause, so these two wait first.
-  place('greedy.service', "--memory 8m busybox:jangada sh -c 'sleep 1; exec tail /dev/zero'")
-  const worker = "sh -c 'sleep 1; tail /dev/zero; echo went on; sleep 1000'"
-  place('parent.service', `--memory 8m busybox:jangada ${worker}`)
+  const whenReleased = (script: string): string =>
+    `--memory 8m -v /run/gate:/gate busybox:jangada sh -c 'until [ -e /gate/open ]; do sleep 0.1; done; sleep 1; ${script}'`
+  place('greedy.service', whenReleased('exec tail /dev/zero'))
+  place('parent.service', whenReleased('tail /dev/zero; echo went on; sleep 1000'))
   const flags = "--init --health-cmd 'false || kill 1' --health-interval 1s"
   place('exits.service', `${flags} busybox:jangada sleep 1000`, ['Restart=always'])
+  for (const unit of ['greedy.service', 'parent.service'])
+    await untilSubState(unit, 'active/running')
+  await rack.sh('n1', ['touch', '/run/gate/open'])
+  await untilSubState('greedy.service', 'failed/failed')
   const find = (unit: string): UnitStateRecord | undefined =>
     agent.unitStates().find((each) => each.unit === unit)
   const errorDetails = (): Promise<string> => Promise.resolve(JSON.stringify(agent.unitStates()))
-  const wait = { what: 'both are reported', timeoutMs: 20_000, errorDetails }
+  const wait = { what: 'both are reported', timeoutMs, errorDetails }
   await until(
     deps.clock,
     wait,
@@ -242,17 +255,17 @@ await t.test('the unit state shows a failing health check and a lack of memory',
     return expected.every((event) => recorded.includes(event)) || undefined
   }
   const what = 'the events are recorded, also if the main process continues'
-  await until(deps.clock, { what, timeoutMs: 20_000, errorDetails }, allRecorded)
+  await until(deps.clock, { what, timeoutMs, errorDetails }, allRecorded)
   t.equal(subState('parent.service'), 'active/running')
   const restarted = {
     what: 'a container that its health check kills is restarted',
-    timeoutMs: 20_000,
+    timeoutMs,
   }
   const restarts = (): number => find('exits.service')?.restarts ?? 0
   await until(deps.clock, restarted, async () => restarts() > 0 || undefined)
   store.put({ kind: 'delete', key: keyspace.placements.key(ownId, 'exits.service') })
   // Wait for this, because the agent may just be starting the container again.
-  const removed = { what: 'the restarting unit is removed', timeoutMs: 20_000, errorDetails }
+  const removed = { what: 'the restarting unit is removed', timeoutMs, errorDetails }
   await until(deps.clock, removed, async () => find('exits.service') === undefined || undefined)
 })
 
@@ -269,7 +282,7 @@ await t.test('a new agent adopts all containers, and restarts those that die', a
   await untilSubState('again.service', 'active/running')
   const oldId = agent.unitStates().find(({ unit }) => unit === 'again.service')?.containerId ?? ''
   await rack.sh('n1', ['docker', 'kill', oldId])
-  const wait = { what: 'it runs again', timeoutMs: 10_000 }
+  const wait = { what: 'it runs again', timeoutMs }
   await until(deps.clock, wait, async () => {
     const state = agent.unitStates().find(({ unit }) => unit === 'again.service')
     return state?.active === 'active' && state.containerId !== oldId ? true : undefined
@@ -294,7 +307,7 @@ await t.test('a container that only inherits the label of a unit is not removed'
   agent.start()
   await untilSubState('committed.service', 'active/running')
   store.put({ kind: 'delete', key: keyspace.placements.key(ownId, 'committed.service') })
-  const wait = { what: 'the unit is gone', timeoutMs: 20_000 }
+  const wait = { what: 'the unit is gone', timeoutMs }
   await until(deps.clock, wait, async () =>
     subState('committed.service') === '' ? true : undefined,
   )
@@ -302,31 +315,6 @@ await t.test('a container that only inherits the label of a unit is not removed'
   t.ok(running.includes(userContainer))
   t.notOk(running.includes(unitContainer))
   await rack.sh('n1', ['docker', 'rm', '--force', userContainer])
-})
-
-await t.test('a container is stopped as ExecStop= in its unit file says', async (t) => {
-  const program = (flags: string, flushSeconds: number): string => {
-    const traps = [
-      'trap "echo reloads >>/output/log" HUP',
-      `trap "sleep ${flushSeconds}; echo ends >>/output/log; exit 0" TERM`,
-    ]
-    return `${flags} busybox:jangada sh -c '${traps.join('; ')}; while :; do sleep 0.1; done'`
-  }
-  const outputAtStop = async (unit: string): Promise<string> => {
-    await untilSubState(unit, 'active/running')
-    store.put({ kind: 'delete', key: keyspace.placements.key(ownId, unit) })
-    await untilSubState(unit, '')
-    return rack.sh('n1', ['cat', `/run/${unit}/log`])
-  }
-  // Longer than the 10 s that `docker stop` waits for a container without a stop timeout.
-  place('flushes.service', program('--stop-timeout 60 -v /run/flushes.service:/output', 11), [
-    'ExecStop=docker stop main',
-  ])
-  place('reloads.service', program('-v /run/reloads.service:/output', 0), [
-    'ExecStop=docker kill -s HUP main',
-  ])
-  const output = await Promise.all(['flushes.service', 'reloads.service'].map(outputAtStop))
-  t.same(output, ['ends\n', 'reloads\nends\n'])
 })
 
 const stateOf = (unit: string) => agent.unitStates().find((each) => each.unit === unit)
@@ -380,30 +368,79 @@ await t.test(
     for (const unit of ['owner.service', 'reader.service']) {
       const id = stateOf(unit)?.containerId ?? ''
       unplace(unit)
-      await until(deps.clock, { what: `${unit} is gone`, timeoutMs: 20_000 }, async () =>
+      await until(deps.clock, { what: `${unit} is gone`, timeoutMs }, async () =>
         (await rack.exec('n1', ['docker', 'inspect', id])).code === 0 ? undefined : true,
       )
     }
     // The engine removes the volumes of a container after the container itself.
     const volumes = () => rack.sh('n1', ['docker', 'volume', 'ls', '--quiet'])
-    const wait = { what: 'only the named volume is left', timeoutMs: 20_000, errorDetails: volumes }
+    const wait = { what: 'only the named volume is left', timeoutMs, errorDetails: volumes }
     t.ok(
       await until(deps.clock, wait, async () => (await volumes()).trim() === 'shared' || undefined),
     )
   },
 )
 
-await t.test('a cancelled pull releases the download slots of the engine', async (t) => {
+// The next four tests mostly wait, so they run at the same time.
+t.jobs = 4
+
+t.test(
+  'the VOLUME of an image survives a crash and an update, but not its placement',
+  async (t) => {
+    const unit = 'store.service'
+    const docker = async (...words: string[]) => (await rack.sh('n1', ['docker', ...words])).trim()
+    const base = await docker('create', 'busybox:jangada')
+    await docker('commit', '--change', 'VOLUME /data /cache/', base, 'database')
+    const deploy = (version: string): void =>
+      placeFile(unit, [
+        '[Service]\nRestart=always\nRestartSec=0',
+        `ExecStart=/usr/bin/docker run --init --tmpfs /cache -e V=${version} database sleep 1000`,
+        '[X-Fleet]\nKeepAnonymousVolumes=true',
+      ])
+    let id = ''
+    /** Waits for the next container, and adds a line to its file. Resolves with the whole file. */
+    const append = async (line: string): Promise<string> => {
+      id = await until(deps.clock, { what: 'another container runs', timeoutMs }, async () => {
+        const { containerId, sub } = stateOf(unit) ?? {}
+        return sub === 'running' && containerId !== id ? containerId : undefined
+      })
+      return docker('exec', id, 'sh', '-c', `echo ${line} >>/data/file; cat /data/file`)
+    }
+    deploy('1')
+    await append('first')
+    await docker('kill', id)
+    t.equal(await append('crashed'), 'first\ncrashed')
+    deploy('1.1')
+    t.equal(await append('updated'), 'first\ncrashed\nupdated')
+    const listVolumes = () =>
+      docker('volume', 'ls', '--quiet', '--filter', 'name=jangada-anonymous')
+    const old = await listVolumes()
+    t.match(old, /^\S+$/, 'a path that has a mount gets no volume')
+
+    unplace(unit)
+    deploy('1.1')
+    t.equal(await append('moved'), 'moved')
+    const wait = { what: 'the volume of the old placement is removed', timeoutMs, pollMs: 1000 }
+    await until(deps.clock, wait, async () => !(await listVolumes()).includes(old) || undefined)
+    t.equal(await docker('exec', id, 'cat', '/data/file'), 'moved')
+    unplace(unit)
+  },
+)
+
+t.test('a cancelled pull releases the download slots of the engine', async (t) => {
   const registry = path.join(import.meta.dirname, '../../support/registry.ts')
   await rack.startService('n1', 'registry', [process.execPath, registry, '5000'])
+  await until(deps.clock, { what: 'the registry listens', timeoutMs }, () =>
+    rack.sh('n1', ['grep', ' 0100007F:1388 ', '/proc/net/tcp']),
+  )
   // Four layers that stop in the middle. Docker downloads three at a time.
   place('stalled.service', '127.0.0.1:5000/stalled/app', ['Restart=always'])
-  const isStalled = { what: 'the pull has begun', timeoutMs: 40_000 }
+  const isStalled = { what: 'the pull has begun', timeoutMs }
   await until(deps.clock, isStalled, async () => {
     return /0 of 4 layers/.test(stateOf('stalled.service')?.message ?? '') || undefined
   })
   place('whole.service', '127.0.0.1:5000/whole/app', ['Restart=always'])
-  const waits = { what: 'the other pull has begun', timeoutMs: 20_000 }
+  const waits = { what: 'the other pull has begun', timeoutMs }
   await until(deps.clock, waits, async () => {
     return /0 of 1 layers/.test(stateOf('whole.service')?.message ?? '') || undefined
   })
@@ -413,20 +450,49 @@ await t.test('a cancelled pull releases the download slots of the engine', async
   await untilSubState('whole.service', 'active/running')
 })
 
-await t.test('a unit runs again even if its old container cannot be removed', async (t) => {
+t.test('a container is stopped as ExecStop= in its unit file says', async (t) => {
+  const program = (flags: string, flushSeconds: number): string => {
+    const traps = [
+      'trap "echo reloads >>/output/log" HUP',
+      `trap "sleep ${flushSeconds}; echo ends >>/output/log; exit 0" TERM`,
+    ]
+    return `${flags} busybox:jangada sh -c '${traps.join('; ')}; touch /output/ready; while :; do sleep 0.1; done'`
+  }
+  const outputAtStop = async (unit: string): Promise<string> => {
+    await untilSubState(unit, 'active/running')
+    // Process 1 ignores signals until it has set its traps.
+    await until(deps.clock, { what: `${unit} has set its traps`, timeoutMs }, () =>
+      rack.sh('n1', ['ls', `/run/${unit}/ready`]),
+    )
+    store.put({ kind: 'delete', key: keyspace.placements.key(ownId, unit) })
+    await untilSubState(unit, '')
+    return rack.sh('n1', ['cat', `/run/${unit}/log`])
+  }
+  // Longer than the 10 s that `docker stop` waits for a container without a stop timeout.
+  place('flushes.service', program('--stop-timeout 60 -v /run/flushes.service:/output', 11), [
+    'ExecStop=docker stop main',
+  ])
+  place('reloads.service', program('-v /run/reloads.service:/output', 0), [
+    'ExecStop=docker kill -s HUP main',
+  ])
+  const output = await Promise.all(['flushes.service', 'reloads.service'].map(outputAtStop))
+  t.same(output, ['ends\n', 'reloads\nends\n'])
+})
+
+t.test('a unit runs again even if its old container cannot be removed', async (t) => {
   const command = "busybox:jangada sh -c 'echo > /busy; sleep 1000'"
   place('volume.service', `--volume db:/data ${command}`, ['Restart=always'])
   await untilSubState('volume.service', 'active/running')
   const old = stateOf('volume.service')?.containerId ?? ''
   const layer = '{{.GraphDriver.Data.UpperDir}}/busy'
   const file = (await rack.sh('n1', ['docker', 'inspect', '--format', layer, old])).trim()
-  const fileExists = { what: 'the file is there', timeoutMs: 10_000 }
+  const fileExists = { what: 'the file is there', timeoutMs }
   await until(deps.clock, fileExists, async () => {
     return (await rack.exec('n1', ['chattr', '+i', file])).code === 0 || undefined
   })
   try {
     await rack.sh('n1', ['docker', 'kill', old])
-    const wait = { what: 'another container runs', timeoutMs: 20_000 }
+    const wait = { what: 'another container runs', timeoutMs }
     await until(deps.clock, wait, async () => {
       const { active, containerId = '' } = stateOf('volume.service') ?? {}
       return (active === 'active' && containerId !== old && containerId !== '') || undefined
@@ -436,7 +502,7 @@ await t.test('a unit runs again even if its old container cannot be removed', as
   } finally {
     await rack.sh('n1', ['chattr', '-i', file])
   }
-  const isRemoved = { what: 'it is removed later', timeoutMs: 40_000 }
+  const isRemoved = { what: 'it is removed later', timeoutMs }
   await until(deps.clock, isRemoved, async () => {
     const remaining = await rack.sh('n1', [
       'docker',
@@ -450,12 +516,12 @@ await t.test('a unit runs again even if its old container cannot be removed', as
   })
 })
 
-await t.test('containers of units that are no longer placed here are removed', async (t) => {
+t.test('containers of units that are no longer placed here are removed', async (t) => {
   const placed = agent.unitStates().map(({ unit }) => unit)
   const [kept = '', ...removedUnits] = placed.filter((unit) => /^[abc]\./.test(unit))
   for (const unit of removedUnits)
     store.put({ kind: 'delete', key: keyspace.placements.key(ownId, unit) })
-  const wait = { what: 'they are gone', timeoutMs: 20_000 }
+  const wait = { what: 'they are gone', timeoutMs }
   await until(deps.clock, wait, async () => {
     const units = agent.unitStates().map(({ unit }) => unit)
     return removedUnits.every((unit) => !units.includes(unit)) ? true : undefined
@@ -466,7 +532,7 @@ await t.test('containers of units that are no longer placed here are removed', a
   for (const unit of removedUnits) t.notOk(output.includes(unit))
 })
 
-await t.test('a container has its secrets before its first process starts', async (t) => {
+t.test('a container has its secrets before its first process starts', async (t) => {
   secrets.set('password', 'hunter2')
   const output = async (unit: string): Promise<string> => {
     const parts: Uint8Array[] = []
@@ -499,7 +565,7 @@ await t.test('a container has its secrets before its first process starts', asyn
   ])
   for (const unit of ['secret.service', 'secret-keys.service']) {
     await untilSubState(unit, 'active/running')
-    const wait = { what: 'it has read them', timeoutMs: 20_000, errorDetails: () => output(unit) }
+    const wait = { what: 'it has read them', timeoutMs, errorDetails: () => output(unit) }
     const read = (times: number) => async (): Promise<string | undefined> => {
       const text = await output(unit)
       return text.split('variable').length > times ? text : undefined
@@ -517,7 +583,7 @@ await t.test('a container has its secrets before its first process starts', asyn
   t.match(await rack.sh('n1', ['ls', directory]), 'secret.d')
   unplace('secret.service')
   unplace('secret-keys.service')
-  const removed = { what: 'nothing is left in memory', timeoutMs: 30_000 }
+  const removed = { what: 'nothing is left in memory', timeoutMs }
   await until(deps.clock, removed, async () =>
     (await rack.sh('n1', ['ls', directory])) === '' ? true : undefined,
   )
