@@ -32,7 +32,13 @@ export function clockContract(t: Test, makeFixture: () => ClockFixture): void {
   t.test('timers fire in the order of their times', async (t) => {
     const { clock, run } = makeFixture()
     const order: number[] = []
-    for (const delayMs of [40, 5, 20]) clock.after(delayMs, () => order.push(delayMs))
+    // A pause of the process between two of these calls changes the order of the times.
+    for (;;) {
+      const startMs = clock.monotonicMs()
+      const timers = [40, 5, 20].map((delayMs) => clock.after(delayMs, () => order.push(delayMs)))
+      if (clock.monotonicMs() - startMs < 5) break
+      for (const timer of timers) timer.cancel()
+    }
     await run(sleep(clock, 60))
     t.same(order, [5, 20, 40])
   })

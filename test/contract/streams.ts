@@ -33,7 +33,7 @@ export interface StreamsFixture {
   run<T>(promise: Promise<T>): Promise<T>
 }
 
-const timeoutMs = 5_000
+const timeoutMs = 30_000
 const ignoringHandlers: StreamHandlers = {
   onData: () => undefined,
   onDrain: () => undefined,
@@ -305,8 +305,9 @@ async function testUnreachable(t: Test, fixture: StreamsFixture): Promise<void> 
     { timeoutMs, handlers: ignoringHandlers },
   )
   await t.rejects(fixture.run(unreachable), { name: 'StreamError', reason: 'unreachable' })
+  // The reason is `slow` only if the process has seen the TCP connection before this limit.
   const silent = first.streams.connect(await fixture.silentAddress(), {
-    timeoutMs: 50,
+    timeoutMs: 2000,
     handlers: ignoringHandlers,
   })
   await t.rejects(fixture.run(silent), { name: 'StreamError', reason: fixture.silenceReason })

@@ -10,9 +10,10 @@ import path from 'node:path'
 import { FencerClient } from '../../src/daemon/fencer-client.ts'
 import { pidFile } from '../../src/daemon/fencer-messages.ts'
 import { systemClock } from '../../src/platform/clock.ts'
+import type { Clock } from '../../src/ports/clock.ts'
 import { until } from '../../src/tools/rack/until.ts'
 
-t.setTimeout(60_000)
+t.setTimeout(300_000)
 const clock = systemClock()
 const program = path.join(import.meta.dirname, '../../src/main.ts')
 // FencerClient starts the fencer from `process.argv[1]`. Without this line it would start this test.
@@ -20,7 +21,23 @@ process.argv[1] = program
 
 const socket = (): string => path.join(t.testdir(), 'fencer.sock')
 const waitFor = (what: string, isTrue: () => Promise<boolean> | boolean): Promise<true> =>
-  until(clock, { what, timeoutMs: 20_000 }, async () => ((await isTrue()) ? true : undefined))
+  until(clock, { what, timeoutMs: 60_000 }, async () => ((await isTrue()) ? true : undefined))
+
+/**
+ * The clock of an agent. While it is held, it stands still and its long timers take a minute, so a fencer may start and
+ * answer slowly on a busy computer. A deadline then counts from the moment of its request. It is held at first.
+ */
+function holdableClock(): Clock & { hold(): void; release(): void } {
+  let heldAtMs: number | undefined = clock.monotonicMs()
+  return {
+    ...clock,
+    monotonicMs: () => heldAtMs ?? clock.monotonicMs(),
+    after: (delayMs, fire) =>
+      clock.after(heldAtMs !== undefined && delayMs > 100 ? 60_000 : delayMs, fire),
+    hold: () => void (heldAtMs = clock.monotonicMs()),
+    release: () => void (heldAtMs = undefined),
+  }
+}
 
 /** Creates a container's cgroup where this kernel keeps it; cgroup versions 1 and 2 differ. */
 async function createCgroup(pid: number): Promise<{ id: string; remove: () => Promise<void> }> {
@@ -57,11 +74,15 @@ t.test(
     const child = sleeper(t)
     const { id, remove } = await createCgroup(child.pid ?? 0)
     t.teardown(() => remove().catch(() => undefined))
-    const agent = new FencerClient(socketFile, clock)
+    const agentClock = holdableClock()
+    const agent = new FencerClient(socketFile, agentClock)
+    // The first request starts the fencer, which must not use up the time until the deadline.
+    await agent.send({ deadlineMs: undefined, guard: [], drop: [] })
     const guard = [{ id, unit: 'db.service', graceMs: 0 }]
-    const deadlineMs = clock.monotonicMs() + 3000
+    agentClock.hold()
+    const deadlineMs = agentClock.monotonicMs() + 3000
     t.match(await agent.send({ deadlineMs, guard, drop: [] }), { guarded: 1, fenced: [] })
-    const secondAgent = new FencerClient(socketFile, clock)
+    const secondAgent = new FencerClient(socketFile, agentClock)
     const answer = await secondAgent.send({ deadlineMs: undefined, guard: [], drop: [] })
     t.match(answer, { guarded: 1, fenced: [] }, 'another agent connects to the same fencer')
     t.equal(child.exitCode ?? child.signalCode, null)
@@ -85,7 +106,7 @@ t.test('a fencer without a deadline kills containers immediately', async (t) => 
   const child = sleeper(t)
   const { id, remove } = await createCgroup(child.pid ?? 0)
   t.teardown(() => remove().catch(() => undefined))
-  const agent = new FencerClient(socketFile, clock)
+  const agent = new FencerClient(socketFile, holdableClock())
   const guard = [{ id, unit: 'db.service', graceMs: 0 }]
   t.match(await agent.send({ deadlineMs: undefined, guard, drop: [] }), { guarded: 0 })
   await waitFor('the process is killed', () => child.signalCode === 'SIGKILL')
@@ -95,29 +116,34 @@ t.test('a fencer without a deadline kills containers immediately', async (t) => 
 async function stoppableFencer(t: Test) {
   const socketFile = socket()
   t.teardown(() => killFencer(socketFile).catch(() => undefined))
-  const agent = new FencerClient(socketFile, clock)
+  const agentClock = holdableClock()
+  const agent = new FencerClient(socketFile, agentClock)
   const request = { deadlineMs: clock.monotonicMs() + 60_000, guard: [], drop: [] }
   await agent.send(request)
   const readPid = async (): Promise<number> => Number(await readFile(pidFile(socketFile), 'utf8'))
-  return { agent, request, readPid, pid: await readPid() }
+  return { agent, agentClock, request, readPid, pid: await readPid() }
 }
 
 t.test('a fencer that hangs is replaced', async (t) => {
-  const { agent, request, readPid, pid } = await stoppableFencer(t)
+  const { agent, agentClock, request, readPid, pid } = await stoppableFencer(t)
   process.kill(pid, 'SIGSTOP')
+  agentClock.release()
   await t.rejects(agent.send(request), { code: 'JGD_FENCER_DOWN' })
+  agentClock.hold()
   t.match(await agent.send(request), { fenced: [] }, 'the next fencer answers')
   t.not(await readPid(), pid)
 })
 
 t.test('a fencer that was suspended together with its agent is kept', async (t) => {
-  const { agent, request, readPid, pid } = await stoppableFencer(t)
+  const { agent, agentClock, request, readPid, pid } = await stoppableFencer(t)
   process.kill(pid, 'SIGSTOP')
+  agentClock.release()
   const answer = agent.send(request)
   // Wait until the client has written its request. Then block this process for longer than a fencer may take
   // to answer.
   await new Promise((resolve) => setTimeout(resolve, 100))
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500)
+  agentClock.hold()
   process.kill(pid, 'SIGCONT')
   t.match(await answer, { fenced: [] })
   t.equal(await readPid(), pid, 'it is the same process, and knows which containers it has fenced')

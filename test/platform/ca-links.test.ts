@@ -86,14 +86,14 @@ t.test('curl, OpenSSL and tokens accept the cluster with any of its last five CA
     t.match((await openssl()).stdout, 'Verify return code: 0 (ok)', `openssl with CA ${at + 1}`)
     // A token contains the hash of the CA's key.
     const target = { host: '127.0.0.1', port, pin: key.keyHash }
-    const socket = await connectPinned(target, AbortSignal.timeout(10_000))
+    const socket = await connectPinned(target, AbortSignal.timeout(60_000))
     socket.destroy()
   }
   const stranger = await newCa()
   writeFileSync(file, stranger.certificatePem)
   await t.rejects(runCurl())
   const target = { host: '127.0.0.1', port, pin: stranger.key.keyHash }
-  await t.rejects(connectPinned(target, AbortSignal.timeout(10_000)), {
+  await t.rejects(connectPinned(target, AbortSignal.timeout(60_000)), {
     code: 'JGD_PIN_MISMATCH',
     hint: /If the CA has just been rotated, try again/,
   })

@@ -25,15 +25,17 @@ const config: ContainerFirewallConfig = {
 
 const ip = (...args: string[]) => runCommand('ip', args, { timeoutMs })
 
+type Target = readonly [protocol: string, address: string, port: number]
+
 interface Machines {
   readonly onHost: RunProgram
   /**
    * Sends a packet from the container to `target`. No program listens at that port, so a host that gets the
    * packet refuses it.
    */
-  readonly reaches: (
-    target: readonly [protocol: string, address: string, port: number],
-  ) => Promise<boolean>
+  readonly reaches: (target: Target) => Promise<boolean>
+  /** The opposite of `reaches`. It waits only briefly for a refusal, because it expects none. */
+  readonly isDropped: (target: Target) => Promise<boolean>
 }
 
 async function makeMachines(t: Test): Promise<Machines> {
@@ -63,17 +65,22 @@ async function makeMachines(t: Test): Promise<Machines> {
   await ip('-n', container, 'route', 'add', 'default', 'via', '172.17.0.1')
   await onHost('sysctl', ['-q', '-w', 'net.ipv4.ip_forward=1'], '')
   await onHost('iptables', ['-t', 'nat', '-A', 'POSTROUTING', '-o', 'eth0', '-j', 'MASQUERADE'], '')
+  // By default, a host refuses only one UDP packet per second.
+  for (const name of [host, others])
+    await ip('netns', 'exec', name, 'sysctl', '-q', '-w', 'net.ipv4.icmp_ratelimit=0')
   // A refusal fails the write or ends the read; without one, the read runs into its time limit.
-  const probe = `exec 3<>/dev/$1/$2/$3 && echo x >&3 && read -r -t 2 -u 3; [ $? -le 128 ]`
+  const probe = `exec 3<>/dev/$1/$2/$3 && echo x >&3 && read -r -t $4 -u 3; [ $? -le 128 ]`
+  const isRefused = (target: Target, seconds: number): Promise<boolean> => {
+    const script = ['timeout', 2 * seconds, 'bash', '-c', probe, 'probe', ...target, seconds]
+    return ip('netns', 'exec', container, ...script.map(String)).then(
+      () => true,
+      () => false,
+    )
+  }
   return {
     onHost,
-    reaches: (target) => {
-      const script = ['timeout', '4', 'bash', '-c', probe, 'probe', ...target.map(String)]
-      return ip('netns', 'exec', container, ...script).then(
-        () => true,
-        () => false,
-      )
-    },
+    reaches: (target) => isRefused(target, 25),
+    isDropped: async (target) => !(await isRefused(target, 2)),
   }
 }
 
@@ -83,7 +90,7 @@ t.test(
     skip: cannotMakeNamespaces,
   },
   async (t) => {
-    const { onHost, reaches } = await makeMachines(t)
+    const { onHost, reaches, isDropped } = await makeMachines(t)
     const closed = [
       ['tcp', machine, 7382],
       ['udp', machine, 7382],
@@ -107,10 +114,12 @@ t.test(
     await onHost('iptables', ['-I', 'FORWARD', '-j', 'DOCKER-USER'], '')
     const firewall = new ContainerFirewall(onHost)
     t.equal(await firewall.apply(config), true)
-    for (const target of closed) t.notOk(await reaches(target), `closed: ${target.join(' ')}`)
+    await Promise.all(
+      closed.map(async (target) => t.ok(await isDropped(target), `closed: ${target.join(' ')}`)),
+    )
     for (const target of open) t.ok(await reaches(target), `open: ${target.join(' ')}`)
     t.equal(await firewall.apply({ ...config, hasRelays: true }), true)
-    t.notOk(await reaches(['udp', otherHost, 67]), 'a relay could forward the packet')
+    t.ok(await isDropped(['udp', otherHost, 67]), 'a relay could forward the packet')
     t.equal(await firewall.apply(config), true)
 
     const rules = await onHost('iptables', ['-S'], '')
@@ -120,8 +129,8 @@ t.test(
 
     await onHost('iptables', ['-F'], '')
     t.equal(await firewall.apply(config), true, 'another program has removed the rules')
-    t.notOk(await reaches(['tcp', '10.77.0.1', 7382]))
+    t.ok(await isDropped(['tcp', '10.77.0.1', 7382]))
     t.equal(await firewall.apply({ ...config, servesBoot: true }), true)
-    t.notOk(await reaches(['udp', '10.77.0.1', 69]), 'this machine serves network boot now')
+    t.ok(await isDropped(['udp', '10.77.0.1', 69]), 'this machine serves network boot now')
   },
 )

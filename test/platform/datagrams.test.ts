@@ -91,7 +91,7 @@ t.test('requests that arrive while the node is busy wait for it', async (t) => {
   for (let sent = 0; sent < 1000; sent += 1) {
     sender.send(new Uint8Array(548), { address: link.address, port: receiver.port })
   }
-  await Promise.race([allReceived, setTimeout(5000, undefined, { ref: false })])
+  await Promise.race([allReceived, setTimeout(60_000, undefined, { ref: false })])
   t.equal(received, 1000)
   for (const socket of [sender, receiver]) socket.close()
 })

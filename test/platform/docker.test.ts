@@ -24,8 +24,10 @@ class ScriptedEngine {
   readonly signals: string[] = []
   /** The result of the health checks of all containers. Undefined: they have no check. */
   health: 'starting' | 'healthy' | 'unhealthy' | undefined
-  /** The time that it takes to send a signal. The container ends 100 ms later. */
+  /** The time until the engine confirms a signal. */
   signalMs = 0
+  /** The time from the request for a signal until the container ends. */
+  exitMs = 100
   /**
    * What the engine reports of a pull, by image name. Without a final report the pull stays open.
    */
@@ -108,7 +110,7 @@ class ScriptedEngine {
       this.signals.push(searchParams.get('signal') ?? '')
       setTimeout(() => response.writeHead(204).end(), this.signalMs)
     } else if (what === 'wait') {
-      if (!this.delayed.has(id)) setTimeout(() => json({ StatusCode: 0 }), this.signalMs + 100)
+      if (!this.delayed.has(id)) setTimeout(() => json({ StatusCode: 0 }), this.exitMs)
     } else response.writeHead(404).end('{}')
   }
 }
@@ -214,8 +216,10 @@ t.test('a grace period of a month is not shortened to zero', async (t) => {
 
 t.test('the grace period of a container begins when the engine has sent the signal', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
+  // The container ends just before the confirmation, so that no timer races with its end.
   scriptedEngine.signalMs = 1000
-  await engine.stop(ids[0], 'SIGTERM', 900)
+  scriptedEngine.exitMs = 900
+  await engine.stop(ids[0], 'SIGTERM', 500)
   t.same(scriptedEngine.signals, ['SIGTERM'])
 })
 

@@ -4,6 +4,7 @@ import { request as httpRequest } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
 import t from 'tap'
 import type { Test } from 'tap'
@@ -33,6 +34,8 @@ import {
   silentLog,
   unitFile,
 } from '../node/api/fixture.ts'
+
+t.setTimeout(300_000)
 
 function socketPath(t: Test): string {
   const directory = mkdtempSync(path.join(tmpdir(), 'jangada-api-'))
@@ -258,25 +261,23 @@ t.test('a text body that stops arriving is refused', async (t) => {
 
 t.test('a terminal at which nobody types stays connected', async (t) => {
   const socketFile = socketPath(t)
-  const { promise: hasPrinted, resolve: endPrinting } = Promise.withResolvers<void>()
+  // The limit applies until the answer begins, so it leaves time for that.
+  const limits = { bodyDeadlineMs: 2000 }
+  const { promise: hasWaited, resolve: endWaiting } = Promise.withResolvers<void>()
   async function* unitExec(
     _: unknown,
     __: unknown,
     input: AsyncIterable<ExecInput>,
   ): ReturnType<ApiContext['unitExec']> {
     const typed = input[Symbol.asyncIterator]().next()
-    // Prints for longer than the time limit for request bodies.
-    for (let printed = 0; printed < 20; printed += 1) {
-      yield { kind: 'stdout', bytes: utf8('.') }
-      await new Promise((resolve) => setTimeout(resolve, 10))
-    }
-    endPrinting()
+    yield { kind: 'stdout', bytes: utf8('.') }
+    await pause(limits.bodyDeadlineMs + 100)
+    endWaiting()
     const first = await typed
     const text = first.value?.kind === 'bytes' ? first.value.bytes : utf8('nothing')
     yield { kind: 'stdout', bytes: text }
     yield { kind: 'exit', code: 0 }
   }
-  const limits = { bodyDeadlineMs: 50 }
   const { node } = await serve(
     t,
     () => ({ kind: 'socket', path: socketFile }),
@@ -286,7 +287,7 @@ t.test('a terminal at which nobody types stays connected', async (t) => {
   await withUnit(node)
   async function* typing(): AsyncGenerator<Uint8Array> {
     yield* encodeExecJson('open', { command: ['sh'] })
-    await hasPrinted
+    await hasWaited
     yield* encodeExec('stdin', utf8('typed late'))
   }
   const body = { kind: 'stream', chunks: typing() } as const
@@ -580,8 +581,12 @@ t.test('closing the listener does not wait for a client that has not started TLS
   t.teardown(() => client.destroy())
   await once(client, 'connect')
   // Without its own limit, the listener would wait for ten seconds until the handshake times out.
-  const tooLate = new Promise((resolve) => setTimeout(resolve, 5000, 'too late').unref())
-  t.equal(await Promise.race([listener.close(), tooLate]), undefined)
+  // The five seconds pass in steps, so that a pause of this process uses up only one step.
+  const tooLate = async (): Promise<string> => {
+    for (let step = 0; step < 50; step += 1) await pause(100, undefined, { ref: false })
+    return 'too late'
+  }
+  t.equal(await Promise.race([listener.close(), tooLate()]), undefined)
 })
 
 t.test(

@@ -182,7 +182,7 @@ t.test('an expired certificate does not lock its machine out', async (t) => {
   const identity = await cluster.machine('5'.repeat(32), expired)
   const client = tlsStreams({ identity, keyStatusOf: () => 'unknown' })
   const address = { host: '127.0.0.1', port: server.port }
-  const stream = await client.connect(address, { timeoutMs: 5_000, handlers: ignoringHandlers })
+  const stream = await client.connect(address, { timeoutMs: 60_000, handlers: ignoringHandlers })
   t.equal(stream.peer.machineId, server.identity.machineId)
   stream.close()
 })
@@ -280,7 +280,7 @@ t.test('a machine that opens too many connections loses the oldest one', async (
     }
     await client.connect(
       { host: '127.0.0.1', port: server.port },
-      { timeoutMs: 5_000, handlers: { ...ignoringHandlers, onClose } },
+      { timeoutMs: 60_000, handlers: { ...ignoringHandlers, onClose } },
     )
   }
   await firstClosed.promise

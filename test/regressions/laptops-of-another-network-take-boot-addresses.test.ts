@@ -26,12 +26,12 @@ t.test(
     addAddress(node, 'eth2', '192.168.7.10/24')
     const boot = await startNode(t, node, [], ['eth0', 'eth1'])
 
-    const lease = async (namespace: string, ...more: string[]) => {
-      const client = ['busybox', 'udhcpc', '-i', 'eth0', '-s', script, '-f', '-q', '-n', ...more]
-      const { output } = await runIn(namespace, ...client)
+    const lease = async (namespace: string, tries = 60) => {
+      const client = ['busybox', 'udhcpc', '-i', 'eth0', '-s', script, '-f', '-q', '-n']
+      const { output } = await runIn(namespace, ...client, '-t', String(tries), '-T', '1')
       return /^lease .*$/m.exec(output)?.[0]
     }
-    t.equal(await lease(laptop, '-t', '2', '-T', '1'), undefined, 'a laptop gets no answer')
+    t.equal(await lease(laptop, 2), undefined, 'a laptop gets no answer')
     t.notOk(
       (await boot.counters())['jangada_dhcp_packets_received_total'],
       'the node does not read its packets',

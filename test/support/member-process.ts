@@ -17,6 +17,8 @@ export class MemberProcess {
   acknowledgements = 0
   #child: ChildProcessByStdio<Writable, Readable, Readable>
   #isLimited = false
+  /** The process has exited, and all its events have been read. */
+  #hasEnded = false
   #wake: () => void = () => undefined
 
   constructor(directory: string, options: Partial<SingleMemberOptions> = {}) {
@@ -32,7 +34,10 @@ export class MemberProcess {
       if (!this.#isLimited) process.stderr.write(text)
     })
     createInterface({ input: this.#child.stdout }).on('line', (line) => this.#handleLine(line))
-    void this.exited.then(() => this.#wake())
+    void this.exited.then(() => {
+      this.#hasEnded = true
+      this.#wake()
+    })
   }
 
   #handleLine(line: string): void {
@@ -47,7 +52,7 @@ export class MemberProcess {
   /** Resolves when `condition` returns true. Rejects if the process exits first. */
   async until(condition: () => boolean): Promise<void> {
     while (!condition()) {
-      if (this.#child.exitCode !== null || this.#child.signalCode !== null) {
+      if (this.#hasEnded) {
         throw new Error(`the member exited; its events: ${JSON.stringify(this.events)}`)
       }
       await new Promise<void>((resolve) => {
@@ -79,6 +84,11 @@ export class MemberProcess {
   async waitForWrites(count: number): Promise<void> {
     const until = this.acknowledgements + count
     await this.until(() => this.acknowledgements >= until)
+  }
+
+  /** Ends the pause after `writesBeforePause`. */
+  resume(): void {
+    this.#child.stdin.write('resume\n')
   }
 
   async stop(): Promise<void> {

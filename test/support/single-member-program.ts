@@ -1,9 +1,10 @@
 /**
  * A program that runs the only member of a cluster on a real disk. Clients in the same process write all the
- * time. It prints events as JSON, one on each line, and exits when it reads "stop" from its standard input.
+ * time. It prints events as JSON, one on each line. It reads the commands "resume" and "stop" from its standard input.
  *
  *     node test/support/single-member-program.ts OPTIONS      (JSON: SingleMemberOptions)
  */
+import { writeFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { JangadaError } from '../../src/base/errors.ts'
 import { clusterId } from '../../src/base/ids.ts'
@@ -26,6 +27,8 @@ export interface SingleMemberOptions {
   /** Creates the log before the member starts. */
   readonly create: boolean
   readonly clients: number
+  /** Each client pauses after this many writes, until the command "resume". */
+  readonly writesBeforePause?: number
   readonly valueBytes: number
   readonly sizes: MemberSizes
 }
@@ -58,6 +61,7 @@ export interface ClientValue {
 export const testClusterId = clusterId('d'.repeat(32))
 export const testIncarnation = '2'.repeat(32)
 const prefix = 'clients/'
+const resumed = Promise.withResolvers<void>()
 
 async function main(options: SingleMemberOptions): Promise<void> {
   const clock = systemClock()
@@ -84,7 +88,10 @@ async function main(options: SingleMemberOptions): Promise<void> {
     onStopped: () => report({ kind: 'without member' }),
   })
   const control = createInterface({ input: process.stdin })
-  control.on('line', () => void replica.close().then(() => process.exit(0)))
+  control.on('line', (command) => {
+    if (command === 'resume') resumed.resolve()
+    else void replica.close().then(() => process.exit(0))
+  })
   control.on('close', () => process.exit(0))
   await replica.open()
   if (replica.store === undefined) report({ kind: 'without member' })
@@ -94,7 +101,7 @@ async function main(options: SingleMemberOptions): Promise<void> {
   report({ kind: 'member', id: replica.memberId, values })
   for (let client = 1; client <= options.clients; client += 1) {
     const name = String(client)
-    void write(store, name, (values[name]?.value ?? 0) + 1, options.valueBytes)
+    void write(store, name, (values[name]?.value ?? 0) + 1, options)
   }
 }
 
@@ -108,9 +115,15 @@ async function read(store: StoreAccess): Promise<Record<string, ClientValue>> {
   return Object.fromEntries(entries) as Record<string, ClientValue>
 }
 
-async function write(store: StoreAccess, name: string, from: number, bytes: number): Promise<void> {
+async function write(
+  store: StoreAccess,
+  name: string,
+  from: number,
+  { valueBytes, writesBeforePause }: SingleMemberOptions,
+): Promise<void> {
   for (let n = from; ; n += 1) {
-    const value = utf8(String(n).padStart(bytes))
+    if (n - from === writesBeforePause) await resumed.promise
+    const value = utf8(String(n).padStart(valueBytes))
     try {
       await store.transact({
         compare: [],
@@ -136,7 +149,7 @@ function acknowledge(name: string, n: number): void {
   })
 }
 
-/** On Linux, a write to a pipe is synchronous, so no event is lost when this process exits. */
-const report = (event: MemberEvent): void => void process.stdout.write(`${JSON.stringify(event)}\n`)
+/** Blocks while the pipe is full. `process.stdout` would queue the event, and lose it when this process exits. */
+const report = (event: MemberEvent): void => writeFileSync(1, `${JSON.stringify(event)}\n`)
 
 if (import.meta.main) await main(JSON.parse(process.argv[2] ?? '') as SingleMemberOptions)

@@ -60,6 +60,8 @@ const probe = commands
   .join('\n')
 
 const script = `set -e
+# Waits for a condition for about a minute. The assertions report a condition that is never met.
+eventually() { for _ in $(seq 300); do if eval "$1"; then break; fi; sleep 0.2; done; }
 web='--filter label=jangada.unit=web.service'
 once='--filter label=jangada.unit=once.service'
 rm /usr/local/bin/docker
@@ -83,9 +85,9 @@ until jangada machines | grep -q ready; do sleep 0.2; done
 printf %s hunter2 | jangada secret set key
 jangada start /units/web.service /units/once.service
 docker exec $(docker ps --quiet $web) cat /run/secrets/key >/out/secret
-cat /proc/sys/net/ipv4/ip_local_reserved_ports >/out/reserved-ports
-jangada machines --json >/out/machines
-ss -lun >/out/sockets
+eventually 'tee /out/reserved-ports </proc/sys/net/ipv4/ip_local_reserved_ports | grep ${publishedPort}'
+eventually 'jangada machines --json >/out/machines && ${nodeJs} /units/is-healthy.ts'
+eventually 'ss -lun >/out/sockets && grep ":67 " /out/sockets && grep ":69 " /out/sockets'
 ps -o ni= -p "$(systemctl show --property MainPID --value jangada)" >/out/priority
 docker ps --quiet $web >/out/container
 systemctl kill --signal KILL --kill-who main jangada
@@ -108,6 +110,11 @@ docker ps --quiet $web >/out/container-after-stop
 const loadImage = `import { loadImage } from '/jangada/src/tools/rack/engine.ts'
 import { buildBusyboxImage } from '/jangada/src/tools/rack/images.ts'
 await loadImage(1, await buildBusyboxImage('/tmp'))
+`
+
+const isHealthy = `import { readFileSync } from 'node:fs'
+const [{ status, conditions, units }] = JSON.parse(readFileSync('/out/machines', 'utf8')).machines
+process.exit(status === 'ready' && conditions.length === 0 && units === 2 ? 0 : 1)
 `
 
 /** The container runs as a user other than root, who owns the file with the secret. */
@@ -147,6 +154,7 @@ t.test('the node works as a hardened service', { skip: cannotRunSystemd }, async
       ],
       ['probe.sh', probe],
       ['load-image.ts', loadImage],
+      ['is-healthy.ts', isHealthy],
       ['web.service', web],
       ['once.service', unitWithoutRestart],
     ]),

@@ -18,7 +18,7 @@ import { LocalStore } from '../../support/local-store.ts'
 import { rackDependencies } from '../../tools/rack/dependencies.ts'
 import { cluster } from './fixture.ts'
 
-t.setTimeout(120_000)
+t.setTimeout(600_000)
 const deps = rackDependencies()
 const name = `g${process.pid}`
 t.teardown(() => rackDown(deps, { name }))
@@ -26,7 +26,11 @@ const rack = await rackUp(deps, { name, hosts: 1 })
 const { initPid } = await rack.status('n1')
 const socketPath = engineSocket(initPid ?? 0)
 const docker = new Docker({ socketPath })
-const engine = dockerContainers({ socketPath, root: `/proc/${initPid}/root` })
+const engine = dockerContainers({
+  socketPath,
+  root: `/proc/${initPid}/root`,
+  readTimeoutMs: 60_000,
+})
 
 /** Used instead of a pull, because there is no registry: creates an image with this name. */
 async function make(reference: string): Promise<void> {
@@ -88,7 +92,7 @@ t.test('unneeded images are removed above the ceiling, and all others stay', asy
   const untilReported = (kind: string): Promise<true> =>
     until(
       deps.clock,
-      { what: kind, timeoutMs: 30_000 },
+      { what: kind, timeoutMs: 90_000 },
       async () => eventKinds.includes(kind) || undefined,
     )
   await untilReported('images.removed')

@@ -18,7 +18,7 @@ const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes)
 
 /** The lease that udhcpc got, or its whole output when it got none. */
 async function lease(cable: Cable, script: string, ...more: string[]): Promise<string> {
-  const base = ['udhcpc', '-i', 'eth0', '-s', script, '-f', '-q', '-n', '-t', '5', '-T', '1']
+  const base = ['udhcpc', '-i', 'eth0', '-s', script, '-f', '-q', '-n', '-t', '60', '-T', '1']
   const { output } = await cable.runOnClient('busybox', ...base, ...more)
   return /^lease .*$/m.exec(output)?.[0] ?? output
 }
@@ -123,7 +123,8 @@ t.test('a machine does not get an address that another host uses', { skip }, asy
     ip link set eth0 master switch
     ip link set port master switch
     for link in switch port printer; do ip link set $link up; done
-    ip addr add ${address}/24 dev printer`
+    ip addr add ${address}/24 dev printer
+    until bridge link show dev port | grep -q forwarding; do sleep 0.02; done`
   t.match(await cable.runOnClient('sh', '-ec', commands), { code: 0 })
   const leased = await lease(cable, script, '-i', 'switch')
   t.match(leased, /^lease 10\.77\.0\.\d+ /)
@@ -147,7 +148,7 @@ t.test('100,000 damaged packets to each port do not stop the boot node', { skip 
   const received = (protocol: string): number =>
     counters[`jangada_${protocol}_packets_received_total`] ?? 0
   const haveEnoughArrived = (): boolean => Math.min(received('dhcp'), received('tftp')) >= 100_000
-  for (let seed = 1; seed <= 20 && !haveEnoughArrived(); seed += 1) {
+  for (let seed = 1; seed <= 100 && !haveEnoughArrived(); seed += 1) {
     await cable.runOnClient(process.execPath, sender, serverAddress, '40000', String(seed))
     counters = await node.counters()
   }

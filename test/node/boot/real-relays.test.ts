@@ -24,8 +24,8 @@ t.test('a machine boots through a router', { skip: cannotMakeNamespaces }, async
   ])
 
   const lease = async (...more: string[]): Promise<string> => {
-    const client = ['busybox', 'udhcpc', '-i', 'eth0', '-s', script, '-f', '-q', '-n', '-T', '1']
-    const { output } = await runIn(machine, ...client, ...more)
+    const client = ['busybox', 'udhcpc', '-i', 'eth0', '-s', script, '-f', '-q', '-n']
+    const { output } = await runIn(machine, ...client, '-t', '60', '-T', '1', ...more)
     return /^lease .*$/m.exec(output)?.[0] ?? output
   }
   const first = await lease()

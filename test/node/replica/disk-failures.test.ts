@@ -20,9 +20,12 @@ import { MemberProcess } from '../../support/member-process.ts'
 
 if (cannotMount === false) restartInOwnMountNamespace(import.meta.filename)
 const skip = cannotMount
-t.setTimeout(110_000)
+t.setTimeout(600_000)
 
 const clients = 8
+const firstWrites = 200
+/** The member writes no more than `firstWrites`, so the size of its log does not depend on the speed of the test. */
+const pausing = { writesBeforePause: firstWrites / clients }
 
 /** A member that has acknowledged some writes, on its own disk. */
 async function writingMember(
@@ -34,7 +37,7 @@ async function writingMember(
   t.teardown(() => disk.remove())
   const member = new MemberProcess(disk.directory, { create: true, clients, ...options })
   t.teardown(() => member.kill())
-  await member.waitForWrites(200)
+  await member.waitForWrites(firstWrites)
   const at = (name: string): string => path.join(disk.directory, name)
   const logs = (): string[] => readdirSync(disk.directory).filter((name) => name.startsWith('wal'))
   const restart = (): MemberProcess => {
@@ -87,6 +90,7 @@ const smallDisk = { megabytes: 64 }
 const tornBytes = 100
 
 const manySegments = {
+  ...pausing,
   valueBytes: 16_384,
   sizes: { segmentBytes: 1024 * 1024, entriesBetweenSnapshots: 1_000_000 },
 }
@@ -110,11 +114,11 @@ t.test(
   'a write that was torn in the middle is cut off, and the member reports it',
   { skip },
   async (t) => {
-    const { disk, member, restart, segments } = await writingMember(t, smallDisk)
+    const { disk, member, restart, segments } = await writingMember(t, smallDisk, pausing)
     await member.stop()
     const [file = ''] = segments()
     const end = endOf(readFileSync(file))
-    const next = new MemberProcess(disk.directory, { clients })
+    const next = new MemberProcess(disk.directory, { clients, ...pausing })
     await next.waitForWrites(100)
     await next.kill()
     const bytes = readFileSync(file)
@@ -131,7 +135,7 @@ t.test(
 )
 
 t.test('a log with a damaged middle is set aside', { skip }, async (t) => {
-  const { member, restart, logs, segments } = await writingMember(t, smallDisk)
+  const { member, restart, logs, segments } = await writingMember(t, smallDisk, pausing)
   await member.stop()
   const [first = ''] = segments()
   const bytes = readFileSync(first)
@@ -154,7 +158,7 @@ t.test('a log with a missing segment is set aside', { skip }, async (t) => {
 })
 
 t.test('a log with the identity file of another member is set aside', { skip }, async (t) => {
-  const { member, restart, logs, at } = await writingMember(t, smallDisk)
+  const { member, restart, logs, at } = await writingMember(t, smallDisk, pausing)
   await member.stop()
   const [line = ''] = readFileSync(at('wal/identity'), 'utf8').split('\n')
   const other = line.replace('"memberId":1', '"memberId":2')
@@ -168,7 +172,7 @@ t.test(
   'a log without its identity file is set aside, not taken for a new one',
   { skip },
   async (t) => {
-    const { member, restart, logs, at } = await writingMember(t, smallDisk)
+    const { member, restart, logs, at } = await writingMember(t, smallDisk, pausing)
     await member.stop()
     rmSync(at('wal/identity'))
     await expectLogSetAside(t, restart(), logs, 'JGD_WAL_DAMAGED')
@@ -199,6 +203,7 @@ t.test(
   async (t) => {
     const { member, restart, logs } = await writingMember(t, { megabytes: 128 }, manySegments)
     member.limitFiles(3)
+    member.resume()
     const { reason } = await member.firstEvent('fatal')
     t.match(reason, /EMFILE.*LimitNOFILE/)
     await member.exited

@@ -12,6 +12,8 @@ import type { Test } from 'tap'
 import { initramfsShell, readAsset } from './initramfs-shell.ts'
 
 t.setTimeout(300_000)
+// The first test only waits for 30 s, so the others run meanwhile.
+t.jobs = 2
 
 const skip = process.getuid?.() === 0 ? false : 'network namespaces need root'
 const serverAddress = '10.77.0.1'

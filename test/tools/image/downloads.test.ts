@@ -8,6 +8,8 @@ import type { Test } from 'tap'
 import { initramfsShell } from './initramfs-shell.ts'
 
 t.setTimeout(300_000)
+// Most of these tests wait for a time limit.
+t.jobs = 3
 
 const skip = process.getuid?.() === 0 ? false : 'mounts need root'
 const file = randomBytes(3_000_000)
@@ -42,6 +44,17 @@ const complete =
     response.end(content.subarray(start))
   }
 
+/**
+ * Replaces `sleep` in a script, so that each sleep lasts at least until the shell command `condition` succeeds. A
+ * server that is late on a busy computer then does not count as silent. `$before` is the size of /tmp/root at the
+ * start of the sleep.
+ */
+const sleepAtLeastUntil = (condition: string): string => `sleep() {
+  before=$(size_of /tmp/root)
+  busybox sleep "$1"
+  until ${condition}; do busybox sleep 0.1; done
+}`
+
 t.test('a download continues at another node when the first one stops', { skip }, async (t) => {
   const starts: number[] = []
   const first = await serve(t, (_, response) => {
@@ -67,8 +80,9 @@ t.test('a download leaves a node that has gone silent', { skip }, async (t) => {
   })
   const second = await serve(t, complete(starts))
   const shell = await initramfsShell(t)
+  const isSilent = `[ $server = ${silent.host} ] && [ $(size_of /tmp/root) = ${halfLength} ]`
   const { code, output } = await shell.run(
-    `silent_seconds_max=1; fetch http://${silent.host}/boot/1/root /tmp/root ${sha256}`,
+    `${sleepAtLeastUntil(isSilent)}; silent_seconds_max=1; fetch http://${silent.host}/boot/1/root /tmp/root ${sha256}`,
     { kernelArguments: `jangada.servers=${second.host}` },
   )
   t.equal(code, 0, output)
@@ -77,7 +91,9 @@ t.test('a download leaves a node that has gone silent', { skip }, async (t) => {
 })
 
 t.test('a slow download has no time limit while bytes arrive', { skip }, async (t) => {
+  let requests = 0
   const slowServer = await serve(t, (_, response) => {
+    requests += 1
     response.writeHead(200, { 'content-length': file.length })
     let sent = 0
     const timer = setInterval(() => {
@@ -90,18 +106,22 @@ t.test('a slow download has no time limit while bytes arrive', { skip }, async (
   })
   const shell = await initramfsShell(t)
   // The download takes 4 s, which is longer than both limits.
+  const limits = 'silent_seconds_max=1; stalled_seconds_max=3'
+  const hasGrown = '[ $(size_of /tmp/root) != $before ]'
   const { code, output } = await shell.run(
-    `silent_seconds_max=1; stalled_seconds_max=2; fetch http://${slowServer.host}/root /tmp/root ${sha256}`,
+    `${sleepAtLeastUntil(hasGrown)}; ${limits}; fetch http://${slowServer.host}/root /tmp/root ${sha256}`,
   )
   t.equal(code, 0, output)
+  t.equal(requests, 1, 'the transfer is not interrupted')
 })
 
 t.test('a download fails when no node answers for too long', { skip }, async (t) => {
   const stoppedServer = await serve(t, () => undefined)
   stoppedServer.server.close()
   const shell = await initramfsShell(t)
+  // The script counts whole seconds, so a limit of 1 s may end before the first attempt.
   const { code, output } = await shell.run(
-    `stalled_seconds_max=1; fetch http://${stoppedServer.host}/root /tmp/root ${sha256}`,
+    `stalled_seconds_max=3; fetch http://${stoppedServer.host}/root /tmp/root ${sha256}`,
   )
   t.not(code, 0)
   t.match(output, /root from 127\.0\.0\.1:\d+: wget: can't connect/)

@@ -4,6 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
 import { sha256OfText } from '../../../src/platform/digest.ts'
+import { untilLinkRuns } from '../../node/boot/namespaces.ts'
 import { initramfsShell } from './initramfs-shell.ts'
 
 const skip = process.getuid?.() === 0 ? false : 'mounts and network namespaces need root'
@@ -25,6 +26,7 @@ t.test('without a DHCP server, the machine uses its last address', { skip }, asy
   const peer = ['peer', 'name', 'eth0', 'netns', other]
   ip('-n', machine, 'link', 'add', 'eth0', 'type', 'veth', ...peer)
   for (const name of [machine, other]) ip('-n', name, 'link', 'set', 'eth0', 'up')
+  for (const name of [machine, other]) await untilLinkRuns(name, 'eth0')
   const shell = await initramfsShell(t)
   const use = () =>
     shell.run(`${begin} use_last_address && cat /tmp/hostname /tmp/resolv.conf`, {

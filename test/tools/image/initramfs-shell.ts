@@ -10,7 +10,7 @@ import { initramfsEntries } from '../../../src/tools/image/initramfs.ts'
 
 export const readAsset = (name: string): string => fromUtf8(embeddedAsset(name))
 
-/** $1: the root directory, $2: the kernel arguments, $3: the script. All mounts disappear with the process. */
+/** $1: the root directory, $2: the kernel arguments, $3: the script. Its mounts and children end with it. */
 const enter = `set -e
 mount --bind /usr "$1/usr"
 mount -t proc proc "$1/proc"
@@ -46,7 +46,7 @@ export async function initramfsShell(t: Test): Promise<InitramfsShell> {
       writeFileSync(commandLine, `quiet ${kernelArguments}\n`)
       const argv = [
         ...(namespace === undefined ? [] : ['ip', 'netns', 'exec', namespace]),
-        ...['unshare', '--mount', '--propagation=private'],
+        ...['unshare', '--mount', '--propagation=private', '--pid', '--fork', '--kill-child'],
         ...['sh', '-c', enter, 'enter', root, commandLine, script],
       ]
       const [program = '', ...rest] = argv
@@ -58,8 +58,7 @@ export async function initramfsShell(t: Test): Promise<InitramfsShell> {
       for (const stream of [child.stdout, child.stderr]) {
         stream.on('data', (text: Buffer) => (output += text.toString()))
       }
-      // Not `close`: a program that the script left behind may still use the streams.
-      const code = await new Promise<number | null>((resolve) => child.on('exit', resolve))
+      const code = await new Promise<number | null>((resolve) => child.on('close', resolve))
       return { code, output }
     },
   }

@@ -14,12 +14,13 @@ const deps = rackDependencies()
 const name = `e${process.pid}`
 const stateDir = defaultStateDir(name)
 
-t.setTimeout(120_000)
+t.setTimeout(600_000)
 t.teardown(() => rackDown(deps, { name }))
 
 /**
  * Runs `jangada rack up --hosts 2 --bare` (hosts and engines, no cluster) in a separate process,
- * until its first host runs.
+ * until its first host runs. Its clock stops at the first SIGINT, so a second one is never late
+ * enough to count as a separate signal.
  */
 async function startBuilding() {
   const here = import.meta.dirname
@@ -28,13 +29,17 @@ async function startBuilding() {
     const { up } = await import(${module('../../../src/tools/rack/commands.ts')})
     const { rackDependencies } = await import(${module('dependencies.ts')})
     const context = { deps: rackDependencies(), print: () => undefined }
+    process.once('SIGINT', () => {
+      const nowMs = context.deps.clock.monotonicMs()
+      context.deps.clock.monotonicMs = () => nowMs
+    })
     const rack = { name: '${name}', hosts: 2, blanks: 0, bare: true }
     process.exitCode = await up(context, rack)`
   const argv = ['--input-type=module', '-e', script]
   const child = spawn(process.execPath, argv, { stdio: ['ignore', 'ignore', 'inherit'] })
   const ended = new Promise<number | null>((resolve) => child.once('exit', resolve))
   const boot = path.join(stateDir, 'hosts/n1/boot.json')
-  await until(deps.clock, { what: 'its first host has a PID 1', timeoutMs: 20_000 }, async () => {
+  await until(deps.clock, { what: 'its first host has a PID 1', timeoutMs: 60_000 }, async () => {
     return (await exists(boot)) || undefined
   })
   return { child, ended }

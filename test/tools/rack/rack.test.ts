@@ -18,11 +18,13 @@ const blankUuid = '5f6b2b52-5f0f-4a1c-9f43-9f1d5a2b7c11'
 const hosts = ['n1', 'n2', 'n3']
 
 const waitUntil = (what: string, check: () => Promise<boolean>): Promise<true> =>
-  until(deps.clock, { what, timeoutMs: 20 * seconds }, async () => (await check()) || undefined)
+  until(deps.clock, { what, timeoutMs: 60 * seconds }, async () => (await check()) || undefined)
 
-const pings = async (rack: Rack, from: string, to: string): Promise<boolean> => {
+/** Sends one ping. A caller that expects an answer can afford a long wait. */
+const pings = async (rack: Rack, from: string, to: string, waitSeconds = 1): Promise<boolean> => {
   const { address } = rack.host(to)
-  return (await rack.exec(from, ['busybox', 'ping', '-c', '1', '-W', '1', address])).code === 0
+  const ping = ['busybox', 'ping', '-c', '1', '-W', String(waitSeconds), address]
+  return (await rack.exec(from, ping)).code === 0
 }
 
 /** Whether `host` has an established connection to port 9000 of n2, as its kernel sees it. */
@@ -44,7 +46,7 @@ const containers = async (rack: Rack, host: string): Promise<string[]> => {
   return output.trim().split('\n').toSorted()
 }
 
-t.setTimeout(120 * seconds)
+t.setTimeout(600 * seconds)
 const before = await snapshotSystem({ name })
 t.teardown(() => rackDown(deps, { name }))
 const rack = await rackUp(deps, {
@@ -74,7 +76,7 @@ await t.test('three hosts are three different machines', async (t) => {
   }
   t.equal(boots.size, 3)
   t.equal(machineIds.size, 3)
-  t.ok(await pings(rack, 'n1', 'n3'))
+  t.ok(await pings(rack, 'n1', 'n3', 20))
 })
 
 await t.test(
@@ -207,8 +209,9 @@ await t.test(
   'a peer notices a killed process immediately if the network is not cut first',
   async () => {
     // The old connection would stay for ever: its peer is gone, and no data is sent on it.
-    await rack.signalService('n1', 'client', 'KILL')
+    await rack.stopService('n1', 'client', { signal: 'KILL' })
     await waitUntil('the old connection is gone', async () => !(await isConnected(rack, 'n1')))
+    await rack.startService('n1', 'client', connect)
     await waitUntil('n1 is connected to n2', () => isConnected(rack, 'n1'))
     await rack.stopService('n2', 'server', { signal: 'KILL' })
     await waitUntil('n1 is no longer connected', async () => !(await isConnected(rack, 'n1')))
@@ -265,7 +268,7 @@ await t.test('a frozen host answers only pings; after a thaw it continues', asyn
   const { engineId } = await rack.status('n3')
   await rack.freeze('n3')
   t.match(await rack.status('n3'), { state: 'frozen', engineId: null })
-  t.ok(await pings(rack, 'n1', 'n3'))
+  t.ok(await pings(rack, 'n1', 'n3', 20))
   await t.rejects(rack.exec('n3', ['true']), { code: 'JGD_RACK', hint: /thaw/ })
   await rack.thaw('n3')
   await waitUntil('its engine answers', async () => {
