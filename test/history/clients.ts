@@ -77,6 +77,10 @@ export class Clients {
     return this.#operations.length
   }
 
+  get hasUnknownOutcome(): boolean {
+    return this.#operations.some(({ ok }) => ok === null)
+  }
+
   /** The time since the clients were created, on the monotonic clock. */
   #nowNs(): number {
     return Number(process.hrtime.bigint() - this.#startNs)

@@ -2,8 +2,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { SeededRandom } from '../../src/base/random.ts'
 import type { StatusReport } from '../../src/node/api/answers.ts'
-import { jangadaPath } from '../../src/tools/rack/cluster.ts'
-import { waitForStatus, votersOf } from '../../src/tools/rack/demo/expected-state.ts'
+import { retryJangada, waitForStatus, votersOf } from '../../src/tools/rack/demo/expected-state.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { requestSocket } from '../../src/tools/rack/socket.ts'
 import { Clients } from './clients.ts'
@@ -25,6 +24,8 @@ export interface RunOptions {
   readonly clients: number
   readonly seed: number
   readonly say: (line: string) => void
+  /** The run also waits until the leader has changed and a write has had an unknown outcome. */
+  readonly needsDisruption?: boolean
 }
 
 export interface Run {
@@ -38,7 +39,7 @@ export interface Run {
 
 /** The hosts of `rack` must already form a cluster. */
 export async function runHistory(rack: Rack, options: RunOptions): Promise<Run> {
-  const { seconds, clients: count, seed, say } = options
+  const { seconds, clients: count, seed, say, needsDisruption = false } = options
   const random = new SeededRandom(seed)
   const sockets = await waitForFiveVoters(rack)
   const watch = new LeaderWatch(sockets)
@@ -54,7 +55,9 @@ export async function runHistory(rack: Rack, options: RunOptions): Promise<Run> 
   const elapsedMs = (): number => performance.now() - startMs
   try {
     await pause(firstFaultMs)
-    const isMissingFaults = (): boolean => !faults.haveAllHappened && elapsedMs() < faultsMsMax
+    const isDisrupted = (): boolean => watch.leaders.size > 1 && clients.hasUnknownOutcome
+    const isComplete = (): boolean => faults.haveAllHappened && (!needsDisruption || isDisrupted())
+    const isMissingFaults = (): boolean => !isComplete() && elapsedMs() < faultsMsMax
     while (elapsedMs() < seconds * 1000 || isMissingFaults()) {
       await (options.faults.length > 0 ? faults.injectOne() : pause(pollMs))
     }
@@ -68,7 +71,7 @@ export async function runHistory(rack: Rack, options: RunOptions): Promise<Run> 
 /** Waits until all five machines are voters. Resolves with the sockets of their APIs. */
 async function waitForFiveVoters(rack: Rack): Promise<string[]> {
   const [first = ''] = rack.spec.hosts.map(({ name }) => name)
-  await rack.sh(first, [jangadaPath, 'quorum', '--voters', String(hostCount)])
+  await retryJangada(rack, first, 'quorum', '--voters', String(hostCount))
   await waitForStatus(rack, first, 'five voters', (status) => votersOf(status).length === hostCount)
   return Promise.all(
     rack.spec.hosts.map(async ({ name }) => {

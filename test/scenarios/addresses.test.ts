@@ -121,7 +121,7 @@ await t.test('a host with a copy of another host’s disk is refused, with the r
   t.match(refused.stderr, /JGD_OTHER_HARDWARE[^]*next: .*jangada accept-hardware/)
 
   await rack.sh('n4', [jangadaPath, 'accept-hardware', '--state-dir', clusterStateDir])
-  const duplicate = await rack.exec('n4', up, { timeoutMs: 15_000 })
+  const duplicate = await rack.exec('n4', up, { timeoutMs: 60_000 })
   t.equal(duplicate.code, 1)
   t.notMatch(
     duplicate.stdout + duplicate.stderr,

@@ -2,6 +2,7 @@
 import t from 'tap'
 import type { CaAnswer } from '../../src/node/api/answers.ts'
 import { clusterStateDir, jangadaPath } from '../../src/tools/rack/cluster.ts'
+import { jangada, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning, requestNode } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { startRack } from './rack-fixture.ts'
@@ -22,7 +23,7 @@ const containerIds = async (hosts: readonly string[]): Promise<string[]> =>
   (await containersOn(rack, hosts)).filter(isRunning).map(({ id }) => id)
 
 async function readSecretOn(host: string): Promise<string> {
-  const wait = { what: `the unit runs on ${host}`, timeoutMs: 120_000 }
+  const wait = { what: `the unit runs on ${host}`, timeoutMs: 120_000, pollMs: 100 }
   const id = await until(rack.clock, wait, async () => (await containerIds([host]))[0])
   return rack.sh(host, ['docker', 'exec', id, 'cat', '/run/secrets/password'])
 }
@@ -37,7 +38,7 @@ await t.test('nothing stops, and clients that know only the old CA can connect',
   const processes = await Promise.all(voters.map((host) => rack.servicePid(host, 'jangada')))
   await rack.powerOff(worker)
 
-  const output = await rack.sh('n1', [jangadaPath, 'ca', 'rotate'])
+  const output = await jangada(rack, 'n1', 'ca', 'rotate')
   t.match(output, 'The cluster has a new CA')
   t.match(output, `not in contact: ${worker}`)
   t.same(await containerIds(voters), before)
@@ -64,10 +65,14 @@ await t.test('nothing stops, and clients that know only the old CA can connect',
 await t.test('a worker that was off gets a new certificate and its secret', async (t) => {
   await rack.powerOn(worker)
   t.equal(await readSecretOn(worker), 'hunter2')
-  const wait = { what: `${worker} has a new certificate`, timeoutMs: 60_000 }
+  const wait = { what: `${worker} has a new certificate`, timeoutMs: 60_000, pollMs: 100 }
   await until(rack.clock, wait, async () => {
     const answer = JSON.parse(await requestNode(rack, 'n1', 'GET', '/v1/ca')) as CaAnswer
     return answer.machines.every(({ hasNewCertificate }) => hasNewCertificate) ? true : undefined
+  })
+  // `stop` waits only for containers that the cluster knows of.
+  await waitForStatus(rack, 'n1', 'the unit is reported as active on all hosts', ({ units }) => {
+    return units.filter(({ active }) => active === 'active').length === voters.length + 1
   })
   await rack.sh('n1', [jangadaPath, 'stop', unit])
   await rack.sh('n1', [jangadaPath, 'start', unit])

@@ -1,8 +1,10 @@
 /** Compose projects on a rack. The commands are typed on n1, which alone has the files. */
 import path from 'node:path'
-import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
+import type { ProjectRow, ProjectsAnswer } from '../../src/node/api/projects/answers.ts'
+import { requestNode } from '../../src/tools/rack/demo/view.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
+import { readHostFile } from './rack-fixture.ts'
 import type { RequestsReport } from './steady-requests.ts'
 
 export const image = 'image: "busybox:jangada", stop_grace_period: 0s'
@@ -23,14 +25,27 @@ export function projectOn(rack: Rack, name: string) {
     if (code !== 0) throw new Error(`${line} ended with ${code}: ${stdout}${stderr}`)
     return stdout
   }
-  const containers = async (): Promise<ProjectRow['units']> =>
-    (JSON.parse(await run('jangada compose ps --json')) as ProjectRow).units
+  /** Asks the API, because tests poll this, and each start of `jangada compose ps` costs processor time. */
+  const containers = async (): Promise<ProjectRow['units']> => {
+    const answer = await requestNode(rack, 'n1', 'GET', `/v1/projects?name=${name}`)
+    return (JSON.parse(answer) as ProjectsAnswer).projects[0]?.units ?? []
+  }
   return {
     run,
     shell,
     containers,
     write: (file: string, text: string) =>
       shell(`mkdir -p $(dirname ${file}) && cat > ${file}`, text),
+    /** `exec` and `logs` need the report of the machine, which may come after the container's first answer. */
+    waitUntilReported: (...services: readonly string[]) =>
+      until(
+        rack.clock,
+        wait(`the cluster reports ${services.join(' and ')} as running`),
+        async () => {
+          const rows = (await containers()).filter(({ service }) => services.includes(service))
+          return (rows.length > 0 && rows.every(({ active }) => active === 'active')) || undefined
+        },
+      ),
     host: async (): Promise<string> => (await containers())[0]?.machineName ?? '',
   }
 }
@@ -42,23 +57,34 @@ export const pageAt = (rack: Rack, client: string, url: string, pattern: RegExp)
     return pattern.test(stdout) ? stdout : undefined
   })
 
-/** Sends `rate` requests per second from the host `client` while `work` runs. */
+interface Load {
+  readonly client: string
+  readonly urls: readonly string[]
+  /** Requests per second. */
+  readonly rate: number
+  /** The work begins when the client has received this many different answers. */
+  readonly answersFirst?: number
+}
+
+/** Sends requests from the host `client` while `work` runs. */
 export async function underLoad(
   rack: Rack,
-  {
-    client,
-    urls,
-    rate,
-  }: { readonly client: string; readonly urls: readonly string[]; readonly rate: number },
+  { client, urls, rate, answersFirst }: Load,
   work: () => Promise<void>,
 ): Promise<RequestsReport> {
   const stopFile = '/run/stop-requests'
-  await rack.sh(client, ['rm', '-f', stopFile])
+  await rack.sh(client, ['rm', '-f', stopFile, `${stopFile}.answers`])
   const script = path.join(import.meta.dirname, 'steady-requests.ts')
   const program = [process.execPath, script, String(rate), stopFile, ...urls]
   const load = rack.sh(client, program, { timeoutMs: 1_000_000 })
   load.catch(() => undefined)
   try {
+    if (answersFirst !== undefined) {
+      await until(rack.clock, wait(`${answersFirst} different answers`), async () => {
+        const count = Number(await readHostFile(rack, client, `${stopFile}.answers`))
+        return count >= answersFirst || undefined
+      })
+    }
     await work()
   } finally {
     await rack.sh(client, ['touch', stopFile])

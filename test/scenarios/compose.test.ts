@@ -1,5 +1,6 @@
 /** Compose projects that run on one of three hosts with real engines. `stack.test.ts` has those that are spread. */
 import t from 'tap'
+import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
 import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { image, pageAt, type Project, projectOn, wait } from './compose-fixture.ts'
@@ -11,11 +12,19 @@ t.setTimeout(900_000)
 const rack = await startRack(t, { hosts: 3, cluster: { workers: ['n3'] } })
 const project = (name: string): Project => projectOn(rack, name)
 
-const jangada = (...words: string[]): Promise<string> => rack.sh('n1', [jangadaPath, ...words])
+const jangada = (...words: string[]): Promise<string> =>
+  rack.sh('n1', [jangadaPath, ...words], { timeoutMs: 120_000 })
 
 /** Resolves with the page once it matches. */
 const page = (host: string, port: number, pattern: RegExp): Promise<string> =>
   pageAt(rack, 'n1', `http://${rack.host(host).address}:${port}/`, pattern)
+
+/** Resolves with the logs of the service once they contain `text`. A container prints some time after its start. */
+const logsWith = ({ run }: Project, service: string, text: string): Promise<string> =>
+  until(rack.clock, { ...wait(`${service} prints ${text}`), pollMs: 1000 }, async () => {
+    const logs = await run(`jangada compose logs ${service}`)
+    return logs.includes(text) ? logs : undefined
+  })
 
 await jangada('metadata', 'n2', 'zone=far')
 await jangada('metadata', 'n3', 'zone=far')
@@ -39,7 +48,8 @@ volumes: {log: }`,
   )
   const output = await shop.run('jangada compose up --no-spread -d')
   t.match(output, /store-1: running \(healthy\)[^]*web-1: running/)
-  const host = await shop.host()
+  const { units } = JSON.parse(await shop.run('jangada compose ps --json')) as ProjectRow
+  const host = units[0]?.machineName ?? ''
   t.match(output, new RegExp(`web-1 +${host} +${rack.host(host).address}:8080->80/tcp +running`))
   t.equal(await page(host, 8080, /x/), 'x\n')
   t.equal(await shop.run('ls'), 'compose.yaml\n', 'no directory appears beside the file')
@@ -57,6 +67,7 @@ volumes: {log: }`,
   await rack.powerOn(host)
   await waitForNode(rack, host)
   t.equal(await page(host, 8080, /x\nx/), 'x\nx\n', 'the data has survived')
+  await shop.waitUntilReported('store', 'web')
   t.equal(
     await shop.run('jangada compose exec web cat /log/migrations'),
     'x\n',
@@ -97,13 +108,14 @@ secrets: {pin: {file: ./pin.txt}}`,
   t.same(new Set((await site.containers()).map(({ machineName }) => machineName)), new Set([host]))
   t.not(host, before)
   t.equal(await page(host, 8081, /page/), 'first page\n')
+  await site.waitUntilReported('site', 'app')
   const inside = 'echo $GREETING; stat -c %A /etc/robots.txt; cat /etc/robots.txt /run/secrets/pin'
   t.equal(
     await site.run(`jangada compose exec site sh -c '${inside}'`),
     'hello $(there)\n-r--r-----\nDisallow: /canary-4711',
   )
   t.notMatch(await jangada('cat', 'site-site@1'), /canary|hello/)
-  t.match(await site.run('jangada compose logs app'), 'app-1 | first\n')
+  t.match(await logsWith(site, 'app', 'app-1 |'), 'app-1 | first\n')
   await jangada('undrain', before)
 
   await site.write('www/index.html', 'second page\n')
@@ -112,7 +124,7 @@ secrets: {pin: {file: ./pin.txt}}`,
   t.notMatch(update, /Building|app-1: replaced/, 'only the service with the changed file restarts')
   t.equal(await page(host, 8081, /page/), 'second page\n')
   t.match(await site.run('WORD=second jangada compose up --no-spread'), 'app-1: replaced')
-  t.match(await site.run('jangada compose logs app'), 'app-1 | second\n')
+  t.match(await logsWith(site, 'app', 'app-1 |'), 'app-1 | second\n')
 
   await site.run('jangada compose rollback --to 1')
   await rack.powerOff(host)
@@ -127,7 +139,10 @@ secrets: {pin: {file: ./pin.txt}}`,
   t.notMatch(await jangada('secret', 'ls'), 'site_', 'the secrets are removed with the project')
 })
 
-await t.test('a service shares the network of another, and restarts with it', async (t) => {
+// The remaining projects change no machine, and mostly wait for timers.
+t.jobs = 2
+
+t.test('a service shares the network of another, and restarts with it', async (t) => {
   const vpn = project('vpn')
   await vpn.write(
     'compose.yaml',
@@ -152,6 +167,7 @@ await t.test('a service shares the network of another, and restarts with it', as
   await page(host, 8090, /up/)
   await vpn.run('jangada compose scale worker=2')
   t.equal((await idsOf('worker')).length, 2)
+  await logsWith(vpn, 'worker', 'worker-2 | up')
   await vpn.run('jangada compose stop worker')
   t.match(await vpn.run('jangada compose logs worker'), 'worker-2 | up')
   t.match(await vpn.shell('jangada compose exec worker ls'), {
@@ -164,7 +180,7 @@ await t.test('a service shares the network of another, and restarts with it', as
   )
 })
 
-await t.test('replicas are updated one by one, and a failed update is rolled back', async (t) => {
+t.test('replicas are updated one by one, and a failed update is rolled back', async (t) => {
   const api = project('api')
   await api.write(
     'compose.yaml',
@@ -204,11 +220,13 @@ await t.test('replicas are updated one by one, and a failed update is rolled bac
   await api.run('jangada compose down')
 })
 
-await t.test('"up" says what has failed', async (t) => {
+t.test('"up" says what has failed', async (t) => {
   const broken = project('broken')
+  // Without a health check, "up" succeeds if the report of the exit is more than a second late.
   await broken.write(
     'compose.yaml',
-    `services:\n  job: {${image}, command: "sh -c 'echo no database; exit 3'"}`,
+    `services:
+  job: {${image}, command: "sh -c 'echo no database; exit 3'", healthcheck: {test: "false", interval: 1h}}`,
   )
   t.match(await broken.shell('jangada compose up --no-spread'), {
     code: 1,

@@ -7,38 +7,27 @@ import t from 'tap'
 import type { StatusReport } from '../../src/node/api/answers.ts'
 import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
 import { containerStart, listUnitContainers } from '../../src/tools/rack/engine.ts'
-import {
-  jangada,
-  leaderOf,
-  waitForStatus,
-  votersOf,
-} from '../../src/tools/rack/demo/expected-state.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { jangada, waitForStatus, votersOf } from '../../src/tools/rack/demo/expected-state.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
-import { startRack } from './rack-fixture.ts'
+import { pauseService, startRack, waitFor, waitForLeader } from './rack-fixture.ts'
 
 t.setTimeout(600_000)
 
 const hosts = ['n1', 'n2', 'n3', 'n4']
 const metadata = Object.fromEntries(hosts.map((hostname) => [hostname, { hostname }]))
 const rack = await startRack(t, { hosts: hosts.length, cluster: { metadata } })
-const initialStatus = await waitForStatus(
-  rack,
-  'n1',
-  'three voters',
-  (status) => votersOf(status).length === 3,
-)
-const leader = leaderOf(initialStatus) ?? 'n1'
+await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
+const leader = await waitForLeader(rack, 'n1')
 const client = new UnitClient(rack, leader)
 /**
- * An engine hangs in three tests, each time on another host: on `faultyHost`, on `hostWithHungDockerd` and on
+ * An engine hangs three times, each time on another host: on `faultyHost`, on `hostWithHungDockerd` and on
  * the leader. If the same engine hung again, it would have to answer for twice as long before it counts as
  * healthy.
  */
 const [faultyHost = '', hostWithoutRules = '', hostWithHungDockerd = ''] = hosts.filter(
   (name) => name !== leader,
 )
-const othersThan = (host: string): string[] => hosts.filter((name) => name !== host)
+const othersThan = (...some: string[]): string[] => hosts.filter((name) => !some.includes(name))
 
 const conditionsOf = ({ machines }: StatusReport, host: string): string[] =>
   machines.find(({ name }) => name === host)?.conditions.map(({ type }) => type) ?? []
@@ -67,7 +56,10 @@ await t.test('a unit publishes a port, and the firewall of its host is reloaded'
   )
   await client.waitUntilEachRunsOnce(['web.service'])
   t.match(await shell(hostWithoutRules, findPortRule), /DNAT/)
-  const reserved = await shell(hostWithoutRules, 'cat /proc/sys/net/ipv4/ip_local_reserved_ports')
+  const reserved = await waitFor(rack, 'a port is reserved', async () => {
+    const ports = await shell(hostWithoutRules, 'cat /proc/sys/net/ipv4/ip_local_reserved_ports')
+    return ports.trim() !== '' && ports
+  })
   t.match(reserved, /\b40000\b/, 'no outgoing connection uses the port while the unit restarts')
   // A test below checks how the host reports this, because the report takes a minute.
   await shell(hostWithoutRules, 'nft flush ruleset')
@@ -84,13 +76,17 @@ await t.test(
     const flags = '--pull never -v /srv/data/db:/db'
     await client.start('db.service', unitFile(`MachineMetadata=hostname=${faultyHost}`, { flags }))
     await client.waitUntilEachRunsOnce(['db.service'])
+    await client.waitUntilActive('db.service')
     await jangada(rack, leader, 'stop', 'db')
     await shell(faultyHost, 'umount /srv/data')
     await client.start('db.service')
     await waitForStatus(rack, leader, 'the host reports the missing mount', (status) =>
       conditionsOf(status, faultyHost).includes('MountMissing'),
     )
-    t.match(await client.unitRow('db.service'), { message: /waits until \/srv\/data is mounted/ })
+    const row = await client.waitForRow('db.service', 'waits', ({ message }) =>
+      /waits until/.test(message),
+    )
+    t.match(row, { message: /waits until \/srv\/data is mounted/ })
     t.equal(
       await shell(faultyHost, 'ls -A /srv/data'),
       '',
@@ -123,7 +119,7 @@ await t.test(
     const containers = await listUnitContainers(initPid)
     const { id = '' } = containers.find(({ unit }) => unit === 'ends.service') ?? {}
     const { pid } = await containerStart(initPid, id)
-    await rack.signalService(faultyHost, 'dockerd', 'STOP')
+    await pauseService(rack, faultyHost, 'dockerd')
     try {
       await waitUntilEngineNotReady(faultyHost)
       await rack.exec(faultyHost, ['kill', '-9', String(pid)])
@@ -134,47 +130,63 @@ await t.test(
     const after = await client.waitUntilEachRunsOnce(['ends.service', 'stays.service'])
     t.equal(after('stays.service'), faultyHost, 'the unit that kept running was not moved')
     await client.destroy('ends.service', 'stays.service')
-    await waitUntilEngineReady(faultyHost)
   },
 )
 
-for (const [service, host] of [
-  ['dockerd', hostWithHungDockerd],
-  ['containerd', leader],
-] as const) {
-  await t.test(`while ${service} hangs, new units go to other hosts`, async (t) => {
-    const old = [1, 2, 3].map((number) => `old-${number}.service`)
-    for (const name of old) await client.start(name, unitFile(''))
-    await client.waitUntilEachRunsOnce(old)
-    await waitForStatus(rack, leader, 'all units are reported as active', ({ units }) =>
-      units.every(({ active }) => active === 'active'),
-    )
-    const before = await containerStarts(rack, hosts)
-    await rack.signalService(host, service, 'STOP')
-    try {
-      // The leader does not know yet that the engine hangs, so it places the unit on the preferred host.
-      await client.start('early.service', unitFile(`Prefer=hostname=${host}:100`))
-      await waitUntilEngineNotReady(host)
-      t.match(
-        await jangada(rack, leader, 'machines'),
-        new RegExp(`${host} +ready, EngineReady=false`),
+/** Both hang at the same time, because a condition needs 20 s to begin and 10 s to end. */
+const hangs = [
+  { service: 'dockerd', host: hostWithHungDockerd },
+  { service: 'containerd', host: leader },
+] as const
+const hungHosts = hangs.map(({ host }) => host)
+
+/** Starts one unit for each of these hosts, which prefers that host. Resolves with the names of the units. */
+const startForEachHungHost = (prefix: string): Promise<string[]> =>
+  Promise.all(
+    hungHosts.map(async (host) => {
+      const name = `${prefix}-${host}.service`
+      await client.start(name, unitFile(`Prefer=hostname=${host}:100`))
+      return name
+    }),
+  )
+
+await t.test('while dockerd or containerd hangs, new units go to other hosts', async (t) => {
+  const old = await startForEachHungHost('old')
+  t.same(old.map(await client.waitUntilEachRunsOnce(old)), hungHosts)
+  await waitForStatus(rack, leader, 'all units are reported as active', ({ units }) =>
+    units.every(({ active }) => active === 'active'),
+  )
+  const before = await containerStarts(rack, hosts)
+  const moved: string[] = []
+  try {
+    for (const { host, service } of hangs) await pauseService(rack, host, service)
+    // The leader does not know yet that the engines hang, so it places the units on the preferred hosts.
+    moved.push(...(await startForEachHungHost('early')))
+    for (const host of hungHosts) await waitUntilEngineNotReady(host)
+    const machines = await jangada(rack, leader, 'machines')
+    for (const host of hungHosts) t.match(machines, new RegExp(`${host} +ready, EngineReady=false`))
+    await client.waitUntilEachRunsOnce(moved, othersThan(...hungHosts))
+    const late = await startForEachHungHost('late')
+    moved.push(...late)
+    await client.waitUntilEachRunsOnce(late, othersThan(...hungHosts))
+    for (const name of late) {
+      const reasons = await client.why(name)
+      const refusals = reasons.filter((reason) =>
+        /container engine .* does not answer/.test(reason),
       )
-      await client.waitUntilEachRunsOnce(['early.service'], othersThan(host))
-      await client.start('late.service', unitFile(`Prefer=hostname=${host}:100`))
-      await client.waitUntilEachRunsOnce(['late.service'], othersThan(host))
-      t.match((await client.why('late.service')).join('\n'), /container engine .* does not answer/)
-    } finally {
-      await rack.signalService(host, service, 'CONT')
+      t.ok(refusals.length >= hangs.length, reasons.join('; '))
     }
-    await waitUntilEngineReady(host)
-    await client.start('back.service', unitFile(`Prefer=hostname=${host}:100`))
-    t.equal((await client.waitUntilEachRunsOnce(['back.service', ...old]))('back.service'), host)
-    await client.waitUntilEachRunsOnce(['early.service', 'late.service'])
-    const after = await containerStarts(rack, hosts)
-    for (const [id, text] of before) t.equal(after.get(id), text, 'the container was not touched')
-    await client.destroy(...old, 'early.service', 'late.service', 'back.service')
-  })
-}
+  } finally {
+    for (const { host, service } of hangs) await rack.signalService(host, service, 'CONT')
+  }
+  for (const host of [faultyHost, ...hungHosts]) await waitUntilEngineReady(host)
+  const back = await startForEachHungHost('back')
+  t.same(back.map(await client.waitUntilEachRunsOnce([...back, ...old])), hungHosts)
+  await client.waitUntilEachRunsOnce(moved)
+  const after = await containerStarts(rack, hosts)
+  for (const [id, text] of before) t.equal(after.get(id), text, 'the container was not touched')
+  await client.destroy(...old, ...moved, ...back)
+})
 
 await t.test(
   'a host without firewall rules reports this, and a restart of its engine restores them',
@@ -190,11 +202,9 @@ await t.test(
     )
     t.equal((await rack.exec(hostWithoutRules, ['bash', '-c', findPortRule])).code, 1)
     await rack.signalService(hostWithoutRules, 'dockerd', 'TERM')
-    const wait = { what: 'its port is published again', timeoutMs: 60_000, pollMs: 500 }
-    await until(rack.clock, wait, async () => {
-      const { code } = await rack.exec(hostWithoutRules, ['bash', '-c', findPortRule])
-      return code === 0 ? true : undefined
-    })
+    const hasRule = async (): Promise<boolean> =>
+      (await rack.exec(hostWithoutRules, ['bash', '-c', findPortRule])).code === 0
+    await waitFor(rack, 'its port is published again', hasRule, 500)
     await client.destroy('web.service')
   },
 )

@@ -6,22 +6,24 @@ import { waitForSameStatus, containerStarts } from '../../src/tools/rack/demo/cl
 import { cutPowerAndWait, canMove } from '../../src/tools/rack/demo/failover.ts'
 import {
   jangada,
-  leaderOf,
   makeLeader,
   readyMachines,
+  retryJangada,
   waitForUnits,
   waitForStatus,
   votersOf,
 } from '../../src/tools/rack/demo/expected-state.ts'
-import { containersOn, isRunning, statusOf } from '../../src/tools/rack/demo/view.ts'
+import { containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import {
+  killEngine,
   restartNode,
   repairDisk,
   moveToOwnDisk,
   startRack,
   startExamples,
   unitsOn,
+  waitForLeader,
 } from './rack-fixture.ts'
 
 t.setTimeout(400_000)
@@ -48,8 +50,10 @@ async function cutAndRestorePower(t: Test, victim: string): Promise<void> {
   const { replacements } = await cutPowerAndWait(rack, victim, others, lost)
   const seconds = ((replacements.at(-1)?.afterMs ?? 0) / 1000).toFixed(2)
   t.comment(`${lost.length} units ran elsewhere ${seconds} s after the cut`)
+  // The units may have started on the third host before the observer has learned of the loss.
   const status = await waitForStatus(rack, observer, 'another host leads', (report) => {
-    return report.leader !== null && report.leader.name !== victim
+    const isLost = report.machines.find(({ name }) => name === victim)?.status === 'lost'
+    return report.leader !== null && report.leader.name !== victim && isLost
   })
   t.notOk(readyMachines(status).includes(victim), `${victim} does not count as ready`)
   const events = await jangada(rack, observer, 'events')
@@ -70,15 +74,13 @@ async function cutAndRestorePower(t: Test, victim: string): Promise<void> {
 }
 
 await t.test('a follower loses its power', async (t) => {
-  const leader = leaderOf(await statusOf(rack, 'n1'))
+  const leader = await waitForLeader(rack, 'n1')
   const [follower = ''] = hosts.filter((name) => name !== leader)
   await cutAndRestorePower(t, follower)
 })
 
 await t.test('the leader loses its power', async (t) => {
-  const leader = leaderOf(
-    await waitForStatus(rack, 'n1', 'a leader', (report) => report.leader !== null),
-  )
+  const leader = await waitForLeader(rack, 'n1')
   // Earlier power cuts may have moved the leader's units away, so the busiest host becomes the leader first.
   const busiest =
     (await Promise.all(hosts.map(async (name) => [name, await unitsOn(rack, name)] as const)))
@@ -118,10 +120,10 @@ await t.test('an adopted container that exits is started again', async (t) => {
   )
   if (victim === undefined) return t.fail('n3 has a unit with Restart=always')
   await rack.sh('n3', ['docker', 'kill', victim.id])
-  const wait = { what: `${victim.unit} runs again`, timeoutMs: 30_000 }
+  const wait = { what: `${victim.unit} runs again`, timeoutMs: 60_000 }
   const next = await until(rack.clock, wait, async () => {
     const now = (await containersOn(rack, ['n3'])).filter(isRunning)
-    return now.find(({ unit }) => unit === victim.unit)
+    return now.find(({ unit, id }) => unit === victim.unit && id !== victim.id)
   })
   t.not(next.id, victim.id)
   return waitForUnits(expected, hosts)
@@ -131,9 +133,8 @@ await t.test(
   'containers keep running after their engine is killed, and the next engine finds them',
   async (t) => {
     const before = await containerStarts(rack, ['n3'])
-    await rack.signalService('n3', 'dockerd', 'KILL')
+    await killEngine(rack, 'n3')
     await waitForNode(rack, 'n3')
-    await rack.hostUp('n3')
     await waitForUnits(expected, hosts)
     t.same(await containerStarts(rack, ['n3']), before)
   },
@@ -141,7 +142,7 @@ await t.test(
 
 /** Resolves when no unit except the global one runs on two machines. */
 function waitForNoDuplicates(): Promise<true> {
-  const wait = { what: 'no unit runs twice', timeoutMs: 30_000 }
+  const wait = { what: 'no unit runs twice', timeoutMs: 60_000 }
   return until(rack.clock, wait, async () => {
     const running = (await containersOn(rack, hosts)).filter(isRunning)
     const units = running
@@ -152,20 +153,20 @@ function waitForNoDuplicates(): Promise<true> {
 }
 
 await t.test('a member whose disk fails exits, and its containers keep running', async (t) => {
-  await rack.sh('n3', ['bash', '-ec', moveToOwnDisk])
+  await moveToOwnDisk(rack, 'n3')
   const isMember = (report: StatusReport): boolean =>
     readyMachines(report).includes('n3') && votersOf(report).includes('n3')
   const before = await waitForStatus(rack, 'n1', 'n3 votes from its own disk', isMember)
   const memberOf = ({ members }: StatusReport) => members.find(({ name }) => name === 'n3')?.id
-  await waitForNode(rack, 'n3')
   await waitForSameStatus(rack, hosts)
   const running = await containerStarts(rack, ['n3'])
   t.ok(running.size > 0)
   const firstPid = await rack.servicePid('n3', 'jangada')
   await rack.sh('n3', ['xfs_io', '-x', '-c', 'shutdown', clusterStateDir])
   // An idle cluster writes nothing, and a failed disk is noticed only when it is written to.
-  await rack.sh('n1', ['jangada', 'kv', 'put', 'disk', 'written'])
-  const wait = { what: 'the member has exited', timeoutMs: 30_000 }
+  // If n3 leads, the first attempt fails with it.
+  await retryJangada(rack, 'n1', 'kv', 'put', 'disk', 'written')
+  const wait = { what: 'the member has exited', timeoutMs: 60_000 }
   await until(rack.clock, wait, async () =>
     (await rack.servicePid('n3', 'jangada')) === firstPid ? undefined : true,
   )

@@ -6,22 +6,23 @@ import t from 'tap'
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { jangada, waitForStatus, votersOf } from '../../src/tools/rack/demo/expected-state.ts'
-import { until } from '../../src/tools/rack/until.ts'
-import { startRack } from './rack-fixture.ts'
+import { pauseService, readHostFile, startRack, unitsOn, waitFor } from './rack-fixture.ts'
 
 t.setTimeout(300_000)
 
 const hosts = ['n1', 'n2', 'n3']
+
 /**
- * A container writes a line every 30 ms, but some lines may be missing on a busy machine. A gap longer
- * than this means that the container did not run.
+ * A container writes a line every 30 ms, with the time and with the time of its own start. So the lines of one
+ * run belong together, however long a busy computer pauses the container.
  */
-const gapSeconds = 0.7
+const writeTrace = (trace: string): string =>
+  `read run _ </proc/uptime; while sleep 0.03; do read now _ </proc/uptime; echo $$now $$run >>/trace/${trace}; done`
 
 const file = (trace: string, rules: string): string => `[Service]
 Restart=always
 RestartSec=1
-ExecStart=/usr/bin/docker run --pull never -v /run/trace:/trace busybox:jangada sh -c 'while sleep 0.03; do cat /proc/uptime >> /trace/${trace}; done'
+ExecStart=/usr/bin/docker run --pull never -v /run/trace:/trace busybox:jangada sh -c '${writeTrace(trace)}'
 
 [X-Fleet]
 ${rules}
@@ -39,30 +40,25 @@ for (const [name, rules] of [
   await jangada(rack, 'n1', 'start', unit)
 }
 
-/** The times at which the unit wrote on this host, in seconds since the computer started. */
-async function traceOf(host: string, name: string): Promise<number[]> {
-  const { stdout } = await rack.exec(host, ['cat', `/run/trace/${name}`])
-  return stdout.split('\n').flatMap((line) => (line === '' ? [] : [Number(line.split(' ')[0])]))
-}
-
+/** The life of one container. The times are in seconds since the computer started. */
 interface Run {
   readonly host: string
   readonly from: number
   readonly to: number
 }
 
+/** The runs of the unit, in the order of their starts. */
 async function runsOf(name: string, among = hosts): Promise<Run[]> {
-  const runs: Run[] = []
+  const runs = new Map<string, Run>()
   for (const host of among) {
-    let run: { host: string; from: number; to: number } | undefined
-    for (const at of await traceOf(host, name)) {
-      if (run === undefined || at - run.to > gapSeconds) {
-        run = { host, from: at, to: at }
-        runs.push(run)
-      } else run.to = at
-    }
+    const trace = await readHostFile(rack, host, `/run/trace/${name}`).catch((error: unknown) => {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return ''
+      throw error
+    })
+    for (const [, to, from] of trace.matchAll(/(\S+) (\S+)\n/g))
+      runs.set(`${host} ${from}`, { host, from: Number(from), to: Number(to) })
   }
-  return runs.toSorted((a, b) => a.from - b.from)
+  return [...runs.values()].toSorted((a, b) => a.from - b.from)
 }
 
 /** Pairs of runs on different hosts that overlapped, since `since`. */
@@ -80,17 +76,15 @@ async function overlaps(since: number): Promise<string[]> {
 const now = async (): Promise<number> =>
   Number((await readFile('/proc/uptime', 'utf8')).split(' ')[0])
 
-/**
- * Resolves with the host in `among` on which the unit has written after `since` and within the last second.
- */
-function hostOfUnit(what: string, since: number, among = hosts): Promise<string> {
-  return until(rack.clock, { what, timeoutMs: 40_000, pollMs: 200 }, async () => {
-    for (const host of among) {
-      const last = (await traceOf(host, 'fenced')).at(-1) ?? 0
-      if (last > since && last > (await now()) - 1) return host
-    }
-    return undefined
-  })
+/** Resolves with a run of the unit on a host in `among`, once it has written again. */
+async function waitForRun(what: string, name: string, among = hosts): Promise<Run> {
+  const since = await now()
+  return waitFor(
+    rack,
+    what,
+    async () => (await runsOf(name, among)).findLast(({ to }) => to > since),
+    200,
+  )
 }
 
 /**
@@ -100,43 +94,44 @@ function hostOfUnit(what: string, since: number, among = hosts): Promise<string>
 async function failAndRecover(
   fault: (host: string) => Promise<void>,
   endFault: (host: string) => Promise<void>,
-): Promise<{ readonly old: string; readonly endedAt: number }> {
-  const startedAt = await now()
-  const old = await hostOfUnit('the unit runs', startedAt)
+): Promise<{ readonly old: string; readonly faultAt: number; readonly endedAt: number }> {
+  const { host: old } = await waitForRun('the unit runs', 'fenced')
   await fault(old)
   const faultAt = await now()
   const others = hosts.filter((host) => host !== old)
-  const next = await hostOfUnit('the unit runs elsewhere', faultAt, others)
-  const started = (await runsOf('fenced', [next])).find(({ from }) => from > faultAt)
-  t.comment(`on ${next} ${((started?.from ?? 0) - faultAt).toFixed(2)} s after the fault`)
+  const next = await waitForRun('the unit runs elsewhere', 'fenced', others)
+  t.comment(`on ${next.host} ${(next.from - faultAt).toFixed(2)} s after the fault`)
   const endedAt = await now()
   await endFault(old)
   await waitForStatus(rack, others[0] ?? '', `${old} is ready`, ({ machines }) =>
     machines.every(({ status }) => status === 'ready'),
   )
-  await hostOfUnit('the unit still runs', await now(), others)
-  return { old, endedAt }
+  await waitForRun('the unit still runs', 'fenced', others)
+  return { old, faultAt, endedAt }
 }
 
 await t.test(
   'a host is cut off: the fenced unit never runs twice, and the other unit keeps running',
   async (t) => {
     const since = await now()
-    const keeper = (await runsOf('unfenced')).at(-1)?.host
+    const { host: keeper } = await waitForRun('the other unit runs', 'unfenced')
     await failAndRecover(
       (host) => rack.cut(host),
-      (host) => rack.reconnect(host),
+      async (host) => {
+        await waitForRun('the other unit still runs', 'unfenced', [keeper])
+        await rack.reconnect(host)
+      },
     )
     t.same(await overlaps(since), [])
     const kept = (await runsOf('unfenced')).filter(({ host, to }) => host === keeper && to >= since)
-    t.equal(kept.length, 1, 'one run without a gap')
+    t.equal(kept.length, 1, 'one container has run all the time')
   },
 )
 
 await t.test('the agent of the unit’s host hangs', async (t) => {
   const since = await now()
   await failAndRecover(
-    (host) => rack.signalService(host, 'jangada', 'STOP'),
+    (host) => pauseService(rack, host, 'jangada'),
     (host) => rack.signalService(host, 'jangada', 'CONT'),
   )
   t.same(await overlaps(since), [])
@@ -146,7 +141,7 @@ await t.test('the engine hangs, the agent is killed, and the host is cut off', a
   const since = await now()
   await failAndRecover(
     async (host) => {
-      await rack.signalService(host, 'dockerd', 'STOP')
+      await pauseService(rack, host, 'dockerd')
       await rack.cut(host)
       await rack.signalService(host, 'jangada', 'KILL')
     },
@@ -159,20 +154,22 @@ await t.test('the engine hangs, the agent is killed, and the host is cut off', a
 })
 
 await t.test('the whole host is frozen: after the thaw the old container is killed', async (t) => {
-  const since = await now()
-  const { old, endedAt } = await failAndRecover(
+  const { old, faultAt, endedAt } = await failAndRecover(
     (host) => rack.freeze(host),
     (host) => rack.thaw(host),
   )
-  const last = (await traceOf(old, 'fenced')).at(-1) ?? 0
+  await waitFor(
+    rack,
+    'the old container is killed',
+    async () => !(await unitsOn(rack, old)).includes('fenced.service'),
+  )
+  const runs = await runsOf('fenced', [old])
+  const last = runs.at(-1)?.to ?? 0
   t.comment(
     `the old container wrote until ${(last - endedAt).toFixed(2)} s after the thaw was requested`,
   )
-  // The run before the freeze began before this test. Only a run after the thaw can be newer.
-  const stale = (await runsOf('fenced')).filter(
-    ({ host, from }) => host === old && from > since + 1,
-  )
-  t.ok(stale.length <= 1, 'at most one more run on that host, until the container was killed')
+  const later = runs.filter(({ from }) => from > faultAt)
+  t.same(later, [], 'no other container has started on that host')
   const { events } = await waitForStatus(rack, 'n1', 'the event is recorded', (report) =>
     report.events.some(({ kind }) => kind === 'unit.ran-twice'),
   )

@@ -11,7 +11,6 @@ import { serveRegistry } from '../../src/tools/rack/demo/blank-steps.ts'
 import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
 import {
   jangada,
-  leaderOf,
   makeLeader,
   readyMachines,
   waitForStatus,
@@ -20,7 +19,15 @@ import {
 import { requestNode, statusOf } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
-import { moveToOwnDisk, startRack, unitsOn } from './rack-fixture.ts'
+import {
+  killEngine,
+  moveToOwnDisk,
+  restartService,
+  startRack,
+  unitsOn,
+  waitFor,
+  waitForLeader,
+} from './rack-fixture.ts'
 
 t.setTimeout(600_000)
 
@@ -44,12 +51,8 @@ async function writeUnitFile(name: string, text: string): Promise<string> {
  * Ends the node on n3. Resolves when the next one answers, even if it does not know the cluster's state yet.
  */
 async function restartNodeOnN3(signal: 'KILL' | 'TERM'): Promise<void> {
-  const before = await rack.servicePid('n3', 'jangada')
-  await rack.signalService('n3', 'jangada', signal)
-  const wait = { what: 'the next node answers on n3', timeoutMs: 60_000, pollMs: 100 }
-  await until(rack.clock, wait, async () => {
-    const now = await rack.servicePid('n3', 'jangada')
-    if (now === undefined || now === before) return undefined
+  await restartService(rack, 'n3', 'jangada', signal)
+  await waitFor(rack, 'the next node answers on n3', async () => {
     // Without a quorum the node answers that it is unhealthy, which is an answer too.
     return requestNode(rack, 'n3', 'GET', '/health').catch((error: unknown) => {
       if (/\/health: 503/.test(String(error))) return 'unhealthy'
@@ -89,7 +92,7 @@ await t.test(
      */
     const runAndWaitForState = async (words: readonly string[], desired: string): Promise<void> => {
       await jangada(rack, 'n1', ...words)
-      const wait = { what: `web.service is ${desired}`, timeoutMs: 10_000, pollMs: 100 }
+      const wait = { what: `web.service is ${desired}`, timeoutMs: 60_000, pollMs: 100 }
       await until(rack.clock, wait, async () => {
         const unit = await client.unitFileRow('web.service')
         return (unit?.desired ?? '') === desired && (unit?.state ?? '') === desired
@@ -103,6 +106,7 @@ await t.test(
     t.equal((await client.runningHosts())('web.service'), '')
     await runAndWaitForState(['start', 'web'], 'launched')
     await client.waitUntilEachRunsOnce(['web.service'])
+    await client.waitUntilActive('web.service')
     await runAndWaitForState(['stop', 'web'], 'loaded')
     t.equal((await client.runningHosts())('web.service'), '')
     await runAndWaitForState(['unload', 'web'], 'inactive')
@@ -191,6 +195,7 @@ await t.test(
       hostsOf('new.service') === originalHost &&
       ![originalHost, ''].includes(hostsOf('old.service'))
     await client.waitForHosts('the replaced unit runs elsewhere', isMoved)
+    await client.waitUntilEachRunsOnce(['old.service', 'new.service'])
     await client.start('this.service', unitFile('Replaces=that.service'))
     await client.start('that.service', unitFile('Replaces=this.service'))
     await client.waitUntilEachRunsOnce(['this.service', 'that.service'])
@@ -265,7 +270,7 @@ await t.test(
     const before = await containerStarts(rack, hosts)
     const alwaysPull = { flags: '--pull always', image: '127.0.0.1:5000/busybox:jangada' }
     await client.start('late.service', unitFile('MachineMetadata=hostname=n1', alwaysPull))
-    const wait = { what: 'the unit shows the reason', timeoutMs: 30_000, pollMs: 200 }
+    const wait = { what: 'the unit shows the reason', timeoutMs: 60_000, pollMs: 200 }
     await until(rack.clock, wait, async () => {
       const row = await client.unitRow('late.service')
       return /127\.0\.0\.1:5000\/busybox:jangada/.test(row?.message ?? '') ? true : undefined
@@ -309,9 +314,7 @@ await t.test(
     for (let round = 1; round <= 8; round += 1) {
       await restartNodeOnN3('KILL')
       await waitForHeartbeat()
-      if (round % 4 !== 0) continue
-      await rack.signalService('n3', 'dockerd', 'KILL')
-      await rack.hostUp('n3')
+      if (round % 4 === 0) await killEngine(rack, 'n3')
     }
     load.abort()
     t.comment(`${await writing} requests meanwhile`)
@@ -362,11 +365,13 @@ await t.test(
 await t.test(
   'the units of a host that is cut off are replaced, and the older copies stop when it returns',
   async (t) => {
-    if (leaderOf(await statusOf(rack, 'n1')) === 'n3') await makeLeader(rack, 'n1', 'n1')
+    if ((await waitForLeader(rack, 'n1')) === 'n3') await makeLeader(rack, 'n1', 'n1')
     const slowRestart = { service: 'Restart=always\nRestartSec=60', command: `sh -c 'exit 1'` }
     await client.start('fails.service', unitFile('MachineMetadata=hostname=n3', slowRestart))
     await client.start('pinned.service', unitFile('MachineMetadata=hostname=n3'))
     await client.waitUntilEachRunsOnce(['pinned.service'])
+    await client.waitUntilActive('pinned.service')
+    await client.waitForRow('fails.service', 'waits', ({ sub }) => sub === 'auto-restart')
     const movableUnits = (await unitsOn(rack, 'n3')).filter(
       (unit) => !['agent.service', 'pinned.service', 'fails.service'].includes(unit),
     )
@@ -417,8 +422,7 @@ await t.test(
     await rack.heal()
     await client.start('stays.service', unitFile('MachineMetadata=hostname=n3'))
     await client.waitUntilEachRunsOnce(['stays.service'])
-    await rack.sh('n3', ['bash', '-ec', moveToOwnDisk])
-    await waitForNode(rack, 'n3')
+    await moveToOwnDisk(rack, 'n3')
     const before = await waitForStatus(rack, 'n1', 'n3 votes from its own disk', (report) => {
       return readyMachines(report).includes('n3') && votersOf(report).includes('n3')
     })

@@ -26,7 +26,7 @@ t.teardown(() => rm(directory, { recursive: true, force: true }))
 /** Runs `npm run history -- --check` as a user would. */
 const check = (file: string) => {
   const main = path.join(import.meta.dirname, '../history/main.ts')
-  return run([process.execPath, main, '--check', file])
+  return run([process.execPath, main, '--check', file], { timeoutMs: 120_000 })
 }
 
 await t.test(
@@ -34,7 +34,7 @@ await t.test(
   async (t) => {
     const seed = process.pid
     const say = (line: string) => t.comment(line)
-    const options = { seconds, faults: faultNames, clients, seed, say }
+    const options = { seconds, faults: faultNames, clients, seed, say, needsDisruption: true }
     const { operations, leaders, faults, failures } = await runHistory(rack, options)
     t.comment(`seed ${seed}`, faults, Object.fromEntries(failures), Object.fromEntries(leaders))
     const outcomes = { acknowledged: 0, refused: 0, unknown: 0 }

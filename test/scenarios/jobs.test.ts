@@ -14,7 +14,7 @@ import {
 } from '../../src/tools/rack/demo/expected-state.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
-import { restartNode, startRack } from './rack-fixture.ts'
+import { readHostFile, restartNode, startRack, waitFor } from './rack-fixture.ts'
 
 t.setTimeout(400_000)
 
@@ -39,8 +39,11 @@ const waitUntilEnded = (client: UnitClient): Promise<string> => {
 }
 
 const countRuns = async (host: string, file = runsFile): Promise<number> => {
-  const output = await rack.sh(host, ['sh', '-c', `cat ${file} 2>/dev/null || true`])
-  return output.split('\n').filter((line) => line !== '').length
+  const text = await readHostFile(rack, host, file).catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return ''
+    throw error
+  })
+  return text.split('\n').filter((line) => line !== '').length
 }
 
 await new UnitClient(rack, 'n1').start('job.service', job)
@@ -105,6 +108,12 @@ await t.test(
     const server = { service: 'Restart=no', flags, command: serverCommand }
     await client.start('server.service', unitFile(`MachineMetadata=hostname=${host}`, server))
     await client.waitUntilEachRunsOnce(['server.service'])
+    await client.waitUntilActive('server.service')
+    await waitFor(
+      rack,
+      'the server handles SIGTERM',
+      async () => (await countRuns(host, serverRunsFile)) === 1,
+    )
     // dockerd waits for this container while it shuts down, and still reports container exits on open
     // connections.
     const stubborn = ['run', '--detach', '--stop-timeout', '5', 'busybox:jangada', 'sleep', '1000']
@@ -121,6 +130,7 @@ await t.test(
       )
       t.not(await rack.servicePid(host, 'dockerd'), before)
       await client.waitUntilEachRunsOnce(['server.service'])
+      await client.waitUntilActive('server.service')
     }
     t.equal(await countRuns(host), 1, 'the job does not run again')
     await client.destroy('server.service')

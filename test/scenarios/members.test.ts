@@ -13,13 +13,20 @@ import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
 import {
   examplesDirectory,
   jangada,
-  leaderOf,
+  readyMachines,
   waitForStatus,
   votersOf,
 } from '../../src/tools/rack/demo/expected-state.ts'
-import { containersOn, isRunning, statusOf } from '../../src/tools/rack/demo/view.ts'
+import { containersOn, isRunning, requestNode, statusOf } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { restartNode, startRack, unitsOn } from './rack-fixture.ts'
+import {
+  restartNode,
+  startRack,
+  unitsOn,
+  waitFor,
+  waitForLeader,
+  waitForNoLeader,
+} from './rack-fixture.ts'
 
 t.setTimeout(400_000)
 
@@ -43,61 +50,63 @@ async function waitForRoles(host: string, voters: number, standbys: number): Pro
   return votersOf(status)
 }
 
-/** The output of `jangada quorum` on `host`, once it matches `pattern`. */
+/** The summary of the quorum on `host`, once it matches `pattern`. */
 function waitForQuorumText(host: string, pattern: RegExp): Promise<string> {
-  const wait = {
-    what: `the quorum text on ${host} matches ${pattern}`,
-    timeoutMs: 30_000,
-    pollMs: 200,
-  }
-  return until(rack.clock, wait, async () => {
-    const { stdout } = await rack.exec(host, [jangadaPath, 'quorum', '--json'])
-    const text = (JSON.parse(stdout) as QuorumAnswer).summary
-    return pattern.test(text) ? text : undefined
+  return waitFor(rack, `the quorum text on ${host} matches ${pattern}`, async () => {
+    const { summary } = JSON.parse(
+      await requestNode(rack, host, 'GET', '/v1/quorum'),
+    ) as QuorumAnswer
+    return pattern.test(summary) && summary
   })
 }
 
-/** The time at which a node first logged that it took this role. All hosts share the computer's clock. */
-function timeOfRole(log: string, role: string): number {
-  const line = log
-    .split('\n')
-    .find((each) => each.endsWith('}') && each.includes(`"role":"${role}"`))
-  return Date.parse((JSON.parse(line ?? '{}') as { time?: string }).time ?? '')
+interface RoleChange {
+  readonly role: string
+  readonly term: number
+  /** All hosts share the computer's clock. */
+  readonly time: string
 }
 
-/** The log from the last line that contains `text`. */
-function lastLines(log: string, text: string): string {
-  const lines = log.split('\n')
-  return lines.slice(lines.findLastIndex((line) => line.includes(text))).join('\n')
-}
+/** The roles that the node on `host` has logged, oldest first. */
+const rolesOf = async (host: string): Promise<RoleChange[]> =>
+  (await rack.logs(host, nodeService, 500))
+    .split('\n')
+    .filter((line) => line.endsWith('"message":"role"}'))
+    .map((line) => JSON.parse(line) as RoleChange)
 
 await t.test(
   'a cluster of four machines gets three voters and one standby automatically',
   async (t) => {
     t.equal((await waitForRoles('n1', 3, 1)).length, 3)
     t.equal(
-      await waitForQuorumText('n1', /^3 voters, can lose 1/),
+      await waitForQuorumText('n1', /^3 voters, can lose 1; 1 standby$/),
       '3 voters, can lose 1; 1 standby',
     )
   },
 )
 
 await t.test('when the leader is stopped, another host leads in the next term', async (t) => {
-  const before = await statusOf(rack, 'n1')
-  const old = leaderOf(before)
-  const [observer = ''] = hosts.filter((name) => name !== old)
+  const old = await waitForLeader(rack, 'n1')
+  const others = hosts.filter((name) => name !== old)
+  const [observer = ''] = others
   // The node stays down for now: on a busy computer, it could win another election before the test looks.
   await rack.stopService(old, nodeService)
-  const after = await waitForStatus(rack, observer, 'another host leads', (report) => {
+  await waitForStatus(rack, observer, 'another host leads', (report) => {
     return report.leader !== null && report.leader.name !== old
   })
-  t.equal(after.term, before.term + 1, 'the transfer succeeded in one election')
-  const log = await rack.logs(old, nodeService, 500)
-  t.match(log, /leadership was transferred/)
-  const next = await rack.logs(leaderOf(after), nodeService, 500)
-  const oldLeaderLog = lastLines(log, '"role":"leader"')
-  const gapMs =
-    timeOfRole(lastLines(next, '"role":"leader"'), 'leader') - timeOfRole(oldLeaderLog, 'follower')
+  // The logs show the terms at the transfer. Other elections may come before and after it.
+  const roles = await rolesOf(old)
+  const lastLed = roles.findLastIndex(({ role }) => role === 'leader')
+  const [led, resigned] = roles.slice(lastLed)
+  const term = led?.term ?? 0
+  const next = await waitFor(rack, 'the next leader has logged its role', async () => {
+    const all = (await Promise.all(others.map(rolesOf))).flat()
+    const later = all.filter((each) => each.role === 'leader' && each.term > term)
+    return later.toSorted((a, b) => a.term - b.term)[0]
+  })
+  t.equal(next.term, term + 1, 'the transfer succeeded in one election')
+  t.match(await rack.logs(old, nodeService, 500), /leadership was transferred/)
+  const gapMs = Date.parse(next.time) - Date.parse(resigned?.time ?? '')
   t.comment(`${gapMs} ms from one leader to the next, by their own logs`)
   await startNode(rack, old)
   await waitForRoles(observer, 3, 1)
@@ -106,7 +115,7 @@ await t.test('when the leader is stopped, another host leads in the next term', 
 await t.test(
   'when the leader is demoted, the standby becomes a voter and the old leader a worker',
   async (t) => {
-    const old = leaderOf(await statusOf(rack, 'n1'))
+    const old = await waitForLeader(rack, 'n1')
     const [observer = ''] = hosts.filter((name) => name !== old)
     t.match(await jangada(rack, observer, 'members', 'demote', old), /will become a worker/)
     await waitForStatus(rack, observer, `${old} is not a member`, ({ members, leader }) => {
@@ -145,6 +154,7 @@ await t.test(
     await jangada(rack, survivor, 'kv', 'put', 'before', '1')
     await Promise.all([standby, first, second].map((name) => rack.powerOff(name)))
     t.comment(await waitForQuorumText(survivor, /writes wait/))
+    await waitForNoLeader(rack, survivor)
     const refused = await rack.exec(survivor, [jangadaPath, 'kv', 'put', 'during', '1'])
     t.equal(refused.code, 1)
     t.match(refused.stderr, /JGD_NO_QUORUM/)
@@ -166,7 +176,10 @@ await t.test(
   'a leader that leaves the cluster loses its units, its vote and its key, and is no longer listed',
   async (t) => {
     const [observer = ''] = await waitForRoles('n1', 3, 1)
-    const leaving = leaderOf(await statusOf(rack, observer))
+    await waitForStatus(rack, observer, 'all machines are ready', (report) => {
+      return report.stale === false && readyMachines(report).length === hosts.length
+    })
+    const leaving = await waitForLeader(rack, observer)
     const others = hosts.filter((name) => name !== leaving)
     const [commandHost = ''] = others
     const units = [1, 2, 3, 4].map((number) => `hello@${number}.service`)
@@ -178,6 +191,11 @@ await t.test(
       ...units,
       path.join(examplesDirectory, 'node-agent.service'),
     )
+    // The command does not wait for a global unit.
+    await waitFor(rack, 'the global unit runs on every host', async () => {
+      const running = await Promise.all(hosts.map((host) => unitsOn(rack, host)))
+      return running.every((names) => names.includes('node-agent.service'))
+    })
     t.ok((await unitsOn(rack, leaving)).length >= 2, 'the leader runs units')
     const containersBefore = await containerStarts(rack, others)
 

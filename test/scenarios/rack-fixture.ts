@@ -1,10 +1,9 @@
 /** A rack with a cluster for a test, and helpers to check it. */
-import { mkdir, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { Test } from 'tap'
 import type { StatusReport } from '../../src/node/api/answers.ts'
 import {
-  waitForNode,
   bringUpCluster,
   type ClusterOptions,
   clusterStateDir,
@@ -15,6 +14,9 @@ import {
   expectUnits,
   hostNames,
   jangada,
+  leaderOf,
+  stallMs,
+  waitForStatus,
   waitForUnits,
   type ExpectedUnits,
 } from '../../src/tools/rack/demo/expected-state.ts'
@@ -91,18 +93,78 @@ export async function unitsOn(rack: Rack, host: string): Promise<string[]> {
   return containers.filter(isRunning).map(({ unit }) => unit)
 }
 
+/** Resolves with the first result of `check` that is neither undefined nor false. */
+export function waitFor<T>(
+  rack: Rack,
+  what: string,
+  check: () => Promise<T | false | undefined>,
+  pollMs = 100,
+): Promise<T> {
+  return until(rack.clock, { what, timeoutMs: stallMs, pollMs }, async () => {
+    const result = await check()
+    return result === false ? undefined : result
+  })
+}
+
 /** Resolves with the newest event of this code, once the status of `host`'s node contains one. */
 export function waitForEvent(
   rack: Rack,
   host: string,
   code: string,
 ): Promise<StatusReport['events'][0]> {
-  const wait = { what: `an event with the code ${code}`, timeoutMs: 15_000, pollMs: 100 }
-  return until(rack.clock, wait, async () => {
+  return waitFor(rack, `an event with the code ${code}`, async () => {
     const { events } = await statusOf(rack, host)
     return events.findLast((event) => event.code === code)
   })
 }
+
+/** Resolves with the leader's host, once the node on `host` knows one. An election can begin at any time. */
+export const waitForLeader = (rack: Rack, host: string): Promise<string> =>
+  waitFor(rack, `${host} knows a leader`, async () => leaderOf(await statusOf(rack, host)))
+
+/**
+ * Resolves when the node on `host` has given up its leader. Until then it sends writes to that leader, and
+ * their outcome is unknown.
+ */
+export const waitForNoLeader = (rack: Rack, host: string): Promise<StatusReport> =>
+  waitForStatus(rack, host, 'no quorum', ({ stale, leader }) => stale !== false && leader === null)
+
+/** Reads a file of a host without starting a program there. It also works while the host is frozen. */
+export const readHostFile = async (rack: Rack, host: string, file: string): Promise<string> =>
+  readFile(`/proc/${await rack.initPid(host)}/root${file}`, 'utf8')
+
+/** Sends SIGSTOP to a service, and resolves when its process has stopped. `signalService` does not wait. */
+export async function pauseService(rack: Rack, host: string, service: string): Promise<void> {
+  const pid = await rack.servicePid(host, service)
+  await rack.signalService(host, service, 'STOP')
+  await waitFor(rack, `${service} is paused on ${host}`, async () =>
+    /^State:\s+T/m.test(await readHostFile(rack, host, `/proc/${pid}/status`)),
+  )
+}
+
+/** Runs `end`, and resolves when the service has another process. */
+async function replaceProcess(
+  rack: Rack,
+  host: string,
+  service: string,
+  end: () => Promise<unknown>,
+): Promise<void> {
+  const before = await rack.servicePid(host, service)
+  await end()
+  await waitFor(rack, `the next ${service} runs on ${host}`, async () => {
+    const now = await rack.servicePid(host, service)
+    return now !== undefined && now !== before
+  })
+}
+
+/** Ends a service with `signal`, and resolves when its next process exists. */
+export const restartService = (
+  rack: Rack,
+  host: string,
+  service: string,
+  signal: 'KILL' | 'TERM',
+): Promise<void> =>
+  replaceProcess(rack, host, service, () => rack.signalService(host, service, signal))
 
 /** Ends the node with `signal`, and resolves when the restarted node answers. */
 export async function restartNode(
@@ -110,34 +172,51 @@ export async function restartNode(
   host: string,
   signal: 'KILL' | 'TERM',
 ): Promise<void> {
-  const before = await rack.servicePid(host, 'jangada')
-  await rack.signalService(host, 'jangada', signal)
-  const wait = { what: `the next node runs on ${host}`, timeoutMs: 30_000 }
-  await until(rack.clock, wait, async () => {
-    const now = await rack.servicePid(host, 'jangada')
-    return now !== undefined && now !== before ? true : undefined
-  })
-  await waitForNode(rack, host)
+  await restartService(rack, host, nodeService, signal)
+  await waitFor(rack, `the next node answers on ${host}`, () => statusOf(rack, host))
+}
+
+/** Kills the engine, and resolves when the restarted engine answers. */
+export async function killEngine(rack: Rack, host: string): Promise<void> {
+  await restartService(rack, host, 'dockerd', 'KILL')
+  await rack.hostUp(host)
 }
 
 /**
- * A shell script that moves the state directory to its own file system, which can be made to fail. The
- * directory below the mount is emptied: a node that starts while the file system is not mounted must not find
- * an older log.
+ * The directory below the mount is emptied: a node that starts while the file system is not mounted must not
+ * find an older log. The node is paused as late as possible, because its machine is lost after four seconds.
  */
-export const moveToOwnDisk = `
-pid=$(cat ${supervisorDir}/jangada.pid)
-kill -STOP $pid
+const moveStateDirectory = `
 truncate -s 192M /run/disk.img
 mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 /run/disk.img
 mkdir -p /run/disk
 mount -o loop /run/disk.img /run/disk
+pid=$(cat ${supervisorDir}/jangada.pid)
+kill -STOP $pid
 cp -a ${clusterStateDir}/. /run/disk
 umount /run/disk
 rm -rf ${clusterStateDir}/*
 mount -o loop /run/disk.img ${clusterStateDir}
 kill -KILL $pid
 `
+
+/**
+ * Moves the state directory to its own file system, which can be made to fail. Resolves when the next node
+ * runs exactly the units that are placed on `host`: some have moved away if the machine was lost meanwhile.
+ */
+export async function moveToOwnDisk(rack: Rack, host: string): Promise<void> {
+  await replaceProcess(rack, host, nodeService, () =>
+    rack.sh(host, ['bash', '-ec', moveStateDirectory]),
+  )
+  await waitFor(rack, `${host} runs the units that are placed there`, async () => {
+    const { stale, machines, units } = await statusOf(rack, host)
+    const isReady = machines.some(({ name, status }) => name === host && status === 'ready')
+    const placed = units.filter(({ machineName }) => machineName === host).map(({ name }) => name)
+    const running = await unitsOn(rack, host)
+    return stale === false && isReady && placed.toSorted().join() === running.toSorted().join()
+  })
+}
+
 /** A shell script that mounts this file system again after it has failed. */
 export const repairDisk = `
 until umount ${clusterStateDir}; do sleep 0.1; done

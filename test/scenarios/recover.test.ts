@@ -6,14 +6,9 @@ import {
   clusterStateDir,
   jangadaPath,
 } from '../../src/tools/rack/cluster.ts'
-import {
-  jangada,
-  leaderOf,
-  waitForStatus,
-  votersOf,
-} from '../../src/tools/rack/demo/expected-state.ts'
+import { jangada, waitForStatus, votersOf } from '../../src/tools/rack/demo/expected-state.ts'
 import { statusOf } from '../../src/tools/rack/demo/view.ts'
-import { startRack } from './rack-fixture.ts'
+import { startRack, waitForLeader, waitForNoLeader } from './rack-fixture.ts'
 
 t.setTimeout(400_000)
 
@@ -23,11 +18,12 @@ const waitForThreeVoters = (host: string) =>
   waitForStatus(rack, host, 'three voters', (report) => votersOf(report).length === 3)
 
 await t.test('the cluster is recovered from one of three voters', async (t) => {
-  const survivor = leaderOf(await waitForThreeVoters('n1'))
+  await waitForThreeVoters('n1')
+  const survivor = await waitForLeader(rack, 'n1')
   const lost = hosts.filter((name) => name !== survivor)
   await jangada(rack, survivor, 'kv', 'put', 'before', 'kept')
   await Promise.all(lost.map((name) => rack.powerOff(name)))
-  await waitForStatus(rack, survivor, 'no quorum', ({ stale }) => stale !== false)
+  await waitForNoLeader(rack, survivor)
   const { code, stderr } = await rack.exec(survivor, [jangadaPath, 'kv', 'put', 'during', '1'])
   t.match({ code, stderr }, { code: 1, stderr: /JGD_NO_QUORUM/ })
 

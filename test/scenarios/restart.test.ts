@@ -2,11 +2,15 @@
 import path from 'node:path'
 import t from 'tap'
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
-import { leaderOf, waitForStatus, votersOf } from '../../src/tools/rack/demo/expected-state.ts'
-import { statusOf } from '../../src/tools/rack/demo/view.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import {
+  jangada,
+  makeLeader,
+  waitForStatus,
+  votersOf,
+} from '../../src/tools/rack/demo/expected-state.ts'
+import { containersOn, statusOf } from '../../src/tools/rack/demo/view.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
-import { restartNode, startRack } from './rack-fixture.ts'
+import { restartNode, startRack, waitFor, waitForLeader } from './rack-fixture.ts'
 
 t.setTimeout(600_000)
 
@@ -18,24 +22,18 @@ const registry = path.join(import.meta.dirname, '../support/registry.ts')
 for (const host of hosts) {
   await rack.startService(host, 'registry', [process.execPath, registry, String(registryPort)])
 }
-const initialStatus = await waitForStatus(
-  rack,
-  'n1',
-  'three voters',
-  (status) => votersOf(status).length === 3,
-)
-const leader = leaderOf(initialStatus)
+await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
+const leader = await waitForLeader(rack, 'n1')
 const [follower = '', other = ''] = hosts.filter((name) => name !== leader)
 const client = new UnitClient(rack, other)
 const onlyOn = (host: string): string => `MachineMetadata=hostname=${host}`
 
 /** The registry begins to send the image of this unit and stops in the middle. */
 const stalled = unitFile('', { image: `127.0.0.1:${registryPort}/stalled/app`, flags: '' })
-/** Process 1 of this container ignores SIGTERM, so a stop takes the whole grace period. */
-const stubborn = unitFile(onlyOn(follower), { command: 'sleep 10000' }).replace(
-  'TimeoutStopSec=5',
-  'TimeoutStopSec=20',
-)
+/** This container ignores SIGTERM until the file /release exists, so its stop lasts as long as the test needs. */
+const stubborn = unitFile(onlyOn(follower), {
+  command: `sh -c 'trap "echo signalled; test -e /release && exit" TERM; echo ready; while :; do sleep 60 & wait $$!; done'`,
+}).replace('TimeoutStopSec=5', 'TimeoutStopSec=600')
 const web = [1, 2, 3, 4, 5, 6].map((number) => `web@${number}.service`)
 
 const lostMachines = async (): Promise<string[]> =>
@@ -43,35 +41,45 @@ const lostMachines = async (): Promise<string[]> =>
     .filter(({ kind }) => kind === 'machine.lost')
     .map(({ message }) => message)
 
-const waitForPull = (host: string): Promise<true> =>
-  until(rack.clock, { what: `${host} pulls`, timeoutMs: 30_000 }, async () => {
-    const { active, sub } = (await client.unitRow(`pull-${host}.service`)) ?? {}
-    return active === 'activating' && sub === 'pulling' ? true : undefined
-  })
+const waitForPull = (host: string): Promise<unknown> =>
+  client.waitForRow(
+    `pull-${host}.service`,
+    'pulls',
+    ({ active, sub }) => active === 'activating' && sub === 'pulling',
+  )
+
+const waitForOutput = (container: string, text: string): Promise<unknown> =>
+  waitFor(rack, `the container prints "${text}"`, async () =>
+    (await rack.sh(follower, ['docker', 'logs', container])).includes(text),
+  )
 
 /**
  * Connects three clients to the node on `host`: one follows output, one watches a key, and one uploads an
- * image that never ends. Resolves when all are connected. `ended` resolves when all have disconnected.
+ * image that never ends. Resolves when all are connected, with a function that ends them.
  */
-async function connectClients(host: string, unit = ''): Promise<{ readonly ended: Promise<void> }> {
+async function connectClients(host: string, unit = ''): Promise<() => Promise<void>> {
   // The first half of the bytes with which every image begins, so that the node waits for the rest.
   const upload = String.raw`rm -f /run/endless; mkfifo /run/endless
-    (printf '\050\265'; exec sleep 40) >/run/endless &
-    ${jangadaPath} image import /run/endless --sha256 ${'0'.repeat(64)}`
+    (printf '\050\265'; exec sleep 600) >/run/endless 2>&1 &
+    exec ${jangadaPath} image import /run/endless --sha256 ${'0'.repeat(64)}`
   const commands = [
     [jangadaPath, 'logs', '--follow', unit],
     [jangadaPath, 'kv', 'watch', 'nothing'],
     ['sh', '-c', upload],
   ]
-  const ended = Promise.all(
-    commands.map((argv) => rack.exec(host, ['timeout', '40', ...argv], { timeoutMs: 90_000 })),
-  ).then(() => undefined)
-  const wait = { what: 'three clients are connected', timeoutMs: 30_000 }
-  await until(rack.clock, wait, async () => {
+  const withPidFile = ['sh', '-c', 'echo $$ >>/run/clients; exec "$@"', 'client']
+  const ended = Promise.allSettled(
+    commands.map((argv) => rack.exec(host, [...withPidFile, ...argv], { timeoutMs: 600_000 })),
+  )
+  await waitFor(rack, 'three clients are connected', async () => {
     const sockets = await rack.sh(host, ['ss', '-xH', 'state', 'established'])
-    return sockets.split('jangada.sock').length > commands.length || undefined
+    return sockets.split('jangada.sock').length > commands.length
   })
-  return { ended }
+  return async () => {
+    // Some have ended with their connection. The watch connects again.
+    await rack.exec(host, ['sh', '-c', 'kill -KILL $(cat /run/clients)'])
+    await ended
+  }
 }
 
 await t.test('an agent restarts during a pull and a stop, and no unit moves', async (t) => {
@@ -80,18 +88,23 @@ await t.test('an agent restarts during a pull and a stop, and no unit moves', as
   const before = await client.waitUntilEachRunsOnce(web)
   await client.start('slow.service', stubborn)
   await client.waitUntilEachRunsOnce(['slow.service'])
+  const containers = await containersOn(rack, [follower])
+  const { id: slow = '' } = containers.find(({ unit }) => unit === 'slow.service') ?? {}
+  await waitForOutput(slow, 'ready')
   for (const host of hosts)
     await client.start(`pull-${host}.service`, `${stalled}${onlyOn(host)}\n`)
   await waitForPull(follower)
-  await rack.sh(leader, [jangadaPath, 'unload', '--no-block', 'slow'])
-  const isStopping = async (): Promise<true | undefined> =>
-    (await client.unitRow('slow.service'))?.active === 'deactivating' ? true : undefined
-  await until(rack.clock, { what: 'the unit is being stopped', timeoutMs: 30_000 }, isStopping)
+  await jangada(rack, leader, 'unload', '--no-block', 'slow')
+  await client.waitForRow('slow.service', 'stops', ({ active }) => active === 'deactivating')
+  await waitForOutput(slow, 'signalled')
+  // The first agent has sent its SIGTERM, so only the next agent can end the container.
+  await rack.sh(follower, ['docker', 'exec', slow, 'touch', '/release'])
 
-  const clients = await connectClients(
+  const endClients = await connectClients(
     follower,
     before(web[0] ?? '') === follower ? web[1] : web[0],
   )
+  t.equal((await client.runningHosts())('slow.service'), follower, 'the stop is in progress')
   await restartNode(rack, follower, 'TERM')
   const log = await rack.logs(follower, 'jangada', 400)
   t.notMatch(log, /some work has not finished/, 'everything was cancelled')
@@ -100,7 +113,7 @@ await t.test('an agent restarts during a pull and a stop, and no unit moves', as
   const after = await client.waitUntilEachRunsOnce(web)
   for (const name of web) t.equal(after(name), before(name), name)
   t.same(await lostMachines(), [])
-  await clients.ended
+  await endClients()
 })
 
 await t.test(
@@ -108,8 +121,9 @@ await t.test(
   async (t) => {
     const before = await client.waitUntilEachRunsOnce(web)
     await Promise.all([waitForPull(leader), waitForPull(follower)])
+    await makeLeader(rack, leader, other)
     await Promise.all([restartNode(rack, leader, 'TERM'), restartNode(rack, follower, 'TERM')])
-    await waitForStatus(rack, other, 'a leader', (status) => leaderOf(status) !== undefined)
+    await waitForLeader(rack, other)
     await client.start('late.service', unitFile(''))
     const after = await client.waitUntilEachRunsOnce([...web, 'late.service'])
     for (const name of web) t.equal(after(name), before(name), name)

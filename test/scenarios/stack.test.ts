@@ -66,7 +66,7 @@ volumes: {data: }`,
       'x\n',
       'a container reaches its own port',
     )
-    for (const name of ['db', 'vault']) {
+    const lookUp = async (name: string): Promise<void> => {
       const { code } = await shop.shell(
         `jangada compose exec edge timeout 2 wget -qO- http://${name}:9000/n`,
       )
@@ -76,6 +76,7 @@ volumes: {data: }`,
         `a service on another network does not know the name ${name}, even on the same machine`,
       )
     }
+    await Promise.all(['db', 'vault'].map(lookUp))
 
     await t.test(
       'a port answers on every machine, and the container sees the address of the client',
@@ -165,7 +166,7 @@ await t.test('no request fails while a service is updated, scaled and drained', 
   const urls = hosts.map((host) => urlOf(host, 8083))
   const { answers, failures } = await underLoad(
     rack,
-    { client: 'n4', urls, rate: 20 },
+    { client: 'n4', urls, rate: 20, answersFirst: 2 },
     async () => {
       await api.run('WORD=new jangada compose up')
       const failed = await api.shell('WORD=broken RUN=false jangada compose up')
@@ -203,11 +204,15 @@ await t.test('workers find their hub again when its machine loses power', async 
   t.same(await machinesOf(grid, 'hub'), ['n3'])
   for (const host of hosts) t.equal(await page(host, 9100, /\w/), `${host}\n`)
   const waitForWorkers = (machine: string) =>
-    until(rack.clock, wait(`three workers have called the hub on ${machine}`), async () => {
-      const { stdout } = await grid.shell('jangada compose logs hub')
-      const isThere = (await machinesOf(grid, 'hub')).join() === machine
-      return (isThere && new Set(stdout.match(/worker-\w+/g)).size >= 3) || undefined
-    })
+    until(
+      rack.clock,
+      { ...wait(`three workers have called the hub on ${machine}`), pollMs: 500 },
+      async () => {
+        if ((await machinesOf(grid, 'hub')).join() !== machine) return undefined
+        const { stdout } = await grid.shell('jangada compose logs hub')
+        return new Set(stdout.match(/worker-\w+/g)).size >= 3 || undefined
+      },
+    )
   await waitForWorkers('n3')
   await rack.powerOff('n3')
   await waitForWorkers('n2')

@@ -1,8 +1,9 @@
 /**
  * `node steady-requests.ts RATE STOP_FILE URL…` sends RATE requests per second, to the URLs in turn and each on a new
- * connection, until the file exists. It prints a `RequestsReport` as JSON.
+ * connection, until the file exists. It prints a `RequestsReport` as JSON. Meanwhile, `STOP_FILE.answers`
+ * has the number of different answers.
  */
-import { existsSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { get } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -37,7 +38,9 @@ async function request(url: string): Promise<void> {
         else reject(new Error(`status ${response.resume().statusCode}`))
       }).on('error', reject)
     })
-    answers[body.trim()] = (answers[body.trim()] ?? 0) + 1
+    const count = (answers[body.trim()] ?? 0) + 1
+    answers[body.trim()] = count
+    if (count === 1) writeFileSync(`${stopFile}.answers`, String(Object.keys(answers).length))
   } catch (error) {
     failures.push({ url, sentMs, cause: String(error) })
   }

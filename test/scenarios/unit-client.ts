@@ -6,6 +6,7 @@ import type {
   UnitsAnswer,
   WhyAnswer,
 } from '../../src/node/api/answers.ts'
+import { sleep } from '../../src/ports/clock.ts'
 import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
 import { requestNode, containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
@@ -13,6 +14,8 @@ import { until } from '../../src/tools/rack/until.ts'
 
 const settleTimeoutMs = 60_000
 const pollMs = 150
+/** A request can get these answers during an election. The API tells its clients to try again. */
+const electionError = /JGD_(NO_QUORUM|NOT_LEADER|OUTCOME_UNKNOWN)/
 
 export interface UnitOptions {
   /** Lines of `[Service]` in place of `Restart=always`. */
@@ -64,6 +67,10 @@ export class UnitClient {
     await this.waitForHosts('the units are gone', (hostsOf) =>
       names.every((name) => hostsOf(name) === ''),
     )
+    // Until its machine has reported the stop, a unit still counts in placements.
+    await this.#waitFor('the cluster has forgotten the units', async () =>
+      (await this.#unitRows()).some(({ name }) => names.includes(name)) ? undefined : true,
+    )
   }
 
   async why(name: string): Promise<string[]> {
@@ -81,8 +88,19 @@ export class UnitClient {
 
   /** The first row that the cluster reports for the unit. */
   async unitRow(name: string): Promise<UnitRow | undefined> {
-    const { units } = JSON.parse(await this.#request('GET', '/v1/units')) as UnitsAnswer
-    return units.find((row) => row.name === name)
+    return (await this.#unitRows()).find((row) => row.name === name)
+  }
+
+  /** Resolves with the unit's row once `fits` accepts it. The cluster learns of a change after the engine. */
+  waitForRow(name: string, what: string, fits: (row: UnitRow) => boolean): Promise<UnitRow> {
+    return this.#waitFor(`${name} ${what}`, async () => {
+      const row = await this.unitRow(name)
+      return row !== undefined && fits(row) ? row : undefined
+    })
+  }
+
+  waitUntilActive(name: string): Promise<UnitRow> {
+    return this.waitForRow(name, 'is reported as active', ({ active }) => active === 'active')
   }
 
   /** Returns a function from a unit to the names of the hosts whose engines run it, separated by commas. */
@@ -99,7 +117,7 @@ export class UnitClient {
     condition: (hostsOf: (unit: string) => string) => boolean,
     hosts?: string[],
   ): Promise<(unit: string) => string> {
-    return until(this.#rack.clock, { what, timeoutMs: settleTimeoutMs, pollMs }, async () => {
+    return this.#waitFor(what, async () => {
       const hostsOf = await this.runningHosts(hosts)
       return condition(hostsOf) ? hostsOf : undefined
     })
@@ -115,7 +133,28 @@ export class UnitClient {
     return this.waitForHosts(what, (hostsOf) => names.every((name) => isOne(hostsOf(name))), hosts)
   }
 
-  #request(method: 'GET' | 'PUT' | 'DELETE', path: string, body?: unknown): Promise<string> {
-    return requestNode(this.#rack, this.#host, method, path, body)
+  async #unitRows(): Promise<UnitsAnswer['units']> {
+    return (JSON.parse(await this.#request('GET', '/v1/units')) as UnitsAnswer).units
+  }
+
+  #waitFor<T>(what: string, check: () => Promise<T | undefined>): Promise<T> {
+    return until(this.#rack.clock, { what, timeoutMs: settleTimeoutMs, pollMs }, check)
+  }
+
+  /** Repeats a request that an election has interrupted. Any other error is final. */
+  async #request(method: 'GET' | 'PUT' | 'DELETE', path: string, body?: unknown): Promise<string> {
+    const { clock } = this.#rack
+    const endMs = clock.monotonicMs() + settleTimeoutMs
+    for (let isRepeated = false; ; isRepeated = true) {
+      try {
+        return await requestNode(this.#rack, this.#host, method, path, body)
+      } catch (error) {
+        const text = String(error)
+        // An earlier attempt has destroyed the unit.
+        if (isRepeated && method === 'DELETE' && text.includes('JGD_UNIT_UNKNOWN')) return ''
+        if (!electionError.test(text) || clock.monotonicMs() >= endMs) throw error
+        await sleep(clock, pollMs)
+      }
+    }
   }
 }

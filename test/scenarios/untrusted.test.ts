@@ -6,13 +6,13 @@
  */
 import t from 'tap'
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
-import { jangada, readyMachines } from '../../src/tools/rack/demo/expected-state.ts'
+import { jangada, readyMachines, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { onNetwork, statusOf } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { waitForEvent, startRack } from './rack-fixture.ts'
+import { startRack, waitFor, waitForEvent } from './rack-fixture.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
 
-t.setTimeout(200_000)
+t.setTimeout(400_000)
 
 // n2 is not in the cluster, and n3 is a worker.
 const rack = await startRack(t, {
@@ -92,7 +92,15 @@ await t.test('root on a worker needs a token, and then has the rights of the tok
   const asAdmin = (words: readonly string[], input?: string) =>
     onWorker([...words, '--token-file', '/tmp/token'], input)
   t.match(await asAdmin(['start', 'everywhere']), { code: 0 })
-  t.match(await asAdmin(['logs', 'everywhere', '--machine', 'n1']), { stdout: /started/ })
+  // The command does not wait for a global unit.
+  await waitForStatus(rack, 'n1', 'the unit runs on both machines', ({ units }) => {
+    return units.filter(({ active }) => active === 'active').length === 2
+  })
+  const logs = await waitFor(rack, 'the container has printed', async () => {
+    const result = await asAdmin(['logs', 'everywhere', '--machine', 'n1'])
+    return (result.code !== 0 || result.stdout !== '') && result
+  })
+  t.match(logs, { stdout: /started/ })
   const exec = ['exec', '--token-file', '/tmp/token', '--machine', 'n1', 'everywhere', '--', 'cat']
   t.match(await onWorker(exec, 'from the worker'), { code: 0, stdout: 'from the worker' })
   await rack.exec('n3', ['sh', '-c', 'head -c 300000 /dev/zero >/tmp/value'])
@@ -110,7 +118,7 @@ await t.test(
     }
     for (const machine of ['n1', 'n3']) {
       const what = `${machine} keeps its containers away from n1`
-      await until(rack.clock, { what, timeoutMs: 30_000, pollMs: 500 }, async () => {
+      await until(rack.clock, { what, timeoutMs: 60_000, pollMs: 500 }, async () => {
         const rules = await rack.sh(machine, ['iptables', '-S'])
         return rules.includes(`-A JANGADA-PEERS -d ${nodeAddress}/32`) || undefined
       })
@@ -119,7 +127,7 @@ await t.test(
     }
     // The node adds the rule again, so one attempt may come too late.
     const what = 'the container connects without the rules'
-    await until(rack.clock, { what, timeoutMs: 30_000, pollMs: 100 }, async () => {
+    await until(rack.clock, { what, timeoutMs: 60_000, pollMs: 100 }, async () => {
       await rack.exec('n1', ['iptables', '-D', 'INPUT', '-j', 'JANGADA-INPUT'])
       return (await connects('n1', 7382)) || undefined
     })

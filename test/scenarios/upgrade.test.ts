@@ -1,9 +1,11 @@
 /** All hosts are upgraded to another build and back, with real engines. No container stops. */
+import { createHash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
 import { bringUpCluster, jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
-import { jangada, votersOf, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
+import { votersOf, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
 import { startRack } from './rack-fixture.ts'
 
@@ -21,10 +23,20 @@ await bringUpCluster(rack, {})
 await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
 const client = new UnitClient(rack, 'n1')
 
-const digestOn = async (host: string, file: string): Promise<string> =>
-  (await rack.sh(host, ['sha256sum', file])).split(' ')[0] ?? ''
+/** Node computes this several times faster than `sha256sum`. */
+async function digestOn(host: string, file: string): Promise<string> {
+  const hash = createHash('sha256')
+  const chunks = createReadStream(`/proc/${await rack.initPid(host)}/root${file}`, {
+    highWaterMark: 1024 * 1024,
+  })
+  for await (const chunk of chunks) hash.update(chunk as Buffer)
+  return hash.digest('hex')
+}
 const runningOn = async (host: string): Promise<string> =>
   digestOn(host, `/proc/${await rack.servicePid(host, 'jangada')}/exe`)
+/** The command follows three copies of the binary and three restarts, so it has a longer limit than others. */
+const upgrade = (host: string, ...words: string[]): Promise<string> =>
+  rack.sh(host, [jangadaPath, 'upgrade', ...words], { timeoutMs: 300_000 })
 
 await t.test(
   'all hosts change to another build and back, and containers keep running',
@@ -39,15 +51,15 @@ await t.test(
     // The end of the file belongs to no part of the program, so this is another build that does the same.
     await rack.sh('n1', ['sh', '-ec', `cp ${jangadaPath} /tmp/next; echo next >>/tmp/next`])
     const second = await digestOn('n1', '/tmp/next')
-    const command = ['upgrade', '/tmp/next', '--sha256', second, '--interval', '0s']
-    t.match(await jangada(rack, 'n1', ...command), /3 machines would change to/)
+    const command = ['/tmp/next', '--sha256', second, '--interval', '0s']
+    t.match(await upgrade('n1', ...command), /3 machines would change to/)
     for (const host of hosts) t.equal(await runningOn(host), first, 'the plan changes nothing')
 
-    t.match(await jangada(rack, 'n1', ...command, '--yes'), /complete/)
+    t.match(await upgrade('n1', ...command, '--yes'), /complete/)
     for (const host of hosts) t.equal(await runningOn(host), second, `${host} has the other build`)
     t.same(await containerStarts(rack, hosts), before, 'no container has restarted')
 
-    t.match(await jangada(rack, 'n2', 'upgrade', 'back'), /complete/)
+    t.match(await upgrade('n2', 'back'), /complete/)
     for (const host of hosts) t.equal(await runningOn(host), first, `${host} has the first build`)
     t.same(await containerStarts(rack, hosts), before, 'no container has restarted')
   },

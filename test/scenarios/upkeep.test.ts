@@ -6,32 +6,25 @@ import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
 import { sleep } from '../../src/ports/clock.ts'
-import { jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
 import {
   jangada,
-  leaderOf,
   readyMachines,
   waitForStatus,
   votersOf,
 } from '../../src/tools/rack/demo/expected-state.ts'
-import { statusOf } from '../../src/tools/rack/demo/view.ts'
+import { containersOn, requestNode, statusOf } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
-import { restartNode, startRack, unitsOn } from './rack-fixture.ts'
+import { restartNode, startRack, unitsOn, waitFor, waitForLeader } from './rack-fixture.ts'
 
 t.setTimeout(600_000)
 
 const hosts = ['n1', 'n2', 'n3']
 const metadata = Object.fromEntries(hosts.map((hostname) => [hostname, { hostname }]))
 const rack = await startRack(t, { hosts: 3, cluster: { metadata } })
-const initialStatus = await waitForStatus(
-  rack,
-  'n1',
-  'three voters',
-  (status) => votersOf(status).length === 3,
-)
-const leader = leaderOf(initialStatus) ?? 'n1'
+await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
+const leader = await waitForLeader(rack, 'n1')
 const client = new UnitClient(rack, leader)
 /** Two hosts that do not lead, so that faults on them cause no election. */
 const [follower = '', otherFollower = ''] = hosts.filter((name) => name !== leader)
@@ -53,19 +46,22 @@ await t.test(
     await client.submit('web@.service', unitFile('MinAvailable=5'))
     for (const name of web) await client.start(name)
     await client.waitUntilEachRunsOnce(web)
-    await client.start('pinned.service', stubborn(onlyOn(follower), 3))
+    await client.start('pinned.service', stubborn(onlyOn(follower), 1))
     await client.waitUntilEachRunsOnce(['pinned.service'])
     t.ok((await unitsOn(rack, follower)).length > 1, `${follower} runs units`)
 
     /** How many of the six units ran at the check with the fewest. */
     let fewest = web.length
-    const countRunning = (hostsOf: (unit: string) => string): number =>
-      web.filter((name) => hostsOf(name) !== '').length
-    const drainStartMs = rack.clock.monotonicMs()
-    const draining = jangada(rack, leader, 'drain', follower, '--deadline', '12s')
-    await client.waitForHosts('the other units have moved', (hostsOf) => {
-      fewest = Math.min(fewest, countRunning(hostsOf))
-      return web.every((name) => ![follower, ''].includes(hostsOf(name)))
+    const others = [leader, otherFollower]
+    const drainPath = `/v1/machines/${follower}/drain`
+    await requestNode(rack, leader, 'POST', drainPath, { deadlineMs: 3_600_000 })
+    await waitFor(rack, 'the other units have moved', async () => {
+      // In the other order, a unit that moves between the two requests would be in neither answer.
+      const remaining = await unitsOn(rack, follower)
+      const hostsOf = await client.runningHosts(others)
+      const running = web.filter((name) => remaining.includes(name) || hostsOf(name) !== '')
+      fewest = Math.min(fewest, running.length)
+      return web.every((name) => !remaining.includes(name) && hostsOf(name) !== '')
     })
     t.equal(fewest, web.length, 'every instance ran at every check')
     t.equal(
@@ -73,10 +69,14 @@ await t.test(
       follower,
       'a unit that fits no other host stays until the deadline',
     )
-    await draining
-    const isGone = (hostsOf: (unit: string) => string): boolean => hostsOf('pinned.service') === ''
-    await client.waitForHosts('the deadline passes', isGone)
-    t.ok(rack.clock.monotonicMs() - drainStartMs > 12_000, 'not before the deadline')
+    const drainStartMs = rack.clock.monotonicMs()
+    const [goneMs] = await Promise.all([
+      client
+        .waitForHosts('the deadline passes', (hostsOf) => hostsOf('pinned.service') === '')
+        .then(() => rack.clock.monotonicMs()),
+      jangada(rack, leader, 'drain', follower, '--deadline', '5s'),
+    ])
+    t.ok(goneMs - drainStartMs > 5000, 'not before the deadline')
 
     await restartNode(rack, follower, 'KILL')
     await client.start('late.service', unitFile('Strategy=spread'))
@@ -102,12 +102,16 @@ await t.test('`jangada rebalance --apply` moves units back after `undrain`', asy
   await client.destroy(...web)
 })
 
-await t.test(
+// The next test runs during the pauses of the crash loop.
+t.jobs = 2
+const crashLoopTest = t.test(
   'a unit in a crash loop is tried once on every host, and runs after its file is corrected',
   async (t) => {
     await client.start('good.service', unitFile(''))
     await client.waitUntilEachRunsOnce(['good.service'])
-    const before = await containerStarts(rack, hosts)
+    const before = [...(await containerStarts(rack, hosts))].filter(([, text]) =>
+      text.startsWith('good'),
+    )
     const bad = unitFile('', { service: 'Restart=always\nRestartSec=0', command: `sh -c 'exit 3'` })
     await client.start('bad.service', `[Unit]\nStartLimitBurst=2\n${bad}`)
     const wait = { what: 'three hosts were tried', timeoutMs: 90_000, pollMs: 300 }
@@ -119,13 +123,16 @@ await t.test(
       return failures.length >= 3 ? failures.slice(0, 3) : undefined
     })
     t.equal(new Set(firstFailures.map(({ machine }) => machine)).size, 3, 'each host once')
-    const pauses = firstFailures
-      .map(({ atMs }, at) => atMs - (firstFailures[at - 1]?.atMs ?? atMs))
-      .slice(1)
-    t.ok(
-      (pauses[1] ?? 0) > (pauses[0] ?? 0),
-      `after longer and longer pauses: ${pauses.join(', ')} ms`,
+    // The time between two failures also includes the starts, which take any time.
+    const [first = 0, second = 0, third = 0] = firstFailures.map(
+      ({ message }) => 1000 * Number(/the next start is in ([\d.]+) s/.exec(message)?.[1]),
     )
+    t.ok(
+      first < second && second < third,
+      `longer and longer pauses: ${first}, ${second}, ${third} ms`,
+    )
+    const [firstAtMs = 0, secondAtMs = 0, thirdAtMs = 0] = firstFailures.map(({ atMs }) => atMs)
+    t.ok(secondAtMs - firstAtMs >= first && thirdAtMs - secondAtMs >= second, 'the pauses are kept')
     t.match((await client.why('bad.service')).join('\n'), /fail/)
     const file = path.join(rack.spec.stateDir, 'bad.service')
     await writeFile(file, unitFile(''))
@@ -140,10 +147,18 @@ await t.test(
   'a unit that is being stopped keeps its port until its container has exited',
   async (t) => {
     const port = '--publish 8081:80'
-    await client.start('old.service', stubborn(onlyOn(otherFollower), 8, port))
-    await client.waitUntilEachRunsOnce(['old.service'])
-    await rack.exec(leader, [jangadaPath, 'unload', '--no-block', 'old'])
-    await client.start('next.service', stubborn(onlyOn(otherFollower), 1, port))
+    // The stop lasts until the test kills the container.
+    await client.start('old.service', stubborn(onlyOn(otherFollower), 600, port))
+    await client.waitUntilActive('old.service')
+    await jangada(rack, leader, 'unload', '--no-block', 'old')
+    await client.start(
+      'next.service',
+      unitFile(onlyOn(otherFollower), { flags: `--pull never ${port}` }),
+    )
+    await waitFor(rack, 'the leader knows that the old unit stops', async () =>
+      (await client.why('next.service')).join().includes('being stopped'),
+    )
+    // The next unit gets time to start too early.
     await sleep(rack.clock, 3000)
     const hostsOf = await client.runningHosts()
     t.same(
@@ -155,11 +170,16 @@ await t.test(
       (await client.why('next.service')).join('\n'),
       /old\.service, which is being stopped, uses port 8081/,
     )
+    const containers = await containersOn(rack, [otherFollower])
+    const { id = '' } = containers.find(({ unit }) => unit === 'old.service') ?? {}
+    await rack.sh(otherFollower, ['docker', 'kill', id])
     await client.waitUntilEachRunsOnce(['next.service'])
     t.equal((await client.runningHosts())('old.service'), '')
     await client.destroy('old.service', 'next.service')
   },
 )
+
+await crashLoopTest
 
 await t.test(
   'a unit waits for the host that has its volume, and finds its data there',
@@ -180,7 +200,12 @@ await t.test(
       ])
       return stdout.trim()
     }
-    const before = await readStarts()
+    const before = await waitFor(
+      rack,
+      'the unit has written',
+      async () => (await readStarts()) || false,
+    )
+    await client.waitUntilActive('db.service')
     await rack.powerOff(follower)
     const others = hosts.filter((name) => name !== follower)
     await client.waitForHosts(
@@ -195,7 +220,10 @@ await t.test(
       readyMachines(now).includes(follower),
     )
     t.equal((await client.waitUntilEachRunsOnce(['db.service']))('db.service'), follower)
-    const after = await readStarts()
+    const after = await waitFor(rack, 'the unit has written again', async () => {
+      const starts = await readStarts()
+      return starts !== before && starts
+    })
     t.ok(after.startsWith(before) && after.length > before.length, 'the earlier data is kept')
   },
 )
