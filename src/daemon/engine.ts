@@ -7,12 +7,14 @@ import type { ClusterCore } from '../node/cluster-core.ts'
 import { blobDirectories } from '../platform/blob-directories.ts'
 import { newSha256 } from '../platform/digest.ts'
 import { dockerArchives } from '../platform/docker-archives.ts'
+import { socketServer } from '../platform/cluster-socket.ts'
 import { dockerConfigCredentials } from '../platform/docker-config.ts'
 import { DockerConnection } from '../platform/docker-connection.ts'
 import { dockerNetworks } from '../platform/docker-networks.ts'
 import { dockerVolumes } from '../platform/docker-volumes.ts'
 import { dockerContainers } from '../platform/docker.ts'
 import { KernelOverlay } from '../platform/overlay-device.ts'
+import type { SocketServer } from '../ports/cluster-socket.ts'
 import type { Containers } from '../ports/containers.ts'
 import type { Networks } from '../ports/networks.ts'
 import type { Volumes } from '../ports/volumes.ts'
@@ -24,6 +26,7 @@ export interface EngineAccess {
   readonly containers: Containers
   readonly networks: Networks
   readonly volumes: Volumes
+  readonly socketServer: SocketServer
   readonly overlay: OverlayDevice
   readonly agentBlobs: AgentBlobs
   readonly builds: Builds
@@ -57,7 +60,7 @@ interface EngineOptions {
 }
 
 export function openEngine(
-  { dockerSocket, stateDirectory }: UpConfig,
+  { dockerSocket, socketPath, stateDirectory }: UpConfig,
   { blobs, registryCredentials, signal }: EngineOptions,
 ): EngineAccess {
   const ownCredentials = dockerConfigCredentials()
@@ -73,6 +76,10 @@ export function openEngine(
     containers,
     networks: dockerNetworks(connection),
     volumes: dockerVolumes(connection),
+    socketServer: socketServer(
+      path.resolve(path.dirname(socketPath), 'cluster-socket'),
+      connection,
+    ),
     overlay: new KernelOverlay(),
     agentBlobs: {
       read: (...args) => blobs.read(...args),

@@ -474,7 +474,7 @@ export class RunningNode {
 
   #startAgent(
     core: ClusterCore,
-    { containers, networks, volumes, overlay, agentBlobs }: EngineAccess,
+    { containers, networks, volumes, socketServer, overlay, agentBlobs }: EngineAccess,
     keyHash: string,
     disk: Disk,
     metricsRegistry: MetricsRegistry,
@@ -487,6 +487,7 @@ export class RunningNode {
       containers,
       networks,
       volumes,
+      socketServer,
       overlay,
       blobs: agentBlobs,
       disk,

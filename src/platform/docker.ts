@@ -570,9 +570,18 @@ function toFacts(inspection: Docker.ContainerInspectInfo): ContainerFacts {
     ...(hasEnded && inspection.State.OOMKilled ? { isOutOfMemory: true } : {}),
     ...(memoryLimitBytes > 0 ? { memoryLimitBytes } : {}),
     ...((inspection.HostConfig.Dns ?? []).length > 0 ? { hasNameServers: true } : {}),
+    ...exposedPortsOf(inspection.Config.ExposedPorts),
     ...volumesOf(inspection.Mounts),
     ...hostPathsOf(inspection.Mounts),
   }
+}
+
+function exposedPortsOf(exposed: object | null = {}): Pick<ContainerFacts, 'exposedPorts'> {
+  const ports = Object.keys(exposed ?? {}).flatMap(
+    (key) => /^(\d+)(?:\/tcp)?$/.exec(key)?.[1] ?? [],
+  )
+  const valid = ports.map(Number).filter((port) => port >= 1 && port <= 65_535)
+  return valid.length > 0 ? { exposedPorts: valid.toSorted((a, b) => a - b) } : {}
 }
 
 function hostPathsOf(

@@ -186,6 +186,8 @@ export interface ContainerFacts {
    * there are none.
    */
   readonly anonymousVolumePaths?: readonly string[]
+  /** The TCP ports that the image or the container exposes, in ascending order. Absent when there are none. */
+  readonly exposedPorts?: readonly number[]
   /** The container has name servers of its own (`--dns`). */
   readonly hasNameServers?: true
 }

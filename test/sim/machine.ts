@@ -36,6 +36,7 @@ import type { SimulatedProgram } from './program.ts'
 import type { SimulatedSystem } from './running-system.ts'
 import { Counters, type LogSink } from './logs-and-metrics.ts'
 import { SimulatedOverlay } from './overlay.ts'
+import { SimulatedSocketServer } from './socket-server.ts'
 import { SimulatedSecretFiles } from './secret-files.ts'
 import type { SimulatedEndpoints } from './streams.ts'
 import type { Timeline } from './timeline.ts'
@@ -82,6 +83,7 @@ export class SimulatedMachine {
   readonly engine: SimulatedEngine
   readonly fencer: SimulatedFencer
   readonly overlay = new SimulatedOverlay()
+  readonly socketServer = new SimulatedSocketServer()
   readonly secretFiles = new SimulatedSecretFiles()
   /** The counters of all agents that have run on this machine. */
   readonly counters = new Counters()
@@ -223,6 +225,7 @@ export class SimulatedMachine {
         () => newProcess.isAlive,
       ),
       overlay: this.overlay,
+      socketServer: this.socketServer,
       secretFiles: this.secretFiles,
       endpoints,
       address: () => this.address,
@@ -271,6 +274,7 @@ export class SimulatedMachine {
 
   /** Kills the process. The kernel, the disk and the engine continue. */
   crash(): void {
+    this.socketServer.close()
     const process = this.#process
     if (process === undefined) return
     this.resume()

@@ -38,6 +38,7 @@ import { nodeBinary, unpackPlain } from './system-images.ts'
 import type { HttpsServer } from './pinned-https.ts'
 import { type LogSink, noMetrics, logTo } from './logs-and-metrics.ts'
 import { simulatedBroadcasts } from './broadcasts.ts'
+import type { SocketServer } from '../../src/ports/cluster-socket.ts'
 import { noBlobs, SimulatedNetworks } from './networks.ts'
 import { noVolumes } from './volumes.ts'
 import type { SimulatedOverlay } from './overlay.ts'
@@ -61,6 +62,7 @@ export interface ProcessOptions {
   readonly entropy: Entropy
   readonly containers: Containers
   readonly fencer: Fencer
+  readonly socketServer: SocketServer
   readonly overlay: SimulatedOverlay
   readonly secretFiles: SecretFiles
   readonly endpoints: SimulatedEndpoints
@@ -351,6 +353,7 @@ export class SimulatedProcess {
     return new Agent({
       networks: new SimulatedNetworks(),
       volumes: noVolumes,
+      socketServer: this.#options.socketServer,
       overlay: this.#options.overlay,
       blobs: noBlobs,
       machineId: files.machineId,

@@ -8,6 +8,7 @@ import type { BlobSource, FileAccess } from '../../base/blobs.ts'
 import { toHex, utf8 } from '../../base/bytes.ts'
 import { sha1 } from '../../base/sha1.ts'
 import type { LocalComputer } from '../../base/projects.ts'
+import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
 import type { LoadedProject } from './load.ts'
 import { relativePath, resolvePath, resolveWithHome } from './paths.ts'
 import { addFlag, instanceTemplate, joinFields, type ServiceContext } from './plan.ts'
@@ -40,7 +41,11 @@ export function readMounts(context: ServiceContext): void {
   const mounts = mountsOf(context, plan.name, service, new Set([plan.name]))
   // A later mount replaces an earlier one with the same target.
   const byTarget = new Map(mounts.map((mount) => [resolvePath('/', mount.target), mount]))
-  for (const mount of byTarget.values()) addMount(context, mount)
+  for (const [target, mount] of byTarget) {
+    if (!context.isSpread || !isDockerSocket(mount.source) || !wantsClusterSocket(service))
+      addMount(context, mount)
+    else useClusterSocket(context, mount.field, target)
+  }
   for (const kind of ['configs', 'secrets'] as const) {
     const items = new Map(
       service

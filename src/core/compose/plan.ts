@@ -39,6 +39,8 @@ export interface ServicePlan {
   readonly servicePorts: string[]
   /** The other machines forward the service's published ports to the machine that runs it. */
   forwardsPorts: boolean
+  /** The path at which the container gets the cluster's read-only docker.sock. */
+  clusterSocket?: string
   readonly dependencies: Dependency[]
   /** The published ports as `docker ps` shows them. The address `*` stands for every machine. */
   readonly ports: string[]
@@ -131,6 +133,8 @@ export interface PlanOptions {
   readonly volumePaths: readonly string[]
   /** The volumes that the cluster has. A path that has become a volume remains a volume. */
   readonly existingVolumes: ReadonlySet<string>
+  /** The networks of the cluster's other projects, and whether such a project is spread. Undefined: there are none. */
+  readonly otherNetworks?: readonly { readonly name: string; readonly isSpread: boolean }[]
   /** Whether to spread the project over machines. Undefined: the file decides. */
   readonly spread?: boolean | undefined
 }

@@ -36,7 +36,7 @@ export function planProject(
 ): ProjectPlan {
   const root = new Field(project.root, project.root.at, '', report)
   const names = chooseServices(project, root, options)
-  const isSpread = decideSpread(project.name, root, options.spread)
+  const isSpread = decideSpread(project.name, root, options)
   const shared = { project, options, report, root, isSpread }
   const services = names.map((name) => readService(shared, name))
   // `version` has had no meaning since Compose 2.

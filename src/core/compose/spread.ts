@@ -1,6 +1,7 @@
 /** Decides whether a project runs on one machine or is spread, and which services of a spread project stay together. */
-import { sharedNameOf } from './networks.ts'
-import { instanceTemplate, type ServicePlan } from './plan.ts'
+import { isDockerSocket, wantsClusterSocket } from './docker-socket.ts'
+import { declaredName } from './mounts.ts'
+import { instanceTemplate, type PlanOptions, type ServicePlan } from './plan.ts'
 import type { Field } from './values.ts'
 
 interface Obstacle {
@@ -12,12 +13,49 @@ interface Obstacle {
 }
 
 /**
- * `wanted` is the user's choice, or else the mode of the running project. If it is undefined, a stack file is spread
- * unless it uses a feature that works only on one machine.
+ * `options.spread` is the user's choice, or else the mode of the running project. If it is undefined, a stack file is
+ * spread, and so is a file that shares a network with a spread project. They stay on one machine if they use a feature
+ * that works only there.
  */
-export function decideSpread(project: string, root: Field, wanted: boolean | undefined): boolean {
-  if (wanted === false || (wanted === undefined && !isStack(root))) return false
-  const obstacles = [...networkObstacles(project, root), ...socketObstacles(root)]
+export function decideSpread(project: string, root: Field, options: PlanOptions): boolean {
+  const withSpread = sharedNetworks(project, root, options, true)
+  const obstacles = sharedNetworks(project, root, options, false).map(({ field, name }) => ({
+    field,
+    reason: `it shares ${name} with a project that runs on one machine`,
+    effect: `a project on ${name} is not spread, and cannot reach this one. Deploy it with --spread too`,
+  }))
+  const isWanted = options.spread ?? (withSpread.length > 0 || isStack(root))
+  const isSpread = isWanted && overcomeObstacles(root, obstacles, options.spread)
+  for (const { field, name } of isSpread ? [] : withSpread)
+    field.warn(
+      `a project on ${name} is spread, and cannot reach this one, which runs on one machine`,
+    )
+  return isSpread
+}
+
+/** The networks of this file that other projects use, either spread ones or those on one machine. */
+function sharedNetworks(
+  project: string,
+  root: Field,
+  { otherNetworks = [] }: PlanOptions,
+  isSpread: boolean,
+): readonly { readonly field: Field; readonly name: string }[] {
+  return root
+    .get('networks')
+    .entries()
+    .map(([key, field]) => ({ field, name: declaredName(project, key, field).name }))
+    .filter(({ name }) =>
+      otherNetworks.some((each) => each.name === name && each.isSpread === isSpread),
+    )
+}
+
+/** Whether the project is spread in spite of its obstacles. Reports them. */
+function overcomeObstacles(
+  root: Field,
+  more: readonly Obstacle[],
+  wanted: boolean | undefined,
+): boolean {
+  const obstacles = [...networkObstacles(root), ...more, ...socketObstacles(root)]
   if (wanted === undefined) {
     const { field, reason, effect } = obstacles.find((each) => !each.effect) ?? obstacles[0] ?? {}
     const way = effect === undefined ? '' : '. To spread it anyway: --spread'
@@ -50,7 +88,7 @@ function isStack(root: Field): boolean {
   )
 }
 
-function networkObstacles(project: string, root: Field): readonly Obstacle[] {
+function networkObstacles(root: Field): readonly Obstacle[] {
   const uses = root
     .get('services')
     .entries()
@@ -62,9 +100,8 @@ function networkObstacles(project: string, root: Field): readonly Obstacle[] {
   const declared = root
     .get('networks')
     .entries()
-    .flatMap(([key, field]): Obstacle | [] => {
+    .flatMap(([, field]): Obstacle | [] => {
       const driver = field.get('driver').text() ?? 'bridge'
-      const name = sharedNameOf(project, key, field)
       if (driver !== 'bridge' && driver !== 'overlay')
         return { field, reason: `a network has the driver ${driver}` }
       if (field.get('enable_ipv6').boolean() === true)
@@ -74,16 +111,14 @@ function networkObstacles(project: string, root: Field): readonly Obstacle[] {
           'in a spread project, the containers of an internal network can reach other networks too'
         return { field, reason: 'a network is internal', effect }
       }
-      if (name === undefined) return []
-      const effect = `only projects that are spread too can reach this project on ${name}`
-      return { field, reason: `it shares ${name} with other projects`, effect }
+      return []
     })
   return [...fixed, ...declared]
 }
 
 /**
  * A service that mounts docker.sock usually looks for the other containers of its project. A global service is exempt,
- * because it expects to see only the engine of its own machine.
+ * because it expects to see only the engine of its own machine. So is a service that gets the cluster's socket.
  */
 function socketObstacles(root: Field): readonly Obstacle[] {
   return root
@@ -92,19 +127,18 @@ function socketObstacles(root: Field): readonly Obstacle[] {
     .filter(
       ([, service]) => service.get('deploy').get('mode').text()?.startsWith('global') !== true,
     )
+    .filter(([, service]) => !wantsClusterSocket(service))
     .flatMap(([name, service]) =>
       service
         .get('volumes')
         .items()
         .filter((item) =>
-          /^[^:]*\/docker\.sock(?::|$)/.test(
-            (item.isMapping ? item.get('source') : item).text() ?? '',
-          ),
+          isDockerSocket((item.isMapping ? item.get('source') : item).text()?.split(':')[0] ?? ''),
         )
         .map((field) => ({
           field,
           reason: `${name} finds containers through docker.sock, which shows only one machine`,
-          effect: `${name} sees only the containers of its own machine through docker.sock`,
+          effect: `${name} sees only the containers of its own machine through docker.sock. If it only lists containers, add "x-cluster-socket: true" to it`,
         })),
     )
 }

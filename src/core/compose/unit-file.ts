@@ -166,6 +166,7 @@ function spreadLines(service: ServicePlan): string[] {
     spreadLine,
     ...overlayNetworks.map((each) => `OverlayNetwork=${networkText(each)}`),
     ...servicePorts.map((port) => `ServicePort=${port}`),
+    ...(service.clusterSocket === undefined ? [] : [`ClusterSocket=${service.clusterSocket}`]),
     ...spreadLabels.map((label) => `Spread=${label}`),
     ...(replicasPerMachineMax === undefined ? [] : [`MaxPerMachine=${replicasPerMachineMax}`]),
   ]

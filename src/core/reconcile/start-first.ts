@@ -2,6 +2,7 @@
  * `UpdateOrder=start-first`: the container of an earlier file keeps running, and keeps its traffic, until the new one is
  * healthy and has run for `UpdateDelay=`. If that never happens, the earlier container never stops.
  */
+import { exposedPortsMax } from '../../base/docker-api.ts'
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
 import { nameWithHash } from './labels.ts'
 import type { ContainerAddress, UnitRules } from './types.ts'
@@ -43,6 +44,7 @@ export function addressesOf(
   return keptContainers(view).flatMap((container) => {
     const isReady = earlier === undefined ? isServing(container) : container === earlier
     const address = container.owner.overlay?.address
-    return address === undefined ? [] : { address, isReady }
+    const ports = container.exposedPorts?.slice(0, exposedPortsMax)
+    return address === undefined ? [] : { address, isReady, ...(ports && { ports }) }
   })
 }

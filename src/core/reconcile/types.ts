@@ -102,6 +102,8 @@ export interface ObservedContainer {
   readonly isOutOfMemory?: true
   /** Undefined without a limit. */
   readonly memoryLimitBytes?: number
+  /** In ascending order. */
+  readonly exposedPorts?: readonly number[]
 }
 
 /** The result of a container's health check, in Docker's words. */

@@ -3,7 +3,12 @@ import { generation, type Generation } from '../../base/ids.ts'
 import { recordKind, type Stored } from './record.ts'
 import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
 import * as schemas from './schemas.ts'
-import { endpointSchema, overlaySubnetSchema, permitSchema } from './service-schemas.ts'
+import {
+  descriptionSchema,
+  endpointSchema,
+  overlaySubnetSchema,
+  permitSchema,
+} from './service-schemas.ts'
 import { upgradedSchema, upgradeSchema } from './upgrade-schemas.ts'
 
 export const systemPrefix = '/jangada/'
@@ -57,6 +62,10 @@ export const endpoints = defineRecords<typeof endpointSchema, [address: string, 
   'endpoints',
   endpointSchema,
 )
+export const descriptions = defineRecords<
+  typeof descriptionSchema,
+  [address: string, unit: string]
+>('descriptions', descriptionSchema)
 export const permits = defineRecords<typeof permitSchema, [machineId: string, unit: string]>(
   'permits',
   permitSchema,

@@ -1,5 +1,6 @@
 /** The records with which the leader coordinates units on different machines: their addresses, and their order. */
 import * as Type from 'typebox'
+import { exposedPortsMax } from '../../base/docker-api.ts'
 import { publicKeyPattern } from '../../base/overlay.ts'
 import { hexId, text, version } from './fields.ts'
 
@@ -8,8 +9,13 @@ const port = Type.Integer({ minimum: 1, maximum: 65_535 })
 
 /** In the state of a unit: its running containers in the overlay. A unit has two during a start-first update. */
 export const containerAddressesMax = 4
+const exposedPorts = Type.Array(port, { maxItems: exposedPortsMax })
 export const containerAddressesSchema = Type.Array(
-  Type.Object({ address: ipv4Address, isReady: Type.Boolean() }),
+  Type.Object({
+    address: ipv4Address,
+    isReady: Type.Boolean(),
+    ports: Type.Optional(exposedPorts),
+  }),
   { maxItems: containerAddressesMax },
 )
 
@@ -29,6 +35,8 @@ export const overlaySubnetSchema = Type.Object({
   subnet: text,
   /** The machine's report, once the leader has accepted it. No two of these records have the same key. */
   encryption: Type.Optional(encryptionSchema),
+  /** A unit with `ClusterSocket=` is placed on the machine, so it may read descriptions even if it is a worker. */
+  readsDescriptions: Type.Optional(Type.Literal(true)),
 })
 export type OverlaySubnetRecord = Type.Static<typeof overlaySubnetSchema>
 
@@ -60,6 +68,22 @@ export const endpointSchema = Type.Object({
   ),
 })
 export type EndpointRecord = Type.Static<typeof endpointSchema>
+
+/**
+ * `/jangada/descriptions/ADDRESS/UNIT`: what `ClusterSocket=` shows of the container with this endpoint. These records
+ * exist only while such a unit is placed. They are apart from the endpoints, because labels may contain password hashes.
+ */
+export const descriptionSchema = Type.Object({
+  v: version,
+  address: ipv4Address,
+  unit: text,
+  /** The name that the unit file gives the container. */
+  name: text,
+  image: text,
+  labels: Type.Record(Type.String(), Type.String()),
+  ports: exposedPorts,
+})
+export type DescriptionRecord = Type.Static<typeof descriptionSchema>
 
 /** `/jangada/permits/MACHINE/UNIT`: whether a unit with `OrderScope=cluster` may start its file on this machine. */
 export const permitSchema = Type.Object({

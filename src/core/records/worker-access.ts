@@ -47,10 +47,11 @@ const recordBytesMax = 65_536
 
 /**
  * Whether a worker may watch this range. A watch continues after a unit has moved away, so a worker may not
- * watch unit files.
+ * watch unit files or descriptions.
  */
 export const mayWatch = (machine: MachineId, range: KeyRange, records: CurrentRecords): boolean =>
-  !range.key.startsWith(keyspace.units.prefix) && mayRead(machine, range, records)
+  [keyspace.units, keyspace.descriptions].every(({ prefix }) => !range.key.startsWith(prefix)) &&
+  mayRead(machine, range, records)
 
 /** Whether a worker may read this range. */
 export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRecords): boolean {
@@ -74,6 +75,12 @@ export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRec
   if (key.startsWith(keyspace.volumes.prefix)) return keyspace.volumes.partsOf(key)[1] === machine
   if (key.startsWith(keyspace.sealedKeys.prefix))
     return keyspace.sealedKeys.partsOf(key)[1] === machine
+  if (key.startsWith(keyspace.descriptions.prefix) && range.revision === undefined) {
+    const subnet = records.get(keyspace.overlaySubnets.key(machine))
+    return (
+      subnet !== undefined && keyspace.overlaySubnets.read(subnet)?.value.readsDescriptions === true
+    )
+  }
   // A worker may read only the current version of a unit file, and only while the unit is placed on it.
   if (!key.startsWith(keyspace.units.prefix) || range.revision !== undefined) return false
   const [unit] = keyspace.units.partsOf(key)

@@ -22,3 +22,17 @@ export function localVolumesOf({ Binds = [], Mounts = [], VolumeDriver }: HostCo
 }
 
 const isLocal = (driver: string): boolean => driver === '' || driver === 'local'
+
+/** The engine treats `data`, `/data` and `/data/` as one path in a container. */
+export function normalizeTarget(path: string): string {
+  const parts = path.split('/').filter((part) => part !== '' && part !== '.')
+  return `/${parts.join('/')}`
+}
+
+/** The paths in the container at which something is mounted, apart from anonymous volumes. */
+export const mountTargetsOf = ({ Binds = [], Mounts = [], Tmpfs = {} }: HostConfig): string[] =>
+  [
+    ...Binds.map((bind) => bind.split(':')[1] ?? ''),
+    ...Mounts.map(({ Target }) => Target),
+    ...Object.keys(Tmpfs),
+  ].map(normalizeTarget)

@@ -1,4 +1,4 @@
-/** The keys of `[X-Fleet]` that connect a unit to the overlay: `OverlayNetwork=`, `ServicePort=` and `ForwardPorts=`. */
+/** The keys of `[X-Fleet]` that connect a unit to the overlay: `OverlayNetwork=`, `ServicePort=` and others. */
 import {
   isReservedPort,
   type OverlayNetwork,
@@ -15,7 +15,12 @@ import { valuesOf } from './placement.ts'
 import { valuesOfKey } from './service.ts'
 import type { LocatedOption, ParsedUnitName } from './types.ts'
 
-export const overlayKeys: readonly string[] = ['OverlayNetwork', 'ServicePort', 'ForwardPorts']
+export const overlayKeys: readonly string[] = [
+  'OverlayNetwork',
+  'ServicePort',
+  'ForwardPorts',
+  'ClusterSocket',
+]
 
 /** Every machine has a copy of the names and ports of every container. */
 const namesMax = 256
@@ -52,6 +57,27 @@ export function readOverlay(
     report(portLine ?? 0, 'ServicePort=: each port can be published only once')
   return networks.length === 0 ? undefined : { networks, ports }
 }
+
+/** `ClusterSocket=PATH`. Undefined for a unit without the key. */
+export function readClusterSocket(
+  options: readonly LocatedOption[],
+  report: Report,
+): string | undefined {
+  const option = valuesOfKey(options, 'X-Fleet', 'ClusterSocket').at(-1)
+  if (option === undefined) return undefined
+  if (!isSocketPath(option.value))
+    report(
+      option.line,
+      `ClusterSocket=${option.value}: expected a path such as /var/run/docker.sock`,
+    )
+  if (valuesOfKey(options, 'X-Fleet', 'OverlayNetwork').length === 0)
+    report(option.line, 'ClusterSocket= needs OverlayNetwork=')
+  return option.value
+}
+
+/** The kernel limits the path of a socket to 107 bytes. */
+const isSocketPath = (path: string): boolean =>
+  /^(?:\/\w[\w.-]*)+$/.test(path) && path.length <= 107
 
 /**
  * `ForwardPorts=true`: other machines forward the unit's published ports to its machine. This applies only to ports

@@ -206,6 +206,8 @@ export interface UnitSpec extends ParsedUnitName {
   readonly keepsAnonymousVolumes: boolean
   /** Undefined for a unit without `OverlayNetwork=`. */
   readonly overlay: OverlaySettings | undefined
+  /** `ClusterSocket=`: the path at which the container gets the read-only Docker API of the cluster. */
+  readonly clusterSocket: string | undefined
   /** `ForwardPorts=`: the ports of the unit's machine that answer on the other machines too. */
   readonly forwardedPorts: readonly ServicePort[]
   /** In order. For a repeated name the later value wins. Environment files override all of these. */

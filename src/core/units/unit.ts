@@ -21,7 +21,7 @@ import {
   readStartConditions,
   readUpdateRule,
 } from './group.ts'
-import { readForwardedPorts, readOverlay } from './overlay.ts'
+import { readClusterSocket, readForwardedPorts, readOverlay } from './overlay.ts'
 import { readExclusions } from './exclusions.ts'
 import { readFencing } from './fencing.ts'
 import {
@@ -209,6 +209,7 @@ function readSettings(
     update: readUpdateRule(options, report),
     orderScope: readOrderScope(options, report),
     keepsAnonymousVolumes: readKeepsAnonymousVolumes(options, report),
+    clusterSocket: readClusterSocket(options, report),
     overlay: readOverlay(options, name, report),
     environment,
     environmentFiles,

@@ -8,6 +8,7 @@ import type { Fencer } from '../../ports/fencer.ts'
 import type { Host } from '../../ports/host.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
+import type { SocketServer } from '../../ports/cluster-socket.ts'
 import type { Networks } from '../../ports/networks.ts'
 import type { Volumes } from '../../ports/volumes.ts'
 import type { OverlayDevice } from '../../ports/overlay.ts'
@@ -35,6 +36,7 @@ export interface AgentOptions {
   readonly containers: Containers
   readonly networks: Networks
   readonly volumes: Volumes
+  readonly socketServer: SocketServer
   readonly overlay: OverlayDevice
   readonly blobs: AgentBlobs
   /** The state directory. */

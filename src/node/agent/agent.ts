@@ -36,6 +36,7 @@ import { LastOutputLines } from './last-output-lines.ts'
 import { UnlistedContainers } from './unlisted-containers.ts'
 import { type LogsRequest, logMethods, readLogs } from './logs.ts'
 import { unitsWithOldNameServers } from './name-servers.ts'
+import { ClusterSocket } from './overlay/cluster-socket.ts'
 import { UnitAddresses } from './overlay/unit-addresses.ts'
 import { Permits } from './permits.ts'
 import { PlacedUnits } from './placed-units.ts'
@@ -75,6 +76,7 @@ interface UnitResources {
   readonly networks: UnitNetworks
   readonly keptVolumes: KeptVolumes
   readonly addresses: UnitAddresses
+  readonly clusterSocket: ClusterSocket
   readonly permits: Permits
   readonly unused: UnusedResources
 }
@@ -276,7 +278,9 @@ export class Agent {
     return new PlacedUnits({
       ...this.#options,
       onChange: () => {
-        this.#resources.unused.update(this.#placedUnits.specs, this.#placedUnits.desired)
+        const { specs, desired } = this.#placedUnits
+        this.#resources.unused.update(specs, desired)
+        this.#resources.clusterSocket.update(specs)
         this.#reconcile('placements')
       },
       onListed: () => this.#reportGoneTask.request(),
@@ -307,6 +311,7 @@ export class Agent {
         onEncryptionChange: () => this.#registerTask.request(),
         onEvent: (event) => void this.#writeEvent(event),
       }),
+      clusterSocket: new ClusterSocket(options),
       permits: new Permits({ ...options, onChange: () => this.#reconcile('placements') }),
       unused: new UnusedResources({ ...options, removeUnused }),
     }
@@ -458,6 +463,7 @@ export class Agent {
       networks: this.#resources.networks,
       keptVolumes: this.#resources.keptVolumes,
       addresses: this.#resources.addresses,
+      clusterSocket: this.#resources.clusterSocket,
       refresh: () => this.#engineWatch.refresh(),
       onStartEnded: (action, outcome) => this.#recordStart(action, outcome),
       onImagesPulled: (unit, hash, failure) => {

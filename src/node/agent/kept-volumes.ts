@@ -9,6 +9,7 @@ import { describeError } from '../../base/errors.ts'
 import type { Generation, UnitName } from '../../base/ids.ts'
 import { sha1 } from '../../base/sha1.ts'
 import type { DesiredUnit } from '../../core/reconcile/types.ts'
+import { mountTargetsOf, normalizeTarget } from '../../core/units/docker-volumes.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Volumes } from '../../ports/volumes.ts'
 
@@ -37,14 +38,18 @@ export class KeptVolumes {
   ): Promise<ContainerSpec> {
     const { clusterId, volumes } = this.#options
     const declared = await volumes.declaredBy(container.Image)
-    const paths = new Set([...declared, ...Object.keys(container.Volumes ?? {})].map(normalize))
+    const paths = new Set(
+      [...declared, ...Object.keys(container.Volumes ?? {})].map(normalizeTarget),
+    )
     const placement = placementText(unit, generation)
-    const added = [...paths.difference(mountedPaths(container))].map((path): Mount => ({
-      Type: 'volume',
-      Source: `${keptVolumePrefix}${toHex(sha1(utf8(`${clusterId} ${placement} ${path}`)))}`,
-      Target: path,
-      VolumeOptions: { Labels: { [clusterLabel]: clusterId, [placementLabel]: placement } },
-    }))
+    const added = [...paths.difference(new Set(mountTargetsOf(container.HostConfig ?? {})))].map(
+      (path): Mount => ({
+        Type: 'volume',
+        Source: `${keptVolumePrefix}${toHex(sha1(utf8(`${clusterId} ${placement} ${path}`)))}`,
+        Target: path,
+        VolumeOptions: { Labels: { [clusterLabel]: clusterId, [placementLabel]: placement } },
+      }),
+    )
     if (added.length === 0) return container
     const Mounts = [...(container.HostConfig?.Mounts ?? []), ...added]
     return { ...container, HostConfig: { ...container.HostConfig, Mounts } }
@@ -73,20 +78,3 @@ export class KeptVolumes {
 }
 
 const placementText = (unit: UnitName, generation: Generation): string => `${unit}/${generation}`
-
-/** The engine treats `data`, `/data` and `/data/` as one path. */
-const normalize = (path: string): string =>
-  `/${path
-    .split('/')
-    .filter((part) => part !== '' && part !== '.')
-    .join('/')}`
-
-function mountedPaths({ HostConfig = {} }: ContainerSpec): ReadonlySet<string> {
-  const { Binds = [], Mounts = [], Tmpfs = {} } = HostConfig
-  const paths = [
-    ...Binds.map((bind) => bind.split(':')[1] ?? ''),
-    ...Mounts.map(({ Target }) => Target),
-    ...Object.keys(Tmpfs),
-  ]
-  return new Set(paths.map(normalize))
-}

@@ -3,6 +3,7 @@
  * last acknowledged heartbeat. All reports are sent again to each new leader, and every ten seconds,
  * because a leader may acknowledge a report and die before it writes the report to the store.
  */
+import { sameJson } from '../../base/same-json.ts'
 import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import { maxStatesPerHeartbeat, type UnitReport } from '../replica/heartbeat-messages.ts'
 
@@ -97,5 +98,6 @@ export class Reports {
 
 function sameState(a: UnitStateRecord, b: UnitStateRecord): boolean {
   const keys = Object.keys({ ...a, ...b }) as (keyof UnitStateRecord)[]
-  return keys.every((key) => a[key] === b[key])
+  // Only `addresses` is not a plain value.
+  return keys.every((key) => a[key] === b[key] || (key === 'addresses' && sameJson(a[key], b[key])))
 }

@@ -19,6 +19,7 @@ import type { Containers } from '../../ports/containers.ts'
 import type { PullLimits } from '../../ports/images.ts'
 import { type Fence, StartNotAllowed } from './fence.ts'
 import type { KeptVolumes } from './kept-volumes.ts'
+import type { ClusterSocket } from './overlay/cluster-socket.ts'
 import type { UnitAddresses } from './overlay/unit-addresses.ts'
 import { PullQueue } from './pull-queue.ts'
 import { StartTimeout } from './start-timeout.ts'
@@ -70,6 +71,7 @@ export interface StartsOptions extends ContainerContext {
   readonly blobs: Pick<UnitBlobs, 'addTo' | 'unpack'>
   readonly networks: Pick<UnitNetworks, 'create'>
   readonly keptVolumes: Pick<KeptVolumes, 'addTo'>
+  readonly clusterSocket: Pick<ClusterSocket, 'addTo' | 'link'>
   readonly addresses: Pick<UnitAddresses, 'addTo' | 'waitUntilWithdrawn'>
   /**
    * True while a container on this machine is being stopped. It may still hold a port or memory that is
@@ -252,7 +254,7 @@ export class Starts {
     await this.#prepare(ready.container, attempt)
     await rejectOnAbort(this.#options.requireStartAllowed(action.unit, ready.container), signal)
     if (!attempt.areImagesPulled) await this.#pullBeforeStart(ready, attempt)
-    const withFiles = await this.#addFiles(ready, attempt)
+    const withFiles = this.#options.clusterSocket.addTo(await this.#addFiles(ready, attempt), spec)
     await rejectOnAbort(this.#options.networks.create(spec), signal)
     const container = await rejectOnAbort(
       this.#options.addresses.addTo(withFiles, action.unit, spec),
@@ -442,6 +444,8 @@ export class Starts {
       }
       try {
         signal.throwIfAborted()
+        const { clusterSocket: socketPath } = attempt.spec
+        if (socketPath !== undefined) await this.#options.clusterSocket.link(id, spec, socketPath)
         if (permit !== undefined) await this.#guard(attempt, permit, id)
         signal.throwIfAborted()
         await containers.start(id)

@@ -13,6 +13,7 @@ import { units } from '../../core/records/keyspace.ts'
 import type { UnitRecord } from '../../core/records/schemas.ts'
 import type { KeyValue } from '../../core/store/types.ts'
 import { parseUnitName } from '../../core/units/names.ts'
+import { createdNetworks } from '../../core/units/network-create.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -33,6 +34,9 @@ export interface UnitFile {
   /** The digests of the blobs that the unit uses. */
   readonly blobs: readonly string[]
   readonly overlay?: OverlaySettings
+  readonly hasClusterSocket?: true
+  /** The names of the engine's networks that the unit creates. Absent instead of empty. */
+  readonly networks?: readonly string[]
   /** Absent instead of empty. */
   readonly forwardedPorts?: UnitSpec['forwardedPorts']
   /** Only for `OrderScope=cluster`. */
@@ -66,10 +70,13 @@ function parseFile(name: string, text: string): UnitFile {
   }
   const { description, needs, secrets, blobs, placement, hasMachineVolume } = parsed.spec
   const { overlay, forwardedPorts, orderScope, startConditions, update } = parsed.spec
+  const networks = createdNetworks(parsed.spec).map(({ network }) => network.Name)
   return {
     ...{ description, isGlobal: placement.global, needs, secrets, blobs, rules: placement },
     ...(hasMachineVolume && { hasMachineVolume }),
     ...(overlay && { overlay }),
+    ...(parsed.spec.clusterSocket !== undefined && { hasClusterSocket: true }),
+    ...(networks.length > 0 && { networks }),
     ...(forwardedPorts.length > 0 && { forwardedPorts }),
     ...(orderScope === 'cluster' && { order: { startConditions, update } }),
   }

@@ -1,5 +1,5 @@
 /**
- * Coordinates units on different machines. The controller writes the subnets and endpoints of the overlay
+ * Coordinates units on different machines. The controller writes the subnets, endpoints and descriptions of the overlay
  * (`core/network`), and the permits of units with `OrderScope=cluster` (`core/rollout`). It computes all of them again
  * after each change, and writes the differences. In a cluster without such units, it follows only the unit files.
  */
@@ -11,6 +11,7 @@ import { assignSubnets } from '../../core/network/subnets.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord, PlacementRecord, UnitRecord } from '../../core/records/schemas.ts'
 import type {
+  DescriptionRecord,
   EndpointRecord,
   OverlaySubnetRecord,
   PermitRecord,
@@ -27,6 +28,7 @@ import { sleep, type Timer } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, viewOf } from './context.ts'
+import { describeContainer } from './descriptions.ts'
 import { OwnedRecords } from './owned-records.ts'
 
 const retryMs = 100
@@ -54,6 +56,7 @@ export class Services {
   readonly #task = new CoalescedTask(() => this.#run())
   readonly #subnets
   readonly #endpoints
+  readonly #descriptions
   readonly #permits
   /** Only the units that are in the overlay or have `OrderScope=cluster`. */
   readonly #coordinated
@@ -71,6 +74,9 @@ export class Services {
     )
     this.#endpoints = new OwnedRecords(context, leaderTerm, keyspace.endpoints, (each) =>
       keyspace.endpoints.key(each.address, each.unit),
+    )
+    this.#descriptions = new OwnedRecords(context, leaderTerm, keyspace.descriptions, (each) =>
+      keyspace.descriptions.key(each.address, each.unit),
     )
     this.#permits = new OwnedRecords(context, leaderTerm, keyspace.permits, (each) =>
       keyspace.permits.key(each.machine, each.unit),
@@ -94,7 +100,7 @@ export class Services {
     const { signal } = this.#leaderTerm
     if (signal.aborted) return
     try {
-      const owned = [this.#subnets, this.#endpoints, this.#permits]
+      const owned = [this.#subnets, this.#endpoints, this.#descriptions, this.#permits]
       for (const records of owned) await records.load()
       if (this.#coordinated.items.size > 0 || owned.some(({ size }) => size > 0))
         this.#views ??= clusterViews(this.#context, this.#leaderTerm, () => this.#task.request())
@@ -127,9 +133,15 @@ export class Services {
     }
     const subnets = this.#decideSubnets(views)
     const endpoints = this.#decideEndpoints(views, byUnit, subnets)
+    const socketUnits = this.#coordinated.values.filter((unit) => unitFileOf(unit).hasClusterSocket)
+    const readers = socketUnits.flatMap(({ name }) => byUnit.get(name) ?? [])
+    const described = readers.length === 0 ? [] : endpoints
+    const descriptions = await slices.runToEnd(this.#decideDescriptions(views, described))
     const permits = await slices.runToEnd(this.#decidePermits(views, byUnit))
     const computedMs = clock.monotonicMs() - startMs
-    await this.#subnets.write(this.#subnetRecords(views, subnets))
+    await this.#subnets.write(this.#subnetRecords(views, subnets, readers))
+    // Agents read the description of a container when they see its endpoint.
+    await this.#descriptions.write(descriptions)
     await this.#endpoints.write(endpoints)
     await this.#permits.write(permits)
     this.#timer?.cancel()
@@ -157,14 +169,17 @@ export class Services {
   #subnetRecords(
     { machines }: Views,
     subnets: ReadonlyMap<string, string>,
+    readers: readonly PlacementRecord[],
   ): readonly OverlaySubnetRecord[] {
+    const readingMachines = new Set(readers.map(({ machine }) => machine))
     const accepted = acceptEncryption(
       [...machines.items.values()],
       new Map(this.#subnets.values.map(({ machine, encryption }) => [machine, encryption])),
     )
     return [...subnets].map(([machine, subnet]) => {
       const encryption = accepted.get(machine)
-      return { v: 1, machine, subnet, ...(encryption && { encryption }) }
+      const rights = readingMachines.has(machine) && ({ readsDescriptions: true } as const)
+      return { v: 1, machine, subnet, ...(encryption && { encryption }), ...rights }
     })
   }
 
@@ -189,6 +204,25 @@ export class Services {
         this.#endpoints.get(address, unit),
       )
     })
+  }
+
+  /** A container keeps its description during an update of its unit. Yields after each new one. */
+  *#decideDescriptions(
+    { units, machines, states }: Views,
+    endpoints: readonly EndpointRecord[],
+  ): Generator<undefined, readonly DescriptionRecord[]> {
+    const all: DescriptionRecord[] = []
+    for (const endpoint of endpoints.filter(({ networks }) => networks.length > 0)) {
+      const earlier = this.#descriptions.get(endpoint.address, endpoint.unit)
+      const [unit, machine] = [units.get(endpoint.unit), machines.get(endpoint.machine)]
+      if (earlier !== undefined) all.push(earlier)
+      if (earlier !== undefined || unit === undefined || machine === undefined) continue
+      const { addresses = [] } = states.get(endpoint.machine, endpoint.unit)?.value ?? {}
+      const { ports = [] } = addresses.find(({ address }) => address === endpoint.address) ?? {}
+      all.push(describeContainer(endpoint, unit.value, machine.value, ports))
+      yield undefined
+    }
+    return all
   }
 
   /** Yields after each service. */

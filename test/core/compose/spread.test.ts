@@ -13,7 +13,6 @@ t.test('a file is spread if it asks for more than one engine gives', async (t) =
 t.test('a stack stays on one machine if a part of it works only there', async (t) => {
   for (const [keys, networks, reason, isPossible] of [
     ['volumes: ["/var/run/docker.sock:/var/run/docker.sock"]', '{}', /docker.sock/, true],
-    ['', '{default: {external: true, name: edge}}', /shares edge/, true],
     ['', '{default: {internal: true}}', /internal/, true],
     ['', '{default: {driver: macvlan}}', /driver macvlan/, false],
     ['networks: {default: {ipv4_address: 10.5.0.5}}', '{}', /fixed address/, false],
@@ -23,6 +22,50 @@ t.test('a stack stays on one machine if a part of it works only there', async (t
     t.match(lines(plan().warnings), reason)
     t.equal(plan(true).errors.length === 0, isPossible, `--spread with ${reason}`)
   }
+})
+
+t.test('a project follows the other projects on a shared network', async (t) => {
+  const plan = (keys: string, isSpread?: boolean, spread?: boolean) => {
+    const otherNetworks = isSpread === undefined ? [] : [{ name: 'edge', isSpread }]
+    const { plan, warnings } = web(
+      keys,
+      { otherNetworks, spread },
+      'networks: {default: {external: true, name: edge}}',
+    )
+    return [plan.isSpread, lines(warnings)]
+  }
+  t.same(plan('scale: 2'), [true, ''], 'the first project decides by its file')
+  t.same(plan(''), [false, ''])
+  t.same(plan('', true), [true, ''])
+  t.match(plan('scale: 2', false), [false, /shares edge with a project that runs on one machine/])
+  t.match(plan('scale: 2', false, true), [true, /a project on edge is not spread/])
+  t.match(plan('', true, false), [false, /a project on edge is spread, and cannot reach this one/])
+})
+
+t.test('a proxy that reads labels gets the socket of the cluster', async (t) => {
+  const socketOf = (keys: string) => {
+    const file = `services: {web: {${keys}, volumes: ["/var/run/docker.sock:/tmp/docker.sock:ro"]}}`
+    const { service, flags } = compose(file, { spread: !keys.includes('plain') })
+    return service().clusterSocket ?? flags('volume').join()
+  }
+  for (const keys of [
+    'image: traefik',
+    'image: "r.test/x/traefik:v3"',
+    'image: a, x-cluster-socket: true',
+  ])
+    t.equal(socketOf(keys), '/tmp/docker.sock', keys)
+  for (const keys of [
+    'image: traefik/whoami',
+    'image: traefik, x-cluster-socket: false',
+    'image: traefik, network_mode: host',
+    'image: "traefik:plain"',
+  ])
+    t.equal(socketOf(keys), '/var/run/docker.sock:/tmp/docker.sock:ro', keys)
+  const stack = web(
+    'scale: 2, x-cluster-socket: true, volumes: ["/run/docker.sock:/run/docker.sock"]',
+  )
+  t.match(stack.unitFile(), 'ClusterSocket=/run/docker.sock')
+  t.same(stack.warnings, [])
 })
 
 t.test('ports are service ports unless they belong to one machine', async (t) => {

@@ -196,6 +196,21 @@ t.test('a worker reports its events and volumes', (t) => {
   t.end()
 })
 
+t.test('a worker reads the labels of other containers only while it runs a proxy', async (t) => {
+  const localStore = cluster()
+  const { store } = localStore
+  const range = { key: keyspace.descriptions.key('10.192.2.2', 'web.service') }
+  const subnet = { v: 1, subnet: '10.192.0.0/22' } as const
+  localStore.put(
+    keyspace.overlaySubnets.put({ ...subnet, machine: worker, readsDescriptions: true }, worker),
+    keyspace.overlaySubnets.put({ ...subnet, machine: other }, other),
+  )
+  t.ok(mayRead(worker, range, store))
+  t.notOk(mayRead(other, range, store))
+  t.notOk(mayWatch(worker, range, store), 'a watch would outlast the right')
+  t.notOk(mayRead(worker, keyspace.descriptions.range, store))
+})
+
 t.test('a worker reads its own units, and no keys of users', (t) => {
   const { store } = cluster()
   const may = (range: { key: string; rangeEnd?: string }): boolean => mayRead(worker, range, store)

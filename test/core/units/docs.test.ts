@@ -22,13 +22,15 @@ t.test('the table of keys and the parser know the same keys', async (t) => {
   )
 })
 
-/** `ServicePort=` needs a network, and `ForwardPorts=` a published port. */
+/** `ServicePort=` and `ClusterSocket=` need a network, and `ForwardPorts=` a published port. */
 const withPorts = (_section: string, line: string): string =>
   `[X-Fleet]\n${line}\nOverlayNetwork=shop\n[Service]\nExecStart=docker run -p 81:81 busybox`
 
 for (const [section = '', key = '', example] of keyRows) {
   t.test(`[${section}] ${key}`, async (t) => {
-    const unitWith = ['ServicePort', 'ForwardPorts'].includes(key) ? withPorts : plainUnitWith
+    const unitWith = ['ServicePort', 'ForwardPorts', 'ClusterSocket'].includes(key)
+      ? withPorts
+      : plainUnitWith
     const line = withoutBackquotes(example)
     t.ok(line.startsWith(`${key}=`), 'the example uses this key')
     t.same(refusals(unitWith(section, line)), [], 'the example is accepted')

@@ -25,6 +25,7 @@ import { SimulatedFencer } from '../../sim/fencer.ts'
 import { SimulatedSecretFiles } from '../../sim/secret-files.ts'
 import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
 import { SimulatedOverlay } from '../../sim/overlay.ts'
+import { SimulatedSocketServer } from '../../sim/socket-server.ts'
 import { noVolumes } from '../../sim/volumes.ts'
 import { LocalStore } from '../../support/local-store.ts'
 
@@ -98,6 +99,7 @@ export class AgentFixture {
       networks: this.networks,
       volumes: noVolumes,
       overlay: new SimulatedOverlay(),
+      socketServer: new SimulatedSocketServer(),
       blobs: noBlobs,
       machineId: ownId,
       clusterId: cluster,

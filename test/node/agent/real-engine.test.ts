@@ -24,6 +24,7 @@ import { LocalStore } from '../../support/local-store.ts'
 import { SimulatedDisk } from '../../sim/disk.ts'
 import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
 import { SimulatedOverlay } from '../../sim/overlay.ts'
+import { SimulatedSocketServer } from '../../sim/socket-server.ts'
 import { rackDependencies } from '../../tools/rack/dependencies.ts'
 
 t.setTimeout(600_000)
@@ -43,6 +44,7 @@ const makeAgent = (): Agent =>
     networks: new SimulatedNetworks(),
     volumes: dockerVolumes(new DockerConnection({ socketPath: engineSocket(initPid ?? 0) })),
     overlay: new SimulatedOverlay(),
+    socketServer: new SimulatedSocketServer(),
     blobs: noBlobs,
     machineId: ownId,
     clusterId: clusterId('c'.repeat(32)),

@@ -18,6 +18,8 @@ export interface ProjectRow {
   }[]
   /** The leader rolls the current revision back if one of these units fails. Empty once the update is complete. */
   readonly watchedUnits: readonly string[]
+  /** The networks of its units. `isSpread`: the network is in the overlay, and not a bridge on one machine. */
+  readonly networks: readonly { readonly name: string; readonly isSpread: boolean }[]
   /** The rows of the current units, and of earlier units that have not stopped yet. */
   readonly units: readonly (UnitRow & { readonly service: string })[]
 }

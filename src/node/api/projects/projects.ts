@@ -9,14 +9,15 @@ import {
   projectUnitsMax,
   serviceSchema,
 } from '../../../core/records/project-schemas.ts'
-import { secretBytesMax } from '../../../core/records/schemas.ts'
-import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { secretBytesMax, type UnitRecord } from '../../../core/records/schemas.ts'
+import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
   commitAndAwaitLocal,
   readLocalRecord,
   readRecord,
 } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { saveSecret } from '../../secrets/secrets.ts'
 import type { UnitRow } from '../answers.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
@@ -147,7 +148,7 @@ async function listProjects(
   const rows: ProjectRow[] = []
   for (const { value } of all) {
     if ((onlyName ?? value.name) === value.name)
-      rows.push(await projectRow(context, value, rowsByUnit))
+      rows.push(await projectRow(context, value, records, rowsByUnit))
   }
   return { revision: records.revision, stale: stalenessOf(view), projects: rows }
 }
@@ -155,6 +156,7 @@ async function listProjects(
 async function projectRow(
   { store }: ApiContext,
   { name, revisions, update }: ProjectRecord,
+  { units }: ClusterRecords,
   rowsByUnit: ReadonlyMap<string, readonly UnitRow[]>,
 ): Promise<ProjectRow> {
   const serviceByUnit = new Map<string, string>()
@@ -169,11 +171,22 @@ async function projectRow(
     name,
     number: revisions.at(-1)?.number ?? 0,
     history: revisions.map(({ blobs: _blobs, secrets: _secrets, ...revision }) => revision),
+    networks: networksOf([...serviceByUnit.keys()].flatMap((unit) => units.get(unit) ?? [])),
     watchedUnits: update?.units ?? [],
     units: [...serviceByUnit].flatMap(([unit, service]) =>
       (rowsByUnit.get(unit) ?? []).map((row) => ({ ...row, service })),
     ),
   }
+}
+
+function networksOf(units: readonly UnitRecord[]): ProjectRow['networks'] {
+  const uses = units
+    .map(unitFileOf)
+    .flatMap(({ networks = [], overlay }) => [
+      ...networks.map((name) => [name, false] as const),
+      ...(overlay?.networks ?? []).map(({ name }) => [name, true] as const),
+    ])
+  return [...new Map(uses)].map(([name, isSpread]) => ({ name, isSpread }))
 }
 
 async function readRevision(

@@ -4,7 +4,7 @@ import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type { VolumesAnswer } from '../../../node/api/answers.ts'
-import type { RevisionAnswer } from '../../../node/api/projects/answers.ts'
+import type { ProjectsAnswer, RevisionAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -137,11 +137,15 @@ export async function planForCluster(
   const { volumes } = await node.get<VolumesAnswer>('/v1/volumes')
   const existingVolumes = new Set(volumes.map(({ name }) => name))
   const options = { profiles: args.profile ?? [], volumePaths: args.volume ?? [], existingVolumes }
+  const { projects } = await node.get<ProjectsAnswer>('/v1/projects')
+  const otherNetworks = projects.flatMap(({ name, networks }) =>
+    name === loaded.name ? [] : networks,
+  )
   const current = await readCurrentRevision(node, loaded.name)
   const wasSpread = current.services[0] && isSpreadFile(current.services[0].file)
   const plan = planProject(
     loaded,
-    { ...options, services, spread: args.spread ?? wasSpread },
+    { ...options, otherNetworks, services, spread: args.spread ?? wasSpread },
     report,
   )
   requireValid(environment, report)

@@ -1,0 +1,29 @@
+/**
+ * Decides which `docker.sock` a service of a spread project gets. The engine's socket shows one machine. The cluster's
+ * socket shows all of them, but is read-only. Mounting with `:ro` says nothing, because it does not restrict a socket.
+ */
+import type { ServiceContext } from './plan.ts'
+import type { Field } from './values.ts'
+
+/** Images that only read labels, and that were tested with the cluster's socket. */
+const labelReaders = /(?:^|\/)traefik(?::[^/]*)?(?:@.*)?$/
+
+export const isDockerSocket = (source: string): boolean => source.endsWith('/docker.sock')
+
+/** A service with `network_mode` is not in the overlay, and could not reach the containers that the socket lists. */
+export const wantsClusterSocket = (service: Field): boolean =>
+  !service.get('network_mode').isSet &&
+  (service.get('x-cluster-socket').boolean() ??
+    labelReaders.test(service.get('image').text() ?? ''))
+
+export function useClusterSocket(
+  { service, plan }: ServiceContext,
+  mount: Field,
+  target: string,
+): void {
+  plan.clusterSocket = target
+  if (service.get('read_only').boolean() === true)
+    mount.warn(
+      'with read_only, the service loses this socket when the node of its machine restarts',
+    )
+}

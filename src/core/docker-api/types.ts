@@ -1,0 +1,28 @@
+/** The cluster as the read-only Docker API shows it (`docs/networks.md`, "Proxies that read labels"). */
+import type { DescriptionRecord, EndpointRecord } from '../records/service-schemas.ts'
+
+/** A running container in the overlay, on a machine that is not lost. */
+export interface ClusterContainer extends EndpointRecord {
+  /** It differs from the id that the container has in the engine of its machine. */
+  readonly id: string
+  readonly serviceId: string
+  readonly description: DescriptionRecord
+  /** The revision at which the container got its endpoint. A newer container has a higher one. */
+  readonly revision: number
+}
+
+export interface ClusterMachine {
+  readonly id: string
+  readonly name: string
+  readonly address: string
+  readonly isReady: boolean
+  readonly labels: Readonly<Record<string, string>>
+}
+
+export interface ClusterView {
+  readonly clusterId: string
+  /** The machine that answers. */
+  readonly machineId: string
+  readonly machines: readonly ClusterMachine[]
+  readonly containers: readonly ClusterContainer[]
+}
