@@ -4,6 +4,15 @@
  */
 
 /** In a template, the strings may contain `%n`, `%N` and `%i`. */
+/** `Spread=@machine` spreads over machines instead of the values of a label. No label's name begins with `@`. */
+export const eachMachine = '@machine'
+
+/** The value by which `Spread=LABEL` groups the machine. Undefined if the machine does not have the label. */
+export const spreadValueOf = (
+  machine: { readonly id: string; readonly metadata: Readonly<Record<string, string>> },
+  label: string,
+): string | undefined => (label === eachMachine ? machine.id : machine.metadata[label])
+
 export interface PlacementRules {
   /** The id of the only machine that may run the unit: 32 lower-case hex digits, or the first 8 of them. */
   readonly machineId: string | undefined

@@ -1,4 +1,5 @@
 /** Writes the unit file of a service. All instances of the service have this file. */
+import { eachMachine } from '../../base/placement-rules.ts'
 import {
   type BlobMountPlan,
   type BuildPlan,
@@ -167,7 +168,10 @@ function spreadLines(service: ServicePlan): string[] {
     ...overlayNetworks.map((each) => `OverlayNetwork=${networkText(each)}`),
     ...servicePorts.map((port) => `ServicePort=${port}`),
     ...(service.clusterSocket === undefined ? [] : [`ClusterSocket=${service.clusterSocket}`]),
-    ...spreadLabels.map((label) => `Spread=${label}`),
+    // As in Swarm, the replicas avoid each other even if one machine is emptier than the others.
+    ...[...spreadLabels, ...(service.replicas === 'global' ? [] : [eachMachine])].map(
+      (label) => `Spread=${label}`,
+    ),
     ...(replicasPerMachineMax === undefined ? [] : [`MaxPerMachine=${replicasPerMachineMax}`]),
   ]
 }

@@ -9,7 +9,7 @@
  */
 import type { SchedulerView, MachineState } from './scheduler-view.ts'
 import type { SchedulerMachine, SchedulerUnit } from './types.ts'
-import type { PlacementRules } from '../../base/placement-rules.ts'
+import { eachMachine, type PlacementRules, spreadValueOf } from '../../base/placement-rules.ts'
 
 /**
  * Whether the unit's rules and failures do not affect the ranking. If machine conditions do not affect it
@@ -47,7 +47,7 @@ export function scoreComparisonFor(unit: SchedulerUnit, cluster: SchedulerView):
     if (conditionOrder !== 0) return conditionOrder
     for (const { label, counts } of countsByLabel) {
       const unitsWithSameLabel = ({ machine }: MachineState): number =>
-        counts.get(machine.metadata[label]) ?? 0
+        counts.get(spreadValueOf(machine, label)) ?? 0
       const difference = unitsWithSameLabel(a) - unitsWithSameLabel(b)
       if (difference !== 0) return difference
     }
@@ -92,7 +92,8 @@ export function describeRanking(
 ): string {
   const spread = unit.rules.spread.map((key) => {
     const value = state.machine.metadata[key]
-    const where = value === undefined ? `without ${key}` : `with ${key}=${value}`
+    const withLabel = value === undefined ? `without ${key}` : `with ${key}=${value}`
+    const where = key === eachMachine ? 'here' : withLabel
     return `${countText(cluster.countSameTemplate(unit.name, key, state), 'instance')} of its template ${where}`
   })
   const weight = preferenceWeight(unit.rules.prefer, state.machine)

@@ -6,6 +6,7 @@
  * `unitSets` holds exactly the units that its comment describes; a placement whose unit or machine is unknown
  * is in `unresolvedPlacements`.
  */
+import { spreadValueOf } from '../../base/placement-rules.ts'
 import { assert, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
@@ -109,7 +110,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   countSameTemplate(unit: UnitName, key: string, { machine }: MachineState): number {
-    return this.instanceCounts(unit, key).get(machine.metadata[key]) ?? 0
+    return this.instanceCounts(unit, key).get(spreadValueOf(machine, key)) ?? 0
   }
 
   /** The unit itself and, if it is an instance, all instances of its template. */

@@ -1,4 +1,5 @@
 /** Counts the instances of each template by the labels of their machines. */
+import { spreadValueOf } from '../../base/placement-rules.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { SchedulerMachine } from './types.ts'
 
@@ -48,14 +49,14 @@ export class TemplateCounts {
 
   put(template: string, machine: SchedulerMachine): void {
     for (const [label, counts] of this.#counts.get(template) ?? nothing) {
-      addTo(counts, machine.metadata[label], 1)
+      addTo(counts, spreadValueOf(machine, label), 1)
     }
   }
 
   remove(template: string, machine: SchedulerMachine): void {
     const labels = this.#counts.get(template)
     for (const [label, counts] of labels ?? nothing) {
-      addTo(counts, machine.metadata[label], -1)
+      addTo(counts, spreadValueOf(machine, label), -1)
       // Nothing is kept for a template without placed instances. Once an instance is placed again, the
       // instances are counted anew.
       if (counts.size === 0) labels?.delete(label)
@@ -91,7 +92,7 @@ export function countByLabel(
   label: string,
 ): Map<string | undefined, number> {
   const counts = new Map<string | undefined, number>()
-  for (const { metadata } of machines) addTo(counts, metadata[label], 1)
+  for (const machine of machines) addTo(counts, spreadValueOf(machine, label), 1)
   return counts
 }
 

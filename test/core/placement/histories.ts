@@ -80,7 +80,7 @@ export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
       { weight: 9, arbitrary: fc.constant([]) },
       { weight: 1, arbitrary: fc.constant([{ key: 'zone', value: 'a' }]) },
     ),
-    spread: upToTwo(['zone', 'disk']),
+    spread: upToTwo(['zone', 'disk', '@machine']),
     prefer: upToTwo([
       { key: 'zone', value: 'a', weight: 50 },
       { key: 'disk', value: 'ssd', weight: -20 },

@@ -24,7 +24,7 @@ const rulesArbitrary = fc.record({
     [],
     [{ key: 'k', value: 'x' }],
   ),
-  spread: fc.subarray(['k', 'none'], { maxLength: 2 }),
+  spread: fc.subarray(['k', 'none', '@machine'], { maxLength: 2 }),
   prefer: fc.array(
     fc.record({
       key: fc.constant('k'),

@@ -127,6 +127,19 @@ t.test('a machine on which the unit failed recently is the last choice', async (
   }
 })
 
+t.test('with Spread=@machine, an empty machine does not get all instances', (t) => {
+  const others = ['m', 'n', 'o'].map((name) => unit(`${name}.service`))
+  const first = applyPlan({ machines: [machine(1)], units: others, placements: [] })
+  const machinesWith = (spread: readonly string[]) => {
+    const units = [...others, ...instances(2, { spread })]
+    const { where } = applyPlan({ ...first.after, machines: [machine(1), machine(2)], units })
+    return [where['web@1.service'], where['web@2.service']]
+  }
+  t.same(machinesWith([]), [[2], [2]])
+  t.same(machinesWith(['@machine']), [[2], [1]])
+  t.end()
+})
+
 t.test('a unit that leaves a zone does not count for the spread there', (t) => {
   const zones = [
     machine(1, { zone: 'a' }, 'ready', 'replacing'),

@@ -5,7 +5,7 @@
 import { preferenceWeight } from '../ranking.ts'
 import { BitSet } from './bit-set.ts'
 import type { SchedulerMachine } from '../types.ts'
-import type { PlacementRules } from '../../../base/placement-rules.ts'
+import { type PlacementRules, spreadValueOf } from '../../../base/placement-rules.ts'
 
 /**
  * The maximum number of entries in each cache. A full cache is cleared, so that units with many different
@@ -59,9 +59,10 @@ export class MetadataIndex {
   valuesOf(label: string): ReadonlyMap<string | undefined, readonly number[]> {
     return getOrCreate(this.#values, label, () => {
       const values = new Map<string | undefined, number[]>()
-      for (const [position, { metadata }] of this.#machines.entries()) {
-        const positions = values.get(metadata[label])
-        if (positions === undefined) values.set(metadata[label], [position])
+      for (const [position, machine] of this.#machines.entries()) {
+        const value = spreadValueOf(machine, label)
+        const positions = values.get(value)
+        if (positions === undefined) values.set(value, [position])
         else positions.push(position)
       }
       return values
