@@ -15,8 +15,8 @@ import type { Log } from '../../ports/log.ts'
 const linesToRead = 5
 const bytesMax = 64 * 1024
 const charactersMax = 200
-/** How long to wait for the engine to send the lines. */
-const logsTimeoutMs = 2000
+/** How long to wait for the engine to send the lines. They are not requested again, and nothing waits for them. */
+const logsTimeoutMs = 10_000
 
 export interface LastOutputLinesOptions {
   readonly containers: Pick<Containers, 'logs'>
