@@ -4,28 +4,37 @@ import { chmod, mkdir, rm } from 'node:fs/promises'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import path from 'node:path'
 import { buffer } from 'node:stream/consumers'
+import { setTimeout } from 'node:timers/promises'
 import { pack } from 'tar-stream'
 import { dockerApiVersion } from '../base/docker-api.ts'
 import { type SocketHandler, socketFileName, type SocketServer } from '../ports/cluster-socket.ts'
+import { sha256OfText } from './digest.ts'
 import type { DockerConnection } from './docker-connection.ts'
 
-/** For all containers of the machine together. A proxy uses two or three. */
-const connectionsMax = 256
-/** A client that has not read this many bytes of its answers or events is disconnected. It then lists all containers again. */
-const unreadBytesMax = 16 * 1024 * 1024
+/** For each socket. A proxy uses two or three. */
+const connectionsMax = 32
+/** A client that has not read this many bytes of events is disconnected. It then lists all containers again. */
+const unreadBytesMax = 4 * 1024 * 1024
+/** After a request, the next one waits for its computation time multiplied by this factor. */
+const pauseFactor = 3
 
-/** `parent` must be in a directory that only root can write to. */
+/** `parent` must be in a directory that only root can write to. It keeps an empty directory for each former unit. */
 export function socketServer(parent: string, connection: DockerConnection): SocketServer {
-  const directory = path.join(parent, 'mounted')
-  const socket = path.join(directory, socketFileName)
+  // The name of a unit may be longer than the path of a socket.
+  const directoryOf = (unit: string): string => path.join(parent, sha256OfText(unit).slice(0, 24))
+  const requests = new RequestQueue()
   return {
-    directory,
-    listen: async (handler, signal) => {
-      // Every user of a container may connect. Other users of the machine cannot enter `parent`.
-      await mkdir(directory, { recursive: true, mode: 0o700 })
-      await chmod(directory, 0o755)
+    directoryOf,
+    listen: async (unit, handler, signal) => {
+      const socket = path.join(directoryOf(unit), socketFileName)
+      // Every user of the container may connect. Other users of the machine cannot enter `parent`.
+      await mkdir(directoryOf(unit), { recursive: true, mode: 0o700 })
+      await chmod(directoryOf(unit), 0o755)
       await rm(socket, { force: true })
-      const server = createServer((request, response) => respond(handler, request, response))
+      signal.throwIfAborted()
+      const server = createServer((request, response) =>
+        requests.add(response, () => respond(handler, request, response)),
+      )
       server.maxConnections = connectionsMax
       signal.addEventListener('abort', () => server.closeAllConnections(), { once: true })
       await once(server.listen({ path: socket, signal }), 'listening', { signal })
@@ -43,8 +52,25 @@ export function socketServer(parent: string, connection: DockerConnection): Sock
   }
 }
 
+/** Answers one request at a time, with pauses, so that no container can block the node's event loop. */
+class RequestQueue {
+  /** Rejects only after a bug. */
+  #last: Promise<void> = Promise.resolve()
+
+  add(response: ServerResponse, answer: () => void): void {
+    // Node gives a response its socket only when the response before it has ended. So this request is pipelined, and
+    // one connection could queue any number of them.
+    if (response.socket === null) return void response.req.socket.destroy()
+    this.#last = this.#last.then(async () => {
+      if (response.req.socket.destroyed) return
+      const startMs = performance.now()
+      answer()
+      await setTimeout(pauseFactor * (performance.now() - startMs))
+    })
+  }
+}
+
 function respond(handler: SocketHandler, request: IncomingMessage, response: ServerResponse): void {
-  if (request.socket.writableLength > unreadBytesMax) return void request.socket.destroy()
   const url = URL.parse(request.url ?? '', 'http://docker')
   const closed = new AbortController()
   response.once('close', () => closed.abort())

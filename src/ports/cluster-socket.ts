@@ -1,14 +1,14 @@
-/** The unix socket on which a node serves the read-only Docker API to containers. */
+/** The unix sockets on which a node serves the read-only Docker API to containers. */
 import type { DockerAnswer, DockerRequest } from '../base/docker-api.ts'
 
-/** The name of the socket in `SocketServer.directory`. */
+/** The name of the socket in the directory of a unit. */
 export const socketFileName = 'docker.sock'
 
 export interface SocketServer {
-  /** The directory with the socket, as the engine sees it. It contains nothing else, and outlasts the process. */
-  readonly directory: string
+  /** The directory with the unit's socket, as the engine sees it. It contains nothing else, and outlasts the process. */
+  directoryOf(unit: string): string
   /** Replaces the socket of an earlier process, and serves until `signal` aborts. Resolves when it listens. */
-  listen(handler: SocketHandler, signal: AbortSignal): Promise<void>
+  listen(unit: string, handler: SocketHandler, signal: AbortSignal): Promise<void>
   /**
    * Creates a symbolic link at `path` in a container that has not started yet. Rejects with `JGD_ENGINE_DOWN`, or with
    * `JGD_BAD_REQUEST` when the engine cannot write there.

@@ -1,9 +1,12 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import { text } from 'node:stream/consumers'
 import Docker from 'dockerode'
-import t from 'tap'
+import t, { type Test } from 'tap'
 import type { ContainerSpec } from '../../src/base/container-spec.ts'
 import { SeededRandom } from '../../src/base/random.ts'
+import { socketServer } from '../../src/platform/cluster-socket.ts'
+import { DockerConnection } from '../../src/platform/docker-connection.ts'
 import { dockerContainers } from '../../src/platform/docker.ts'
 import { engineSocket } from '../../src/tools/rack/engine.ts'
 import { rackDown, rackUp } from '../../src/tools/rack/lifecycle.ts'
@@ -34,6 +37,48 @@ await t.test('the simulated engine', (t) => {
 })
 
 let imageCount = 0
+
+async function linksSocket(t: Test, socketPath: string): Promise<void> {
+  const engine = dockerContainers({ socketPath, readTimeoutMs })
+  const id = await engine.create('linked', {
+    Image: 'busybox:jangada',
+    Cmd: ['readlink', '/missing/directory/docker.sock'],
+    Labels: { linked: 'yes' },
+    ExposedPorts: { '8000/tcp': {}, '53/udp': {}, '443/tcp': {} },
+  })
+  const server = socketServer('/unused', new DockerConnection({ socketPath }))
+  await server.linkInContainer(id, '/missing/directory/docker.sock', '/.jangada/docker.sock')
+  await engine.start(id)
+  const output = engine.logs(id, { tail: 1, follow: true }, new AbortController().signal)
+  t.equal(await text(output), '/.jangada/docker.sock\n')
+  t.same((await engine.list('linked', 'yes'))[0]?.exposedPorts, [443, 8000])
+  await engine.remove(id)
+}
+
+async function limitsOutput(t: Test, socketPath: string, root: string): Promise<void> {
+  const engine = dockerContainers({ socketPath, root, readTimeoutMs })
+  const docker = new Docker({ socketPath })
+  const logConfig = async (containerName: string, spec: ContainerSpec): Promise<unknown> => {
+    const id = await engine.create(containerName, spec)
+    const { HostConfig } = await docker.getContainer(id).inspect()
+    await engine.remove(id)
+    return HostConfig.LogConfig
+  }
+  const spec = { Image: 'busybox:jangada', Cmd: ['true'] }
+  t.match(await logConfig('default', spec), { Type: 'json-file', Config: { 'max-size': '50m' } })
+  const configured = { Type: 'json-file', Config: { 'max-size': '1g' } }
+  const customSpec = { ...spec, HostConfig: { LogConfig: configured } }
+  t.match(await logConfig('custom', customSpec), configured)
+  const settings = path.join(root, 'etc/docker/daemon.json')
+  const original = await readFile(settings, 'utf8')
+  await writeFile(settings, JSON.stringify({ ...JSON.parse(original), 'log-driver': 'local' }))
+  t.strictSame(
+    await logConfig('local-driver', spec),
+    { Type: 'json-file', Config: {} },
+    'daemon.json configures logging, so no limit is added; the running engine keeps its old driver',
+  )
+  await writeFile(settings, original)
+}
 
 await t.test('a real Docker engine', async (t) => {
   const deps = rackDependencies()
@@ -72,26 +117,10 @@ await t.test('a real Docker engine', async (t) => {
       },
     })
   })
-  await t.test('limits the output of a container unless logging is configured', async (t) => {
-    const logConfig = async (containerName: string, spec: ContainerSpec): Promise<unknown> => {
-      const id = await engine.create(containerName, spec)
-      const { HostConfig } = await docker.getContainer(id).inspect()
-      await engine.remove(id)
-      return HostConfig.LogConfig
-    }
-    const spec = { Image: 'busybox:jangada', Cmd: ['true'] }
-    t.match(await logConfig('default', spec), { Type: 'json-file', Config: { 'max-size': '50m' } })
-    const configured = { Type: 'json-file', Config: { 'max-size': '1g' } }
-    const customSpec = { ...spec, HostConfig: { LogConfig: configured } }
-    t.match(await logConfig('custom', customSpec), configured)
-    const settings = path.join(root, 'etc/docker/daemon.json')
-    const original = await readFile(settings, 'utf8')
-    await writeFile(settings, JSON.stringify({ ...JSON.parse(original), 'log-driver': 'local' }))
-    t.strictSame(
-      await logConfig('local-driver', spec),
-      { Type: 'json-file', Config: {} },
-      'daemon.json configures logging, so no limit is added; the running engine keeps its old driver',
-    )
-    await writeFile(settings, original)
-  })
+  await t.test('puts a link into a container, and reports its ports', (t) =>
+    linksSocket(t, socketPath),
+  )
+  await t.test('limits the output of a container unless logging is configured', (t) =>
+    limitsOutput(t, socketPath, root),
+  )
 })

@@ -1,5 +1,5 @@
 /**
- * A real Traefik finds the containers of other projects by their labels, on three hosts. It needs a statically linked
+ * A real Traefik finds the containers of other projects by their labels, on three hosts. It needs the program of
  * Traefik 2.11 or 3, such as that of conda-forge:
  *
  *     npm run test:long -- traefik PATH      (as root; the results are in docs/bench/compose.md)
@@ -22,7 +22,8 @@ await buildBinary()
 
 const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 3, cluster: {} })
-const importImage = `tar -C ${path.dirname(binary)} -c ${path.basename(binary)} |
+// The image has this computer's loader and C library, because some builds need them.
+const importImage = `tar -ch -C / $(ldd /bin/sh | grep -o ' */[^ ]*' | cut -d/ -f2-) -C ${path.dirname(binary)} ${path.basename(binary)} |
   docker import --change 'ENTRYPOINT ["/${path.basename(binary)}"]' - traefik:test`
 await rack.sh('n2', ['sh', '-ec', importImage], { timeoutMs: 300_000 })
 
@@ -97,7 +98,12 @@ await t.test(
 )
 
 await t.test('a container cannot be stopped through the socket', async (t) => {
-  const docker = ['docker', '-H', 'unix:///run/jangada/cluster-socket/mounted/docker.sock']
+  const docker = [
+    'sh',
+    '-c',
+    'docker -H unix://$(ls /run/jangada/cluster-socket/*/docker.sock) "$@"',
+    'sh',
+  ]
   t.match(await rack.sh('n2', [...docker, 'ps']), /shop-shop-3/)
   t.match(await rack.exec('n2', [...docker, 'stop', 'shop-shop-3']), {
     code: 1,

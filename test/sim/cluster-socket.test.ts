@@ -12,6 +12,13 @@ import {
   waitUntilEachRunsOnce,
 } from './unit-helpers.ts'
 
+async function countDescriptions(cluster: SimulatedCluster): Promise<number> {
+  const store = cluster.leader?.store
+  const listing =
+    store?.range(keyspace.descriptions.range, 'local') ?? Promise.reject(new Error('no leader'))
+  return (await cluster.time.runUntilSettled(listing, timeoutMs)).items.length
+}
+
 t.test(
   'the socket lists the containers of machines that are alive, also after a restart',
   async (t) => {
@@ -37,18 +44,15 @@ t.test(
     }
     const waitForRoutes = (wanted: string) =>
       cluster.runUntil(() => routes() === wanted, 4 * timeoutMs)
-    const descriptionCount = async (): Promise<number> => {
-      const store = cluster.leader?.store
-      const listing =
-        store?.range(keyspace.descriptions.range, 'local') ?? Promise.reject(new Error('no leader'))
-      return (await cluster.time.runUntilSettled(listing, timeoutMs)).items.length
-    }
 
     await startWeb('a.service', otherWorker.id, 'a')
     await waitUntilEachRunsOnce(cluster, 'a.service')
+    const onOtherNetwork = unitFile('OverlayNetwork=private', { flags: '--label route=private' })
+    await startUnit(cluster, 'private.service', onOtherNetwork)
+    await waitUntilEachRunsOnce(cluster, 'private.service')
     const rules = `OverlayNetwork=edge\nClusterSocket=/var/run/docker.sock\nMachineID=${worker.id}`
     await startUnit(cluster, 'proxy.service', unitFile(rules))
-    t.ok(await waitForRoutes('a'), 'a container that was there first')
+    t.ok(await waitForRoutes('a'), 'only the container on the same network')
     await waitUntilEachRunsOnce(cluster, 'proxy.service')
     t.same(machinesRunning(cluster, 'proxy.service'), [worker.name])
     t.equal(otherWorker.socketServer.get('/_ping'), undefined, 'other machines serve no socket')
@@ -66,9 +70,10 @@ t.test(
     t.ok(await cluster.runUntil(() => seen.add(routes()).has('b'), 4 * timeoutMs))
     t.same([...seen], [undefined, 'b'], 'the new node never gives an incomplete list')
 
-    t.ok((await descriptionCount()) > 0)
+    t.ok((await countDescriptions(cluster)) > 0)
     await request(cluster, 'DELETE', '/v1/units/proxy.service')
     await cluster.runFor(5000)
-    t.equal(await descriptionCount(), 0, 'without a proxy, the store has no labels')
+    t.equal(await countDescriptions(cluster), 0, 'without a proxy, the store has no labels')
+    t.equal(worker.socketServer.get('/_ping'), undefined)
   },
 )

@@ -23,6 +23,7 @@ t.test('machines learn new keys, and a copied key stays with its first machine',
   first.replaceDevice(keyOf(1))
   second.replaceDevice(keyOf(2))
   t.ok(await waitForKey(2))
+  await cluster.runFor(10_000)
   const { machines } = await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')
   t.strictSame(
     machines.slice(0, 3).map(({ overlay }) => overlay),
@@ -67,6 +68,8 @@ t.test('a failure of the setup does not turn encryption off', async (t) => {
   failing.setupError = new Error('wg was killed after its time limit')
   failing.replaceDevice(keyOf(9))
   t.notOk(await cluster.runUntil(() => !isEncrypted(), 40_000))
+  failing.flush()
+  t.ok(await cluster.runUntil(() => failing.tables !== undefined, 10_000), 'the rules return')
   failing.setupError = undefined
   t.ok(await cluster.runUntil(() => failing.tables?.publicKey === keyOf(9).publicKey, 10_000))
 })

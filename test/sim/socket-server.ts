@@ -1,14 +1,14 @@
-/** A simulated socket for containers. A test sends it requests. */
+/** A simulated socket for the last unit that has asked for one. A test sends it requests. */
 import type { DockerAnswer } from '../../src/base/docker-api.ts'
 import type { SocketHandler, SocketServer } from '../../src/ports/cluster-socket.ts'
 
 export class SimulatedSocketServer implements SocketServer {
-  readonly directory = '/run/jangada/cluster-socket/mounted'
+  readonly directoryOf = (unit: string): string => `/run/jangada/cluster-socket/${unit}`
   /** The events that the requests to `/events` have received. */
   readonly events: unknown[] = []
   #listening: { readonly handler: SocketHandler; readonly signal: AbortSignal } | undefined
 
-  async listen(handler: SocketHandler, signal: AbortSignal): Promise<void> {
+  async listen(_unit: string, handler: SocketHandler, signal: AbortSignal): Promise<void> {
     this.#listening = { handler, signal }
   }
 

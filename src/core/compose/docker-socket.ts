@@ -2,6 +2,7 @@
  * Decides which `docker.sock` a service of a spread project gets. The engine's socket shows one machine. The cluster's
  * socket shows all of them, but is read-only. Mounting with `:ro` says nothing, because it does not restrict a socket.
  */
+import { builtInNetworks, declaredName } from './declarations.ts'
 import type { ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
 
@@ -10,9 +11,20 @@ const labelReaders = /(?:^|\/)traefik(?::[^/]*)?(?:@.*)?$/
 
 export const isDockerSocket = (source: string): boolean => source.endsWith('/docker.sock')
 
-/** A service with `network_mode` is not in the overlay, and could not reach the containers that the socket lists. */
-export const wantsClusterSocket = (service: Field): boolean =>
-  !service.get('network_mode').isSet &&
+/** Whether the service would be in the overlay. `network_mode` and the engine's own networks keep it out. */
+export function joinsOverlay(root: Field, service: Field): boolean {
+  const isBuiltIn = ([key]: readonly [string, Field]): boolean => {
+    const declared = root
+      .get('networks')
+      .entries()
+      .find(([name]) => name === key)?.[1]
+    return declared !== undefined && builtInNetworks.includes(declaredName('', key, declared).name)
+  }
+  return !service.get('network_mode').isSet && !service.get('networks').entries().some(isBuiltIn)
+}
+
+export const wantsClusterSocket = (root: Field, service: Field): boolean =>
+  joinsOverlay(root, service) &&
   (service.get('x-cluster-socket').boolean() ??
     labelReaders.test(service.get('image').text() ?? ''))
 

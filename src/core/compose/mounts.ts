@@ -8,6 +8,7 @@ import type { BlobSource, FileAccess } from '../../base/blobs.ts'
 import { toHex, utf8 } from '../../base/bytes.ts'
 import { sha1 } from '../../base/sha1.ts'
 import type { LocalComputer } from '../../base/projects.ts'
+import { declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
 import type { LoadedProject } from './load.ts'
 import { relativePath, resolvePath, resolveWithHome } from './paths.ts'
@@ -42,7 +43,11 @@ export function readMounts(context: ServiceContext): void {
   // A later mount replaces an earlier one with the same target.
   const byTarget = new Map(mounts.map((mount) => [resolvePath('/', mount.target), mount]))
   for (const [target, mount] of byTarget) {
-    if (!context.isSpread || !isDockerSocket(mount.source) || !wantsClusterSocket(service))
+    if (
+      !context.isSpread ||
+      !isDockerSocket(mount.source) ||
+      !wantsClusterSocket(context.root, service)
+    )
       addMount(context, mount)
     else useClusterSocket(context, mount.field, target)
   }
@@ -169,35 +174,6 @@ function addVolumeFlag(
     field,
     'volume',
     [source, target, ...(all.length === 0 ? [] : [all.join()])].join(':'),
-  )
-}
-
-/** The full name of a top-level volume, network, config or secret. */
-export function declaredName(
-  project: string,
-  key: string,
-  declared: Field,
-): { name: string; isExternal: boolean } {
-  const external = declared.get('external')
-  const isExternal = external.isMapping || external.boolean() === true
-  const given =
-    declared.get('name').text() ?? (external.isMapping ? external.get('name').text() : undefined)
-  return { name: given ?? (isExternal ? key : `${project}_${key}`), isExternal }
-}
-
-/** The declaration of `key` at the top level. Undefined, with an error at `use`, when there is none. */
-export function declarationOf(
-  { root }: ServiceContext,
-  section: string,
-  key: string,
-  use: Field,
-): Field | undefined {
-  const found = root
-    .get(section)
-    .entries()
-    .find(([name]) => name === key)
-  return (
-    found?.[1] ?? use.error(`${key} is not declared. Add it under "${section}" at the top level`)
   )
 }
 

@@ -3,7 +3,7 @@ import { isUserDefinedNetwork } from '../units/docker-setters.ts'
 import { parsePublish } from '../units/docker-values.ts'
 import { isNetworkName, parseNetworkCreate } from '../units/network-create.ts'
 import { parseServicePort, servicePortsMax } from '../units/overlay.ts'
-import { declarationOf, declaredName } from './mounts.ts'
+import { builtInNetworks, declarationOf, declaredName } from './declarations.ts'
 import {
   addFlag,
   containerNameOf,
@@ -15,7 +15,6 @@ import {
 import type { Field } from './values.ts'
 
 /** Stack files name these as external networks, because Swarm has no `network_mode`. */
-const builtInNetworks = ['host', 'bridge', 'none']
 
 export function readNetworks(context: ServiceContext): void {
   const { service } = context

@@ -1,6 +1,6 @@
 /** Decides whether a project runs on one machine or is spread, and which services of a spread project stay together. */
-import { isDockerSocket, wantsClusterSocket } from './docker-socket.ts'
-import { declaredName } from './mounts.ts'
+import { isDockerSocket, joinsOverlay, wantsClusterSocket } from './docker-socket.ts'
+import { declaredName } from './declarations.ts'
 import { instanceTemplate, type PlanOptions, type ServicePlan } from './plan.ts'
 import type { Field } from './values.ts'
 
@@ -116,31 +116,38 @@ function networkObstacles(root: Field): readonly Obstacle[] {
   return [...fixed, ...declared]
 }
 
-/**
- * A service that mounts docker.sock usually looks for the other containers of its project. A global service is exempt,
- * because it expects to see only the engine of its own machine. So is a service that gets the cluster's socket.
- */
+/** A service that mounts docker.sock usually looks for the other containers of its project. */
 function socketObstacles(root: Field): readonly Obstacle[] {
-  return root
-    .get('services')
-    .entries()
-    .filter(
-      ([, service]) => service.get('deploy').get('mode').text()?.startsWith('global') !== true,
-    )
-    .filter(([, service]) => !wantsClusterSocket(service))
-    .flatMap(([name, service]) =>
-      service
-        .get('volumes')
-        .items()
-        .filter((item) =>
-          isDockerSocket((item.isMapping ? item.get('source') : item).text()?.split(':')[0] ?? ''),
-        )
-        .map((field) => ({
-          field,
-          reason: `${name} finds containers through docker.sock, which shows only one machine`,
-          effect: `${name} sees only the containers of its own machine through docker.sock. If it only lists containers, add "x-cluster-socket: true" to it`,
-        })),
-    )
+  const services = root.get('services').entries()
+  const isSocket = (item: Field): boolean =>
+    isDockerSocket((item.isMapping ? item.get('source') : item).text()?.split(':')[0] ?? '')
+  return services.flatMap(([name, service]) => {
+    const field = service.get('volumes').items().find(isSocket)
+    if (field === undefined) return []
+    if (wantsClusterSocket(root, service))
+      return services.flatMap(([other, keys]) => unlistedService(root, other, keys) ?? [])
+    // A global service expects to see only its own machine, unless it passes the socket on to other services.
+    const isGlobal = service.get('deploy').get('mode').text()?.startsWith('global') === true
+    if (isGlobal && !/socket-proxy/.test(service.get('image').text() ?? '')) return []
+    return {
+      field,
+      reason: `${name} finds containers through docker.sock, which shows only one machine`,
+      effect: `${name} sees only the containers of its own machine through docker.sock. If it only lists containers, add "x-cluster-socket: true" to it`,
+    }
+  })
+}
+
+/** The cluster's socket lists only containers in the overlay. */
+function unlistedService(root: Field, name: string, service: Field): Obstacle | undefined {
+  const field = [service.get('labels'), service.get('deploy').get('labels')].find(
+    ({ isSet }) => isSet,
+  )
+  if (field === undefined || joinsOverlay(root, service)) return undefined
+  return {
+    field,
+    reason: `a proxy could not find ${name}, which has no network of its own`,
+    effect: `a proxy does not find ${name}, which has no network of its own`,
+  }
 }
 
 /**

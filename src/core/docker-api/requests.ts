@@ -12,6 +12,9 @@ import {
 } from './objects.ts'
 import type { ClusterContainer, ClusterView } from './types.ts'
 
+/** Each value is compared with each container. */
+const filterValuesMax = 16
+
 /** By name. Several values of one name are alternatives, except those of `label`. */
 type Filters = ReadonlyMap<string, readonly string[]>
 
@@ -108,8 +111,10 @@ function matches(container: ClusterContainer, filters: Filters): boolean {
   const { labels } = container.description
   const allows = (name: string, isMatch: (value: string) => boolean): boolean =>
     filters.get(name)?.some(isMatch) ?? true
-  const hasLabel = (label: string): boolean =>
-    Object.entries(labels).some(([key, value]) => label === key || label === `${key}=${value}`)
+  const hasLabel = (label: string): boolean => {
+    const [key = ''] = label.split('=', 1)
+    return Object.hasOwn(labels, key) && (label === key || label === `${key}=${labels[key]}`)
+  }
   return (
     (filters.get('label') ?? []).every(hasLabel) &&
     allows('service', (service) => isOfService(container, service)) &&
@@ -121,12 +126,13 @@ function matches(container: ClusterContainer, filters: Filters): boolean {
   )
 }
 
-/** Clients write `{"label":["a"]}` or `{"label":{"a":true}}`. Undefined for any other text. */
+/** Clients write `{"label":["a"]}` or `{"label":{"a":true}}`. Undefined for any other text, and for too many values. */
 function parseFilters(text = ''): Filters | undefined {
   try {
     const entries = Object.entries(JSON.parse(text || '{}') as Record<string, object>)
     const valuesOf = (given: object) => (Array.isArray(given) ? given : Object.keys(given))
-    return new Map(entries.map(([name, given]) => [name, valuesOf(given).map(String)]))
+    const filters = new Map(entries.map(([name, given]) => [name, valuesOf(given).map(String)]))
+    return [...filters.values()].flat().length > filterValuesMax ? undefined : filters
   } catch {
     return undefined
   }

@@ -71,7 +71,7 @@ export type EndpointRecord = Type.Static<typeof endpointSchema>
 
 /**
  * `/jangada/descriptions/ADDRESS/UNIT`: what `ClusterSocket=` shows of the container with this endpoint. These records
- * exist only while such a unit is placed. They are apart from the endpoints, because labels may contain password hashes.
+ * exist only for containers that share a network with such a unit. They are apart from the endpoints, because labels may contain password hashes.
  */
 export const descriptionSchema = Type.Object({
   v: version,
@@ -82,6 +82,8 @@ export const descriptionSchema = Type.Object({
   image: text,
   labels: Type.Record(Type.String(), Type.String()),
   ports: exposedPorts,
+  /** The leader does not know the labels. The container is not listed, because a label may forbid to publish it. */
+  isUnknown: Type.Optional(Type.Literal(true)),
 })
 export type DescriptionRecord = Type.Static<typeof descriptionSchema>
 

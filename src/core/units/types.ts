@@ -202,7 +202,7 @@ export interface UnitSpec extends ParsedUnitName {
   /** `UpdateParallelism=`, `UpdateDelay=` and `UpdateOrder=`. Undefined when the file has none of them. */
   readonly update: UpdateRule | undefined
   readonly orderScope: OrderScope
-  /** `KeepAnonymousVolumes=`: they last as long as the placement, instead of one container. */
+  /** `KeepAnonymousVolumes=`: the next container of the unit on the same machine gets them. */
   readonly keepsAnonymousVolumes: boolean
   /** Undefined for a unit without `OverlayNetwork=`. */
   readonly overlay: OverlaySettings | undefined

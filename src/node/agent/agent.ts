@@ -280,7 +280,7 @@ export class Agent {
       onChange: () => {
         const { specs, desired } = this.#placedUnits
         this.#resources.unused.update(specs, desired)
-        this.#resources.clusterSocket.update(specs)
+        this.#resources.clusterSocket.update(desired)
         this.#reconcile('placements')
       },
       onListed: () => this.#reportGoneTask.request(),
@@ -293,7 +293,9 @@ export class Agent {
       ...this.#options,
       signal: this.#stop.signal,
       specs: () => this.#placedUnits.specs,
+      specOf: (unit: UnitName, hash: string) => this.#placedUnits.specOf(unit, hash),
       placedUnits: () => this.#placedUnits.desired,
+      unitRevisionOf: (unit: UnitName) => this.#placedUnits.unitRevisionOf(unit),
       listedContainers: () => this.#engineWatch.containers,
     }
     const keptVolumes = new KeptVolumes(options)

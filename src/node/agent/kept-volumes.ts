@@ -1,80 +1,98 @@
 /**
- * `KeepAnonymousVolumes=true`: the anonymous volumes of a unit last as long as its placement, like `emptyDir` in
- * Kubernetes. Each start of a unit creates a new container, and the engine removes an anonymous volume with its
- * container. So the agent names these volumes after the placement, and removes them itself.
+ * `KeepAnonymousVolumes=true`: the anonymous volumes of a unit outlast its containers. Each start of a unit creates a new
+ * container, and the engine removes an anonymous volume with its container. So the agent names these volumes after the
+ * unit, and removes them itself. The scheduler does not know them, so they do not keep the unit on this machine.
  */
 import { toHex, utf8 } from '../../base/bytes.ts'
 import { type ContainerSpec, keptVolumePrefix, type Mount } from '../../base/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
-import type { Generation, UnitName } from '../../base/ids.ts'
+import type { Revision, UnitName } from '../../base/ids.ts'
 import { sha1 } from '../../base/sha1.ts'
 import type { DesiredUnit } from '../../core/reconcile/types.ts'
 import { mountTargetsOf, normalizeTarget } from '../../core/units/docker-volumes.ts'
+import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Volumes } from '../../ports/volumes.ts'
+import { StartNotAllowed } from './fence.ts'
 
 const clusterLabel = 'jangada.cluster'
-const placementLabel = 'jangada.placement'
+const ownerLabel = 'jangada.owner'
+/** A unit may come back: after a rollback, or when its machine was lost for a moment. */
+export const keptUnusedMs = 24 * 3_600_000
 
 export interface KeptVolumesOptions {
   readonly clusterId: string
   readonly volumes: Volumes
   /** The units on this machine. Undefined while they are not known. */
-  readonly placedUnits: () => readonly Pick<DesiredUnit, 'name' | 'generation'>[] | undefined
+  readonly placedUnits: () => readonly Pick<DesiredUnit, 'name'>[] | undefined
+  /** The revision at which a placed unit was created. Undefined while it is not known. */
+  readonly unitRevisionOf: (unit: UnitName) => Revision | undefined
+  readonly clock: Pick<Clock, 'monotonicMs'>
   readonly log: Log
 }
 
 export class KeptVolumes {
   readonly #options: KeptVolumesOptions
+  /** By volume: since when this process has seen it without its unit, on the monotonic clock. */
+  #unusedSinceMs = new Map<string, number>()
 
   constructor(options: KeptVolumesOptions) {
     this.#options = options
   }
 
-  /** Adds a mount for each path that would get an anonymous volume. Call it when the image is present. */
-  async addTo(
-    container: ContainerSpec,
-    { unit, generation }: { readonly unit: UnitName; readonly generation: Generation },
-  ): Promise<ContainerSpec> {
+  /**
+   * Adds a mount for each path that would get an anonymous volume. Call it when the image is present. Rejects with
+   * `StartNotAllowed` while the unit's record is not known.
+   */
+  async addTo(container: ContainerSpec, unit: UnitName): Promise<ContainerSpec> {
     const { clusterId, volumes } = this.#options
     const declared = await volumes.declaredBy(container.Image)
     const paths = new Set(
       [...declared, ...Object.keys(container.Volumes ?? {})].map(normalizeTarget),
     )
-    const placement = placementText(unit, generation)
-    const added = [...paths.difference(new Set(mountTargetsOf(container.HostConfig ?? {})))].map(
-      (path): Mount => ({
-        Type: 'volume',
-        Source: `${keptVolumePrefix}${toHex(sha1(utf8(`${clusterId} ${placement} ${path}`)))}`,
-        Target: path,
-        VolumeOptions: { Labels: { [clusterLabel]: clusterId, [placementLabel]: placement } },
-      }),
-    )
-    if (added.length === 0) return container
+    const unmounted = [...paths.difference(new Set(mountTargetsOf(container.HostConfig ?? {})))]
+    if (unmounted.length === 0) return container
+    const owner = this.#ownerOf(unit)
+    if (owner === undefined) throw new StartNotAllowed('it waits until its unit file is read again')
+    const added = unmounted.map((path): Mount => ({
+      Type: 'volume',
+      Source: `${keptVolumePrefix}${toHex(sha1(utf8(`${clusterId} ${owner} ${path}`)))}`,
+      Target: path,
+      VolumeOptions: { Labels: { [clusterLabel]: clusterId, [ownerLabel]: owner } },
+    }))
+    for (const { Source = '' } of added) this.#unusedSinceMs.delete(Source)
     const Mounts = [...(container.HostConfig?.Mounts ?? []), ...added]
     return { ...container, HostConfig: { ...container.HostConfig, Mounts } }
   }
 
   /** Resolves with false when something is left to remove later. Never rejects. */
   async removeUnused(): Promise<boolean> {
-    const { clusterId, volumes, placedUnits, log } = this.#options
+    const { clusterId, volumes, placedUnits, clock, log } = this.#options
     try {
-      // The volumes are listed first, so that none of them is newer than the placements.
-      const listed = await volumes.list(clusterLabel, clusterId)
-      const placed = placedUnits()?.map(({ name, generation }) => placementText(name, generation))
-      if (placed === undefined) return false
-      const unused = listed.filter(
-        ({ name, labels }) =>
-          name.startsWith(keptVolumePrefix) && !placed.includes(labels[placementLabel] ?? ''),
+      const all = await volumes.list(clusterLabel, clusterId)
+      const listed = all.filter(({ name }) => name.startsWith(keptVolumePrefix))
+      if (listed.length === 0) return true
+      const owners = placedUnits()?.map(({ name }) => this.#ownerOf(name))
+      if (owners === undefined || owners.includes(undefined)) return false
+      const unused = listed.filter(({ labels }) => !owners.includes(labels[ownerLabel] ?? ''))
+      const nowMs = clock.monotonicMs()
+      this.#unusedSinceMs = new Map(
+        unused.map(({ name }) => [name, this.#unusedSinceMs.get(name) ?? nowMs]),
       )
-      let isComplete = true
-      for (const { name } of unused) if (!(await volumes.remove(name))) isComplete = false
-      return isComplete
+      for (const [name, sinceMs] of this.#unusedSinceMs) {
+        if (nowMs - sinceMs >= keptUnusedMs && (await volumes.remove(name)))
+          this.#unusedSinceMs.delete(name)
+      }
+      return this.#unusedSinceMs.size === 0
     } catch (error) {
       log.debug('cannot remove unused volumes', { cause: describeError(error) })
       return false
     }
   }
-}
 
-const placementText = (unit: UnitName, generation: Generation): string => `${unit}/${generation}`
+  /** A unit that is destroyed and submitted again is another owner, as after `docker compose down`. */
+  #ownerOf(unit: UnitName): string | undefined {
+    const revision = this.#options.unitRevisionOf(unit)
+    return revision === undefined ? undefined : `${unit}/${revision}`
+  }
+}

@@ -4,7 +4,13 @@
  * seen.
  */
 import { describeError } from '../../base/errors.ts'
-import { type MachineId, type Revision, type UnitName, unitName } from '../../base/ids.ts'
+import {
+  type Generation,
+  type MachineId,
+  type Revision,
+  type UnitName,
+  unitName,
+} from '../../base/ids.ts'
 import type { DesiredUnit, UnitRules } from '../../core/reconcile/types.ts'
 import { generationOf, placements, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -42,12 +48,16 @@ interface PlacedFile {
   readonly hash: string
   readonly fileState: DesiredUnit['fileState']
   readonly spec: UnitSpec | undefined
+  /** The revision at which the unit was created. Set together with `spec`. */
+  readonly unitRevision?: Revision
 }
 
 export class PlacedUnits implements RangeCopy {
   readonly #options: PlacedUnitsOptions
   readonly #view: RecordView<PlacementRecord, [string, string]>
   readonly #files = new Map<UnitName, PlacedFile>()
+  /** The placement for which each entry of `#files` was read. */
+  readonly #generations = new Map<UnitName, Generation>()
   #signal: AbortSignal | undefined
   /** The highest revision at which the agent has read these placements. */
   #newestRevision = 0
@@ -86,6 +96,11 @@ export class PlacedUnits implements RangeCopy {
     return file?.hash === hash ? file.spec : undefined
   }
 
+  /** It changes when a unit is destroyed and submitted again. Undefined while the unit's file is not known. */
+  unitRevisionOf(unit: UnitName): Revision | undefined {
+    return this.#files.get(unit)?.unitRevision
+  }
+
   /** The files of all placed units. Undefined while they are not all known. */
   get specs(): readonly UnitSpec[] | undefined {
     const specs = this.desired?.map(({ name, hash }) => this.specOf(name, hash))
@@ -121,7 +136,10 @@ export class PlacedUnits implements RangeCopy {
       placed.add(stored.value.unit)
       this.#readUnit(stored)
     }
-    for (const unit of this.#files.keys()) if (!placed.has(unit)) this.#files.delete(unit)
+    for (const unit of this.#files.keys().filter((each) => !placed.has(each))) {
+      this.#files.delete(unit)
+      this.#generations.delete(unit)
+    }
     this.#options.onChange()
   }
 
@@ -150,7 +168,9 @@ export class PlacedUnits implements RangeCopy {
   #readUnit(placed: Stored<PlacementRecord>): void {
     const name = unitName(placed.value.unit)
     const { hash } = placed.value
-    if (this.#files.get(name)?.hash === hash) return
+    const generation = generationOf(placed)
+    if (this.#files.get(name)?.hash === hash && this.#generations.get(name) === generation) return
+    this.#generations.set(name, generation)
     this.#files.set(name, { hash, fileState: { kind: 'reading' }, spec: undefined })
     void this.#readUntilFound(name, hash, placed.modRevision)
   }
@@ -183,11 +203,12 @@ export class PlacedUnits implements RangeCopy {
     const request = { key: units.key(name) }
     let result = await store.range(request, 'local')
     if (result.revision < minRevision) result = await store.range(request, 'linearizable')
-    const record = result.items[0] === undefined ? undefined : units.read(result.items[0])?.value
-    if (record?.hash !== hash) {
+    const stored = result.items[0] === undefined ? undefined : units.read(result.items[0])
+    if (stored?.value.hash !== hash) {
       const message = 'the store no longer has the content of the unit that was placed'
       return { hash, fileState: { kind: 'refused', load: 'not-found', message }, spec: undefined }
     }
+    const { value: record, createRevision: unitRevision } = stored
     const parsed = parseUnit(name, record.file)
     if (parsed.ok) {
       const isFromOlderRelease = record.acceptedLevel === undefined
@@ -195,7 +216,7 @@ export class PlacedUnits implements RangeCopy {
         ...parsed.spec,
         ...(isFromOlderRelease && { mayUseEmptyVariables: true }),
       }
-      return { hash, fileState: { kind: 'ready', rules: rulesOf(spec) }, spec }
+      return { hash, fileState: { kind: 'ready', rules: rulesOf(spec) }, spec, unitRevision }
     }
     const reasons = parsed.problems.map(({ line, reason }) => `line ${line}: ${reason}`)
     const message = reasons.slice(0, reasonsMax).join('; ')

@@ -428,7 +428,7 @@ export class Starts {
       attempt.timeout.resume()
       attempt.report('starting', '')
       const container = attempt.spec.keepsAnonymousVolumes
-        ? await this.#options.keptVolumes.addTo(ready.container, action)
+        ? await this.#options.keptVolumes.addTo(ready.container, action.unit)
         : ready.container
       const spec = await this.#withEngineLabel(container)
       const permit = await this.#permit(attempt)

@@ -87,7 +87,7 @@ export class UnitEvents {
     areKept = false,
   ): readonly UnitEvent[] {
     if (path === undefined || restarts > 0 || now.wallMs - startedAtMs > newContainerMs) return []
-    const when = areKept ? 'when it moves, or its machine is lost' : 'each time it starts again'
+    const when = areKept ? 'when it moves to another machine' : 'each time it starts again'
     const message =
       `${unit} loses its data in ${path} ${when}, because the volume there has no name. ` +
       `Next: name the volume with -v NAME:${path}${areKept ? ', or under "volumes" in the Compose file' : ''}`

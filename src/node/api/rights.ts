@@ -114,8 +114,14 @@ export function requireMaySubmit(rights: Rights, parsed: ParsedFile, fileName: s
  * submit. A command has the mounts, devices and namespaces of its container.
  */
 export function requireMayExec(rights: Rights, { name, file }: UnitRecord): void {
-  if (rights.isPrivileged) return
   const parsed = parseUnit(name, file)
+  if (rights.limits !== undefined && parsed.ok && parsed.spec.clusterSocket !== undefined) {
+    throw forbiddenError({
+      message: `${name} can read the labels of other units through ClusterSocket=, but your rights are limited`,
+      hint: 'use a token without --units and --machines',
+    })
+  }
+  if (rights.isPrivileged) return
   const [first] = parsed.ok ? privilegedSettings(parsed) : []
   if (parsed.ok && first === undefined) return
   const why = first === undefined ? `this node cannot read ${name}` : describeSetting(name, first)

@@ -6,12 +6,12 @@ import type { DescriptionRecord, EndpointRecord } from '../../core/records/servi
 import { containerFor } from '../../core/units/container.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 
-/** A container with more label text is listed without labels. */
+/** A container with more label text is not listed. */
 const labelCharactersMax = 32_768
 
 /**
- * The labels come from the file, so a machine cannot claim the routes of units that are not placed on it. A file that
- * needs an environment file of its machine gives no labels. `ports` are the exposed ports that the agent has reported.
+ * The labels come from the file, so a machine cannot claim the routes of units that are not placed on it. They are
+ * unknown if the file needs an environment file of its machine. `ports` are the exposed ports that the agent has reported.
  */
 export function describeContainer(
   { address, unit }: EndpointRecord,
@@ -29,14 +29,14 @@ export function describeContainer(
   const result = spec && containerFor(spec, { ...facts, files: new Map() })
   const { Image: image = '', Labels = {} } = result?.kind === 'ready' ? result.container : {}
   const name = spec?.containerName ?? unit.replace(/\.service$/, '').replace('@', '-')
-  const labels = JSON.stringify(Labels).length > labelCharactersMax ? {} : Labels
+  const isKnown = result?.kind === 'ready' && JSON.stringify(Labels).length <= labelCharactersMax
   return {
     v: 1,
     address,
     unit,
     name: name.slice(0, textMax),
     image: image.slice(0, textMax),
-    labels,
+    ...(isKnown ? { labels: Labels } : { labels: {}, isUnknown: true }),
     ports: [...ports],
   }
 }

@@ -135,7 +135,14 @@ export class Services {
     const endpoints = this.#decideEndpoints(views, byUnit, subnets)
     const socketUnits = this.#coordinated.values.filter((unit) => unitFileOf(unit).hasClusterSocket)
     const readers = socketUnits.flatMap(({ name }) => byUnit.get(name) ?? [])
-    const described = readers.length === 0 ? [] : endpoints
+    const shown = new Set(
+      socketUnits
+        .flatMap((unit) => unitFileOf(unit).overlay?.networks ?? [])
+        .map(({ name }) => name),
+    )
+    const described = endpoints.filter(({ networks }) =>
+      networks.some(({ name }) => shown.has(name)),
+    )
     const descriptions = await slices.runToEnd(this.#decideDescriptions(views, described))
     const permits = await slices.runToEnd(this.#decidePermits(views, byUnit))
     const computedMs = clock.monotonicMs() - startMs
@@ -212,7 +219,7 @@ export class Services {
     endpoints: readonly EndpointRecord[],
   ): Generator<undefined, readonly DescriptionRecord[]> {
     const all: DescriptionRecord[] = []
-    for (const endpoint of endpoints.filter(({ networks }) => networks.length > 0)) {
+    for (const endpoint of endpoints) {
       const earlier = this.#descriptions.get(endpoint.address, endpoint.unit)
       const [unit, machine] = [units.get(endpoint.unit), machines.get(endpoint.machine)]
       if (earlier !== undefined) all.push(earlier)

@@ -68,6 +68,24 @@ t.test('a proxy that reads labels gets the socket of the cluster', async (t) => 
   t.same(stack.warnings, [])
 })
 
+t.test('a stack whose proxy would miss containers stays on one machine', async (t) => {
+  const socket = 'volumes: ["/var/run/docker.sock:/var/run/docker.sock"]'
+  const planOf = (services: string) =>
+    compose(`services: {${services}}\nnetworks: {h: {external: true, name: host}}`)
+  const vpn = planOf(
+    `web: {image: traefik, ${socket}, scale: 2}, app: {image: a, network_mode: host, labels: [a]}`,
+  )
+  t.match(lines(vpn.warnings), /one machine, because a proxy could not find app/)
+  const relayed = planOf(`web: {image: a/docker-socket-proxy, ${socket}, deploy: {mode: global}}`)
+  t.notOk(relayed.plan.isSpread)
+  const onHost = planOf(`web: {image: traefik, ${socket}, networks: [h], deploy: {mode: global}}`)
+  t.equal(
+    onHost.service().clusterSocket,
+    undefined,
+    'outside the overlay, it gets the socket of its engine',
+  )
+})
+
 t.test('ports are service ports unless they belong to one machine', async (t) => {
   const ports =
     '["80:8000", "127.0.0.1:81:81", "10.0.0.1:82:82", 83, {target: 84, published: 84, mode: host}]'

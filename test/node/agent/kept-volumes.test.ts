@@ -1,19 +1,26 @@
 import t from 'tap'
-import { type Generation, unitName } from '../../../src/base/ids.ts'
-import { KeptVolumes, type KeptVolumesOptions } from '../../../src/node/agent/kept-volumes.ts'
+import { revision, unitName } from '../../../src/base/ids.ts'
+import {
+  keptUnusedMs,
+  KeptVolumes,
+  type KeptVolumesOptions,
+} from '../../../src/node/agent/kept-volumes.ts'
 import type { LabelledVolume } from '../../../src/ports/volumes.ts'
 import { silentLog } from '../api/fixture.ts'
 
-const placement = { unit: unitName('db.service'), generation: 7 as Generation }
+const unit = unitName('db.service')
 
 function setUp(declared: readonly string[]) {
   const state = {
+    nowMs: 0,
     volumes: [] as LabelledVolume[],
     placed: undefined as ReturnType<KeptVolumesOptions['placedUnits']>,
   }
   const kept = new KeptVolumes({
     clusterId: 'ours',
     log: silentLog,
+    clock: { monotonicMs: () => state.nowMs },
+    unitRevisionOf: () => revision(7),
     placedUnits: () => state.placed,
     volumes: {
       declaredBy: async () => declared,
@@ -34,28 +41,30 @@ t.test('only paths without a mount get a kept volume', async (t) => {
     Mounts: [{ Type: 'bind', Source: '/srv', Target: '/mounted' }],
     Tmpfs: { '/memory': '' },
   } as const
-  const container = await kept.addTo(
-    { Image: 'db', Volumes: { '/own': {} }, HostConfig },
-    placement,
-  )
+  const container = await kept.addTo({ Image: 'db', Volumes: { '/own': {} }, HostConfig }, unit)
   t.same(
     container.HostConfig?.Mounts?.map(({ Target }) => Target),
     ['/mounted', '/data', '/own'],
   )
 })
 
-t.test('a volume is removed only when its placement is known to be gone', async (t) => {
+t.test('a volume is removed only a day after its unit has left', async (t) => {
   const { kept, state } = setUp(['/data'])
-  const [mount] = (await kept.addTo({ Image: 'db' }, placement)).HostConfig?.Mounts ?? []
+  const [mount] = (await kept.addTo({ Image: 'db' }, unit)).HostConfig?.Mounts ?? []
   const labels = mount?.VolumeOptions?.Labels ?? {}
   const ofUser = { name: 'data-of-a-user', labels }
   state.volumes = [{ name: mount?.Source ?? '', labels }, ofUser]
 
-  t.notOk(await kept.removeUnused(), 'after a restart, the placements are not known yet')
-  state.placed = [{ name: placement.unit, generation: placement.generation }]
-  t.ok(await kept.removeUnused())
+  const afterADay = (placed: typeof state.placed): Promise<boolean> => {
+    state.placed = placed
+    state.nowMs += keptUnusedMs
+    return kept.removeUnused()
+  }
+  t.notOk(await afterADay(undefined), 'after a restart, the placements are not known yet')
+  t.notOk(await afterADay([]), 'the unit has only just left')
+  t.ok(await afterADay([{ name: unit }]), 'it has come back')
+  t.notOk(await afterADay([]))
   t.equal(state.volumes.length, 2)
-  state.placed = []
-  t.ok(await kept.removeUnused())
+  t.ok(await afterADay([]))
   t.same(state.volumes, [ofUser])
 })

@@ -386,48 +386,53 @@ await t.test(
 // The next four tests mostly wait, so they run at the same time.
 t.jobs = 4
 
-t.test(
-  'the VOLUME of an image survives a crash and an update, but not its placement',
-  async (t) => {
-    const unit = 'store.service'
-    const docker = async (...words: string[]) => (await rack.sh('n1', ['docker', ...words])).trim()
-    const base = await docker('create', 'busybox:jangada')
-    await docker('commit', '--change', 'VOLUME /data /cache/', base, 'database')
-    const deploy = (version: string): void =>
-      placeFile(unit, [
-        '[Service]\nRestart=always\nRestartSec=0',
-        `ExecStart=/usr/bin/docker run --init --tmpfs /cache -e V=${version} database sleep 1000`,
-        '[X-Fleet]\nKeepAnonymousVolumes=true',
-      ])
-    let id = ''
-    /** Waits for the next container, and adds a line to its file. Resolves with the whole file. */
-    const append = async (line: string): Promise<string> => {
-      id = await until(deps.clock, { what: 'another container runs', timeoutMs }, async () => {
-        const { containerId, sub } = stateOf(unit) ?? {}
-        return sub === 'running' && containerId !== id ? containerId : undefined
-      })
-      return docker('exec', id, 'sh', '-c', `echo ${line} >>/data/file; cat /data/file`)
-    }
-    deploy('1')
-    await append('first')
-    await docker('kill', id)
-    t.equal(await append('crashed'), 'first\ncrashed')
-    deploy('1.1')
-    t.equal(await append('updated'), 'first\ncrashed\nupdated')
-    const listVolumes = () =>
-      docker('volume', 'ls', '--quiet', '--filter', 'name=jangada-anonymous')
-    const old = await listVolumes()
-    t.match(old, /^\S+$/, 'a path that has a mount gets no volume')
+t.test('the VOLUME of an image survives a crash and an update, but not its unit', async (t) => {
+  const unit = 'store.service'
+  const docker = async (...words: string[]) => (await rack.sh('n1', ['docker', ...words])).trim()
+  const base = await docker('create', 'busybox:jangada')
+  await docker('commit', '--change', 'VOLUME /data /cache/', base, 'database')
+  const deploy = (version: string): void =>
+    placeFile(unit, [
+      '[Service]\nRestart=always\nRestartSec=0',
+      `ExecStart=/usr/bin/docker run --init --tmpfs /cache -e V=${version} database sleep 1000`,
+      '[X-Fleet]\nKeepAnonymousVolumes=true',
+    ])
+  let id = ''
+  /** Waits for the next container, and adds a line to its file. Resolves with the whole file. */
+  const append = async (line: string): Promise<string> => {
+    id = await until(deps.clock, { what: 'another container runs', timeoutMs }, async () => {
+      const { containerId, sub } = stateOf(unit) ?? {}
+      return sub === 'running' && containerId !== id ? containerId : undefined
+    })
+    return docker('exec', id, 'sh', '-c', `echo ${line} >>/data/file; cat /data/file`)
+  }
+  deploy('1')
+  await append('first')
+  await docker('kill', id)
+  t.equal(await append('crashed'), 'first\ncrashed')
+  deploy('1.1')
+  t.equal(await append('updated'), 'first\ncrashed\nupdated')
+  const listVolumes = () => docker('volume', 'ls', '--quiet', '--filter', 'name=jangada-anonymous')
+  const old = await listVolumes()
+  t.match(old, /^\S+$/, 'a path that has a mount gets no volume')
 
-    unplace(unit)
-    deploy('1.1')
-    t.equal(await append('moved'), 'moved')
-    const wait = { what: 'the volume of the old placement is removed', timeoutMs, pollMs: 1000 }
-    await until(deps.clock, wait, async () => !(await listVolumes()).includes(old) || undefined)
-    t.equal(await docker('exec', id, 'cat', '/data/file'), 'moved')
-    unplace(unit)
-  },
-)
+  unplace(unit)
+  deploy('1.1')
+  t.match(await append('returned'), /updated\nreturned$/, 'a new placement on the same machine')
+  unplace(unit)
+  store.put({ kind: 'delete', key: keyspace.units.key(unit) })
+  deploy('1.1')
+  t.equal(await append('new'), 'new')
+  const socketPath = engineSocket(initPid ?? 0)
+  const volumes = dockerVolumes(new DockerConnection({ socketPath, readTimeoutMs: timeoutMs }))
+  const removeAll = async () => {
+    const listed = await volumes.list('jangada.cluster', 'c'.repeat(32))
+    return Promise.all(listed.map(({ name }) => volumes.remove(name)))
+  }
+  t.same((await removeAll()).filter(Boolean), [true], 'only the old volume can be removed')
+  t.notMatch(await listVolumes(), old)
+  unplace(unit)
+})
 
 t.test('a cancelled pull releases the download slots of the engine', async (t) => {
   const registry = path.join(import.meta.dirname, '../../support/registry.ts')

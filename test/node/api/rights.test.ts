@@ -115,6 +115,10 @@ t.test('a command in a privileged unit needs a privileged token', async (t) => {
   }
   t.match((await exec({})).value.error, { code: 'JGD_FORBIDDEN', message: /may not run commands/ })
   t.equal(codeOf(await exec({ privileged: true })), 'JGD_NOT_FOUND', 'it is on no machine')
+
+  const proxy = unitFile('busybox true', '[X-Fleet]\nOverlayNetwork=a\nClusterSocket=/d.sock\n')
+  await node.ask('PUT', '/v1/units/web.service', { file: proxy, replace: true, ...launched })
+  t.match((await exec({ units: ['web*'] })).value.error, { message: /can read the labels/ })
 })
 
 t.test('a plan refuses what a submit with the same token would refuse', async (t) => {

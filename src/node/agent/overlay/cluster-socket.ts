@@ -1,86 +1,70 @@
-/**
- * `ClusterSocket=`: gives a container a `docker.sock` that lists the containers of the whole overlay, for proxies that
- * read labels. The machine follows the records only after it has been given such a unit.
- */
-import { CoalescedTask } from '../../../base/coalesced-task.ts'
+/** `ClusterSocket=`: serves a `docker.sock` for each such unit on this machine, and mounts it in the unit's containers. */
 import type { ContainerSpec, Mount } from '../../../base/container-spec.ts'
-import { describeError } from '../../../base/errors.ts'
-import { clusterContainerOf } from '../../../core/docker-api/objects.ts'
-import { answerRequest, eventsBetween, isEventsRequest } from '../../../core/docker-api/requests.ts'
-import type { ClusterContainer, ClusterView } from '../../../core/docker-api/types.ts'
-import { descriptions, endpoints, machines } from '../../../core/records/keyspace.ts'
-import type { Stored } from '../../../core/records/record.ts'
-import type { EndpointRecord } from '../../../core/records/service-schemas.ts'
+import type { UnitName } from '../../../base/ids.ts'
+import type { DesiredUnit } from '../../../core/reconcile/types.ts'
 import { mountTargetsOf } from '../../../core/units/docker-volumes.ts'
 import type { UnitSpec } from '../../../core/units/types.ts'
-import { type Clock, sleep } from '../../../ports/clock.ts'
-import {
-  socketFileName,
-  type SocketHandler,
-  type SocketServer,
-} from '../../../ports/cluster-socket.ts'
-import type { Log } from '../../../ports/log.ts'
-import { follow } from '../../cluster-state/follow.ts'
-import { readRecord } from '../../cluster-state/record-access.ts'
-import { RecordView } from '../../cluster-state/record-view.ts'
-import type { StoreAccess } from '../../replica/store-access.ts'
+import { socketFileName } from '../../../ports/cluster-socket.ts'
 import { StartNotAllowed } from '../fence.ts'
+import { UnitSocket, type UnitSocketOptions } from './unit-socket.ts'
 
 /** Where a container sees the directory with the socket. */
 const mountPoint = '/.jangada'
-const retryMs = 500
-/** The shortest time between two updates. A deployment changes many endpoints within a second. */
-const updateEveryMs = 50
-const parallelReads = 32
 
-export interface ClusterSocketOptions {
-  readonly clusterId: string
-  readonly machineId: string
-  readonly store: Pick<StoreAccess, 'range' | 'watch'>
-  readonly socketServer: SocketServer
-  readonly clock: Clock
-  readonly log: Log
-  readonly signal: AbortSignal
+export interface ClusterSocketOptions extends Omit<UnitSocketOptions, 'unit' | 'networks'> {
+  /** Undefined while the file has not been read. */
+  readonly specOf: (unit: UnitName, hash: string) => UnitSpec | undefined
 }
 
-/** The same unit may get the same address again later, with other labels. */
-const identityOf = ({ key, createRevision }: Stored<EndpointRecord>): string =>
-  `${key} ${createRevision}`
+interface Served {
+  readonly socket: UnitSocket
+  readonly networks: ReadonlySet<string>
+  readonly stop: AbortController
+}
 
 export class ClusterSocket {
   readonly #options: ClusterSocketOptions
-  readonly #task = new CoalescedTask(() => this.#update())
-  readonly #endpoints = new RecordView(endpoints, () => this.#task.request())
-  readonly #machines = new RecordView(machines, () => this.#task.request())
-  /** The containers whose descriptions have been read, by `identityOf`. */
-  #described = new Map<string, ClusterContainer>()
-  /** Undefined until every container has been described once. */
-  #view: ClusterView | undefined
-  readonly #subscribers = new Set<(event: unknown) => void>()
-  #isFollowing = false
-  #isListening = false
+  readonly #served = new Map<UnitName, Served>()
 
   constructor(options: ClusterSocketOptions) {
     this.#options = options
   }
 
   /** Call this when the placed units change. After a restart of the node, their containers are waiting for the socket. */
-  update(specs: readonly UnitSpec[] = []): void {
-    if (this.#isFollowing || specs.every(({ clusterSocket }) => clusterSocket === undefined)) return
-    this.#isFollowing = true
-    void follow({ ...this.#options, range: endpoints.range, copy: this.#endpoints })
-    void follow({ ...this.#options, range: machines.range, copy: this.#machines })
+  update(placed: readonly DesiredUnit[] | undefined): void {
+    if (placed === undefined) return
+    for (const unit of this.#served.keys())
+      if (!placed.some(({ name }) => name === unit)) this.#close(unit)
+    for (const { name, hash } of placed) {
+      const spec = this.#options.specOf(name, hash)
+      if (spec?.clusterSocket !== undefined) this.#serve(spec)
+      else if (spec !== undefined) this.#close(name)
+    }
+  }
+
+  #serve({ name: unit, overlay }: UnitSpec): void {
+    const networks = new Set(overlay?.networks.map(({ name }) => name))
+    if (this.#served.get(unit)?.networks.symmetricDifference(networks).size === 0) return
+    this.#close(unit)
+    const stop = new AbortController()
+    const signal = AbortSignal.any([stop.signal, this.#options.signal])
+    const socket = new UnitSocket({ ...this.#options, unit, networks, signal })
+    this.#served.set(unit, { socket, networks, stop })
+  }
+
+  #close(unit: UnitName): void {
+    this.#served.get(unit)?.stop.abort()
+    this.#served.delete(unit)
   }
 
   /** Adds the mount of the socket. Throws `StartNotAllowed` while the socket cannot answer. */
   addTo(container: ContainerSpec, spec: UnitSpec): ContainerSpec {
     if (spec.clusterSocket === undefined) return container
-    this.update([spec])
-    if (this.#view === undefined)
+    if (this.#served.get(spec.name)?.socket.isReady !== true)
       throw new StartNotAllowed(
         'it waits until its docker.sock can list the containers of the cluster',
       )
-    const { directory } = this.#options.socketServer
+    const directory = this.#options.socketServer.directoryOf(spec.name)
     const mount: Mount = canLink(container, spec.clusterSocket)
       ? { Type: 'bind', Source: directory, Target: mountPoint, ReadOnly: true }
       : {
@@ -100,71 +84,6 @@ export class ClusterSocket {
   async link(id: string, { HostConfig }: ContainerSpec, path: string): Promise<void> {
     if (HostConfig?.Mounts?.some(({ Target }) => Target === mountPoint) !== true) return
     await this.#options.socketServer.linkInContainer(id, path, `${mountPoint}/${socketFileName}`)
-  }
-
-  /** Never rejects. */
-  async #update(): Promise<void> {
-    const { clock, log, signal, socketServer } = this.#options
-    if (signal.aborted) return
-    if (this.#endpoints.revision === undefined || this.#machines.revision === undefined) return
-    const listed = [...this.#endpoints.items.values()].filter(
-      ({ value }) => value.networks.length > 0,
-    )
-    let isComplete = false
-    try {
-      if (!this.#isListening) await socketServer.listen(this.#handler, signal)
-      this.#isListening = true
-      isComplete = await this.#readDescriptions(listed)
-    } catch (error) {
-      const level = this.#isListening ? 'debug' : 'warn'
-      log[level]("cannot serve the cluster's docker.sock", { cause: describeError(error) })
-    }
-    if (isComplete || this.#view !== undefined) this.#publish(listed)
-    await sleep(clock, isComplete ? updateEveryMs : retryMs, signal)
-    if (!isComplete) this.#task.request()
-  }
-
-  /** Resolves with false if a description is missing. Rejects like the store. */
-  async #readDescriptions(listed: readonly Stored<EndpointRecord>[]): Promise<boolean> {
-    const identities = new Set(listed.map(identityOf))
-    this.#described = new Map([...this.#described].filter(([key]) => identities.has(key)))
-    const read = async (endpoint: Stored<EndpointRecord>): Promise<void> => {
-      const { value, createRevision } = endpoint
-      const stored = await readRecord(this.#options.store, descriptions, value.address, value.unit)
-      if (stored === undefined) return
-      this.#described.set(
-        identityOf(endpoint),
-        clusterContainerOf(value, stored.value, createRevision),
-      )
-    }
-    const missing = listed.filter((each) => !this.#described.has(identityOf(each)))
-    while (missing.length > 0) await Promise.all(missing.splice(0, parallelReads).map(read))
-    return listed.every((each) => this.#described.has(identityOf(each)))
-  }
-
-  #publish(listed: readonly Stored<EndpointRecord>[]): void {
-    const { clusterId, machineId, clock } = this.#options
-    const containers = listed.flatMap((endpoint) => {
-      const container = this.#described.get(identityOf(endpoint))
-      const { isLost, isReady } = endpoint.value
-      return container === undefined || isLost ? [] : { ...container, isReady }
-    })
-    const present = this.#machines.values.filter(({ status }) => status !== 'left')
-    const machineList = present.map(({ id, name, address, status, metadata }) => ({
-      ...{ id, name, address },
-      isReady: status === 'ready',
-      labels: metadata,
-    }))
-    const events = eventsBetween(this.#view?.containers ?? [], containers, clock.wallMs())
-    this.#view = { clusterId, machineId, machines: machineList, containers }
-    for (const send of this.#subscribers) for (const event of events) send(event)
-  }
-
-  readonly #handler: SocketHandler = (request, { send, signal }) => {
-    if (!isEventsRequest(request)) return answerRequest(request, this.#view)
-    this.#subscribers.add(send)
-    signal.addEventListener('abort', () => this.#subscribers.delete(send), { once: true })
-    return 'streaming'
   }
 }
 

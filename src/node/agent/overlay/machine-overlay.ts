@@ -146,7 +146,12 @@ export class MachineOverlay {
       log.warn('another program has changed the routes or rules of the overlay; restoring them')
       this.#encryptionDueMs = -Infinity
     }
-    await this.#setUpEncryption()
+    // After a failure, the machine goes on with what it has set up before. Without that, it must not use the overlay.
+    let setupError: Error | undefined
+    await this.#setUpEncryption().catch((error: Error) => {
+      if (this.#encryption === undefined) throw error
+      setupError = error
+    })
     const overlaps = findOverlaps(this.#subnets.values, await overlay.otherRoutes(), address())
     this.#hide(new Set(overlaps.map(({ machine }) => machine)))
     const all = this.#reachableEndpoints()
@@ -167,6 +172,7 @@ export class MachineOverlay {
       this.#status = { kind: 'ready', subnet: tables.own.subnet }
       if (isCheck) prepareBridges()
     }
+    if (setupError !== undefined) throw setupError
     if (overlaps[0] === undefined) return
     const message = `${overlaps[0].subnet} overlaps another network; choose other addresses with "jangada settings overlay-range=…"`
     throw new JangadaError('JGD_CONFLICT', message)
