@@ -49,7 +49,7 @@ t.test('machines learn new keys, and a copied key stays with its first machine',
   const bothKeys = [3, 4].map((byte) => keyOf(byte).publicKey).join()
   t.ok(
     await cluster.runUntil(
-      () => keysOnFirst().split(',').sort().join() === bothKeys,
+      () => keysOnFirst().split(',').toSorted().join() === bothKeys,
       4 * timeoutMs,
     ),
     'an honest machine whose key is taken creates another one',

@@ -27,12 +27,12 @@ t.test('a stack stays on one machine if a part of it works only there', async (t
 t.test('a project follows the other projects on a shared network', async (t) => {
   const plan = (keys: string, isSpread?: boolean, spread?: boolean) => {
     const otherNetworks = isSpread === undefined ? [] : [{ name: 'edge', isSpread }]
-    const { plan, warnings } = web(
+    const outcome = web(
       keys,
       { otherNetworks, spread },
       'networks: {default: {external: true, name: edge}}',
     )
-    return [plan.isSpread, lines(warnings)]
+    return [outcome.plan.isSpread, lines(outcome.warnings)]
   }
   t.same(plan('scale: 2'), [true, ''], 'the first project decides by its file')
   t.same(plan(''), [false, ''])

@@ -427,7 +427,7 @@ t.test('the VOLUME of an image survives a crash and an update, but not its unit'
   const volumes = dockerVolumes(new DockerConnection({ socketPath, readTimeoutMs: timeoutMs }))
   const removeAll = async () => {
     const listed = await volumes.list('jangada.cluster', 'c'.repeat(32))
-    return Promise.all(listed.map(({ name }) => volumes.remove(name)))
+    return Promise.all(listed.map((each) => volumes.remove(each.name)))
   }
   t.same((await removeAll()).filter(Boolean), [true], 'only the old volume can be removed')
   t.notMatch(await listVolumes(), old)

@@ -178,9 +178,9 @@ export class MachineOverlay {
     throw new JangadaError('JGD_CONFLICT', message)
   }
 
-  #hide(machines: ReadonlySet<string>): void {
-    if (machines.symmetricDifference(this.#hiddenMachines).size > 0) this.#names = undefined
-    this.#hiddenMachines = machines
+  #hide(hidden: ReadonlySet<string>): void {
+    if (hidden.symmetricDifference(this.#hiddenMachines).size > 0) this.#names = undefined
+    this.#hiddenMachines = hidden
   }
 
   #reachableEndpoints(): readonly EndpointRecord[] {
