@@ -116,7 +116,7 @@ export function taskObject(container: ClusterContainer) {
     Version: { Index: revision },
     ServiceID: container.serviceId,
     NodeID: machine,
-    // Traefik keeps one task for each slot. The instance number is not unique: a unit may have two containers.
+    // Clients name a task after its slot. The instance number is not unique: a unit may have two containers.
     Slot: parseIpv4(address),
     Spec: { ContainerSpec: { Image: description.image, Labels: description.labels } },
     DesiredState: 'running',
