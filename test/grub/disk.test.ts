@@ -31,11 +31,6 @@ interface Surroundings {
   readonly files: Readonly<Record<string, string | Uint8Array>>
   /** The name or URL of the file that the firmware starts. */
   readonly bootFile: string
-  /**
-   * The machine spends most of its time waiting for a boot node that does not answer. Its clock then counts
-   * instructions instead of real time, which shortens the waits.
-   */
-  readonly hasFastClock?: true
 }
 
 /**
@@ -65,7 +60,6 @@ async function linesOf(
   const options = [
     ...['-accel', 'tcg', '-m', '256', '-display', 'none', '-netdev', networkOf(surroundings)],
     ...firmwareArguments(firmware, card).flat(),
-    ...(surroundings?.hasFastClock ? ['-icount', 'shift=8,sleep=off'] : []),
     ...['-smbios', 'type=1,serial=rack 7'],
     // Otherwise the BIOS repeats the output of GRUB on the serial line.
     ...['-machine', 'graphics=on'],
@@ -156,8 +150,9 @@ t.test(
       .replace('then reboot; fi', 'then echo "test: the machine restarts"; fi')
     const files = { ...Object.fromEntries(readBootLoaders()), 'grub/grub.cfg': config }
     const slots = { a: 'echo "test: $name $tries"\nreboot\n' }
-    const surroundings = { files, bootFile: 'shimx64.efi', hasFastClock: true } as const
-    t.same(await linesOf(slots, 1, 'secure-boot', surroundings), ['test: a x'])
+    t.same(await linesOf(slots, 1, 'secure-boot', { files, bootFile: 'shimx64.efi' }), [
+      'test: a x',
+    ])
   },
 )
 
@@ -193,8 +188,7 @@ t.test(
       firstDisk: file,
       files: { 'boot.ipxe': bootScript },
       bootFile: 'tftp://10.0.2.2/boot.ipxe',
-      hasFastClock: true,
-    } as const
+    }
     t.same(await linesOf(slots, 1, 'bios', surroundings), ['test: a x'])
   },
 )
