@@ -27,7 +27,7 @@ export class UnusedResources {
     this.#options = options
   }
 
-  /** Call this when the placed units change. `specs` has their files in the same order, once all are known. */
+  /** Call this when the placed units change. `specs` has the file of each of `units`, once all are known. */
   update(specs: readonly UnitSpec[] | undefined, units: readonly DesiredUnit[] = []): void {
     const used = specs
       ?.flatMap((spec, at) => [

@@ -85,7 +85,7 @@ export function usesOf(
   }
 }
 
-/** One record for each unit file of the service. A service with canaries has two files. */
+/** Returns a record for each unit file of the service. A service with canaries has two files. */
 const versionsOf = ({ canary, ...service }: ServiceRecord): readonly ServiceRecord[] =>
   canary === undefined ? [service] : [service, { ...service, file: canary.otherFile }]
 
