@@ -14,7 +14,8 @@ import { debianPrograms } from './debian-programs.ts'
 import { type Figure, median, worst } from './figures.ts'
 import { withRack } from './rack.ts'
 
-const seconds = 5
+/** The speed of a shared computer changes within seconds. So the rounds are short, and each one gives a ratio. */
+const roundsPerRun = 5
 const nginxConfig = `daemon off; user root; pid /tmp/pid; error_log stderr; events {}
 http { access_log off; keepalive_requests 1000000; server { listen 80; return 200 "ok"; }
   ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((kind) => `${kind}_temp_path /tmp;`).join(' ')} }`
@@ -60,56 +61,57 @@ async function measureThroughput(rack: Rack, runs: number, progress: Progress): 
   const project = projectOn(rack, 'speed')
   await project.write('compose.yaml', JSON.stringify({ services: { web } }))
   await project.run('jangada compose up')
+  await rack.sh('n1', ['nft', '-f', '-'], { input: bareForwarding(rack.host('n2').address) })
   const targets = [
+    { name: 'docker run -p', url: urlOf(rack, 'n2', 8001), goal: Infinity },
+    { name: 'service port, same machine', url: urlOf(rack, 'n2', 8002), goal: 1 / 0.9 },
+    { name: 'service port, other machine', url: urlOf(rack, 'n3', 8002), goal: 1 / 0.75 },
     {
-      name: 'docker run -p',
-      url: urlOf(rack, 'n2', 8001),
+      name: 'bare address translation, other machine',
+      url: urlOf(rack, 'n1', 8009),
       goal: Infinity,
-      samples: [] as number[],
     },
-    {
-      name: 'service port, same machine',
-      url: urlOf(rack, 'n2', 8002),
-      goal: 1 / 0.9,
-      samples: [] as number[],
-    },
-    {
-      name: 'service port, other machine',
-      url: urlOf(rack, 'n3', 8002),
-      goal: 1 / 0.75,
-      samples: [] as number[],
-    },
-  ]
-  const wrk = [
-    'env',
-    `LD_LIBRARY_PATH=${programs}/usr/lib/x86_64-linux-gnu`,
-    `${programs}/usr/bin/wrk`,
-  ]
-  for (let run = 0; run < runs; run += 1) {
-    for (const { name, url, samples } of targets) {
-      await pageAt(rack, 'n4', url, /ok/)
-      const output = await rack.sh('n4', [...wrk, '-t1', '-c32', `-d${seconds}s`, url])
-      samples.push(Number(/Requests\/sec:\s+([\d.]+)/.exec(output)?.[1]))
-      progress(`${name}: ${samples.at(-1)} requests/s`)
+  ].map((target) => ({ ...target, rates: [] as number[] }))
+  const libraries = `LD_LIBRARY_PATH=${programs}/usr/lib/x86_64-linux-gnu`
+  const wrk = ['env', libraries, `${programs}/usr/bin/wrk`, '-t1', '-c32', '-d1s']
+  for (const { url } of targets) await pageAt(rack, 'n4', url, /ok/)
+  for (let round = 0; round < runs * roundsPerRun; round += 1) {
+    for (const { url, rates } of targets) {
+      const output = await rack.sh('n4', [...wrk, url])
+      rates.push(Number(/Requests\/sec:\s+(\d+)/.exec(output)?.[1]))
     }
+    progress(`requests/s: ${targets.map(({ rates }) => rates.at(-1)).join(', ')}`)
   }
   await project.run('jangada compose down')
-  const base = median(targets[0]?.samples ?? [])
-  return targets.flatMap(({ name, goal, samples }): Figure[] => [
-    { name: `${name}: requests/s`, unit: '', value: median(samples), goal: Infinity, samples },
-    ...(goal === Infinity
-      ? []
-      : [
-          {
-            name: `${name}: time per request`,
-            unit: 'x' as const,
-            value: base / median(samples),
-            goal,
-            samples,
-          },
-        ]),
-  ])
+  const base = targets[0]?.rates ?? []
+  return targets.flatMap(({ name, goal, rates }): Figure[] => {
+    const ratios = rates.map((rate, round) => (base[round] ?? NaN) / rate)
+    const figures: Figure[] = [
+      {
+        name: `${name}: requests/s`,
+        unit: '',
+        value: median(rates),
+        goal: Infinity,
+        samples: rates,
+      },
+      {
+        name: `${name}: time per request`,
+        unit: 'x',
+        value: median(ratios),
+        goal,
+        samples: ratios,
+      },
+    ]
+    return rates === base ? figures.slice(0, 1) : figures
+  })
 }
+
+/** The least that a machine can do to pass a port on. It has no tunnel, and hides the address of the client. */
+const bareForwarding = (address: string): string => `table ip bare {
+  chain in { type nat hook prerouting priority dstnat - 20; tcp dport 8009 dnat to ${address}:8001; }
+  chain out { type nat hook postrouting priority srcnat - 10; tcp dport 8001 masquerade; }
+}
+`
 
 async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): Promise<Figure> {
   const project = projectOn(rack, 'cut')

@@ -46,6 +46,7 @@ export async function switchUp(
       return switchNamespace !== undefined && switchNamespace !== ownNamespace ? true : undefined
     },
   )
+  await passFramesUnfiltered(switchProcess.pid)
   // Multicast snooping is off: without a querier, a switch forgets the multicast groups that it has learned.
   await ip(switchProcess.pid, [
     'link set lo up',
@@ -54,6 +55,14 @@ export async function switchUp(
     `link set ${bridgeName} up`,
   ])
   return switchProcess
+}
+
+/** With the module br_netfilter, the bridge would pass each frame through the IP firewall. A real switch does not. */
+async function passFramesUnfiltered(switchPid: number): Promise<void> {
+  const script = 'f=/proc/sys/net/bridge/bridge-nf-call-iptables; test ! -e $f || echo 0 >$f'
+  await runOrThrow(['nsenter', `--net=/proc/${switchPid}/ns/net`, 'sh', '-c', script], {
+    timeoutMs: switchTimeoutMs,
+  })
 }
 
 /**
