@@ -8,8 +8,9 @@ type ByName<T> = Readonly<Record<string, T>>
 export interface Reference {
   readonly services: ByName<ReferenceService>
   readonly secrets?: ByName<{ readonly name: string; readonly external?: boolean }>
-  readonly volumes?: ByName<{ readonly driver_opts?: object }>
+  readonly volumes?: ByName<{ readonly driver?: string; readonly driver_opts?: object }>
   readonly configs?: Reference['secrets']
+  readonly networks?: Reference['secrets']
 }
 
 export interface ReferenceService {
@@ -23,7 +24,10 @@ export interface ReferenceService {
   readonly healthcheck?: { readonly test?: readonly string[]; readonly disable?: boolean }
   readonly depends_on?: ByName<{ readonly condition: string }>
   readonly network_mode?: string
-  readonly networks?: ByName<{ readonly aliases?: readonly string[] } | null>
+  readonly networks?: ByName<{
+    readonly aliases?: readonly string[]
+    readonly ipv4_address?: string
+  } | null>
   readonly ports?: readonly {
     readonly host_ip?: string
     readonly published?: string

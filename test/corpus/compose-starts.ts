@@ -4,7 +4,7 @@
  *
  * The images of the files are not available. So an override file gives each service a stub, which answers with the name
  * of its service on each of its ports. The override also removes what only the author's images and machines have: health
- * commands, names of users and groups, placement constraints, and options of volume drivers. Paths of the machine are moved
+ * commands, names of users and groups, placement constraints, and volume drivers with their options. Paths of the machine are moved
  * below `/run`, because a host of the rack shares most other directories with this computer.
  */
 import { cp, rm, writeFile } from 'node:fs/promises'
@@ -58,6 +58,8 @@ class StubRun {
   readonly #counts: Record<'names' | 'ports' | 'dependencies' | 'volumes', number>
   /** The id of the first container of each service. */
   #containers = new Map<string, string>()
+  /** The directory of the Compose file on the host. The commands are typed there. */
+  #directory = '/'
 
   constructor(
     rack: Rack,
@@ -85,6 +87,9 @@ class StubRun {
     for (const { name, external } of [...Object.values(secrets), ...Object.values(configs)]) {
       if (external) await this.#rack.sh(host, [jangadaPath, 'secret', 'set', name], { input: 'x' })
     }
+    for (const [name, subnet] of externalSubnetsOf(this.#reference))
+      await this.#rack.sh(host, ['docker', 'network', 'create', `--subnet=${subnet}`, name])
+    this.#directory = path.dirname(path.join(copyDirectory, file))
     await this.#up(file)
     await this.#checkOrder()
     await this.#checkNames()
@@ -97,10 +102,13 @@ class StubRun {
 
   async remove(): Promise<void> {
     await this.#compose('down').catch(() => undefined)
+    for (const name of externalSubnetsOf(this.#reference).keys())
+      await this.#rack.exec(host, ['docker', 'network', 'rm', name])
   }
 
   #compose(...words: string[]): Promise<string> {
-    const command = ['env', `HOME=${variables.HOME}`, jangadaPath, 'compose', '-p', this.#project]
+    const shell = [`--chdir=${this.#directory}`, `PWD=${this.#directory}`, `HOME=${variables.HOME}`]
+    const command = ['env', ...shell, jangadaPath, 'compose', '-p', this.#project]
     return this.#rack.sh(host, [...command, ...words], { timeoutMs: 300_000 })
   }
 
@@ -190,6 +198,17 @@ class StubRun {
   }
 }
 
+/** The external networks with fixed addresses. Their author has created them by hand, and `up` asks for that too. */
+function externalSubnetsOf({ services, networks = {} }: Reference): ReadonlyMap<string, string> {
+  const uses = Object.values(services).flatMap((service) => Object.entries(service.networks ?? {}))
+  return new Map(
+    uses.flatMap(([key, use]) => {
+      const [network, address] = [networks[key], use?.ipv4_address]
+      return network?.external && address ? [[network.name, address.replace(/\d+$/, '0/24')]] : []
+    }),
+  )
+}
+
 const isJob = ({ services }: Reference, name: string): boolean =>
   Object.values(services).some(
     (each) => each.depends_on?.[name]?.condition === 'service_completed_successfully',
@@ -233,7 +252,9 @@ function stubsOf(reference: Reference, corpus: string): string {
     return [`  "${name}":`, ...lines.map((line) => `    ${line}`)]
   })
   const volumes = Object.entries(reference.volumes ?? {}).flatMap(([name, volume]) =>
-    volume.driver_opts ? `"${name}": {driver_opts: !reset null}` : [],
+    (volume.driver ?? volume.driver_opts)
+      ? `"${name}": {driver: !reset null, driver_opts: !reset null}`
+      : [],
   )
   return ['services:', ...services.flat(), `volumes: {${volumes.join(', ')}}`, ''].join('\n')
 }
