@@ -21,6 +21,8 @@ export interface ContainerSpec {
   readonly MacAddress?: string
   readonly Tty?: boolean
   readonly OpenStdin?: boolean
+  /** Standard input is closed when the first attached client has closed it, or has left. */
+  readonly StdinOnce?: boolean
   readonly StopSignal?: string
   /** In seconds. */
   readonly StopTimeout?: number
@@ -213,4 +215,6 @@ export interface IpamRange {
   readonly Subnet: string
   readonly IPRange?: string
   readonly Gateway?: string
+  /** Addresses that the engine gives to no container, by a name for readers. */
+  readonly AuxiliaryAddresses?: Readonly<Record<string, string>>
 }

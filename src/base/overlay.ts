@@ -16,6 +16,8 @@ export const isReservedPort = (port: number): boolean =>
 
 /** The names of the VXLAN device and of the bridges of the overlay begin with this. */
 export const overlayLinkPrefix = 'jgd-o'
+/** The containers on bridges with this prefix reach only the overlay. */
+export const internalLinkPrefix = `${overlayLinkPrefix}i`
 export const vxlanDevice = `${overlayLinkPrefix}verlay`
 /** The name does not begin with `overlayLinkPrefix`, because the device carries no packets of containers directly. */
 export const wireguardDevice = 'jgd-wireguard'
@@ -48,6 +50,8 @@ export interface OverlaySettings {
   /** At least one. */
   readonly networks: readonly OverlayNetwork[]
   readonly ports: readonly ServicePort[]
+  /** `OverlayInternal=`: the container opens no connections that leave the overlay. */
+  readonly isInternal?: true
 }
 
 /** A machine of the overlay. All addresses are IPv4. */

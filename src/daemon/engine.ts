@@ -4,6 +4,7 @@ import type { AgentBlobs } from '../node/agent/unit-blobs.ts'
 import { Blobs, type BlobsOptions } from '../node/blobs/blobs.ts'
 import { Builds } from '../node/blobs/builds.ts'
 import type { ClusterCore } from '../node/cluster-core.ts'
+import { PeerImages, type PeerImagesOptions } from '../node/peer-images/peer-images.ts'
 import { blobDirectories } from '../platform/blob-directories.ts'
 import { newSha256 } from '../platform/digest.ts'
 import { dockerArchives } from '../platform/docker-archives.ts'
@@ -30,6 +31,7 @@ export interface EngineAccess {
   readonly overlay: OverlayDevice
   readonly agentBlobs: AgentBlobs
   readonly builds: Builds
+  readonly peerImages: PeerImages
 }
 
 /** `core` is called only after the node has started. */
@@ -52,7 +54,10 @@ export const openBlobs = (
     connect: (machine) => core().connections.openTransferTo(machine),
   })
 
-interface EngineOptions {
+interface EngineOptions extends Pick<
+  PeerImagesOptions,
+  'machineId' | 'core' | 'clock' | 'entropy' | 'log'
+> {
   readonly blobs: Blobs
   /** The logins of the cluster. They take precedence over those of the machine's Docker client. */
   readonly registryCredentials: RegistryCredentials
@@ -61,7 +66,7 @@ interface EngineOptions {
 
 export function openEngine(
   { dockerSocket, socketPath, stateDirectory }: UpConfig,
-  { blobs, registryCredentials, signal }: EngineOptions,
+  { blobs, registryCredentials, signal, ...node }: EngineOptions,
 ): EngineAccess {
   const ownCredentials = dockerConfigCredentials()
   const containers = dockerContainers({
@@ -87,5 +92,11 @@ export function openEngine(
       loadImage: (...args) => archives.load(...args),
     },
     builds: new Builds({ blobs, archives, images: containers }),
+    peerImages: new PeerImages({
+      ...node,
+      architecture: process.arch,
+      images: containers,
+      archives,
+    }),
   }
 }

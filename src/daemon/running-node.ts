@@ -201,7 +201,7 @@ export class RunningNode {
       disk,
       streams,
       metrics: metricsRegistry.metrics,
-      methods: [...this.#methods(nodeForwarder), blobs.methods()],
+      methods: [...this.#methods(nodeForwarder), blobs.methods(), engine.peerImages.methods()],
       ...this.#ownUpgrades(),
       onFatal: (reason) => this.#exitAfterFailure(reason),
     })
@@ -246,12 +246,10 @@ export class RunningNode {
     { registryCredentials }: NodeForwarder,
   ): { blobs: Blobs; engine: EngineAccess } {
     const shared = { clock: this.#clock, log: this.#log, signal: this.#stopController.signal }
-    const blobs = openBlobs(() => this.#startedCore(), {
-      ...shared,
-      machineId: this.#files.machineId,
-      disk,
-    })
-    return { blobs, engine: openEngine(this.#config, { ...shared, blobs, registryCredentials }) }
+    const node = { ...shared, machineId: this.#files.machineId, core: () => this.#startedCore() }
+    const blobs = openBlobs(node.core, { ...node, disk })
+    const options = { ...node, entropy: this.#entropy, blobs, registryCredentials }
+    return { blobs, engine: openEngine(this.#config, options) }
   }
 
   /** For the system image and for the binary. Returns the upgrade of the binary. */
@@ -474,7 +472,7 @@ export class RunningNode {
 
   #startAgent(
     core: ClusterCore,
-    { containers, networks, volumes, socketServer, overlay, agentBlobs }: EngineAccess,
+    { containers, networks, volumes, socketServer, overlay, agentBlobs, peerImages }: EngineAccess,
     keyHash: string,
     disk: Disk,
     metricsRegistry: MetricsRegistry,
@@ -490,6 +488,7 @@ export class RunningNode {
       socketServer,
       overlay,
       blobs: agentBlobs,
+      copyImage: (...args) => peerImages.copy(...args),
       disk,
       fencer: new FencerClient(
         path.join(path.dirname(this.#config.socketPath), 'fencer.sock'),

@@ -17,7 +17,7 @@ import { CoalescedTask } from '../base/coalesced-task.ts'
 import type { RoleCeiling } from '../base/role-ceiling.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import { machines, members } from '../core/records/keyspace.ts'
-import type { MemberRecord } from '../core/records/schemas.ts'
+import type { MachineRecord, MemberRecord } from '../core/records/schemas.ts'
 import type { MachineReport } from '../core/upgrade/image-turn.ts'
 import type { Broadcasts } from '../ports/broadcasts.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
@@ -453,6 +453,11 @@ export class ClusterCore {
     return this.connections.connectTo({ host, port: this.#options.listen.port })
   }
 
+  /** The record of a machine, as far as this machine knows it. */
+  machine(id: string): MachineRecord | undefined {
+    return this.#machines.get(id)?.value
+  }
+
   /** Whether a machine of this cluster has this address, as far as this machine knows. */
   isMachineAddress(address: string): boolean {
     this.#machineAddresses ??= new Set([
@@ -558,12 +563,19 @@ export class ClusterCore {
     return transferLeadership({ member, clock, log })
   }
 
-  /** The leader's report about the members, whichever machine leads. Rejects with JGD_NO_QUORUM. */
-  async quorum(): Promise<QuorumReport> {
-    const { leader, memberId: ownMemberId } = await this.store.view()
-    if (leader !== undefined && leader === ownMemberId) return this.#ownQuorum()
+  /** The id of the machine that leads. Rejects with JGD_NO_QUORUM. */
+  async leaderMachine(): Promise<string> {
+    const { leader } = await this.store.view()
+    if (leader !== undefined && leader === this.memberId) return this.#options.machineId
     const machine = this.#knownMembers().find(({ id }) => id === leader)?.machineId
     if (machine === undefined) throw noQuorumError()
+    return machine
+  }
+
+  /** The leader's report about the members, whichever machine leads. Rejects with JGD_NO_QUORUM. */
+  async quorum(): Promise<QuorumReport> {
+    const machine = await this.leaderMachine()
+    if (machine === this.#options.machineId) return this.#ownQuorum()
     const calls = await this.connections.callStreamTo(machine)
     return checkQuorum(await calls.call('member.quorum', {}, quorumTimeoutMs))
   }

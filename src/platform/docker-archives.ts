@@ -40,7 +40,7 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
       }
       const loaded = id
       if (loaded === undefined)
-        throw new JangadaError('JGD_IMAGE_PULL', `the blob of ${name} has no image`)
+        throw new JangadaError('JGD_IMAGE_PULL', `the archive of ${name} has no image`)
       const colon = name.lastIndexOf(':')
       const parts = { repo: name.slice(0, colon), tag: name.slice(colon + 1) }
       await connection.change((docker) => docker.getImage(loaded).tag(parts))
@@ -109,7 +109,7 @@ function manifestWithoutNames(manifest: string): string {
   } catch {
     // The text has another form.
   }
-  throw new JangadaError('JGD_IMAGE_PULL', 'the blob is not the archive of one image')
+  throw new JangadaError('JGD_IMAGE_PULL', 'this is not the archive of one image')
 }
 
 /**

@@ -1,9 +1,8 @@
-/** Runs a command in a running container: Docker's `exec`. */
+/** Connects a client to a process in a container: Docker's `exec` and `attach`. */
 import type { Duplex } from 'node:stream'
 import { setTimeout } from 'node:timers/promises'
 import type Docker from 'dockerode'
 import type { ExecOptions, ExecProcess } from '../ports/containers.ts'
-import type { TerminalSize } from '../ports/terminal.ts'
 import type { DockerConnection } from './docker-connection.ts'
 import { readTextIfExists } from './file-tree.ts'
 import { engineError } from './docker-errors.ts'
@@ -41,83 +40,98 @@ export async function dockerExec(
   )
   const options = { hijack: true, stdin: true, Tty: terminal !== undefined }
   const stream = await connection.call(() => exec.start(options))
-  const execProcess = new DockerExec(
-    connection,
-    exec,
-    { stream, containerId: id },
-    terminal !== undefined,
-  )
-  const hangUp = (): void => void execProcess.hangUp()
-  signal.addEventListener('abort', hangUp, { once: true })
-  stream.once('close', () => signal.removeEventListener('abort', hangUp))
-  if (signal.aborted) hangUp()
+  const execProcess = processOn(stream, terminal !== undefined, {
+    resize: (size) => connection.read(() => exec.resize(size)),
+    exitCode: async () => (await connection.read(() => exec.inspect())).ExitCode ?? 0,
+  })
+  onAbort(signal, stream, () => void hangUp(connection, exec, id).then(() => stream.destroy()))
   if (terminal !== undefined) await execProcess.resize(terminal)
   return execProcess
 }
 
-class DockerExec implements ExecProcess {
-  readonly #connection: DockerConnection
-  readonly #exec: Docker.Exec
-  readonly #stream: Duplex
-  readonly #containerId: string
-  readonly output: ExecProcess['output']
-
-  constructor(
-    connection: DockerConnection,
-    exec: Docker.Exec,
-    { stream, containerId }: { readonly stream: Duplex; readonly containerId: string },
-    hasTerminal: boolean,
-  ) {
-    this.#connection = connection
-    this.#exec = exec
-    this.#stream = stream
-    this.#containerId = containerId
-    // Input that arrives after the end of the command causes an error on the closed stream.
-    stream.on('error', () => undefined)
-    const output = untilDestroyed(stream)
-    this.output = hasTerminal ? asStdout(output) : splitOutput(output)
+export async function dockerAttach(
+  connection: DockerConnection,
+  id: string,
+  hasTerminal: boolean,
+  signal: AbortSignal,
+): Promise<ExecProcess> {
+  const request = {
+    method: 'POST',
+    path: `/containers/${id}/attach?`,
+    options: { stream: true, stdin: true, stdout: true, stderr: true, detachKeys },
+    // dockerode's `attach` repeats the options as the body, which some engines pass on as input (apocas/dockerode#742).
+    file: Buffer.alloc(0),
+    ...{ isStream: true, hijack: true, openStdin: true, statusCodes: { 200: true } },
   }
+  const stream = await connection.call(
+    (docker) =>
+      new Promise<Duplex>((resolve, reject) => {
+        docker.modem.dial(request, (error, answer) =>
+          error ? reject(error) : resolve(answer as Duplex),
+        )
+      }),
+  )
+  onAbort(signal, stream, () => stream.destroy())
+  return processOn(stream, hasTerminal, {
+    resize: (size) => connection.read((docker) => docker.getContainer(id).resize(size)),
+    // A process may close its output before it ends.
+    exitCode: async () => {
+      const { StatusCode } = await connection.call<{ StatusCode: number }>((docker) =>
+        docker.getContainer(id).wait({ abortSignal: signal }),
+      )
+      return StatusCode
+    },
+  })
+}
 
-  write(bytes: Uint8Array): Promise<void> {
-    return new Promise((resolve) => {
-      if (this.#stream.destroyed || this.#stream.writableEnded) resolve()
-      else this.#stream.write(bytes, () => resolve())
-    })
+function onAbort(signal: AbortSignal, stream: Duplex, listener: () => void): void {
+  signal.addEventListener('abort', listener, { once: true })
+  stream.once('close', () => signal.removeEventListener('abort', listener))
+  if (signal.aborted) listener()
+}
+
+interface ProcessRequests extends Pick<ExecProcess, 'exitCode'> {
+  resize(size: { readonly h: number; readonly w: number }): Promise<unknown>
+}
+
+function processOn(stream: Duplex, hasTerminal: boolean, requests: ProcessRequests): ExecProcess {
+  // Input that arrives after the end of the process causes an error on the closed stream.
+  stream.on('error', () => undefined)
+  const output = untilDestroyed(stream)
+  return {
+    output: hasTerminal ? asStdout(output) : splitOutput(output),
+    write: (bytes) =>
+      new Promise((resolve) => {
+        if (stream.destroyed || stream.writableEnded) resolve()
+        else stream.write(bytes, () => resolve())
+      }),
+    end: () => void stream.end(),
+    // The process may have ended just now. Its terminal has no size then.
+    resize: async ({ rows, columns }) =>
+      void (await requests.resize({ h: rows, w: columns }).catch(() => undefined)),
+    exitCode: () => requests.exitCode(),
   }
+}
 
-  end(): void {
-    this.#stream.end()
-  }
-
-  async resize({ rows, columns }: TerminalSize): Promise<void> {
-    // The command may have ended just now. Its terminal has no size then.
-    await this.#connection
-      .read(() => this.#exec.resize({ h: rows, w: columns }))
-      .catch(() => undefined)
-  }
-
-  async exitCode(): Promise<number> {
-    const { ExitCode: code } = await this.#connection.read(() => this.#exec.inspect())
-    return code ?? 0
-  }
-
-  /**
-   * Sends SIGHUP to the command, because the engine lets a command run on after its client has disconnected.
-   * The engine answers the start request before the process exists, so this method waits until there is a
-   * process to signal.
-   */
-  async hangUp(): Promise<void> {
-    try {
-      for (let check = 0; check < startChecksMax; check += 1) {
-        const { Running, Pid, ExitCode } = await this.#connection.read(() => this.#exec.inspect())
-        if (Running && (await isInContainer(Pid, this.#containerId))) process.kill(Pid, 'SIGHUP')
-        if ((Running && Pid > 0) || ExitCode !== null) break
-        await setTimeout(startCheckMs)
-      }
-    } catch {
-      // The command has ended by itself, or the engine is down.
+/**
+ * Sends SIGHUP to the command, because the engine lets a command run on after its client has disconnected.
+ * The engine answers the start request before the process exists, so this function waits until there is a
+ * process to signal. Never rejects.
+ */
+async function hangUp(
+  connection: DockerConnection,
+  exec: Docker.Exec,
+  containerId: string,
+): Promise<void> {
+  try {
+    for (let check = 0; check < startChecksMax; check += 1) {
+      const { Running, Pid, ExitCode } = await connection.read(() => exec.inspect())
+      if (Running && (await isInContainer(Pid, containerId))) process.kill(Pid, 'SIGHUP')
+      if ((Running && Pid > 0) || ExitCode !== null) break
+      await setTimeout(startCheckMs)
     }
-    this.#stream.destroy()
+  } catch {
+    // The command has ended by itself, or the engine is down.
   }
 }
 

@@ -21,7 +21,8 @@ import type { RegistryCredentials } from '../ports/registry-auth.ts'
 import { abortAfter, DockerConnection } from './docker-connection.ts'
 import { engineConfiguresLogging, outputLimit } from './container-output.ts'
 import { readEngineSettings, setsNameServers } from './engine-settings.ts'
-import { dockerExec } from './docker-exec.ts'
+import type { TerminalSize } from '../ports/terminal.ts'
+import { dockerAttach, dockerExec } from './docker-exec.ts'
 import { DockerImages } from './docker-images.ts'
 import { toUsage } from './docker-usage.ts'
 import { demultiplex, jsonLines } from './docker-streams.ts'
@@ -259,6 +260,9 @@ class DockerEngine implements Containers {
       return container.id
     } catch (error) {
       if (statusOf(error) !== 404) throw error
+      // The engine also answers 404 for a missing plugin, such as the driver of a volume.
+      const { message } = engineError(error)
+      if (/\bplugin\b.* not found/.test(message)) throw new JangadaError('JGD_BAD_REQUEST', message)
       // The cause is left out. It adds nothing, and users read this message in the state of the unit.
       throw new JangadaError('JGD_IMAGE_MISSING', `image ${spec.Image} is not on this machine`)
     }
@@ -375,6 +379,14 @@ class DockerEngine implements Containers {
 
   exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess> {
     return dockerExec(this.#connection, id, options, signal)
+  }
+
+  attach(
+    id: string,
+    terminal: TerminalSize | undefined,
+    signal: AbortSignal,
+  ): Promise<ExecProcess> {
+    return dockerAttach(this.#connection, id, terminal !== undefined, signal)
   }
 
   async *logs(id: string, options: LogOptions, signal: AbortSignal): AsyncGenerator<Uint8Array> {

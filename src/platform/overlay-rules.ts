@@ -1,6 +1,7 @@
 /** Writes the tables of the overlay as input for `nft`, `ip`, `bridge` and `wg`. */
 import { parseIpv4 } from '../base/ipv4.ts'
 import {
+  internalLinkPrefix,
   nameServerPort,
   overlayLinkPrefix,
   type OverlayMachine,
@@ -118,8 +119,9 @@ chain guard-input { type filter hook input priority filter;
 }
 chain guard-forward { type filter hook forward priority filter;
   udp dport { ${vxlanPort}, ${wireguardPort} } ip daddr @machines drop comment "a container leaves with the address of its machine"
-  ct status dnat accept
   ct direction reply accept
+  iifname "${internalLinkPrefix}*" oifname != ${anyLink} drop comment "OverlayInternal=true"
+  ct status dnat accept
   iifname != ${anyLink} ip daddr @subnets drop
 }
 chain guard-output { type filter hook postrouting priority filter;

@@ -77,6 +77,11 @@ export interface Containers extends Images {
    */
   exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess>
   /**
+   * Connects to the standard streams of a container that has not started yet. `terminal` is defined if the container has
+   * one. When `signal` aborts, the connection ends, and the container keeps running.
+   */
+  attach(id: string, terminal: TerminalSize | undefined, signal: AbortSignal): Promise<ExecProcess>
+  /**
    * Output, oldest first. With `follow`, it ends when the container exits. Otherwise it ends after the
    * current output.
    */

@@ -24,6 +24,12 @@ export interface Images {
   diskSpace(): Promise<DiskSpace>
 }
 
+/** Copies a missing image from another machine. Resolves with true when this machine has it then. Never rejects. */
+export type CopyImage = (
+  reference: string,
+  options: Omit<PullOptions, 'limits'>,
+) => Promise<boolean>
+
 export interface PullOptions {
   readonly limits: PullLimits
   readonly signal: AbortSignal

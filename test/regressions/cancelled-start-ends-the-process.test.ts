@@ -3,6 +3,7 @@ import { assert } from '../../src/base/assert.ts'
 import { clusterId, generation, machineId, unitName } from '../../src/base/ids.ts'
 import { SeededRandom } from '../../src/base/random.ts'
 import { parseUnit } from '../../src/core/units/unit.ts'
+import { Attachments } from '../../src/node/agent/attachments.ts'
 import { Starts } from '../../src/node/agent/starts.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
 import { SimulatedEngine } from '../sim/engine.ts'
@@ -30,6 +31,8 @@ t.test('cancelling a start just as it begins to wait causes no unhandled rejecti
     engineContainerName: () => undefined,
     containers,
     pull: (...all) => containers.pull(...all),
+    copyImage: async () => false,
+    attachments: new Attachments(containers),
     clock: new SimulatedClock(time, random.fork()),
     fence: { permit: async () => 0, guard: async () => undefined, startEnded: () => undefined },
     prepare: () => Promise.resolve(),

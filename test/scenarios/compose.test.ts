@@ -78,6 +78,16 @@ volumes: {log: }`,
     code: 3,
     stdout: /^x\nx\nonce\nx\n$/,
   })
+  const piped = `head -c 300000 /dev/urandom >/run/in; jangada compose run --no-deps --entrypoint cat web </run/in | cmp - /run/in`
+  t.equal(
+    await shop.run(piped),
+    '',
+    'any bytes pass through a one-off container, in both directions',
+  )
+  t.match(await shop.shell('jangada compose run --no-deps web no-such-program'), {
+    code: 1,
+    stderr: /"no-such-program": executable file not found/,
+  })
   t.notMatch(await jangada('unit-files'), 'web-run', 'the one-off container is removed')
   await shop.run('jangada compose down')
   t.match(await jangada('volumes'), /shop_log/, 'the volumes stay')

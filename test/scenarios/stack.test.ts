@@ -38,7 +38,7 @@ await t.test(
   app: {${image}, networks: [back, front], depends_on: {migrate: {condition: service_completed_successfully}},
     deploy: {${on('n3')}}, command: sleep 99999}
   edge: {${image}, networks: [front], deploy: {${on('n1')}}, command: sleep 99999}
-networks: {front: , back: {driver: overlay}}
+networks: {front: , back: {driver: overlay, internal: true}}
 volumes: {data: }`,
     )
     const output = await shop.run('jangada compose up')
@@ -77,6 +77,17 @@ volumes: {data: }`,
       )
     }
     await Promise.all(['db', 'vault'].map(lookUp))
+
+    await t.test(
+      'a service that has only internal networks cannot leave the cluster',
+      async (t) => {
+        await rack.startService('n4', 'outside', ['busybox', 'httpd', '-fp', '8000', '-h', '/etc'])
+        await pageAt(rack, 'n1', urlOf('n4', 8000, 'passwd'), /root/)
+        const request = `timeout 2 wget -qO- ${urlOf('n4', 8000, 'passwd')}`
+        t.equal((await shop.shell(`jangada compose exec db ${request}`)).stdout, '')
+        t.match((await fetch('app', urlOf('n4', 8000, 'passwd'))).stdout, 'root', 'another one can')
+      },
+    )
 
     await t.test(
       'a port answers on every machine, and the container sees the address of the client',
@@ -146,6 +157,38 @@ await t.test('the other machines pass the port of a plain project on', async (t)
   t.equal(await page(free, 8080, /own/), 'own\n', 'a program of the machine keeps its port')
   await blog.run('jangada compose down')
 })
+
+await t.test(
+  'an image spreads without a registry, and a replica that hangs is replaced',
+  async (t) => {
+    const app = projectOn(rack, 'app')
+    await app.run('docker tag busybox:jangada only-on-n1')
+    await app.write(
+      'compose.yaml',
+      `services:
+  web: {image: only-on-n1, stop_grace_period: 0s, command: sleep 99999, restart: always,
+    healthcheck: {test: test ! -e /hangs, interval: 1s, timeout: 60s, retries: 1}, deploy: {mode: global}}`,
+    )
+    // The other machines fail to pull the image until n1 runs it.
+    await app.run('jangada compose up --no-wait')
+    const healthyIds = async () =>
+      (await app.containers()).flatMap((row) => (row.health === 'healthy' ? row.containerId : []))
+    const threeHealthy = (what: string, isWanted: (ids: readonly unknown[]) => boolean) =>
+      until(rack.clock, wait(what), async () => {
+        const ids = await healthyIds()
+        return ids.length === 3 && isWanted(ids) ? ids : undefined
+      })
+    const before = await threeHealthy('all machines have the image', () => true)
+    await app.run('jangada compose exec --machine n2 web touch /hangs')
+    const after = await threeHealthy(
+      'a new container is healthy',
+      (ids) => ids.join() !== before.join(),
+    )
+    t.equal(new Set([...before, ...after]).size, 4, 'the other containers keep running')
+    t.match(await jangada('events'), /app-web.service is unhealthy on n2: .* is replaced/)
+    await app.run('jangada compose down')
+  },
+)
 
 await t.test('no request fails while a service is updated, scaled and drained', async (t) => {
   const api = projectOn(rack, 'api')

@@ -68,6 +68,7 @@ export function connectEngine({ engine, untilRunning, onStop }: ConnectionOption
     images: () => call(engine.images()),
     removeImage: (id, names) => call(engine.removeImage(id, names)),
     diskSpace: () => call(engine.diskSpace()),
+    attach: () => call(engine.attach()),
     exec: () => call(engine.exec()),
     logs: (id, options, signal) => stream(engine.logs(id, options, signal)),
   }

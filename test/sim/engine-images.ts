@@ -2,6 +2,8 @@
 import { assert } from '../../src/base/assert.ts'
 import { JangadaError } from '../../src/base/errors.ts'
 import type { SeededRandom } from '../../src/base/random.ts'
+import type { ImageArchives } from '../../src/ports/blobs.ts'
+import { type Clock, sleep } from '../../src/ports/clock.ts'
 import type { DiskSpace, ImageFacts } from '../../src/ports/images.ts'
 
 const mebibyte = 2 ** 20
@@ -43,6 +45,9 @@ export class SimulatedImages {
   /** Images whose pulls begin and never finish. */
   readonly stalled = new Set<string>()
 
+  /** How long `docker save` takes until its first byte. */
+  saveMs = 300
+
   /** The time of the last successful pull of each name. */
   readonly #lastPullMs = new Map<string, number>()
 
@@ -63,6 +68,29 @@ export class SimulatedImages {
     image.names.add(withTag(name))
     this.#images.set(id, image)
     return id
+  }
+
+  /** `docker save` and `docker load`. An archive has two chunks: the image's id and its size. */
+  archives(clock: Clock): Pick<ImageArchives, 'save' | 'load'> {
+    const [images, saveMs] = [this.#images, (): number => this.saveMs]
+    return {
+      async *save(id, signal) {
+        await sleep(clock, saveMs(), signal)
+        for (const part of [id, images.get(id)?.sizeBytes]) {
+          signal.throwIfAborted()
+          yield Buffer.from(String(part))
+          await sleep(clock, 100, signal)
+        }
+      },
+      load: async (archive, name) => {
+        const parts: string[] = []
+        for await (const chunk of archive) parts.push(Buffer.from(chunk).toString())
+        const [id, size] = parts
+        if (size === undefined)
+          throw new JangadaError('JGD_IMAGE_PULL', 'the archive is incomplete')
+        this.add(name, Number(size), id)
+      },
+    }
   }
 
   /** Same as `docker tag`. */

@@ -511,6 +511,10 @@ export class SimulatedEngine implements Containers {
     return Promise.reject(new JangadaError('JGD_BAD_REQUEST', 'no command runs in a simulation'))
   }
 
+  attach(): Promise<never> {
+    return this.exec()
+  }
+
   async *logs(id: string, options: LogOptions, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const container = await this.#execute(1, 3, () => this.#find(id))
     let at = Math.max(0, container.lines.length - options.tail)

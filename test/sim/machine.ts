@@ -219,6 +219,7 @@ export class SimulatedMachine {
         untilRunning: () => this.#untilRunning(newProcess),
         onStop: (stop) => this.#environment.onContainerStop({ ...stop, machine: this }),
       }),
+      archives: this.engine.imageStore.archives(clock),
       fencer: this.fencer.connect(
         clock,
         () => this.#untilRunning(newProcess),

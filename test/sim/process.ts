@@ -39,6 +39,7 @@ import type { HttpsServer } from './pinned-https.ts'
 import { type LogSink, noMetrics, logTo } from './logs-and-metrics.ts'
 import { simulatedBroadcasts } from './broadcasts.ts'
 import type { SocketServer } from '../../src/ports/cluster-socket.ts'
+import { PeerImages, type PeerImagesOptions } from '../../src/node/peer-images/peer-images.ts'
 import { noBlobs, SimulatedNetworks } from './networks.ts'
 import { noVolumes } from './volumes.ts'
 import type { SimulatedOverlay } from './overlay.ts'
@@ -61,6 +62,7 @@ export interface ProcessOptions {
   readonly clock: SimulatedClock
   readonly entropy: Entropy
   readonly containers: Containers
+  readonly archives: PeerImagesOptions['archives']
   readonly fencer: Fencer
   readonly socketServer: SocketServer
   readonly overlay: SimulatedOverlay
@@ -102,6 +104,7 @@ export class SimulatedProcess {
   readonly #options: ProcessOptions
   readonly #log: Log
   readonly #audit: AuditLog
+  readonly #peerImages: PeerImages
   #isAlive = true
   /** This machine's certificate, followed by those of its issuers. */
   #certificatePem = ''
@@ -121,6 +124,14 @@ export class SimulatedProcess {
       if (this.#isAlive) options.log(level, message, fields)
     })
     this.#audit = new AuditLog({ disk: options.disk, clock: this.clock, log: this.#log })
+    this.#peerImages = new PeerImages({
+      ...options,
+      machineId: options.machine.id,
+      architecture: 'x64',
+      core: () => this.#core!,
+      images: options.containers,
+      log: this.#log,
+    })
     this.#upgrade = options.program && this.#createUpgrade(options.program)
     const { system, bootId, clock } = options
     const shared = { bootId, clock, log: this.#log, signal: new AbortController().signal }
@@ -312,6 +323,7 @@ export class SimulatedProcess {
       methods: [
         nodeForwarder.methods(),
         this.#apiForwarder.methods(),
+        this.#peerImages.methods(),
         bootFileMethods(() => this.#images),
         ownImageMethods(
           () => this.#core!.store,
@@ -356,6 +368,7 @@ export class SimulatedProcess {
       socketServer: this.#options.socketServer,
       overlay: this.#options.overlay,
       blobs: noBlobs,
+      copyImage: (...args) => this.#peerImages.copy(...args),
       machineId: files.machineId,
       clusterId: files.clusterId,
       store: core.store,

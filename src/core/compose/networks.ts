@@ -14,8 +14,6 @@ import {
 } from './plan.ts'
 import type { Field } from './values.ts'
 
-/** Stack files name these as external networks, because Swarm has no `network_mode`. */
-
 export function readNetworks(context: ServiceContext): void {
   const { service } = context
   const [mode, networks] = [service.get('network_mode'), service.get('networks')]
@@ -133,13 +131,21 @@ function joinOverlay(
     .filter((each) => /^\w[\w.-]*$/.test(each))
   const own = containerNameOf(project.name, plan.name, instanceTemplate)
   const all = [...aliases, ...use.get('aliases').texts(), ...hostname]
-  plan.overlayNetworks.push({ name, aliases: [...new Set([...all.filter(Boolean), own])] })
+  const isInternal = declared.get('internal').boolean() === true
+  plan.overlayNetworks.push({
+    name,
+    aliases: [...new Set([...all.filter(Boolean), own])],
+    isInternal,
+  })
+  if (isInternal)
+    declared.warn(
+      'this network has no route out of the cluster, but all spread containers can reach it by address. To prevent that: --no-spread',
+    )
   for (const field of [use.get('driver_opts'), declared.get('driver_opts'), declared.get('labels')])
     field.hasNoEffect('all spread projects use one overlay network, which has no options')
   declared.get('ipam').hasNoEffect('containers get addresses from the setting overlay-range')
-  // Accept these keys. `decideSpread` has already checked the first three.
-  for (const key of ['driver', 'internal', 'enable_ipv6', 'enable_ipv4', 'attachable'])
-    declared.get(key)
+  // Accept these keys. `decideSpread` has already checked the first two.
+  for (const key of ['driver', 'enable_ipv6', 'enable_ipv4', 'attachable']) declared.get(key)
   declared.rejectOtherKeys()
 }
 
@@ -191,9 +197,9 @@ function rangeFlags(range: Field): readonly string[] {
       .texts()
       .map((value) => `--${key.replace('_', '-')}=${value}`),
   )
-  range.get('aux_addresses').isUnsupported('keep these addresses out of ip_range')
+  const reserved = range.get('aux_addresses').pairs()
   range.rejectOtherKeys()
-  return flags
+  return [...flags, ...reserved.map((pair) => `--aux-address=${pair}`)]
 }
 
 function readPorts(context: ServiceContext): void {

@@ -8,34 +8,46 @@ export interface OneOffOptions {
   readonly command: readonly string[]
   /** These flags come after the flags of the service, so they take precedence. */
   readonly flags: readonly Flag[]
+  readonly hasTerminal: boolean
+  /** The container does not wait for other services, unless it joins their namespaces. */
+  readonly skipsDependencies: boolean
+  /** One program, which takes the place of the service's entrypoint and of its command. */
+  readonly entrypoint: string | undefined
 }
+
+const replacedFlags = ['publish', 'name', 'tty']
 
 /** As in Docker Compose, the copy has neither the ports nor the names of the service, so no request reaches it. */
 export function oneOffOf(
   project: string,
   { update: _update, ...service }: ServicePlan,
-  { name, command, flags }: OneOffOptions,
+  { name, command, flags, hasTerminal, skipsDependencies, entrypoint }: OneOffOptions,
 ): ServicePlan {
   const kept = service.flags
-    .filter((flag) => flag.name !== 'publish' && flag.name !== 'name')
+    .filter((flag) => !replacedFlags.includes(flag.name))
     .map((flag) => (flag.name === 'network' ? withoutAddresses(flag) : flag))
   const own = [
     { name: 'name', value: containerNameOf(project, name, '1') },
     // Proxies that read labels skip such containers.
     { name: 'label', value: 'com.docker.compose.oneoff=True' },
+    ...(hasTerminal ? [{ name: 'tty', value: undefined }] : []),
+    ...(entrypoint === undefined ? [] : [{ name: 'entrypoint', value: entrypoint }]),
   ]
-  const entrypoint = service.command.slice(0, service.entrypointLength ?? 0)
+  const entrypointWords = service.command.slice(0, service.entrypointLength ?? 0)
+  const words = command.length === 0 ? service.command : [...entrypointWords, ...command]
   return {
     ...service,
     name,
     replicas: 1,
+    dependencies: service.dependencies.filter(({ isBound }) => !skipsDependencies || isBound),
     ports: [],
     servicePorts: [],
     forwardsPorts: false,
     overlayNetworks: service.overlayNetworks.map((each) => ({ ...each, aliases: [] })),
     restart: { policy: 'no' },
     flags: [...kept, ...own, ...flags],
-    command: command.length === 0 ? service.command : [...entrypoint, ...command],
+    command: entrypoint === undefined ? words : command,
+    waitsForAttach: true,
   }
 }
 

@@ -34,13 +34,15 @@ export interface ServicePlan {
   readonly secrets: SecretPlan[]
   readonly networks: NetworkPlan[]
   /** In a spread project, these take the place of `networks`. An alias may contain `instanceTemplate`. */
-  readonly overlayNetworks: OverlayNetwork[]
+  readonly overlayNetworks: (OverlayNetwork & { readonly isInternal: boolean })[]
   /** The values of `ServicePort=`. */
   readonly servicePorts: string[]
   /** The other machines forward the service's published ports to the machine that runs it. */
   forwardsPorts: boolean
   /** The path at which the container gets the cluster's read-only docker.sock. */
   clusterSocket?: string
+  /** The container starts only when a client is attached to it. */
+  readonly waitsForAttach?: true
   readonly dependencies: Dependency[]
   /** The published ports as `docker ps` shows them. The address `*` stands for every machine. */
   readonly ports: string[]

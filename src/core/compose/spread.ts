@@ -106,11 +106,6 @@ function networkObstacles(root: Field): readonly Obstacle[] {
         return { field, reason: `a network has the driver ${driver}` }
       if (field.get('enable_ipv6').boolean() === true)
         return { field, reason: 'a network has IPv6' }
-      if (field.get('internal').boolean() === true) {
-        const effect =
-          'in a spread project, the containers of an internal network can reach other networks too'
-        return { field, reason: 'a network is internal', effect }
-      }
       return []
     })
   return [...fixed, ...declared]

@@ -141,6 +141,7 @@ function placementSection(
     ...(service.forwardsPorts ? ['ForwardPorts=true'] : []),
     // Docker Compose gives the anonymous volumes of a container to its replacement.
     ...(service.update?.startsFirst === true ? [] : ['KeepAnonymousVolumes=true']),
+    ...(service.waitsForAttach ? ['WaitForAttach=true'] : []),
     ...updateLines(service),
     ...(project.isSpread ? spreadLines(service) : []),
   ]
@@ -163,9 +164,13 @@ function spreadLines(service: ServicePlan): string[] {
       .replaceAll(/\s/g, '?')
       // A global unit has no instance name.
       .replaceAll(instanceTemplate, service.replicas === 'global' ? '1' : '%i')
+  const isInternal = overlayNetworks.length > 0 && overlayNetworks.every((each) => each.isInternal)
   return [
     spreadLine,
     ...overlayNetworks.map((each) => `OverlayNetwork=${networkText(each)}`),
+    ...(isInternal ? ['OverlayInternal=true'] : []),
+    // As in Swarm. A service that does not restart after an exit may be a job that must not run twice.
+    ...(service.restart.policy === 'no' ? [] : ['RestartUnhealthy=true']),
     ...servicePorts.map((port) => `ServicePort=${port}`),
     ...(service.clusterSocket === undefined ? [] : [`ClusterSocket=${service.clusterSocket}`]),
     // As in Swarm, the replicas avoid each other even if one machine is emptier than the others.

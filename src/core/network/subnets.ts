@@ -10,6 +10,7 @@
  *
  * A container that sets its host name gets a private bridge, because Docker answers queries for that name on the whole
  * bridge. On the shared bridge, `hostname: db` in one project would hide the service `db` of every other project.
+ * A container with `OverlayInternal=true` gets one too, because the firewall recognizes it by the name of its bridge.
  */
 import { assert } from '../../base/assert.ts'
 import type { NetworkSpec } from '../../base/container-spec.ts'
@@ -23,7 +24,12 @@ import {
   parseSubnet,
   type Subnet,
 } from '../../base/ipv4.ts'
-import { overlayLinkPrefix, overlayMtu, vxlanDevice } from '../../base/overlay.ts'
+import {
+  internalLinkPrefix,
+  overlayLinkPrefix,
+  overlayMtu,
+  vxlanDevice,
+} from '../../base/overlay.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 
 const prefixLength = 22
@@ -33,6 +39,7 @@ const privateSize = 4
 
 /** The names of the engine's networks for the overlay begin with this. */
 const networkPrefix = 'jangada-overlay-'
+const internalSuffix = '-internal'
 
 type Machine = Pick<MachineRecord, 'id' | 'address' | 'status' | 'silent'>
 
@@ -107,6 +114,7 @@ export function isContainerAddress(subnet: string, address: string): boolean {
 export interface AddressRequest {
   readonly subnet: string
   readonly setsHostname: boolean
+  readonly isInternal: boolean
   readonly isUsed: (address: string) => boolean
   /** Counts the requests. It may begin at any number. */
   readonly sequence: number
@@ -119,40 +127,44 @@ export interface AddressRequest {
 export function chooseAddress(
   request: AddressRequest,
 ): { readonly address: string; readonly network: NetworkSpec } | undefined {
-  const { subnet, setsHostname, isUsed, sequence } = request
+  const { subnet, isInternal, isUsed, sequence } = request
+  const isPrivate = request.setsHostname || isInternal
   // A bridge has a network address, a gateway and a broadcast address.
-  const count = setsHostname ? sharedOffset / privateSize - 1 : sharedOffset - 3
+  const count = isPrivate ? sharedOffset / privateSize - 1 : sharedOffset - 3
   for (let index = 0; index < count; index += 1) {
-    const bridge = setsHostname ? (index + 1) * privateSize : sharedOffset
-    const address = addressAt(subnet, bridge + 2 + (setsHostname ? 0 : (sequence + index) % count))
+    // Internal bridges are taken from the other end, so that a bridge rarely has to be replaced by one of the other kind.
+    const bridge = isPrivate ? (isInternal ? count - index : index + 1) * privateSize : sharedOffset
+    const address = addressAt(subnet, bridge + 2 + (isPrivate ? 0 : (sequence + index) % count))
     if (isUsed(address)) continue
-    const size = setsHostname ? privateSize : sharedOffset
-    return { address, network: bridgeAt(addressAt(subnet, bridge), size) }
+    const size = isPrivate ? privateSize : sharedOffset
+    return { address, network: bridgeAt(addressAt(subnet, bridge), size, isInternal) }
   }
   return undefined
 }
 
-const deviceAt = (address: string): string =>
-  `${overlayLinkPrefix}${(parseIpv4(address) ?? 0).toString(16).padStart(8, '0')}`
+const deviceAt = (address: string, isInternal: boolean): string =>
+  `${isInternal ? internalLinkPrefix : overlayLinkPrefix}${(parseIpv4(address) ?? 0).toString(16).padStart(8, '0')}`
 
 /** The first address and the device of one of the engine's networks. Undefined if it is not a network of the overlay. */
 export function bridgeOfNetwork(
   name: string,
 ): { readonly address: string; readonly device: string } | undefined {
-  const address = name.slice(networkPrefix.length)
+  const isInternal = name.endsWith(internalSuffix)
+  const address = name.slice(networkPrefix.length, isInternal ? -internalSuffix.length : undefined)
   const isOurs = name.startsWith(networkPrefix) && parseIpv4(address) !== undefined
-  return isOurs ? { address, device: deviceAt(address) } : undefined
+  return isOurs ? { address, device: deviceAt(address, isInternal) } : undefined
 }
 
-function bridgeAt(address: string, size: number): NetworkSpec {
+function bridgeAt(address: string, size: number, isInternal: boolean): NetworkSpec {
   const Subnet = `${address}/${32 - Math.log2(size)}`
   return {
-    Name: `${networkPrefix}${address}`,
+    Name: `${networkPrefix}${address}${isInternal ? internalSuffix : ''}`,
     Driver: 'bridge',
+    // The engine would also cut an internal bridge off from the rest of the overlay.
     Internal: false,
     EnableIPv6: false,
     Options: {
-      'com.docker.network.bridge.name': deviceAt(address),
+      'com.docker.network.bridge.name': deviceAt(address, isInternal),
       'com.docker.network.driver.mtu': String(overlayMtu),
       // Docker would also masquerade packets to other machines of the overlay.
       'com.docker.network.bridge.enable_ip_masquerade': 'false',

@@ -85,7 +85,7 @@ export function updateHistory(
     stoppedOnPurpose: carriedOver.stoppedOnPurpose.filter((id) => ids.has(id)),
   }
   const current = chooseCurrentContainer(desired, containers, known)
-  if (current !== undefined) return withRunningContainer(known, current, nowMs)
+  if (current !== undefined) return withRunningContainer(known, current, view.reported, nowMs)
   // While the agent works on the unit, a container may have exited only because the agent removes it.
   const isExitRelevant = work === undefined && desired.desiredState === 'launched'
   return isExitRelevant ? withFinishedRun(known, { ...view, desired }, bootId, nowMs) : known
@@ -166,14 +166,20 @@ export function newHistory({ generation, hash }: DesiredUnit): UnitHistory {
 function withRunningContainer(
   history: UnitHistory,
   current: OwnedContainer,
+  reported: ReportedState | undefined,
   nowMs: number,
 ): UnitHistory {
   const isSameContainer = history.running?.containerId === current.id
+  const wasHealthy =
+    current.health?.status === 'healthy' ||
+    (isSameContainer && history.running?.wasHealthy === true) ||
+    (reported?.containerId === current.id && reported.health === 'healthy')
   return {
     ...history,
     running: {
       containerId: current.id,
       sinceMs: isSameContainer ? (history.running?.sinceMs ?? nowMs) : nowMs,
+      ...(wasHealthy && { wasHealthy }),
     },
     lastRun: undefined,
     restarts: Math.max(history.restarts, current.owner.restarts),

@@ -50,6 +50,8 @@ interface Decision {
   readonly unitState: UnitState | undefined
   readonly action?: Action
   readonly reconcileAtMs?: number
+  /** The action removes the unit's container, and the next start counts as a restart. */
+  readonly isRestart?: true
 }
 
 export function reconcile(input: ReconcileInput): ReconcileResult {
@@ -62,10 +64,11 @@ export function reconcile(input: ReconcileInput): ReconcileResult {
   const statesByUnit = new Map<UnitName, UnitState>()
   let nextReconcileMs: number | undefined
   for (const view of views) {
-    const { unitState, action, reconcileAtMs } = decide(view, localUnits, input.nowMs)
+    const { unitState, action, reconcileAtMs, isRestart } = decide(view, localUnits, input.nowMs)
     if (action !== undefined) actions.push(action)
     const after = view.history && historyAfterAction(view, view.history, action)
-    if (after !== undefined) history.set(view.name, after)
+    if (after !== undefined)
+      history.set(view.name, isRestart ? { ...after, restarts: after.restarts + 1 } : after)
     if (unitState !== undefined)
       statesByUnit.set(view.name, withAddresses(unitState, { ...view, history: after }, localUnits))
     if (reconcileAtMs !== undefined)
@@ -370,6 +373,15 @@ function decideWhileRunning(
       view.containers,
       unitStates.stopping(view, `it is bound to ${endedUnit}, which has ended`),
     )
+  }
+  // A container that has never been healthy stays. It may be slow to start, or wait for a service that is down.
+  const hasFailed = view.history?.running?.wasHealthy === true && unitState.health === 'unhealthy'
+  if (hasFailed && desired.fileState.rules.restartsUnhealthy === true) {
+    const stopping = unitStates.stopping(view, `${unitState.message}; it starts again`)
+    return {
+      ...removeContainers(view, view.containers, { ...stopping, health: 'unhealthy' }),
+      isRestart: true,
+    }
   }
   // The containers of earlier runs are removed once the new container is running.
   const leftovers = view.containers.filter((each) => each !== view.current && isRemovable(each))

@@ -46,6 +46,8 @@ export interface UnitRules {
   readonly links?: readonly string[]
   /** After exit code 0 the unit counts as active and is not started again. */
   readonly remainsAfterExit?: boolean
+  /** A container that has been healthy is replaced when it becomes unhealthy. */
+  readonly restartsUnhealthy?: boolean
 }
 
 /** The final state of a unit, as recorded in the store. */
@@ -158,6 +160,8 @@ export interface UnitHistory {
     | {
         readonly containerId: string
         readonly sinceMs: number
+        /** The container has passed its health check at least once. */
+        readonly wasHealthy?: true
         /**
          * The engine has not answered for a while since then. It may have ended the container as it shut
          * down.
@@ -252,7 +256,7 @@ export interface UnitState {
 
 export type ReportedState = Pick<
   UnitStateRecord,
-  'generation' | 'hash' | 'active' | 'sub' | 'containerId' | 'bootId'
+  'generation' | 'hash' | 'active' | 'sub' | 'containerId' | 'bootId' | 'health'
 >
 
 export interface ReconcileInput {

@@ -103,10 +103,7 @@ export function ofCurrentContainer(view: UnitView): UnitState | undefined {
   }
 }
 
-/**
- * The message about an unhealthy container. The agent does not restart such a container (docs/units.md,
- * "Health checks").
- */
+/** The message about an unhealthy container. */
 function healthText(health: OwnedContainer['health']): string {
   if (health?.status !== 'unhealthy') return ''
   const lastLine =

@@ -244,6 +244,8 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'registry.open',
   'secret.open',
   'blob.read',
+  'image.locate',
+  'image.read',
   'upgrade.read',
   'own-image.describe',
   'own-image.read',

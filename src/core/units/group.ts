@@ -20,6 +20,8 @@ export const groupKeys: readonly string[] = [
   'UpdateOrder',
   'OrderScope',
   'KeepAnonymousVolumes',
+  'RestartUnhealthy',
+  'WaitForAttach',
 ]
 
 /** The agent checks each of them at every reconciliation while the unit waits. */
@@ -92,10 +94,12 @@ export function readUpdateRule(
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>
   readChoice(options, 'OrderScope', ['machine', 'cluster'], report) ?? 'machine'
 
-export const readKeepsAnonymousVolumes = (
+/** A key whose default is `false`. */
+export const readSwitch = (
   options: readonly LocatedOption[],
+  key: string,
   report: Report,
-): boolean => readChoice(options, 'KeepAnonymousVolumes', ['true', 'false'], report) === 'true'
+): boolean => readChoice(options, key, ['true', 'false'], report) === 'true'
 
 export function readChoice<const T extends string>(
   options: readonly LocatedOption[],

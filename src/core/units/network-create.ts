@@ -7,7 +7,8 @@ import { unknownValue } from './words.ts'
 
 const longNames: Readonly<Record<string, string>> = { '-d': '--driver', '-o': '--opt' }
 const booleanFlags = ['--internal', '--ipv6', '--attachable']
-const valueFlags = ['--driver', '--subnet', '--ip-range', '--gateway', '--opt', '--label']
+const rangeFlags = ['--subnet', '--ip-range', '--gateway', '--aux-address']
+const valueFlags = ['--driver', ...rangeFlags, '--opt', '--label']
 /** Every engine has these networks. */
 const builtInNames = ['bridge', 'default', 'host', 'none']
 
@@ -78,19 +79,30 @@ const isSubnet = (text: string): boolean => {
   return isIp(address) && /^\d{1,3}$/.test(bits)
 }
 
-/** `--ip-range` and `--gateway` belong to the `--subnet` before them. */
+/** `--ip-range`, `--gateway` and `--aux-address` belong to the `--subnet` before them. */
 function readRanges(flags: Flags): IpamRange[] | string {
   const ranges: IpamRange[] = []
   for (const [flag, value] of flags) {
-    if (!['--subnet', '--ip-range', '--gateway'].includes(flag)) continue
-    const isAddress = flag === '--gateway'
-    if (!(isAddress ? isIp(value) : isSubnet(value))) {
-      return `${flag} ${value}: expected ${isAddress ? 'an address' : 'a subnet, such as 10.5.0.0/24'}`
-    }
-    const range = flag === '--subnet' ? { Subnet: value } : ranges.pop()
+    if (!rangeFlags.includes(flag)) continue
+    const expected = expectedForm(flag, value)
+    if (expected !== undefined) return `${flag} ${value}: expected ${expected}`
+    const range: IpamRange | undefined = flag === '--subnet' ? { Subnet: value } : ranges.pop()
     if (range === undefined) return `${flag}: write --subnet before it`
     if (flag === '--subnet') ranges.push(range)
-    else ranges.push({ ...range, [isAddress ? 'Gateway' : 'IPRange']: value })
+    else if (flag === '--gateway') ranges.push({ ...range, Gateway: value })
+    else if (flag === '--ip-range') ranges.push({ ...range, IPRange: value })
+    else
+      ranges.push({
+        ...range,
+        AuxiliaryAddresses: { ...range.AuxiliaryAddresses, ...toRecord([value]) },
+      })
   }
   return ranges
+}
+
+/** Undefined if the value is valid. */
+function expectedForm(flag: string, value: string): string | undefined {
+  if (flag === '--gateway') return isIp(value) ? undefined : 'an address'
+  if (flag === '--aux-address') return isIp(cut(value, '=')[1] ?? '') ? undefined : 'NAME=ADDRESS'
+  return isSubnet(value) ? undefined : 'a subnet, such as 10.5.0.0/24'
 }

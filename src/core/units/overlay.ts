@@ -9,7 +9,7 @@ import {
 import type { Needs } from '../../base/resources.ts'
 import type { Diagnostics, Report } from './diagnostics.ts'
 import { cut, parsePublish } from './docker-values.ts'
-import { readChoice } from './group.ts'
+import { readSwitch } from './group.ts'
 import { isNetworkName } from './network-create.ts'
 import { valuesOf } from './placement.ts'
 import { valuesOfKey } from './service.ts'
@@ -20,6 +20,7 @@ export const overlayKeys: readonly string[] = [
   'ServicePort',
   'ForwardPorts',
   'ClusterSocket',
+  'OverlayInternal',
 ]
 
 /** Every machine has a copy of the names and ports of every container. */
@@ -55,7 +56,13 @@ export function readOverlay(
     report(portLine ?? 0, `ServicePort=: a unit can have at most ${servicePortsMax} ports`)
   else if (new Set(ports.map(portKey)).size < ports.length)
     report(portLine ?? 0, 'ServicePort=: each port can be published only once')
-  return networks.length === 0 ? undefined : { networks, ports }
+  const isInternal = readSwitch(options, 'OverlayInternal', report)
+  if (isInternal && networkLine === undefined)
+    report(
+      valuesOfKey(options, 'X-Fleet', 'OverlayInternal')[0]?.line ?? 0,
+      'OverlayInternal= needs OverlayNetwork=',
+    )
+  return networks.length === 0 ? undefined : { networks, ports, ...(isInternal && { isInternal }) }
 }
 
 /** `ClusterSocket=PATH`. Undefined for a unit without the key. */
@@ -88,7 +95,7 @@ export function readForwardedPorts(
   { ports }: Needs,
   { error: report, warn }: Pick<Diagnostics, 'error' | 'warn'>,
 ): readonly ServicePort[] {
-  if (readChoice(options, 'ForwardPorts', ['true', 'false'], report) !== 'true') return []
+  if (!readSwitch(options, 'ForwardPorts', report)) return []
   const forwarded = ports
     .filter(({ ip }) => ip === '' || ip === '0.0.0.0')
     .map(({ port }) => cut(port, '/'))

@@ -204,6 +204,10 @@ export interface UnitSpec extends ParsedUnitName {
   readonly orderScope: OrderScope
   /** `KeepAnonymousVolumes=`: the next container of the unit on the same machine gets them. */
   readonly keepsAnonymousVolumes: boolean
+  /** `RestartUnhealthy=`: a container that has been healthy is replaced when it becomes unhealthy. */
+  readonly restartsUnhealthy: boolean
+  /** `WaitForAttach=`: the container starts only when a client is attached to its standard streams. */
+  readonly waitsForAttach: boolean
   /** Undefined for a unit without `OverlayNetwork=`. */
   readonly overlay: OverlaySettings | undefined
   /** `ClusterSocket=`: the path at which the container gets the read-only Docker API of the cluster. */

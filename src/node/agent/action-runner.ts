@@ -7,7 +7,7 @@ import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { Action, ContainerToRemove, Work } from '../../core/reconcile/types.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
-import { sleep } from '../../ports/clock.ts'
+import { sleep, type Timer } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import {
   type PullImagesAction,
@@ -176,14 +176,21 @@ export class ActionRunner {
   ): (phase: StartPhase, message: string) => void {
     const { clock, onChange } = this.#options
     let reportedAtMs = -Infinity
+    let delayed: Timer | undefined
+    const publish = (): void => {
+      delayed?.cancel()
+      delayed = undefined
+      reportedAtMs = clock.monotonicMs()
+      if (!this.#isStopped) onChange()
+    }
     return (phase, message) => {
       const previousWork = inFlight.work
       inFlight.work = { kind: 'start', hash, phase, message }
-      const nowMs = clock.monotonicMs()
+      const pauseMs = reportedAtMs + progressEveryMs - clock.monotonicMs()
       const isNewPhase = previousWork.kind !== 'start' || previousWork.phase !== phase
-      if (this.#isStopped || (!isNewPhase && nowMs - reportedAtMs < progressEveryMs)) return
-      reportedAtMs = nowMs
-      onChange()
+      // A report that comes too early is delayed, not dropped: it may be the last one before a pull stalls.
+      if (isNewPhase || pauseMs <= 0) publish()
+      else delayed ??= clock.after(pauseMs, publish)
     }
   }
 

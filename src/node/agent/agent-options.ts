@@ -6,6 +6,7 @@ import type { Disk } from '../../ports/disk.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Fencer } from '../../ports/fencer.ts'
 import type { Host } from '../../ports/host.ts'
+import type { CopyImage } from '../../ports/images.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import type { SocketServer } from '../../ports/cluster-socket.ts'
@@ -39,6 +40,7 @@ export interface AgentOptions {
   readonly socketServer: SocketServer
   readonly overlay: OverlayDevice
   readonly blobs: AgentBlobs
+  readonly copyImage: CopyImage
   /** The state directory. */
   readonly disk: Disk
   readonly clock: Clock

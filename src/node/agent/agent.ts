@@ -57,6 +57,7 @@ import { ActionRunner } from './action-runner.ts'
 import { UnitBlobs, withBlobImages } from './unit-blobs.ts'
 import { KeptVolumes } from './kept-volumes.ts'
 import { UnitNetworks } from './unit-networks.ts'
+import { Attachments } from './attachments.ts'
 import { UnusedResources } from './unused-resources.ts'
 import { UnitSecrets } from './unit-secrets.ts'
 
@@ -108,6 +109,7 @@ export class Agent {
   readonly #unitEvents: UnitEvents
   readonly #unitSecrets: UnitSecrets
   readonly #resources: UnitResources
+  readonly #attachments: Attachments
   #actionRunner: ActionRunner | undefined
   #history: ReadonlyMap<UnitName, UnitHistory> = new Map()
   /**
@@ -161,7 +163,8 @@ export class Agent {
     this.#stuckContainers = this.#createStuckContainers()
     this.previousRuns = new PreviousRuns({ ...options, containers })
     this.usage = new Usage(this.#logsContext)
-    this.exec = new ExecSessions(this.#logsContext)
+    this.#attachments = new Attachments(containers)
+    this.exec = new ExecSessions(this.#logsContext, this.#attachments)
     this.#fence = this.#createFence()
     this.#registerTask = new CoalescedTask(() => this.#registerUntilDone())
     this.#heartbeatLoop = this.#createHeartbeatLoop()
@@ -440,13 +443,15 @@ export class Agent {
   }
 
   #createActionRunner(bootId: string): ActionRunner {
-    const { clusterId, machineId, containers, clock, host, log, address } = this.#options
+    const { clusterId, machineId, containers, clock, host, log, address, copyImage } = this.#options
     return new ActionRunner({
       clusterId,
       machineId,
       bootId,
       containers,
       pull: this.#imageGc.pull,
+      copyImage: (image, options) => this.#imageGc.record(image, () => copyImage(image, options)),
+      attachments: this.#attachments,
       clock,
       host,
       address,

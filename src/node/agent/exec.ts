@@ -10,6 +10,7 @@ import { execUserPattern } from '../../base/exec-frames.ts'
 import type { ExecProcess } from '../../ports/containers.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import { checker } from '../replica/wire-schemas.ts'
+import type { Attachments } from './attachments.ts'
 import { engineDownError, type LogsContext, newestContainer } from './logs.ts'
 
 /** At most this many input bytes are sent before the command has read them. */
@@ -29,7 +30,10 @@ const sizeSchema = Type.Object({
 /** Clients write this object, and it becomes part of `agent.exec`. So it must not have fields such as `unit`. */
 export const execCommandSchema = Type.Object(
   {
-    command: Type.Array(Type.String({ maxLength: 65_536 }), { minItems: 1, maxItems: 4096 }),
+    /** Absent: the client attaches to the container's own command, which waits for that (`attachments.ts`). */
+    command: Type.Optional(
+      Type.Array(Type.String({ maxLength: 65_536 }), { minItems: 1, maxItems: 4096 }),
+    ),
     terminal: Type.Optional(sizeSchema),
     variables: Type.Optional(
       Type.Array(Type.String({ maxLength: 65_536, pattern: '^[^=]+=' }), { maxItems: 1024 }),
@@ -80,12 +84,14 @@ interface Session {
 
 export class ExecSessions {
   readonly #context: LogsContext
+  readonly #attachments: Pick<Attachments, 'attach'>
   readonly #sessions = new Map<string, Session>()
   /** The number of sessions, including those that are being started. Invariant: at most `sessionsMax`. */
   #count = 0
 
-  constructor(context: LogsContext) {
+  constructor(context: LogsContext, attachments: Pick<Attachments, 'attach'>) {
     this.#context = context
+    this.#attachments = attachments
   }
 
   /** The streaming call `agent.exec`. */
@@ -100,7 +106,11 @@ export class ExecSessions {
     this.#count += 1
     const sessionEnded = new AbortController()
     try {
-      const process = await this.#start({ unit, hash }, command, sessionEnded.signal)
+      const process = await this.#start(
+        { unit, hash },
+        command,
+        AbortSignal.any([signal, sessionEnded.signal]),
+      )
       const session: Session = { process, unreadBytes: 0, readBytes: 0, wake: () => undefined }
       this.#sessions.set(id, session)
       // The first item tells the caller that it can send input now.
@@ -119,6 +129,7 @@ export class ExecSessions {
     { command, terminal, variables, user, directory }: ExecCommand,
     signal: AbortSignal,
   ): Promise<ExecProcess> {
+    if (command === undefined) return this.#attachments.attach({ unit, hash }, terminal, signal)
     const { listedContainers, clusterId, containers } = this.#context
     const listed = listedContainers()
     if (listed === undefined) throw engineDownError()

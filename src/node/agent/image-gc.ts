@@ -117,9 +117,13 @@ export class ImageGc {
   }
 
   /** Like `Containers.pull`. Also remembers the pulled image. */
-  readonly pull: Containers['pull'] = async (...args) => {
+  readonly pull: Containers['pull'] = (reference, options) =>
+    this.record(reference, () => this.#options.containers.pull(reference, options))
+
+  /** Runs `fetch`, and remembers the image that it brings like a pulled one. */
+  async record<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
     try {
-      await this.#pulledImages.pull(...args)
+      return await this.#pulledImages.record(reference, fetch)
     } finally {
       this.#checkTask.request()
     }

@@ -238,6 +238,7 @@ const rulesOf = (spec: UnitSpec): UnitRules => ({
   before: spec.dependencies.before,
   mayBeAbsent: spec.dependencies.hostServices,
   remainsAfterExit: spec.remainsAfterExit,
+  restartsUnhealthy: spec.restartsUnhealthy,
   containerName: spec.containerName,
   links: spec.links,
   startConditions: spec.startConditions,

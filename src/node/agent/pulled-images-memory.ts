@@ -23,7 +23,7 @@ import { readPulledImages, writePulledImages } from './pulled-images-file.ts'
 const writeUseEveryMs = 600_000
 
 export interface PulledImagesMemoryOptions {
-  readonly containers: Pick<Containers, 'imageId' | 'pull' | 'images'>
+  readonly containers: Pick<Containers, 'imageId' | 'images'>
   readonly disk: Disk
   readonly clock: Clock
   readonly log: Log
@@ -69,8 +69,8 @@ export class PulledImagesMemory {
     )
   }
 
-  /** Like `Containers.pull`. Also records which image the pull brought. */
-  async pull(...[reference, ...rest]: Parameters<Containers['pull']>): Promise<void> {
+  /** Runs `pull`, which fetches the image from anywhere, and records which image it has brought. */
+  async record<T>(reference: string, pull: () => Promise<T>): Promise<T> {
     const { containers } = this.#options
     await this.#load()
     const name = engineName(reference)
@@ -80,7 +80,7 @@ export class PulledImagesMemory {
     if (count === 0) this.#recordPullStart(name, idBefore)
     this.#options.onPullStarted()
     try {
-      await containers.pull(reference, ...rest)
+      return await pull()
     } finally {
       await this.#recordPullEnd(name)
     }

@@ -16,7 +16,8 @@ import { defaultTimeoutMs } from '../../core/units/service.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/containers.ts'
-import type { PullLimits } from '../../ports/images.ts'
+import type { CopyImage, PullLimits } from '../../ports/images.ts'
+import type { Attachment, Attachments } from './attachments.ts'
 import { type Fence, StartNotAllowed } from './fence.ts'
 import type { KeptVolumes } from './kept-volumes.ts'
 import type { ClusterSocket } from './overlay/cluster-socket.ts'
@@ -54,6 +55,8 @@ export interface StartsOptions extends ContainerContext {
   readonly containers: Omit<Containers, 'pull'>
   /** Like `Containers.pull`. */
   readonly pull: Containers['pull']
+  readonly copyImage: CopyImage
+  readonly attachments: Pick<Attachments, 'waitForClient'>
   readonly clock: Clock
   readonly fence: Pick<Fence, 'permit' | 'guard' | 'startEnded'>
   /** Called before a container that has run and has ended is removed. Never rejects. */
@@ -169,7 +172,7 @@ export class Starts {
           `image ${image} is not on this machine, and --pull=never is set`,
         )
       }
-      await this.#pull(image, context)
+      await this.#fetchMissing(image, context)
       return { kind: 'pulled' }
     } catch (error) {
       if (signal.aborted) return { kind: 'cancelled' }
@@ -260,13 +263,33 @@ export class Starts {
       this.#options.addresses.addTo(withFiles, action.unit, spec),
       signal,
     )
+    if (spec.waitsForAttach) return this.#startAttached({ ...ready, container }, attempt)
     if (await this.#createAndStart({ ...ready, container }, attempt)) return
-    await this.#pull(ready.container.Image, attempt)
+    await this.#fetchMissing(container.Image, attempt)
     if (await this.#createAndStart({ ...ready, container }, attempt)) return
-    throw new JangadaError(
-      'JGD_IMAGE_MISSING',
-      `image ${ready.container.Image} is missing after it was pulled`,
+    throw missingAfterPullError(container.Image)
+  }
+
+  /** Fetches the image first, because an attached client sees no progress. */
+  async #startAttached(ready: ReadyContainer, attempt: Attempt): Promise<void> {
+    const { containers, attachments } = this.#options
+    const { action, signal, report } = attempt
+    const image = ready.container.Image
+    const isMissing = (await rejectOnAbort(containers.imageId(image), signal)) === undefined
+    if (isMissing && ready.pullPolicy !== 'never') await this.#fetchMissing(image, attempt)
+    const client = await attachments.waitForClient(
+      action,
+      (text) => report('starting', text),
+      signal,
     )
+    // With `StdinOnce`, the engine passes the end of the client's input on.
+    const container = { ...ready.container, OpenStdin: true, StdinOnce: true }
+    try {
+      if (await this.#createAndStart({ ...ready, container }, attempt, client)) return
+      throw missingAfterPullError(image)
+    } finally {
+      client.end()
+    }
   }
 
   /** Pauses the unit's time limit meanwhile, because the unit does not cause this delay. */
@@ -364,6 +387,20 @@ export class Starts {
     if (ready.pullPolicy === 'always') await this.#pull(ready.container.Image, attempt)
   }
 
+  /** Copies an image from another machine, or else pulls it. */
+  async #fetchMissing(image: string, attempt: PullContext): Promise<void> {
+    const { spec, signal, timeout, report } = attempt
+    const onProgress = (text: string): void => report('pulling', `${image}: ${text}`)
+    report('pulling', image)
+    if (!spec.timeoutCoversPulls) timeout.pause()
+    const isCopied = await rejectOnAbort(
+      this.#options.copyImage(image, { signal, onProgress }),
+      signal,
+    )
+    timeout.resume()
+    if (!isCopied) await this.#pull(image, attempt)
+  }
+
   /**
    * Pulls an image. The unit's time limit resumes after the pull, whatever its result. An image that is
    * already present is pulled without waiting for other pulls: if the registry has no newer one, nothing is
@@ -419,7 +456,7 @@ export class Starts {
   }
 
   /** Resolves with false when the image is missing and may be pulled. */
-  #createAndStart(ready: ReadyContainer, attempt: Attempt): Promise<boolean> {
+  #createAndStart(ready: ReadyContainer, attempt: Attempt, client?: Attachment): Promise<boolean> {
     const { containers } = this.#options
     const { action, signal } = attempt
     attempt.timeout.pause()
@@ -448,7 +485,8 @@ export class Starts {
         if (socketPath !== undefined) await this.#options.clusterSocket.link(id, spec, socketPath)
         if (permit !== undefined) await this.#guard(attempt, permit, id)
         signal.throwIfAborted()
-        await containers.start(id)
+        const start = (): Promise<void> => containers.start(id)
+        await (client === undefined ? start() : client.attachAndStart(id, start))
         return true
       } catch (error) {
         await containers.remove(id).catch(() => undefined)
@@ -463,6 +501,9 @@ export class Starts {
 
 /** Whether this error, from removing a container that does not run, says that the engine cannot remove it. */
 export const isStuck = (error: unknown): boolean => isJangadaError(error, 'JGD_BAD_REQUEST')
+
+const missingAfterPullError = (image: string): JangadaError =>
+  new JangadaError('JGD_IMAGE_MISSING', `image ${image} is missing after it was pulled`)
 
 const isCausedByImage = (error: unknown): boolean =>
   isJangadaError(error, 'JGD_IMAGE_PULL') || isJangadaError(error, 'JGD_IMAGE_MISSING')

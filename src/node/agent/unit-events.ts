@@ -172,12 +172,16 @@ export class UnitEvents {
 
   #healthChanged(
     before: UnitStateRecord | undefined,
-    { unit, machine, health }: UnitStateRecord,
+    { unit, machine, health, active }: UnitStateRecord,
     nowMs: number,
   ): readonly UnitEvent[] {
     const subject = { unit, machine }
     if (health === 'unhealthy' && before?.health !== 'unhealthy') {
-      const message = `${unit} is unhealthy on ${this.#machineName}: its health check fails, and its container keeps running. For the output, run "jangada status ${unit}"`
+      const effect =
+        active === 'deactivating'
+          ? `is replaced. For its output, run "jangada logs --previous ${unit}"`
+          : `keeps running. For the output, run "jangada status ${unit}"`
+      const message = `${unit} is unhealthy on ${this.#machineName}: its health check fails, and its container ${effect}`
       return this.#unlessRecent(
         { kind: 'unit.unhealthy', severity: 'warning', message, ...subject },
         nowMs,

@@ -26,6 +26,8 @@ import { listAll } from './follow.ts'
 export interface UnitFile {
   readonly description: string
   readonly isGlobal: boolean
+  /** See `UnitSpec.image`. */
+  readonly image: string
   readonly needs: Needs
   /** See `UnitSpec.hasMachineVolume`. */
   readonly hasMachineVolume?: true
@@ -65,14 +67,15 @@ export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
 function parseFile(name: string, text: string): UnitFile {
   const parsed = parseUnit(name, text)
   if (!parsed.ok) {
-    const uses = { needs: noNeeds, secrets: [], blobs: [] }
+    const uses = { image: '', needs: noNeeds, secrets: [], blobs: [] }
     return { description: '', isGlobal: false, ...uses, rules: undefined }
   }
-  const { description, needs, secrets, blobs, placement, hasMachineVolume } = parsed.spec
+  const { description, image, needs, secrets, blobs, placement, hasMachineVolume } = parsed.spec
   const { overlay, forwardedPorts, orderScope, startConditions, update } = parsed.spec
   const networks = createdNetworks(parsed.spec).map(({ network }) => network.Name)
   return {
-    ...{ description, isGlobal: placement.global, needs, secrets, blobs, rules: placement },
+    ...{ description, isGlobal: placement.global, rules: placement },
+    ...{ image, needs, secrets, blobs },
     ...(hasMachineVolume && { hasMachineVolume }),
     ...(overlay && { overlay }),
     ...(parsed.spec.clusterSocket !== undefined && { hasClusterSocket: true }),

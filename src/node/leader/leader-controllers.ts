@@ -14,6 +14,7 @@ import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 import { CrashLoops } from './crash-loops.ts'
 import { Housekeeping } from './housekeeping.ts'
+import { ImageHolders } from './image-holders.ts'
 import { LeaseController } from './leases.ts'
 import { LivenessController, type LivenessOptions } from './liveness.ts'
 import { MachineConditions } from './machine-conditions.ts'
@@ -49,6 +50,7 @@ export interface LeaderControllersOptions {
 }
 
 export class LeaderControllers {
+  readonly imageHolders = new ImageHolders()
   readonly #abort = new AbortController()
   readonly #options: LeaderControllersOptions
   #liveness: LivenessController | undefined
@@ -119,6 +121,7 @@ export class LeaderControllers {
         states.receive(machine, reports)
         crashLoops.receive(machine, reports)
         endedUnits.receive(machine, reports)
+        this.imageHolders.receive(machine, reports, context.clock.monotonicMs())
       },
       onHeartbeat: (heartbeat) => conditions.receive(heartbeat),
     })

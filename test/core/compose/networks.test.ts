@@ -19,11 +19,11 @@ t.test('a service joins its networks in the order of their priority', (t) => {
   const { container, service } = web(
     'networks: {front: null, back: {priority: 5, ipv4_address: 10.1.0.2}}',
     {},
-    'networks: {front: {driver: overlay}, back: {internal: true, ipam: {config: [{subnet: 10.1.0.0/24}]}}}',
+    'networks: {front: {driver: overlay}, back: {internal: true, ipam: {config: [{subnet: 10.1.0.0/24, aux_addresses: {nas: 10.1.0.9}}]}}}',
   )
   t.same(
     service().networks.map(({ words }) => words.join(' ')),
-    ['--internal --subnet=10.1.0.0/24 shop_back', 'shop_front'],
+    ['--internal --subnet=10.1.0.0/24 --aux-address=nas=10.1.0.9 shop_back', 'shop_front'],
   )
   t.has(container().NetworkingConfig, {
     EndpointsConfig: { shop_back: { IPAMConfig: { IPv4Address: '10.1.0.2' } } },

@@ -13,7 +13,6 @@ t.test('a file is spread if it asks for more than one engine gives', async (t) =
 t.test('a stack stays on one machine if a part of it works only there', async (t) => {
   for (const [keys, networks, reason, isPossible] of [
     ['volumes: ["/var/run/docker.sock:/var/run/docker.sock"]', '{}', /docker.sock/, true],
-    ['', '{default: {internal: true}}', /internal/, true],
     ['', '{default: {driver: macvlan}}', /driver macvlan/, false],
     ['networks: {default: {ipv4_address: 10.5.0.5}}', '{}', /fixed address/, false],
   ] as const) {
@@ -22,6 +21,20 @@ t.test('a stack stays on one machine if a part of it works only there', async (t
     t.match(lines(plan().warnings), reason)
     t.equal(plan(true).errors.length === 0, isPossible, `--spread with ${reason}`)
   }
+})
+
+t.test('a spread service stays inside the overlay if all its networks are internal', async (t) => {
+  const plan = (networks: string) =>
+    web(`scale: 2, networks: ${networks}`, {}, 'networks: {front: , back: {internal: true}}')
+  t.match(plan('[back]').unitFile(), 'OverlayInternal=true')
+  t.match(lines(plan('[back]').warnings), /all spread containers can reach it by address/)
+  t.notMatch(plan('[front, back]').unitFile(), 'OverlayInternal')
+})
+
+t.test('only a spread service that restarts is replaced when it is unhealthy', async (t) => {
+  t.match(web('scale: 2, restart: always').unitFile(), 'RestartUnhealthy=true')
+  t.notMatch(web('scale: 2').unitFile(), 'RestartUnhealthy')
+  t.notMatch(web('restart: always').unitFile(), 'RestartUnhealthy')
 })
 
 t.test('a project follows the other projects on a shared network', async (t) => {

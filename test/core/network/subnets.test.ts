@@ -65,6 +65,7 @@ t.test(
       const request = {
         subnet: '10.192.4.0/22',
         setsHostname,
+        isInternal: false,
         isUsed: (each: string) => used.has(each),
         sequence: 500,
       }
@@ -82,5 +83,21 @@ t.test(
       ])
         t.notOk(used.has(reserved), reserved)
     }
+  },
+)
+
+t.test(
+  'an internal container has a bridge of its own, whose name the firewall recognizes',
+  async (t) => {
+    const request = {
+      subnet: '10.192.4.0/22',
+      setsHostname: false,
+      isUsed: () => false,
+      sequence: 0,
+    }
+    const { address, network } = chooseAddress({ ...request, isInternal: true })!
+    t.equal(address, '10.192.5.254')
+    t.same(bridgeOfNetwork(network.Name), { address: '10.192.5.252', device: 'jgd-oi0ac005fc' })
+    t.equal(network.Options['com.docker.network.bridge.name'], 'jgd-oi0ac005fc')
   },
 )

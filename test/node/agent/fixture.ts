@@ -101,6 +101,7 @@ export class AgentFixture {
       overlay: new SimulatedOverlay(),
       socketServer: new SimulatedSocketServer(),
       blobs: noBlobs,
+      copyImage: async () => false,
       machineId: ownId,
       clusterId: cluster,
       store: this.store,

@@ -46,6 +46,7 @@ const makeAgent = (): Agent =>
     overlay: new SimulatedOverlay(),
     socketServer: new SimulatedSocketServer(),
     blobs: noBlobs,
+    copyImage: async () => false,
     machineId: ownId,
     clusterId: clusterId('c'.repeat(32)),
     store,

@@ -23,7 +23,7 @@ const commands: UnitExecArguments[1][] = []
  * container.
  */
 const echo: ApiContext['unitExec'] = async function* ({ machine }, command, input) {
-  if (command.command[0] === 'refuse') throw new JangadaError('JGD_CONFLICT', 'it does not run')
+  if (command.command?.[0] === 'refuse') throw new JangadaError('JGD_CONFLICT', 'it does not run')
   commands.push(command)
   yield { kind: 'stdout', bytes: new Uint8Array(0) }
   yield { kind: 'stderr', bytes: utf8(machine === ids.n2 ? 'on n2\n' : 'elsewhere\n') }

@@ -4,6 +4,7 @@ import type { ContainerSpec, NetworkSpec } from '../../../base/container-spec.ts
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import {
+  type AddressRequest,
   bridgeOfNetwork,
   chooseAddress,
   isContainerAddress,
@@ -103,13 +104,17 @@ export class UnitAddresses {
     const { status } = this.#machine
     if (status.kind === 'waiting')
       throw new StartNotAllowed(`it waits for the overlay network: ${status.reason}`)
-    const { address, network } = this.#choose(status.subnet, (container.Hostname ?? '') !== '')
+    const { isInternal = false } = overlay
+    const setsHostname = (container.Hostname ?? '') !== ''
+    const { address, network } = this.#choose({ subnet: status.subnet, setsHostname, isInternal })
     const attachment = { address, networks: overlay.networks.map(({ name }) => name) }
     this.#reserved.set(unit, attachment)
     const created = this.#lastChange.then(() => this.#createNetwork(network, status.subnet))
     this.#lastChange = created.catch(() => undefined)
     await created
-    const others = container.HostConfig?.Dns ?? (await readNameServers(this.#options.host))
+    // A query to a name server that cannot be reached would fail only after seconds.
+    const others =
+      container.HostConfig?.Dns ?? (isInternal ? [] : await readNameServers(this.#options.host))
     return {
       ...container,
       Labels: { ...container.Labels, ...overlayLabels(attachment) },
@@ -142,27 +147,31 @@ export class UnitAddresses {
     )
   }
 
-  #choose(subnet: string, setsHostname: boolean): NonNullable<ReturnType<typeof chooseAddress>> {
+  #choose(
+    request: Omit<AddressRequest, 'isUsed' | 'sequence'>,
+  ): NonNullable<ReturnType<typeof chooseAddress>> {
     this.#sequence = (this.#sequence ?? this.#options.entropy.integer(0, 1000)) + 1
     const isUsed = (address: string): boolean =>
       this.#attachmentAt(address) !== undefined || this.#machine.isListed(address)
-    const chosen = chooseAddress({ subnet, setsHostname, isUsed, sequence: this.#sequence })
+    const chosen = chooseAddress({ ...request, isUsed, sequence: this.#sequence })
     if (chosen !== undefined) return chosen
     throw new StartNotAllowed(
-      `it waits for an address: all of ${subnet} are in use. Next: limit the units with MaxPerMachine=`,
+      `it waits for an address: all of ${request.subnet} are in use. Next: limit the units with MaxPerMachine=`,
     )
   }
 
   /**
-   * Removes only the networks of an earlier subnet. Unused networks of the current subnet stay: there are at most 128.
+   * Removes only the networks of an earlier subnet, and a network of the other kind with the same addresses. Other unused
+   * networks stay: there are at most 128.
    */
   async #createNetwork(network: NetworkSpec, subnet: string): Promise<void> {
     const { networks } = this.#options
     const all = await networks.list()
     if (all.some(({ name }) => name === network.Name)) return
+    const own = bridgeOfNetwork(network.Name)?.address
     for (const { id, name } of all) {
-      const bridge = bridgeOfNetwork(name)
-      if (bridge !== undefined && !isContainerAddress(subnet, bridge.address))
+      const { address } = bridgeOfNetwork(name) ?? {}
+      if (address !== undefined && (address === own || !isContainerAddress(subnet, address)))
         await networks.remove(id)
     }
     await networks.create(network)

@@ -23,7 +23,7 @@ export const compose: CommandModule = {
 
 /** The options of `compose`, `compose exec` and `compose run` that are followed by a value. */
 const takesValue =
-  /^(?:-[fpeuw]|--(?:file|project-name|project-directory|env-file|profile|endpoint|token-file|cert-file|index|machine|env|user|workdir|upload|volume))$/
+  /^(?:-[fpeuw]|--(?:file|project-name|project-directory|env-file|profile|endpoint|token-file|cert-file|index|machine|env|user|workdir|entrypoint|upload|volume))$/
 
 /**
  * Rewrites the two forms of Docker Compose's command lines that yargs cannot parse. `-f` means `--file` before the

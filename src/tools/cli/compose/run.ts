@@ -1,6 +1,7 @@
 /** `compose run`. The container is a unit of the project, but belongs to no revision. */
 import { oneOffOf } from '../../../core/compose/one-off.ts'
-import { isJangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { waitsForAttachText } from '../../../base/exec-frames.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import type { UnitAnswer, UnitRow } from '../../../node/api/answers.ts'
 import { defineCommand, wordsAfterDashes } from '../command.ts'
@@ -8,7 +9,7 @@ import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
 import { text, texts } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
-import { linesMax } from '../units/logs.ts'
+import { runInContainer } from '../units/exec.ts'
 import { hasEnded } from '../units/unit-row.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
 import { deploy, type ProjectArguments, withProjectOptions } from './project.ts'
@@ -16,7 +17,7 @@ import { statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
 import { unplacedMsMax } from './wait.ts'
 
-const newline = 10
+const unitPath = (unit: string): string => `/v1/units/${encodeUrlPart(unit)}`
 
 export const run = defineCommand({
   command: 'run <service>',
@@ -34,35 +35,48 @@ export const run = defineCommand({
         user: { alias: 'u', ...text('User of the container') },
         workdir: { alias: 'w', ...text('Working directory in the container') },
         rm: { type: 'boolean', describe: 'Has no effect: the container is always removed' },
-        T: { type: 'boolean', hidden: true },
+        entrypoint: text("Run this program in place of the service's entrypoint and command"),
+        deps: {
+          type: 'boolean',
+          default: true,
+          describe: 'Start the services that it depends on first; --no-deps does not',
+        },
+        T: { type: 'boolean', describe: 'Give the command no terminal' },
+        i: { type: 'boolean', hidden: true },
+        t: { type: 'boolean', hidden: true },
         ...uploadOptions,
       })
-      .example('$0 compose run web ./manage.py migrate', '')
-      .epilogue(
-        'The services that it depends on start first. The command gets no input: for a shell, use "compose exec".',
-      ),
+      .example([
+        ['$0 compose run web ./manage.py migrate', ''],
+        ['$0 compose run --no-deps web sh', 'A shell'],
+        ['$0 compose run -T db psql -h db < dump.sql', ''],
+      ]),
   handler: async (args) => {
     const { plan, current, prepare } = await planForCluster(args, [args.service])
     const { node } = prepare
-    await startDependencies(plan, args.service, current.number, prepare)
+    const { environment, entrypoint, deps } = args
+    if (deps) await startDependencies(plan, args.service, current.number, prepare)
     const flags = (['env', 'user', 'workdir'] as const).flatMap((name) =>
       [args[name] ?? []].flat().map((value) => ({ name, value })),
     )
-    const name = `${args.service}-run-${args.environment.wallMs().toString(36)}`
-    const options = { name, command: wordsAfterDashes(args), flags }
+    const name = `${args.service}-run-${environment.wallMs().toString(36)}`
+    const hasTerminal =
+      environment.terminal.isInputTty && environment.isOutputTty && !args.json && !args.T
+    const command = wordsAfterDashes(args)
+    const options = { name, command, flags, hasTerminal, entrypoint, skipsDependencies: !deps }
     const services = plan.services.flatMap((each) =>
       each.name === args.service ? oneOffOf(plan.name, each, options) : [],
     )
     const [prepared] = await prepareServices(plan, prepare, services)
-    const path = `/v1/units/${encodeUrlPart(`${plan.name}-${name}@1.service`)}`
+    const unit = `${plan.name}-${name}@1.service`
     try {
-      await node.call('PUT', path, { file: prepared?.file, desired: 'launched' })
-      args.setExitCode(await followToEnd(args, node, path))
+      await node.call('PUT', unitPath(unit), { file: prepared?.file, desired: 'launched' })
+      args.setExitCode(await runAttached(args, node, { unit, hasTerminal }))
     } finally {
       // Ctrl-C ends the other requests, but must not leave the container running.
-      const environment = { ...args.environment, signal: new AbortController().signal }
-      await openNode({ ...args, environment })
-        .call('DELETE', path)
+      const { signal } = new AbortController()
+      await openNode({ ...args, environment: { ...environment, signal } })
+        .call('DELETE', unitPath(unit))
         .catch((error: unknown) => {
           // If the cluster refused the unit, the unit does not exist. JGD_NOT_FOUND must not hide that refusal.
           if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
@@ -87,47 +101,68 @@ async function startDependencies(
   await deploy(node, plan.name, { services, start: needed.map(({ name }) => name), basedOn })
 }
 
-/** Prints the output of the unit at `path`, and resolves with its exit code. */
-async function followToEnd(
+/** Attaches to the unit's container when it is ready to start, and resolves with its exit code. */
+async function runAttached(
   args: ProjectArguments,
   node: NodeClient,
-  path: string,
+  { unit, hasTerminal }: { readonly unit: string; readonly hasTerminal: boolean },
 ): Promise<number> {
-  const { environment, json } = args
-  const isOver = (row: UnitRow): boolean => row.active === 'failed' || hasEnded(row)
+  const { environment } = args
+  const until = stateWaiter(args, node, unit)
+  const isReady = (row: UnitRow): boolean => row.message === waitsForAttachText
+  for (;;) {
+    const row = await until((each) => isReady(each) || isOver(each))
+    if (isOver(row)) return exitCodeOf(args, row)
+    try {
+      const request = { unit, machine: row.machine ?? undefined, command: undefined, hasTerminal }
+      return await runInContainer(args, request)
+    } catch (error) {
+      if (!isJangadaError(error)) throw error
+      // The start has failed or is repeated. The next state of the unit says which.
+      if (error.code === 'JGD_CONFLICT') await environment.sleep(pollMs)
+      else if (error.code !== 'JGD_UNREACHABLE') throw error
+      else {
+        // The command may be a long migration, which must not be stopped only because its output is lost.
+        environment.stderr(`warning: ${error.message}. Waiting for the end of the command\n`)
+        const last = await until((each) => isOver(each) || each.machine !== row.machine)
+        if (isOver(last)) return exitCodeOf(args, last)
+        const message = `${row.machineName} has failed, and the command may have run only in part`
+        throw new JangadaError('JGD_UNREACHABLE', message, { hint: 'jangada machines' })
+      }
+    }
+  }
+}
+
+const isOver = (row: UnitRow): boolean =>
+  row.active === 'failed' || row.sub === 'image-pull-backoff' || hasEnded(row)
+
+/** Returns a function that waits for a state of the unit, and prints the unit's status meanwhile. */
+function stateWaiter({ environment, json }: ProjectArguments, node: NodeClient, unit: string) {
   const startMs = environment.monotonicMs()
   let printed = ''
-  const until = async (isReached: (row: UnitRow) => boolean): Promise<UnitRow> => {
+  return async (isReached: (row: UnitRow) => boolean): Promise<UnitRow> => {
     for (;;) {
-      const [row] = (await node.get<UnitAnswer>(path)).states
+      const [row] = (await node.get<UnitAnswer>(unitPath(unit))).states
       if (row !== undefined && isReached(row)) return row
-      const isUnplaced =
-        (row?.machine ?? null) === null && environment.monotonicMs() - startMs > unplacedMsMax
       const latestStatus = row === undefined || row.message === '' ? printed : statusText(row)
-      const status = isUnplaced
-        ? `waiting for a machine; next: jangada why ${decodeURIComponent(path.replace(/.*\//, ''))}`
-        : latestStatus
-      if (status !== printed && !json) environment.stderr(`${status}\n`)
-      printed = status
+      const status = row?.machine
+        ? latestStatus
+        : `waiting for a machine; next: jangada why ${unit}`
+      // A start without problems prints nothing.
+      if (status !== printed && !json && environment.monotonicMs() - startMs > unplacedMsMax) {
+        environment.stderr(`${status}\n`)
+        printed = status
+      }
       await environment.sleep(pollMs)
     }
   }
-  const { containerId } = await until((row) => row.active === 'active' || isOver(row))
-  let lineCount = 0
-  if (containerId !== undefined) {
-    for await (const chunk of await node.stream(`${path}/logs?tail=${linesMax}&follow=1`)) {
-      lineCount += chunk.filter((byte) => byte === newline).length
-      await (json ? environment.stderrBytes(chunk) : environment.stdoutBytes(chunk))
-    }
-  }
-  if (lineCount >= linesMax)
-    environment.stderr(
-      `warning: the first lines of the output may be missing. For more than ${linesMax} lines, use "compose exec"\n`,
-    )
-  const { active, message } = await until(isOver)
-  const code = /^exit code (\d+)/.exec(message)?.[1]
-  const exitCode = active === 'failed' ? Number(code ?? 1) : 0
-  if (json) printJson(environment, { exitCode, message })
-  else if (active === 'failed' && code === undefined) environment.stderr(`${message}\n`)
-  return exitCode
+}
+
+/** For a command whose end the client has not seen. */
+function exitCodeOf({ environment, json }: ProjectArguments, row: UnitRow): number {
+  const written = /^exit code (\d+)/.exec(row.message)?.[1]
+  const code = row.active === 'inactive' ? 0 : Number(written ?? 1)
+  if (json) printJson(environment, { unit: row.name, code, message: row.message })
+  else if (code !== 0 && written === undefined) environment.stderr(`${row.message}\n`)
+  return code
 }

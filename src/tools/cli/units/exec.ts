@@ -66,7 +66,8 @@ export interface ExecSettings {
 interface ExecRequest {
   readonly unit: string
   readonly machine: string | undefined
-  readonly command: readonly string[]
+  /** Undefined: attach to the container's own command, which waits for that. */
+  readonly command: readonly string[] | undefined
   readonly hasTerminal: boolean
   readonly settings?: ExecSettings
 }

@@ -1,0 +1,58 @@
+/**
+ * The leader's list of the machines that have each container image. It follows from the unit states, which agents repeat
+ * every ten seconds. It is never stored, because a new leader gets the same reports.
+ */
+import { engineName } from '../../core/image-gc/image-names.ts'
+import type { UnitReport } from '../replica/heartbeat-messages.ts'
+
+/** An image outlasts its container, for example while a unit restarts or moves. */
+export const rememberMs = 600_000
+/** Beyond this, the image that the machine has not reported for the longest time is forgotten. */
+export const imagesPerMachineMax = 256
+/** The name and the id of an image are shorter together. Only a worker that lies would report more. */
+const textLengthMax = 512
+
+interface HeldImage {
+  readonly id: string
+  /** When the unit with this image last changed its state, on the machine's wall clock. */
+  readonly sinceMs: number
+  /** On the leader's monotonic clock. */
+  readonly reportedMs: number
+}
+
+export class ImageHolders {
+  /** By machine, then by the image's name. The images of a machine are in the order of their last reports. */
+  readonly #machines = new Map<string, Map<string, HeldImage>>()
+
+  receive(machine: string, reports: readonly UnitReport[], nowMs: number): void {
+    for (const report of reports) {
+      if (report.kind !== 'state') continue
+      const { image, imageDigest: id, sinceMs } = report.state
+      if (id === '' || image.length + id.length > textLengthMax) continue
+      const images = this.#machines.get(machine) ?? new Map<string, HeldImage>()
+      this.#machines.set(machine, images)
+      const name = engineName(image)
+      const known = images.get(name)
+      // An old container may still run after a pull has moved its name to a new image.
+      const newest = known !== undefined && known.sinceMs > sinceMs ? known : { id, sinceMs }
+      images.delete(name)
+      images.set(name, { ...newest, reportedMs: nowMs })
+      if (images.size > imagesPerMachineMax) images.delete(images.keys().next().value ?? '')
+    }
+  }
+
+  /**
+   * The machines that have an image of this name, among those that `isAllowed` accepts. If the name stands for several
+   * images, only the image of the newest container counts.
+   */
+  find(name: string, isAllowed: (machine: string) => boolean, nowMs: number): readonly string[] {
+    const holders: (HeldImage & { readonly machine: string })[] = []
+    for (const [machine, images] of this.#machines) {
+      const image = images.get(name)
+      if (image !== undefined && nowMs - image.reportedMs <= rememberMs && isAllowed(machine))
+        holders.push({ ...image, machine })
+    }
+    const [newest] = holders.toSorted((a, b) => b.sinceMs - a.sinceMs)
+    return holders.flatMap(({ id, machine }) => (id === newest?.id ? machine : []))
+  }
+}

@@ -1,0 +1,259 @@
+/**
+ * Copies a missing container image from another machine, so that the agent need not ask a registry. The leader knows
+ * which machines have the image. One of them sends the archive of `docker save`, and this machine loads it.
+ *
+ * A copy is only an attempt. Whenever it fails, the agent pulls the image as usual.
+ * `docs/decisions/images-are-copied-between-machines.md` has the reasons.
+ */
+import * as Type from 'typebox'
+import { blobOfImage } from '../../base/blobs.ts'
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { isRestrictedLabel } from '../../base/restricted-label.ts'
+import { engineName } from '../../core/image-gc/image-names.ts'
+import { placements, units } from '../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { ImageArchives } from '../../ports/blobs.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { Entropy } from '../../ports/entropy.ts'
+import type { CopyImage, Images } from '../../ports/images.ts'
+import type { Log } from '../../ports/log.ts'
+import type { PeerIdentity } from '../../ports/streams.ts'
+import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
+import { DigestQueues } from '../blobs/digest-queues.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import { readLocalRecord } from '../cluster-state/record-access.ts'
+import { unitFileOf } from '../cluster-state/unit-files.ts'
+import type { ImageHolders } from '../leader/image-holders.ts'
+import type { StoreAccess } from '../replica/store-access.ts'
+import { checker } from '../replica/wire-schemas.ts'
+import type { CallMethods } from '../wire/calls.ts'
+import type { PeerConnections } from '../wire/peer-connections.ts'
+
+/** The number of machines that are asked for an image in one round. */
+const sourcesMax = 3
+/** The engine writes each archive to its disk before it sends the first byte. */
+const transfersMax = 2
+/** A machine does not send an image if less than this share of its disk would stay free meanwhile. */
+const freeShareMin = 0.1
+const locateTimeoutMs = 2000
+/** The longest silence of a source. It includes the time in which its engine prepares the archive. */
+export const silenceMsMax = 120_000
+const copyMsMax = 3_600_000
+/** While the sources are busy, a machine waits this long for them, or for new sources. */
+const busyMsMax = 60_000
+const busyPauseMs = 2000
+/** After a failed copy, the other units with this image go to the registry at once. */
+const pauseAfterFailureMs = 10_000
+
+const imageName = Type.String({ minLength: 1, maxLength: 512 })
+const checkLocate = checker(Type.Object({ name: imageName }))
+const checkRead = checker(Type.Object({ name: imageName, architecture: Type.String() }))
+const checkSources = checker(Type.Array(Type.String(), { maxItems: sourcesMax }))
+
+/** The parts of `ClusterCore` that the copies need. */
+interface ClusterAccess {
+  readonly store: Pick<StoreAccess, 'range'>
+  readonly connections: Pick<PeerConnections, 'callStreamTo' | 'openTransferTo'>
+  readonly leaderControllers: { readonly imageHolders: ImageHolders } | undefined
+  leaderMachine(): Promise<string>
+  machine(id: string): MachineRecord | undefined
+  isRestrictedWorker(peer: Pick<PeerIdentity, 'machineId' | 'keyHash' | 'roleCeiling'>): boolean
+}
+
+export interface PeerImagesOptions {
+  readonly machineId: string
+  /** Images are copied only between machines with the same value, such as `x64`. */
+  readonly architecture: string
+  /** Called only after the node has started. */
+  readonly core: () => ClusterAccess
+  readonly images: Pick<Images, 'imageId' | 'images' | 'diskSpace'>
+  readonly archives: Pick<ImageArchives, 'save' | 'load'>
+  readonly clock: Clock
+  readonly entropy: Entropy
+  readonly log: Log
+}
+
+type CopyOptions = Parameters<CopyImage>[1]
+
+export class PeerImages {
+  readonly #options: PeerImagesOptions
+  readonly #transfers = new TransferLimit(transfersMax)
+  /** Many units of a machine may miss the same image. The first one copies it. */
+  readonly #copies = new DigestQueues()
+  /** The images whose copies have failed within `pauseAfterFailureMs`. */
+  readonly #failed = new Set<string>()
+
+  constructor(options: PeerImagesOptions) {
+    this.#options = options
+  }
+
+  /** Implements `CopyImage`. */
+  async copy(reference: string, options: CopyOptions): Promise<boolean> {
+    const { images, clock, log } = this.#options
+    const name = engineName(reference)
+    // A loaded image has no digest of a registry, so the engine would not find it by one. Built images are blobs.
+    if (/@|^sha256:/.test(name) || blobOfImage(reference) !== undefined) return false
+    return this.#copies.run(name, async () => {
+      if (options.signal.aborted) return false
+      try {
+        if ((await images.imageId(name)) !== undefined) return true
+        return !this.#failed.has(name) && (await this.#copyFromAny(name, options))
+      } catch (error) {
+        if (options.signal.aborted) return false
+        log.info('cannot copy an image from another machine; pulling it instead', {
+          image: name,
+          cause: describeError(error),
+        })
+        this.#failed.add(name)
+        clock.after(pauseAfterFailureMs, () => this.#failed.delete(name))
+        return false
+      }
+    })
+  }
+
+  methods(): CallMethods {
+    return {
+      calls: new Map([
+        ['image.locate', (body, { peer }) => this.#locate(checkLocate(body).name, peer.machineId)],
+      ]),
+      streamingCalls: new Map([
+        ['image.read', (body, { peer }, signal) => this.#send(body, peer.machineId, signal)],
+      ]),
+    }
+  }
+
+  /** Resolves with false if no machine has the image. Rejects with the error of the last source. */
+  async #copyFromAny(name: string, options: CopyOptions): Promise<boolean> {
+    const { clock, log } = this.#options
+    const { signal, onProgress } = options
+    const deadlineMs = clock.monotonicMs() + busyMsMax
+    for (;;) {
+      const errors: unknown[] = []
+      for (const source of await this.#askLeader(name)) {
+        signal.throwIfAborted()
+        try {
+          await this.#copyFrom(source, name, options)
+          log.info('copied an image from another machine', { image: name, machine: source })
+          return true
+        } catch (error) {
+          errors.push(error)
+        }
+      }
+      if (errors.length === 0) return false
+      const isBusy = errors.some((error) => isJangadaError(error, 'JGD_OVERLOADED'))
+      if (!isBusy || clock.monotonicMs() >= deadlineMs) throw errors.at(-1)
+      onProgress('waits for a machine that sends it to others')
+      await sleep(clock, busyPauseMs, signal)
+    }
+  }
+
+  async #askLeader(name: string): Promise<readonly string[]> {
+    const { core, machineId } = this.#options
+    const leader = await core().leaderMachine()
+    if (leader === machineId) return this.#locate(name, machineId)
+    const calls = await core().connections.callStreamTo(leader)
+    return checkSources(await calls.call('image.locate', { name }, locateTimeoutMs))
+  }
+
+  async #copyFrom(source: string, name: string, options: CopyOptions): Promise<void> {
+    const { core, archives, architecture, clock } = this.#options
+    const sourceName = core().machine(source)?.name ?? source
+    const timeout = new AbortController()
+    const signal = AbortSignal.any([options.signal, timeout.signal])
+    const abortAfter = (ms: number) =>
+      clock.after(ms, () => timeout.abort(new Error(`the copy from ${sourceName} takes too long`)))
+    const calls = await core().connections.openTransferTo(source)
+    const total = abortAfter(copyMsMax)
+    let silence = abortAfter(silenceMsMax)
+    async function* archive(): AsyncGenerator<Uint8Array> {
+      let bytes = 0
+      const items = calls.streamingCall('image.read', { name, architecture }, signal)
+      for await (const chunk of onlyBytes(items)) {
+        // The time in which this machine's engine reads does not count as silence.
+        silence.cancel()
+        bytes += chunk.length
+        options.onProgress(`${Math.round(bytes / 1e6)} MB copied from ${sourceName}`)
+        yield chunk
+        silence = abortAfter(silenceMsMax)
+      }
+      silence.cancel()
+      signal.throwIfAborted()
+    }
+    try {
+      await archives.load(archive(), name, signal)
+    } finally {
+      for (const timer of [total, silence]) timer.cancel()
+      calls.close()
+    }
+  }
+
+  /** Runs on the leader. The choice is random, so that the receivers spread over the sources. */
+  async #locate(name: string, receiver: string): Promise<readonly string[]> {
+    const { core, clock, entropy } = this.#options
+    await this.#requireUse(name, receiver)
+    const isAllowed = (source: string): boolean => this.#maySend(source, receiver)
+    const holders = core().leaderControllers?.imageHolders
+    const all = [...(holders?.find(name, isAllowed, clock.monotonicMs()) ?? [])]
+    const count = Math.min(sourcesMax, all.length)
+    return Array.from({ length: count }, () =>
+      all.splice(entropy.integer(0, all.length - 1), 1),
+    ).flat()
+  }
+
+  /**
+   * A restricted worker sends nothing: an attacker there could replace the image, and would get into the containers of
+   * other machines. A machine with restricted labels may have private images, which stay among machines with those labels.
+   */
+  #maySend(sourceId: string, receiverId: string): boolean {
+    const [source, receiver] = [sourceId, receiverId].map((id) => this.#options.core().machine(id))
+    if (source === undefined || receiver === undefined || sourceId === receiverId) return false
+    return (
+      source.status === 'ready' &&
+      !this.#isRestricted(source) &&
+      Object.entries(source.metadata).every(
+        ([label, value]) => !isRestrictedLabel(label) || receiver.metadata[label] === value,
+      )
+    )
+  }
+
+  #isRestricted({ id, keyHash, roleCeiling }: MachineRecord): boolean {
+    return this.#options.core().isRestrictedWorker({ machineId: id, keyHash, roleCeiling })
+  }
+
+  /** Rejects with JGD_FORBIDDEN if the machine is a restricted worker, and none of its units names the image. */
+  async #requireUse(name: string, machineId: string): Promise<void> {
+    const core = this.#options.core()
+    const machine = core.machine(machineId)
+    if (machine !== undefined && !this.#isRestricted(machine)) return
+    const under = [machineId]
+    for (const { value } of await listRecords(core.store, placements, 'linearizable', { under })) {
+      const unit = await readLocalRecord(core.store, units, value.unit)
+      if (unit !== undefined && engineName(unitFileOf(unit.value).image) === name) return
+    }
+    throw new JangadaError('JGD_FORBIDDEN', `no unit on this machine names the image ${name}`)
+  }
+
+  async *#send(body: unknown, receiver: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const { machineId, architecture, clock } = this.#options
+    const request = checkRead(body)
+    if (!this.#maySend(machineId, receiver))
+      throw new JangadaError('JGD_FORBIDDEN', 'this machine may not send its images to yours')
+    if (request.architecture !== architecture)
+      throw new JangadaError('JGD_NOT_FOUND', `this machine has images for ${architecture}`)
+    await this.#requireUse(request.name, receiver)
+    yield* this.#transfers.send(receiver, () =>
+      readSlowly(this.#save(request.name, signal), clock, signal),
+    )
+  }
+
+  async *#save(name: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const { images, archives } = this.#options
+    const image = (await images.images()).find(({ names }) => names.includes(name))
+    if (image === undefined)
+      throw new JangadaError('JGD_NOT_FOUND', `the image ${name} is no longer on this machine`)
+    const { freeBytes, totalBytes } = await images.diskSpace()
+    if (freeBytes - transfersMax * image.sizeBytes < freeShareMin * totalBytes)
+      throw new JangadaError('JGD_ENGINE_DISK', `this machine has too little space to send ${name}`)
+    yield* archives.save(image.id, signal)
+  }
+}

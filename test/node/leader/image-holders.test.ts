@@ -1,0 +1,44 @@
+import t from 'tap'
+import type { UnitStateRecord } from '../../../src/core/records/schemas.ts'
+import {
+  ImageHolders,
+  imagesPerMachineMax,
+  rememberMs,
+} from '../../../src/node/leader/image-holders.ts'
+
+const running = (image: string, imageDigest: string, sinceMs = 0) =>
+  ({ kind: 'state', state: { image, imageDigest, sinceMs } as UnitStateRecord }) as const
+const anyMachine = (): boolean => true
+
+t.test('only the machines with the image of the newest container are sources', async (t) => {
+  const holders = new ImageHolders()
+  holders.receive('n1', [running('app', 'old', 1)], 0)
+  holders.receive(
+    'n2',
+    [running('docker.io/library/app:latest', 'new', 3), running('app', 'old', 1)],
+    0,
+  )
+  holders.receive('n3', [running('app:latest', 'new', 2), running('app:2', 'other', 9)], 0)
+  t.same(holders.find('app:latest', anyMachine, 0), ['n2', 'n3'])
+})
+
+t.test('the report of a machine that may not send an image hides no other source', async (t) => {
+  const holders = new ImageHolders()
+  holders.receive('voter', [running('app', 'real', 1)], 0)
+  holders.receive('worker', [running('app', 'invented', 2)], 0)
+  t.same(
+    holders.find('app:latest', (machine) => machine === 'voter', 0),
+    ['voter'],
+  )
+})
+
+t.test('an image is forgotten after a while, and when its machine reports too many', async (t) => {
+  const holders = new ImageHolders()
+  const others = Array.from({ length: imagesPerMachineMax - 1 }, (_, at) =>
+    running(`other:${at}`, 'id'),
+  )
+  holders.receive('n1', [running('first', 'id'), running('second', 'id'), ...others], 0)
+  t.same(holders.find('first:latest', anyMachine, 0), [])
+  t.same(holders.find('second:latest', anyMachine, rememberMs), ['n1'])
+  t.same(holders.find('second:latest', anyMachine, rememberMs + 1), [])
+})
