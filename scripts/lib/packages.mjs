@@ -17,6 +17,7 @@ const forDemo = [
   ['ip', 'iproute2', 'network namespaces, bridges and virtual cables'],
   ['iptables', 'iptables', 'Docker needs it for published ports'],
   ['nft', 'nftables', 'network faults between hosts'],
+  ['conntrack', 'conntrack', 'moves waiting clients of a service port to another container'],
 ]
 
 /** Files that the builds of the binary and of the system image need. */

@@ -1,8 +1,9 @@
 /**
- * Implements `ports/OverlayDevice` with iproute2, nftables and `wg`. The VXLAN device learns nothing by itself: each peer has
+ * Implements `ports/OverlayDevice` with iproute2, nftables, `conntrack` and `wg`. The VXLAN device learns nothing by itself: each peer has
  * a route, a neighbour entry and a forwarding entry, as in flannel.
  */
 import { readdir, writeFile } from 'node:fs/promises'
+import { CoalescedTask } from '../base/coalesced-task.ts'
 import { formatIpv4, ipv4, type Subnet } from '../base/ipv4.ts'
 import {
   overlayLinkPrefix,
@@ -25,6 +26,7 @@ import {
   nftTable,
   routesTo,
   rulePriority,
+  staleConnections,
 } from './overlay-rules.ts'
 import { connectWireguardPeers, isWireguardIntact, setUpWireguard } from './overlay-wireguard.ts'
 import { parseRoutes } from './routes.ts'
@@ -55,6 +57,16 @@ export class KernelOverlay implements OverlayDevice {
   #applied: { readonly script: string; readonly machines: string } | undefined
   /** The tables of the last `apply` that has succeeded. */
   #tables: OverlayTables | undefined
+  /** Each line makes the kernel list all its connections, so the next tables do not wait for this. */
+  readonly #staleConnections = new Set<string>()
+  readonly #deleteTask = new CoalescedTask(async () => {
+    const lines = [...this.#staleConnections]
+    this.#staleConnections.clear()
+    if (lines.length === 0) return
+    // conntrack opens /dev/stdin, which fails for the socket that Node gives it. The overlay works without the program.
+    const input = `${lines.join('\n')}\n`
+    await succeeds(runCommand('sh', ['-c', 'cat | conntrack --load-file -'], { timeoutMs, input }))
+  })
 
   async apply(tables: OverlayTables): Promise<void> {
     const { own, publicKey, peers } = tables
@@ -71,6 +83,9 @@ export class KernelOverlay implements OverlayDevice {
         await connectWireguardPeers(tables)
       }
     }
+    for (const line of staleConnections(this.#tables ?? tables, tables))
+      this.#staleConnections.add(line)
+    this.#deleteTask.request()
     this.#applied = wanted
     this.#tables = tables
   }

@@ -190,6 +190,32 @@ export function forwardingTo(peer: OverlayPeer): string {
   return `fdb replace ${macOf(peer)} dev ${vxlanDevice} dst ${target} self permanent`
 }
 
+/**
+ * The lines for `conntrack --load-file` that delete the connections which the new tables would route elsewhere. The kernel
+ * chooses a backend only for the first packet. So a client would repeat its SYN to a dead machine until it gives up,
+ * and a UDP flow would never move. kube-proxy deletes UDP entries for the same reason. Open TCP connections stay.
+ */
+export function staleConnections(before: OverlayTables, after: OverlayTables): readonly string[] {
+  const backendsOf = ({ ports }: OverlayTables): ReadonlySet<string> =>
+    new Set(
+      ports.flatMap(({ protocol, backends }) => {
+        const filter = protocol === 'tcp' ? '-p tcp --state SYN_SENT' : '-p udp'
+        return backends.map(({ address }) => `-D ${filter} --reply-src ${address}`)
+      }),
+    )
+  // A flow that began while its port had no backend is not translated.
+  const udpPortsOf = ({ ports, own }: OverlayTables): ReadonlySet<string> =>
+    new Set(
+      ports
+        .filter(({ protocol }) => protocol === 'udp')
+        .map(({ port }) => `-D -p udp --reply-src ${own.address} --reply-port-src ${port}`),
+    )
+  return [
+    ...backendsOf(before).difference(backendsOf(after)),
+    ...udpPortsOf(after).difference(udpPortsOf(before)),
+  ]
+}
+
 /** The arguments for `wg set`. `present` lists the public keys of the device's current peers. */
 export function wireguardChanges(
   peers: readonly OverlayPeer[],

@@ -132,18 +132,22 @@ async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): P
         undefined,
     )
     await sleep(rack.clock, 5000)
+    let cutMs = NaN
     const urls = others.map((host) => urlOf(rack, host, 8003))
     const { failures } = await underLoad(rack, { client: 'n4', urls, rate: 100 }, async () => {
       await sleep(rack.clock, 2000)
+      cutMs = rack.clock.wallMs()
       await rack.powerOff(victim)
       await sleep(rack.clock, 6000)
     })
     const answer = await rack.sh(others[0] ?? '', [jangadaPath, 'machines', '--json'])
     const lost = (JSON.parse(answer) as MachinesAnswer).machines.find(({ name }) => name === victim)
-    samples.push(Math.max(...failures.map(({ sentMs }) => sentMs)) - (lost?.statusSinceMs ?? NaN))
-    progress(
-      `${victim}: ${failures.length} requests failed, the last ${samples.at(-1)} ms after the loss was recorded`,
-    )
+    const lostMs = lost?.statusSinceMs ?? NaN
+    // Without a failure, the figure is the time of the power cut.
+    samples.push(Math.max(cutMs, ...failures.map(({ sentMs }) => sentMs)) - lostMs)
+    const last =
+      failures.length === 0 ? '' : `, the last ${samples.at(-1)} ms after the loss was recorded`
+    progress(`${victim}: ${failures.length} requests failed${last}`)
     await rack.powerOn(victim)
     await waitForNode(rack, victim)
     // The file is in memory on n1.

@@ -6,6 +6,7 @@ import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
 import t from 'tap'
 import { type OverlayTables, wireguardPort } from '../../src/base/overlay.ts'
 import { addAddress, connectClient, makeNamespace, untilLinkRuns } from '../node/boot/namespaces.ts'
@@ -106,11 +107,16 @@ async function startMachine(number: 1 | 2) {
   const program = path.join(import.meta.dirname, 'overlay-process.ts')
   const node = startNode(namespace, [program, JSON.stringify(tables)])
   await node.read()
-  const check = (): Promise<unknown> => {
-    node.write('check')
+  const check = (changes: Partial<OverlayTables> = {}): Promise<unknown> => {
+    node.write(JSON.stringify(changes))
     return node.read()
   }
-  return { namespace, check, container: await startUdp(container, containerPort) }
+  return {
+    namespace,
+    check,
+    containerNamespace: container,
+    container: await startUdp(container, containerPort),
+  }
 }
 
 const [first, second, outside] = await Promise.all([
@@ -150,6 +156,48 @@ await t.test('a container cannot send to the WireGuard port of a machine', async
   first.container.send('other', inContainer, '10.77.0.2:4002')
   t.match(await machine.receive(), /^other from/)
 })
+
+const routeTo = (
+  protocol: 'tcp' | 'udp',
+  address: string,
+  port = containerPort,
+): Partial<OverlayTables> => ({
+  ports: [{ protocol, port: servicePort, backends: [{ address, port }] }],
+})
+/** No bridge has this address. Its machine sends the packets on to its default route, where the rules drop them. */
+const deadContainer = '10.192.8.6'
+async function untilTracked(text: string): Promise<void> {
+  while (!shell(first.namespace, 'conntrack -L 2>&1').includes(text)) await sleep(20)
+}
+
+await t.test('a client that waits for a dead container gets another one', async (t) => {
+  const server = `require('net').createServer((socket) => socket.end('welcome\\n')).listen(${containerPort}, () => console.log('listening')).unref(); process.stdin.resume()`
+  await startNode(second.containerNamespace, ['-e', server]).read()
+  await first.check(routeTo('tcp', deadContainer))
+  const connect = `require('net').connect(${servicePort}, '10.77.0.1').on('error', (error) => console.log(error.code)).pipe(process.stdout)`
+  const waiting = startNode(outside, ['-e', connect])
+  await untilTracked('SYN_SENT')
+  await first.check(routeTo('tcp', containerOf(2)))
+  t.equal(await waiting.read(), 'welcome')
+})
+
+for (const [title, before, port] of [
+  ['whose container has gone', routeTo('udp', deadContainer), 5001],
+  ['that began before its port had a container', { ports: [] }, 5002],
+] as const) {
+  await t.test(`a UDP flow ${title} gets a container`, async (t) => {
+    const receiver = await startUdp(second.containerNamespace, port)
+    await first.check(before)
+    const from = `${outsideAddress}:${port}`
+    const ticks = setInterval(() => client.send('tick', from, `10.77.0.1:${servicePort}`), 50)
+    t.teardown(() => clearInterval(ticks))
+    await untilTracked(`sport=${port} dport=${servicePort}`)
+    await first.check(routeTo('udp', containerOf(2), port))
+    t.equal(await receiver.receive(), `tick from ${from}`)
+    clearInterval(ticks)
+    await first.check()
+  })
+}
 
 for (const change of [
   'nft flush table ip jangada',

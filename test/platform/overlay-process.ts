@@ -1,6 +1,6 @@
 /**
  * Runs in a network namespace in place of the node. It applies the tables of its argument. For each line of input, it
- * checks them and applies them again. It prints one line for each step.
+ * checks them and applies them again, with the service ports in that line, if it has any. It prints one line for each step.
  */
 import { createInterface } from 'node:readline'
 import type { OverlayTables } from '../../src/base/overlay.ts'
@@ -10,8 +10,8 @@ const tables = JSON.parse(process.argv[2] ?? '') as OverlayTables
 const overlay = new KernelOverlay()
 await overlay.apply(tables)
 process.stdout.write('applied\n')
-for await (const _ of createInterface({ input: process.stdin })) {
+for await (const line of createInterface({ input: process.stdin })) {
   const isIntact = await overlay.isIntact()
-  await overlay.apply(tables)
+  await overlay.apply({ ...tables, ...(JSON.parse(line) as Partial<OverlayTables>) })
   process.stdout.write(isIntact ? 'intact\n' : 'restored\n')
 }

@@ -16,6 +16,7 @@ export const rootPackages = [
   'iproute2',
   'iptables',
   'nftables',
+  'conntrack',
   // `wg` configures the encryption of the overlay network.
   'wireguard-tools',
   'ca-certificates',
