@@ -215,6 +215,6 @@ export interface IpamRange {
   readonly Subnet: string
   readonly IPRange?: string
   readonly Gateway?: string
-  /** Addresses that the engine gives to no container, by a name for readers. */
+  /** Addresses that the engine gives to no container. The keys are only descriptions. */
   readonly AuxiliaryAddresses?: Readonly<Record<string, string>>
 }

@@ -65,6 +65,3 @@ export async function* decodeExec(source: AsyncIterable<Uint8Array>): AsyncGener
 
 /** `USER[:GROUP]`, as names or numbers. Events quote this text, so it has no other characters. */
 export const execUserPattern = /^[\w.$@-]+(?::[\w.$@-]+)?$/
-
-/** The message of a unit with `WaitForAttach=true` that is ready to start. */
-export const waitsForAttachText = 'waits for a client to attach'

@@ -18,6 +18,7 @@ const detachKeys = 'ctrl-^,ctrl-^,ctrl-^,ctrl-^'
 /** A command that has not started after 5 s (100 checks, 50 ms apart) will not start. */
 const startChecksMax = 100
 const startCheckMs = 50
+const attachTimeoutMs = 30_000
 
 export async function dockerExec(
   connection: DockerConnection,
@@ -63,14 +64,16 @@ export async function dockerAttach(
     file: Buffer.alloc(0),
     ...{ isStream: true, hijack: true, openStdin: true, statusCodes: { 200: true } },
   }
-  const stream = await connection.call(
-    (docker) =>
-      new Promise<Duplex>((resolve, reject) => {
-        docker.modem.dial(request, (error, answer) =>
-          error ? reject(error) : resolve(answer as Duplex),
-        )
-      }),
-  )
+  // The time limit ends with the answer. Afterwards, it would close the stream.
+  const timeout = new AbortController()
+  const timer = globalThis.setTimeout(() => timeout.abort(), attachTimeoutMs)
+  const dial = (docker: Docker): Promise<Duplex> =>
+    new Promise((resolve, reject) => {
+      docker.modem.dial({ ...request, abortSignal: timeout.signal }, (error, answer) =>
+        error ? reject(error) : resolve(answer as Duplex),
+      )
+    })
+  const stream = await connection.call(dial).finally(() => clearTimeout(timer))
   onAbort(signal, stream, () => stream.destroy())
   return processOn(stream, hasTerminal, {
     resize: (size) => connection.read((docker) => docker.getContainer(id).resize(size)),

@@ -640,7 +640,9 @@ function readHealth(
   health: Docker.ContainerInspectInfo['State']['Health'],
 ): Pick<ContainerFacts, 'health'> {
   if (health === undefined || !healthStates.has(health.Status)) return {}
-  const status = health.Status as ContainerHealth['status']
+  // After `docker pause`, the engine calls a container unhealthy until its next check, although none has failed.
+  const isUnchecked = health.Status === 'unhealthy' && health.FailingStreak === 0
+  const status = isUnchecked ? 'starting' : (health.Status as ContainerHealth['status'])
   const output = health.Log?.at(-1)?.Output ?? ''
   return { health: { status, output: output.slice(0, healthOutputMax) } }
 }

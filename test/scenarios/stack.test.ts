@@ -37,7 +37,8 @@ await t.test(
     command: "wget -qO- http://one-store:9000/n"}
   app: {${image}, networks: [back, front], depends_on: {migrate: {condition: service_completed_successfully}},
     deploy: {${on('n3')}}, command: sleep 99999}
-  edge: {${image}, networks: [front], deploy: {${on('n1')}}, command: sleep 99999}
+  edge: {${image}, networks: [front], deploy: {${on('n1')}}, command: sleep 99999,
+    x-cluster-socket: true, volumes: ["/var/run/docker.sock:/var/run/docker.sock"]}
 networks: {front: , back: {driver: overlay, internal: true}}
 volumes: {data: }`,
     )
@@ -79,13 +80,31 @@ volumes: {data: }`,
     await Promise.all(['db', 'vault'].map(lookUp))
 
     await t.test(
+      "the cluster's socket lists the containers of a network on all machines",
+      async (t) => {
+        const socket = `/proc/$(docker inspect -f {{.State.Pid}} $(docker ps -qf name=shop-edge))/root/.jangada/docker.sock`
+        const list = `curl -s --unix-socket ${socket} http://docker/containers/json`
+        const names = await until(rack.clock, wait('the socket lists app'), async () => {
+          const { stdout } = await shop.shell(list)
+          return stdout.includes('shop-app-1') ? stdout : undefined
+        })
+        t.notMatch(names, 'shop-db-1')
+        await shop.run('jangada compose exec edge test -S /var/run/docker.sock')
+      },
+    )
+
+    await t.test(
       'a service that has only internal networks cannot leave the cluster',
       async (t) => {
         await rack.startService('n4', 'outside', ['busybox', 'httpd', '-fp', '8000', '-h', '/etc'])
         await pageAt(rack, 'n1', urlOf('n4', 8000, 'passwd'), /root/)
-        const request = `timeout 2 wget -qO- ${urlOf('n4', 8000, 'passwd')}`
-        t.equal((await shop.shell(`jangada compose exec db ${request}`)).stdout, '')
-        t.match((await fetch('app', urlOf('n4', 8000, 'passwd'))).stdout, 'root', 'another one can')
+        const url = urlOf('n4', 8000, 'passwd')
+        const request = (service: string, seconds: number) =>
+          shop.run(
+            `jangada compose exec ${service} sh -c 'timeout ${seconds} wget -qO- ${url}; echo code $?'`,
+          )
+        t.match(await request('db', 2), /code 143/, 'the request times out')
+        t.match(await request('app', 20), /root[^]*code 0/, 'a service with another network can')
       },
     )
 

@@ -9,6 +9,8 @@ import type { SimulatedMachine } from './machine.ts'
 import { machinesRunning, setMetadata, startUnit, unitFile } from './unit-helpers.ts'
 
 const image = 'team/app:1'
+/** The time limit is shorter than some of the copies, which do not count against it. */
+const service = 'TimeoutStartSec=4'
 
 /** Every engine's registry has the image. Each of them gives it another id. */
 async function start() {
@@ -20,7 +22,7 @@ async function start() {
   type Two = [SimulatedMachine, SimulatedMachine]
   const [voters, workers] = [byRole.get(false) as Two, byRole.get(true) as Two]
   const submit = ({ id, name }: SimulatedMachine, flags = '') =>
-    startUnit(cluster, `${name}.service`, unitFile(`MachineID=${id}`, { image, flags }))
+    startUnit(cluster, `${name}.service`, unitFile(`MachineID=${id}`, { image, flags, service }))
   /** Resolves with the origin of the machine's image. */
   const waitFor = async ({ name, engine }: SimulatedMachine, limitMs = timeoutMs) => {
     const isRunning = (): boolean => machinesRunning(cluster, `${name}.service`).length === 1
@@ -54,6 +56,13 @@ t.test('a unit with --pull=always asks the registry', async (t) => {
   t.equal(await runOn(voters[1], '--pull=always'), 'pulled')
 })
 
+t.test('an image that no container runs is not sent under the name of another one', async (t) => {
+  const { voters, runOn } = await start()
+  await runOn(voters[0])
+  voters[0].engine.imageStore.add(image)
+  t.equal(await runOn(voters[1]), 'pulled')
+})
+
 t.test('no machine takes an image from a restricted worker', async (t) => {
   const { voters, workers, runOn } = await start()
   await runOn(workers[0])
@@ -75,7 +84,11 @@ t.test('a restricted worker cannot read an image that none of its units names', 
   await runOn(voters[0])
   const read = async (): Promise<unknown> => {
     const calls = await workers[0].process!.core!.connections.openTransferTo(voters[0].id)
-    const request = { name: image, architecture: 'x64' }
+    const request = {
+      name: image,
+      id: voters[0].engine.imageStore.find(image),
+      architecture: 'x64',
+    }
     const chunks = calls.streamingCall('image.read', request, new AbortController().signal)
     return chunks[Symbol.asyncIterator]().next()
   }

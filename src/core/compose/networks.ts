@@ -139,7 +139,7 @@ function joinOverlay(
   })
   if (isInternal)
     declared.warn(
-      'this network has no route out of the cluster, but all spread containers can reach it by address. To prevent that: --no-spread',
+      'all spread containers can reach this network by address, although it has no route out of the cluster. For full isolation, use --no-spread',
     )
   for (const field of [use.get('driver_opts'), declared.get('driver_opts'), declared.get('labels')])
     field.hasNoEffect('all spread projects use one overlay network, which has no options')

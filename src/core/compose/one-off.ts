@@ -11,7 +11,7 @@ export interface OneOffOptions {
   readonly hasTerminal: boolean
   /** The container does not wait for other services, unless it joins their namespaces. */
   readonly skipsDependencies: boolean
-  /** One program, which takes the place of the service's entrypoint and of its command. */
+  /** The program that replaces both the entrypoint and the command of the service. */
   readonly entrypoint: string | undefined
 }
 

@@ -85,7 +85,10 @@ export function updateHistory(
     stoppedOnPurpose: carriedOver.stoppedOnPurpose.filter((id) => ids.has(id)),
   }
   const current = chooseCurrentContainer(desired, containers, known)
-  if (current !== undefined) return withRunningContainer(known, current, view.reported, nowMs)
+  if (current !== undefined) {
+    const running = withRunningContainer(known, current, view.reported, nowMs)
+    return work === undefined ? endIfUnhealthy(running, current, desired, nowMs) : running
+  }
   // While the agent works on the unit, a container may have exited only because the agent removes it.
   const isExitRelevant = work === undefined && desired.desiredState === 'launched'
   return isExitRelevant ? withFinishedRun(known, { ...view, desired }, bootId, nowMs) : known
@@ -173,7 +176,9 @@ function withRunningContainer(
   const wasHealthy =
     current.health?.status === 'healthy' ||
     (isSameContainer && history.running?.wasHealthy === true) ||
-    (reported?.containerId === current.id && reported.health === 'healthy')
+    // The previous agent may have begun to replace the container.
+    (reported?.containerId === current.id &&
+      (reported.health === 'healthy' || reported.active === 'deactivating'))
   return {
     ...history,
     running: {
@@ -184,6 +189,30 @@ function withRunningContainer(
     lastRun: undefined,
     restarts: Math.max(history.restarts, current.owner.restarts),
   }
+}
+
+/**
+ * `RestartUnhealthy=true` ends the run of a container that has become unhealthy. A container that has never been healthy
+ * keeps running: it may be slow to start, or wait for a service that is down.
+ */
+function endIfUnhealthy(
+  history: UnitHistory,
+  current: OwnedContainer,
+  desired: DesiredUnit,
+  nowMs: number,
+): UnitHistory {
+  const { fileState } = desired
+  const isEnabled = fileState.kind === 'ready' && fileState.rules.restartsUnhealthy === true
+  if (!isEnabled || current.health?.status !== 'unhealthy' || !history.running?.wasHealthy)
+    return history
+  const result: RunResult = { kind: 'unhealthy', output: current.health.output }
+  const ended = recordRun(
+    history,
+    { result, ranMs: runLengthMs(undefined, history, nowMs) },
+    desired,
+    nowMs,
+  )
+  return { ...ended, stoppedOnPurpose: [...history.stoppedOnPurpose, current.id] }
 }
 
 /**

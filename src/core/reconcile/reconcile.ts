@@ -10,6 +10,8 @@
  * - It is a duplicate: another running container of the same unit is the current one.
  * - It was fenced, or the agent has already tried to stop it, and it is still running.
  *
+ * With `RestartUnhealthy=true`, a container that has become unhealthy is stopped too (`history.ts`).
+ *
  * The caller makes sure that the placements are at least as new as any that it has seen before.
  */
 import type { UnitName } from '../../base/ids.ts'
@@ -50,8 +52,6 @@ interface Decision {
   readonly unitState: UnitState | undefined
   readonly action?: Action
   readonly reconcileAtMs?: number
-  /** The action removes the unit's container, and the next start counts as a restart. */
-  readonly isRestart?: true
 }
 
 export function reconcile(input: ReconcileInput): ReconcileResult {
@@ -64,11 +64,10 @@ export function reconcile(input: ReconcileInput): ReconcileResult {
   const statesByUnit = new Map<UnitName, UnitState>()
   let nextReconcileMs: number | undefined
   for (const view of views) {
-    const { unitState, action, reconcileAtMs, isRestart } = decide(view, localUnits, input.nowMs)
+    const { unitState, action, reconcileAtMs } = decide(view, localUnits, input.nowMs)
     if (action !== undefined) actions.push(action)
     const after = view.history && historyAfterAction(view, view.history, action)
-    if (after !== undefined)
-      history.set(view.name, isRestart ? { ...after, restarts: after.restarts + 1 } : after)
+    if (after !== undefined) history.set(view.name, after)
     if (unitState !== undefined)
       statesByUnit.set(view.name, withAddresses(unitState, { ...view, history: after }, localUnits))
     if (reconcileAtMs !== undefined)
@@ -373,15 +372,6 @@ function decideWhileRunning(
       view.containers,
       unitStates.stopping(view, `it is bound to ${endedUnit}, which has ended`),
     )
-  }
-  // A container that has never been healthy stays. It may be slow to start, or wait for a service that is down.
-  const hasFailed = view.history?.running?.wasHealthy === true && unitState.health === 'unhealthy'
-  if (hasFailed && desired.fileState.rules.restartsUnhealthy === true) {
-    const stopping = unitStates.stopping(view, `${unitState.message}; it starts again`)
-    return {
-      ...removeContainers(view, view.containers, { ...stopping, health: 'unhealthy' }),
-      isRestart: true,
-    }
   }
   // The containers of earlier runs are removed once the new container is running.
   const leftovers = view.containers.filter((each) => each !== view.current && isRemovable(each))

@@ -37,6 +37,9 @@ function classOf(result: RunResult, ignoreFailure: boolean): ResultClass {
     // When `docker rm -f` removes a container, its docker client exits with 137.
     case 'vanished':
       return ignoreFailure ? 'clean' : 'exit-code'
+    // As after a missed watchdog deadline.
+    case 'unhealthy':
+      return 'timeout'
     // `ignoreFailure` does not cover a container that was never created.
     case 'start-failed':
       return result.timedOut ? 'timeout' : 'exit-code'
@@ -64,13 +67,15 @@ export const isFailedPull = (result: RunResult): boolean =>
 
 /**
  * Whether the unit starts again. A failed pull is always repeated, whatever `Restart=` says, as in kubelet
- * (ImagePullBackOff).
+ * (ImagePullBackOff). An unhealthy container is stopped only in order to replace it.
  */
 export const shouldRestart = (
   result: RunResult,
   { restart, ignoreFailure }: Pick<UnitRules, 'restart' | 'ignoreFailure'>,
 ): boolean =>
-  isFailedPull(result) || restartsAfter[restart].includes(classOf(result, ignoreFailure))
+  isFailedPull(result) ||
+  result.kind === 'unhealthy' ||
+  restartsAfter[restart].includes(classOf(result, ignoreFailure))
 
 /** Whether the run counts as failed. `ignoreFailure`: `ExecStart=` has a `-` before its command. */
 export const isFailedRun = (result: RunResult, ignoreFailure: boolean): boolean =>
@@ -130,9 +135,24 @@ export function describeRunResult(result: RunResult): string {
     }
     case 'vanished':
       return 'another program removed its container'
+    case 'unhealthy':
+      return describeFailedCheck(result.output)
     case 'start-failed':
       return result.message
     default:
       return assertNever(result)
   }
+}
+
+/** The most characters of a health check's output that a message quotes. */
+const healthTextMax = 200
+
+/** Quotes the last line of the check's output. */
+export function describeFailedCheck(output: string): string {
+  const lastLine = output.trim().split('\n').at(-1) ?? ''
+  const text = lastLine
+    .replaceAll(/\p{Cc}/gu, ' ')
+    .trim()
+    .slice(0, healthTextMax)
+  return text === '' ? 'its health check fails' : `its health check fails: "${text}"`
 }

@@ -116,7 +116,7 @@ export type Work =
   | {
       readonly kind: 'start'
       readonly hash: string
-      readonly phase: 'preparing' | 'pulling' | 'starting'
+      readonly phase: 'preparing' | 'pulling' | 'waiting-for-client' | 'starting'
       /** The progress of the pull, as text. */
       readonly message: string
     }
@@ -133,6 +133,8 @@ export type RunResult =
     }
   /** The container was removed, but not by the agent. */
   | { readonly kind: 'vanished'; readonly containerId: string }
+  /** The agent stops the container because of `RestartUnhealthy=`. `output` is that of the health check. */
+  | { readonly kind: 'unhealthy'; readonly output: string }
   | ({ readonly kind: 'start-failed' } & StartFailure)
 
 export interface StartFailure {

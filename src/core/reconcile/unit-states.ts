@@ -3,11 +3,8 @@
  * start.
  */
 import { chooseCurrentContainer, type OwnedContainer, isRunning, type UnitView } from './history.ts'
-import { describeRunResult, isFailedRun, isFailedPull } from './restart.ts'
+import { describeFailedCheck, describeRunResult, isFailedRun, isFailedPull } from './restart.ts'
 import type { DesiredUnit, FinalState, UnitState, UnitHistory, UnitRules } from './types.ts'
-
-/** The most characters of a health check's output that a message quotes. */
-const healthTextMax = 200
 
 /** A registry that fails once or twice must not cause a rollback. */
 const blockedAfterTries = 5
@@ -103,27 +100,22 @@ export function ofCurrentContainer(view: UnitView): UnitState | undefined {
   }
 }
 
-/** The message about an unhealthy container. */
-function healthText(health: OwnedContainer['health']): string {
-  if (health?.status !== 'unhealthy') return ''
-  const lastLine =
-    health.output
-      .trim()
-      .split('\n')
-      .at(-1)
-      ?.replaceAll(/\p{Cc}/gu, ' ')
-      .trim() ?? ''
-  const text = lastLine.slice(0, healthTextMax)
-  return text === '' ? 'its health check fails' : `its health check fails: "${text}"`
-}
+const healthText = (health: OwnedContainer['health']): string =>
+  health?.status === 'unhealthy' ? describeFailedCheck(health.output) : ''
 
-export const stopping = (view: UnitView, message: string): UnitState => ({
-  ...commonFields(view),
-  active: 'deactivating',
-  sub: 'stop',
-  ...containerFields(view.containers.find(isRunning) ?? newest(view)),
-  message,
-})
+export function stopping(view: UnitView, message: string): UnitState {
+  const running = view.containers.find(isRunning)
+  const { result } = view.history?.lastRun ?? {}
+  const isUnhealthy = result?.kind === 'unhealthy' && running !== undefined
+  return {
+    ...commonFields(view),
+    active: 'deactivating',
+    sub: 'stop',
+    ...containerFields(running ?? newest(view)),
+    ...(isUnhealthy && { health: 'unhealthy' }),
+    message: isUnhealthy ? describeRunResult(result) : message,
+  }
+}
 
 export const preparing = (view: UnitView): UnitState => ({
   ...commonFields(view),
@@ -227,7 +219,8 @@ export const endedForGood = (view: UnitView, { active, message }: FinalState): U
 export function duringWork(view: UnitView): UnitState {
   const { work } = view
   if (work?.kind === 'start') {
-    const sub = { preparing: 'start-pre', pulling: 'pulling', starting: 'start' }[work.phase]
+    const { phase } = work
+    const sub = phase === 'preparing' ? 'start-pre' : phase === 'starting' ? 'start' : phase
     return {
       ...preparing(view),
       ...containerFields(view.containers.find(isRunning)),

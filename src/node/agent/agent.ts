@@ -450,7 +450,8 @@ export class Agent {
       bootId,
       containers,
       pull: this.#imageGc.pull,
-      copyImage: (image, options) => this.#imageGc.record(image, () => copyImage(image, options)),
+      copyImage: (image, options) =>
+        this.#imageGc.fetchAndRemember(image, () => copyImage(image, options)),
       attachments: this.#attachments,
       clock,
       host,

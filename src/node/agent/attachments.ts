@@ -3,7 +3,6 @@
  * all of the output, and a command does not run a second time after its client has left.
  */
 import { JangadaError } from '../../base/errors.ts'
-import { waitsForAttachText } from '../../base/exec-frames.ts'
 import type { Containers, ExecProcess } from '../../ports/containers.ts'
 import type { TerminalSize } from '../../ports/terminal.ts'
 
@@ -34,7 +33,6 @@ export class Attachments {
   /** Resolves when a client has called `attach`. Rejects when `signal` aborts first. */
   async waitForClient(
     { unit, hash }: { readonly unit: string; readonly hash: string },
-    report: (message: string) => void,
     signal: AbortSignal,
   ): Promise<Attachment> {
     signal.throwIfAborted()
@@ -45,7 +43,6 @@ export class Attachments {
     }
     this.#waiting.set(unit, { hash, accept: resolve })
     signal.addEventListener('abort', cancel, { once: true })
-    report(waitsForAttachText)
     const client = await promise.finally(() => signal.removeEventListener('abort', cancel))
     return {
       attachAndStart: async (id, start) => {

@@ -118,12 +118,12 @@ export class ImageGc {
 
   /** Like `Containers.pull`. Also remembers the pulled image. */
   readonly pull: Containers['pull'] = (reference, options) =>
-    this.record(reference, () => this.#options.containers.pull(reference, options))
+    this.fetchAndRemember(reference, () => this.#options.containers.pull(reference, options))
 
   /** Runs `fetch`, and remembers the image that it brings like a pulled one. */
-  async record<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
+  async fetchAndRemember<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
     try {
-      return await this.#pulledImages.record(reference, fetch)
+      return await this.#pulledImages.fetchAndRemember(reference, fetch)
     } finally {
       this.#checkTask.request()
     }

@@ -69,8 +69,8 @@ export class PulledImagesMemory {
     )
   }
 
-  /** Runs `pull`, which fetches the image from anywhere, and records which image it has brought. */
-  async record<T>(reference: string, pull: () => Promise<T>): Promise<T> {
+  /** Runs `fetch`, which pulls or copies the image, and records which image it has brought. */
+  async fetchAndRemember<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
     const { containers } = this.#options
     await this.#load()
     const name = engineName(reference)
@@ -80,7 +80,7 @@ export class PulledImagesMemory {
     if (count === 0) this.#recordPullStart(name, idBefore)
     this.#options.onPullStarted()
     try {
-      return await pull()
+      return await fetch()
     } finally {
       await this.#recordPullEnd(name)
     }

@@ -10,7 +10,13 @@ import {
   unitContainerLabel,
 } from '../../core/reconcile/labels.ts'
 import { recordFailedStart, clearStoppedOnPurpose } from '../../core/reconcile/history.ts'
-import type { Action, DesiredUnit, StartFailure, UnitHistory } from '../../core/reconcile/types.ts'
+import type {
+  Action,
+  DesiredUnit,
+  StartFailure,
+  UnitHistory,
+  Work,
+} from '../../core/reconcile/types.ts'
 import { hideValues } from '../../core/units/hidden-values.ts'
 import { defaultTimeoutMs } from '../../core/units/service.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
@@ -87,7 +93,7 @@ export interface StartsOptions extends ContainerContext {
 
 export type StartAction = Extract<Action, { kind: 'start' }>
 export type PullImagesAction = Extract<Action, { kind: 'pull-images' }>
-export type StartPhase = 'preparing' | 'pulling' | 'starting'
+export type StartPhase = Extract<Work, { kind: 'start' }>['phase']
 
 export type StartOutcome =
   | {
@@ -277,11 +283,8 @@ export class Starts {
     const image = ready.container.Image
     const isMissing = (await rejectOnAbort(containers.imageId(image), signal)) === undefined
     if (isMissing && ready.pullPolicy !== 'never') await this.#fetchMissing(image, attempt)
-    const client = await attachments.waitForClient(
-      action,
-      (text) => report('starting', text),
-      signal,
-    )
+    report('waiting-for-client', '')
+    const client = await attachments.waitForClient(action, signal)
     // With `StdinOnce`, the engine passes the end of the client's input on.
     const container = { ...ready.container, OpenStdin: true, StdinOnce: true }
     try {
@@ -389,10 +392,11 @@ export class Starts {
 
   /** Copies an image from another machine, or else pulls it. */
   async #fetchMissing(image: string, attempt: PullContext): Promise<void> {
-    const { spec, signal, timeout, report } = attempt
+    const { signal, timeout, report } = attempt
     const onProgress = (text: string): void => report('pulling', `${image}: ${text}`)
     report('pulling', image)
-    if (!spec.timeoutCoversPulls) timeout.pause()
+    // A copy that is slower than the registry must not use up the unit's time. It has limits of its own.
+    timeout.pause()
     const isCopied = await rejectOnAbort(
       this.#options.copyImage(image, { signal, onProgress }),
       signal,

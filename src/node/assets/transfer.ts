@@ -39,17 +39,19 @@ const transfersPerMachineMax = 2
 /** Limits the transfers that this node sends at the same time, so that one stolen worker cannot occupy all of them. */
 export class TransferLimit {
   readonly #transfersMax: number
+  readonly #perMachineMax: number
   /** The receiver of each transfer in progress. Invariant: at most `transfersMax` entries. */
   readonly #receivers: string[] = []
 
-  constructor(transfersMax: number) {
+  constructor(transfersMax: number, perMachineMax = transfersPerMachineMax) {
+    this.#perMachineMax = perMachineMax
     this.#transfersMax = transfersMax
   }
 
   /** Yields the chunks of `read` for this machine. Throws JGD_OVERLOADED before the first one. */
   async *send(machine: string, read: () => AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     const toMachine = this.#receivers.filter((each) => each === machine).length
-    if (toMachine >= transfersPerMachineMax || this.#receivers.length >= this.#transfersMax) {
+    if (toMachine >= this.#perMachineMax || this.#receivers.length >= this.#transfersMax) {
       throw new JangadaError('JGD_OVERLOADED', 'this node already sends too many files')
     }
     this.#receivers.push(machine)

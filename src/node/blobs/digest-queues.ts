@@ -1,4 +1,4 @@
-/** Runs the changes of each blob one after the other. Changes of different blobs do not wait for each other. */
+/** Runs the changes of each blob or image one after the other. Changes of different ones do not wait for each other. */
 export class DigestQueues {
   /** The last change of each blob that has one in progress. These promises never reject. */
   readonly #lastChanges = new Map<string, Promise<unknown>>()

@@ -9,12 +9,18 @@ import type { UnitReport } from '../replica/heartbeat-messages.ts'
 export const rememberMs = 600_000
 /** Beyond this, the image that the machine has not reported for the longest time is forgotten. */
 export const imagesPerMachineMax = 256
-/** The name and the id of an image are shorter together. Only a worker that lies would report more. */
+/** For the name and the id of an image together. Valid ones are shorter. */
 const textLengthMax = 512
+
+export interface ImageSource {
+  readonly machine: string
+  /** The id of the image on that machine. */
+  readonly id: string
+}
 
 interface HeldImage {
   readonly id: string
-  /** When the unit with this image last changed its state, on the machine's wall clock. */
+  /** Since when a container has run with this image, on the machine's wall clock. */
   readonly sinceMs: number
   /** On the leader's monotonic clock. */
   readonly reportedMs: number
@@ -27,7 +33,9 @@ export class ImageHolders {
   receive(machine: string, reports: readonly UnitReport[], nowMs: number): void {
     for (const report of reports) {
       if (report.kind !== 'state') continue
-      const { image, imageDigest: id, sinceMs } = report.state
+      const { image, imageDigest: id, active } = report.state
+      // A container that stops does not make its image the newest one.
+      const sinceMs = active === 'active' ? report.state.sinceMs : 0
       if (id === '' || image.length + id.length > textLengthMax) continue
       const images = this.#machines.get(machine) ?? new Map<string, HeldImage>()
       this.#machines.set(machine, images)
@@ -45,14 +53,18 @@ export class ImageHolders {
    * The machines that have an image of this name, among those that `isAllowed` accepts. If the name stands for several
    * images, only the image of the newest container counts.
    */
-  find(name: string, isAllowed: (machine: string) => boolean, nowMs: number): readonly string[] {
-    const holders: (HeldImage & { readonly machine: string })[] = []
+  find(
+    name: string,
+    isAllowed: (machine: string) => boolean,
+    nowMs: number,
+  ): readonly ImageSource[] {
+    const holders: (HeldImage & ImageSource)[] = []
     for (const [machine, images] of this.#machines) {
       const image = images.get(name)
       if (image !== undefined && nowMs - image.reportedMs <= rememberMs && isAllowed(machine))
         holders.push({ ...image, machine })
     }
     const [newest] = holders.toSorted((a, b) => b.sinceMs - a.sinceMs)
-    return holders.flatMap(({ id, machine }) => (id === newest?.id ? machine : []))
+    return holders.flatMap(({ id, machine }) => (id === newest?.id ? { machine, id } : []))
   }
 }

@@ -23,7 +23,7 @@ import { DigestQueues } from '../blobs/digest-queues.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
-import type { ImageHolders } from '../leader/image-holders.ts'
+import type { ImageHolders, ImageSource } from '../leader/image-holders.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
@@ -47,8 +47,12 @@ const pauseAfterFailureMs = 10_000
 
 const imageName = Type.String({ minLength: 1, maxLength: 512 })
 const checkLocate = checker(Type.Object({ name: imageName }))
-const checkRead = checker(Type.Object({ name: imageName, architecture: Type.String() }))
-const checkSources = checker(Type.Array(Type.String(), { maxItems: sourcesMax }))
+const checkRead = checker(
+  Type.Object({ name: imageName, id: Type.String(), architecture: Type.String() }),
+)
+const checkSources = checker(
+  Type.Array(Type.Object({ machine: Type.String(), id: Type.String() }), { maxItems: sourcesMax }),
+)
 
 /** The parts of `ClusterCore` that the copies need. */
 interface ClusterAccess {
@@ -77,11 +81,12 @@ type CopyOptions = Parameters<CopyImage>[1]
 
 export class PeerImages {
   readonly #options: PeerImagesOptions
-  readonly #transfers = new TransferLimit(transfersMax)
+  /** One stolen worker must not occupy both transfers. */
+  readonly #transfers = new TransferLimit(transfersMax, 1)
   /** Many units of a machine may miss the same image. The first one copies it. */
   readonly #copies = new DigestQueues()
   /** The images whose copies have failed within `pauseAfterFailureMs`. */
-  readonly #failed = new Set<string>()
+  readonly #recentFailures = new Set<string>()
 
   constructor(options: PeerImagesOptions) {
     this.#options = options
@@ -97,15 +102,15 @@ export class PeerImages {
       if (options.signal.aborted) return false
       try {
         if ((await images.imageId(name)) !== undefined) return true
-        return !this.#failed.has(name) && (await this.#copyFromAny(name, options))
+        return !this.#recentFailures.has(name) && (await this.#copyFromAny(name, options))
       } catch (error) {
         if (options.signal.aborted) return false
         log.info('cannot copy an image from another machine; pulling it instead', {
           image: name,
           cause: describeError(error),
         })
-        this.#failed.add(name)
-        clock.after(pauseAfterFailureMs, () => this.#failed.delete(name))
+        this.#recentFailures.add(name)
+        clock.after(pauseAfterFailureMs, () => this.#recentFailures.delete(name))
         return false
       }
     })
@@ -133,7 +138,7 @@ export class PeerImages {
         signal.throwIfAborted()
         try {
           await this.#copyFrom(source, name, options)
-          log.info('copied an image from another machine', { image: name, machine: source })
+          log.info('copied an image from another machine', { image: name, machine: source.machine })
           return true
         } catch (error) {
           errors.push(error)
@@ -142,12 +147,12 @@ export class PeerImages {
       if (errors.length === 0) return false
       const isBusy = errors.some((error) => isJangadaError(error, 'JGD_OVERLOADED'))
       if (!isBusy || clock.monotonicMs() >= deadlineMs) throw errors.at(-1)
-      onProgress('waits for a machine that sends it to others')
+      onProgress('waits until another machine is free to send it')
       await sleep(clock, busyPauseMs, signal)
     }
   }
 
-  async #askLeader(name: string): Promise<readonly string[]> {
+  async #askLeader(name: string): Promise<readonly ImageSource[]> {
     const { core, machineId } = this.#options
     const leader = await core().leaderMachine()
     if (leader === machineId) return this.#locate(name, machineId)
@@ -155,19 +160,19 @@ export class PeerImages {
     return checkSources(await calls.call('image.locate', { name }, locateTimeoutMs))
   }
 
-  async #copyFrom(source: string, name: string, options: CopyOptions): Promise<void> {
+  async #copyFrom({ machine, id }: ImageSource, name: string, options: CopyOptions): Promise<void> {
     const { core, archives, architecture, clock } = this.#options
-    const sourceName = core().machine(source)?.name ?? source
+    const sourceName = core().machine(machine)?.name ?? machine
     const timeout = new AbortController()
     const signal = AbortSignal.any([options.signal, timeout.signal])
     const abortAfter = (ms: number) =>
       clock.after(ms, () => timeout.abort(new Error(`the copy from ${sourceName} takes too long`)))
-    const calls = await core().connections.openTransferTo(source)
+    const calls = await core().connections.openTransferTo(machine)
     const total = abortAfter(copyMsMax)
     let silence = abortAfter(silenceMsMax)
     async function* archive(): AsyncGenerator<Uint8Array> {
       let bytes = 0
-      const items = calls.streamingCall('image.read', { name, architecture }, signal)
+      const items = calls.streamingCall('image.read', { name, id, architecture }, signal)
       for await (const chunk of onlyBytes(items)) {
         // The time in which this machine's engine reads does not count as silence.
         silence.cancel()
@@ -188,9 +193,9 @@ export class PeerImages {
   }
 
   /** Runs on the leader. The choice is random, so that the receivers spread over the sources. */
-  async #locate(name: string, receiver: string): Promise<readonly string[]> {
+  async #locate(name: string, receiver: string): Promise<readonly ImageSource[]> {
     const { core, clock, entropy } = this.#options
-    await this.#requireUse(name, receiver)
+    await this.#requireMayRead(name, receiver)
     const isAllowed = (source: string): boolean => this.#maySend(source, receiver)
     const holders = core().leaderControllers?.imageHolders
     const all = [...(holders?.find(name, isAllowed, clock.monotonicMs()) ?? [])]
@@ -221,7 +226,7 @@ export class PeerImages {
   }
 
   /** Rejects with JGD_FORBIDDEN if the machine is a restricted worker, and none of its units names the image. */
-  async #requireUse(name: string, machineId: string): Promise<void> {
+  async #requireMayRead(name: string, machineId: string): Promise<void> {
     const core = this.#options.core()
     const machine = core.machine(machineId)
     if (machine !== undefined && !this.#isRestricted(machine)) return
@@ -240,20 +245,36 @@ export class PeerImages {
       throw new JangadaError('JGD_FORBIDDEN', 'this machine may not send its images to yours')
     if (request.architecture !== architecture)
       throw new JangadaError('JGD_NOT_FOUND', `this machine has images for ${architecture}`)
-    await this.#requireUse(request.name, receiver)
-    yield* this.#transfers.send(receiver, () =>
-      readSlowly(this.#save(request.name, signal), clock, signal),
-    )
+    await this.#requireMayRead(request.name, receiver)
+    yield* this.#transfers.send(receiver, () => readSlowly(this.#save(request), clock, signal))
   }
 
-  async *#save(name: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { images, archives } = this.#options
+  async *#save({
+    name,
+    id,
+  }: {
+    readonly name: string
+    readonly id: string
+  }): AsyncGenerator<Uint8Array> {
+    const { images, archives, clock } = this.#options
     const image = (await images.images()).find(({ names }) => names.includes(name))
-    if (image === undefined)
-      throw new JangadaError('JGD_NOT_FOUND', `the image ${name} is no longer on this machine`)
+    if (image?.id !== id)
+      throw new JangadaError(
+        'JGD_NOT_FOUND',
+        `the image ${name} is gone from this machine, or has changed`,
+      )
     const { freeBytes, totalBytes } = await images.diskSpace()
     if (freeBytes - transfersMax * image.sizeBytes < freeShareMin * totalBytes)
       throw new JangadaError('JGD_ENGINE_DISK', `this machine has too little space to send ${name}`)
-    yield* archives.save(image.id, signal)
+    // The engine completes the archive on its disk even if the receiver leaves. So the transfer counts until the engine
+    // has answered.
+    const end = new AbortController()
+    const timer = clock.after(copyMsMax, () => end.abort())
+    try {
+      yield* archives.save(id, end.signal)
+    } finally {
+      timer.cancel()
+      end.abort()
+    }
   }
 }

@@ -27,7 +27,7 @@ t.test('a spread service stays inside the overlay if all its networks are intern
   const plan = (networks: string) =>
     web(`scale: 2, networks: ${networks}`, {}, 'networks: {front: , back: {internal: true}}')
   t.match(plan('[back]').unitFile(), 'OverlayInternal=true')
-  t.match(lines(plan('[back]').warnings), /all spread containers can reach it by address/)
+  t.match(lines(plan('[back]').warnings), /all spread containers can reach this network by address/)
   t.notMatch(plan('[front, back]').unitFile(), 'OverlayInternal')
 })
 

@@ -1,56 +1,81 @@
 /** `RestartUnhealthy=true`. */
 import t from 'tap'
 import type { UnitName } from '../../../src/base/ids.ts'
-import type { Health } from '../../../src/core/reconcile/types.ts'
+import type { Health, UnitRules } from '../../../src/core/reconcile/types.ts'
 import { TestMachine } from './helpers.ts'
 
-function startWeb(restartsUnhealthy: boolean) {
-  const machine = new TestMachine()
-  machine.place('web.service', { rules: { restartsUnhealthy } })
+function startWeb(rules: Partial<UnitRules> = {}, machine = new TestMachine()) {
+  machine.place('web.service', { rules: { restartsUnhealthy: true, ...rules } })
   machine.settle()
   const setHealth = (status: Health): void => {
     const health = { status, output: 'no answer' }
     machine.containers = machine.containers.map((each) => ({ ...each, health }))
   }
-  /** Returns the kinds of the actions that follow these results of the health check. */
+  /** Returns the kinds of the actions that follow these results of the health check. Waits for a restart. */
   const check = (...results: readonly Health[]): readonly string[] =>
     results.flatMap((status) => {
       setHealth(status)
-      return machine.settle().map(({ kind }) => kind)
+      const actions = machine.settle()
+      machine.nowMs = machine.last?.nextReconcileMs ?? machine.nowMs
+      return [...actions, ...machine.settle()].map(({ kind }) => kind)
     })
   const state = () => machine.last?.unitStates.get('web.service' as UnitName)
   return { machine, setHealth, check, state }
 }
 
 t.test('a container that was healthy is replaced, and that counts as a restart', async (t) => {
-  const { machine, setHealth, check, state } = startWeb(true)
+  const { machine, setHealth, check, state } = startWeb()
   t.same(check('starting', 'healthy'), [])
   setHealth('unhealthy')
-  const [removal] = machine.reconcile()
+  machine.reconcile()
   t.has(state(), {
     active: 'deactivating',
     health: 'unhealthy',
-    message: 'its health check fails: "no answer"; it starts again',
+    message: 'its health check fails: "no answer"',
   })
-  machine.carryOut(removal!)
-  machine.settle()
+  t.same(check('unhealthy'), ['remove', 'start'])
   t.has(state(), { active: 'active', restarts: 1 })
 })
 
-t.test('a replacement that never becomes healthy stays, so an outage causes no loop', async (t) => {
-  const { check } = startWeb(true)
+t.test('a replacement that never becomes healthy keeps running', async (t) => {
+  const { check } = startWeb()
   t.same(check('healthy', 'unhealthy'), ['remove', 'start'])
   t.same(check('starting', 'unhealthy', 'unhealthy'), [])
-  t.same(check('healthy', 'unhealthy'), ['remove', 'start'])
 })
 
-t.test('a new agent knows from the last report that the container was healthy', async (t) => {
-  const { machine, check } = startWeb(true)
-  check('healthy')
-  machine.restartAgent()
-  t.same(check('unhealthy'), ['remove', 'start'])
+t.test('the pauses grow when each replacement fails soon after its start', async (t) => {
+  const { machine, check } = startWeb({ restartDelayMs: 1000 })
+  const pauses = [1, 2, 3].map(() => {
+    const beforeMs = machine.nowMs
+    check('healthy', 'unhealthy')
+    return machine.nowMs - beforeMs
+  })
+  t.same(pauses, [1000, 2000, 4000])
+})
+
+t.test('the replacement does not wait for a dependency again', async (t) => {
+  const machine = new TestMachine()
+  machine.place('db.service')
+  machine.settle()
+  const { check } = startWeb(
+    { startConditions: [{ unit: 'db.service', kind: 'healthy' }] },
+    machine,
+  )
+  t.same(check('healthy'), ['start'])
+  t.same(check('healthy', 'unhealthy'), ['remove', 'start'], 'the database is unhealthy too')
+})
+
+t.test('a new agent replaces the container, also if the last one had begun to', async (t) => {
+  for (const last of ['healthy', 'unhealthy'] as const) {
+    const { machine, setHealth, check } = startWeb()
+    check('healthy')
+    setHealth(last)
+    machine.reconcile()
+    machine.restartAgent()
+    t.same(check('unhealthy'), ['remove', 'start'])
+  }
 })
 
 t.test('without the key, an unhealthy container keeps running', async (t) => {
-  t.same(startWeb(false).check('healthy', 'unhealthy'), [])
+  t.same(startWeb({ restartsUnhealthy: false }).check('healthy', 'unhealthy'), [])
 })

@@ -13,7 +13,7 @@ function waitingStart() {
     },
   })
   const [start, client] = [new AbortController(), new AbortController()]
-  const waiting = attachments.waitForClient(job, () => undefined, start.signal)
+  const waiting = attachments.waitForClient(job, start.signal)
   const attach = (hash?: string) => attachments.attach({ ...job, hash }, undefined, client.signal)
   const run = async (): Promise<void> => {
     const attachment = await waiting

@@ -6,20 +6,23 @@ import {
   rememberMs,
 } from '../../../src/node/leader/image-holders.ts'
 
-const running = (image: string, imageDigest: string, sinceMs = 0) =>
-  ({ kind: 'state', state: { image, imageDigest, sinceMs } as UnitStateRecord }) as const
+const running = (image: string, imageDigest: string, sinceMs = 0, active = 'active') =>
+  ({ kind: 'state', state: { image, imageDigest, sinceMs, active } as UnitStateRecord }) as const
 const anyMachine = (): boolean => true
 
 t.test('only the machines with the image of the newest container are sources', async (t) => {
   const holders = new ImageHolders()
-  holders.receive('n1', [running('app', 'old', 1)], 0)
+  holders.receive('n1', [running('app', 'old', 7, 'deactivating')], 0)
   holders.receive(
     'n2',
     [running('docker.io/library/app:latest', 'new', 3), running('app', 'old', 1)],
     0,
   )
   holders.receive('n3', [running('app:latest', 'new', 2), running('app:2', 'other', 9)], 0)
-  t.same(holders.find('app:latest', anyMachine, 0), ['n2', 'n3'])
+  t.same(holders.find('app:latest', anyMachine, 0), [
+    { machine: 'n2', id: 'new' },
+    { machine: 'n3', id: 'new' },
+  ])
 })
 
 t.test('the report of a machine that may not send an image hides no other source', async (t) => {
@@ -28,7 +31,7 @@ t.test('the report of a machine that may not send an image hides no other source
   holders.receive('worker', [running('app', 'invented', 2)], 0)
   t.same(
     holders.find('app:latest', (machine) => machine === 'voter', 0),
-    ['voter'],
+    [{ machine: 'voter', id: 'real' }],
   )
 })
 
@@ -39,6 +42,6 @@ t.test('an image is forgotten after a while, and when its machine reports too ma
   )
   holders.receive('n1', [running('first', 'id'), running('second', 'id'), ...others], 0)
   t.same(holders.find('first:latest', anyMachine, 0), [])
-  t.same(holders.find('second:latest', anyMachine, rememberMs), ['n1'])
+  t.same(holders.find('second:latest', anyMachine, rememberMs), [{ machine: 'n1', id: 'id' }])
   t.same(holders.find('second:latest', anyMachine, rememberMs + 1), [])
 })

@@ -2,21 +2,29 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import { utf8 } from '../../../src/base/bytes.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
+import type { ApiContext } from '../../../src/node/api/context.ts'
 import { projectFiles } from '../../../src/platform/project-files.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
-import { ids, machine } from '../../node/api/fixture.ts'
+import { ids, machine, state } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
 
 /** The project `shop`. Time passes only while a command sleeps. */
-async function shop(t: Test, outcome?: Parameters<typeof simulateAgents>[2]) {
+async function shop(
+  t: Test,
+  outcome?: Parameters<typeof simulateAgents>[2],
+  api: Partial<ApiContext> = {},
+) {
   const commands: unknown[] = []
   const { node, jangada } = await makeTestCluster(t, {
     async *unitExec(_target, command) {
       commands.push(command)
       yield { kind: 'exit', code: 0 }
     },
+    ...api,
   })
   simulateAgents(t, node, outcome)
   const directory = t.testdir()
@@ -203,4 +211,43 @@ t.test('command lines have the meaning that they have in Docker Compose', async 
   for (const [typed, parsed] of Object.entries(cases)) {
     t.equal(normalizeComposeArguments(typed.split(' ')).join(' '), parsed)
   }
+})
+
+t.test('"run" attaches again if the start of its container is repeated', async (t) => {
+  let attempts = 0
+  const { write, compose, jangada } = await shop(t, () => 'waits', {
+    async *unitExec() {
+      if (++attempts === 1) throw new JangadaError('JGD_UNREACHABLE', 'the node restarts')
+      yield { kind: 'stdout', bytes: utf8('done') }
+      yield { kind: 'exit', code: 3 }
+    },
+  })
+  write(web)
+  t.match(await compose('run web'), { code: 3, out: 'done' })
+  t.notMatch((await jangada('unit-files')).out, 'web-run')
+})
+
+t.test('"run" lets a command finish after the connection has broken, and then fails', async (t) => {
+  const { node, write, compose } = await shop(t, () => 'waits', {
+    async *unitExec({ unit }) {
+      yield { kind: 'stdout', bytes: utf8('half of a dump') }
+      const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value.states[0]
+      node.store.put(state(node, unit, ids.n1, { active: 'inactive', sub: 'dead', hash }))
+    },
+  })
+  write(db)
+  t.match(await compose('run db'), {
+    code: 1,
+    out: 'half of a dump',
+    err: /ended with 0, but its input and output were cut off/,
+  })
+})
+
+t.test('a plain file is spread when it joins the network of a spread project', async (t) => {
+  const { write, compose, jangada } = await shop(t)
+  const network = '\nnetworks: {default: {name: edge, external: true}}'
+  write(`db: {image: "db:1"}${network}`)
+  await compose('-p first up --spread')
+  await compose('-p second up')
+  t.match((await jangada('cat second-db@1')).out, 'OverlayNetwork=edge:')
 })

@@ -151,12 +151,12 @@ const testEnvironment = (
 
 /**
  * Simulates the leader and the agents: launched units are placed on n1 and run there immediately,
- * unless `outcome` says that a unit exits, fails, or fits no machine.
+ * unless `outcome` says that a unit exits, fails, waits for a client, or fits no machine.
  */
 export function simulateAgents(
   t: Test,
   node: Node,
-  outcome: (name: string) => 'runs' | 'ends' | 'fails' | 'unplaced' = () => 'runs',
+  outcome: (name: string) => 'runs' | 'ends' | 'fails' | 'waits' | 'unplaced' = () => 'runs',
 ): void {
   const stop = new AbortController()
   t.teardown(() => stop.abort())
@@ -172,7 +172,9 @@ export function simulateAgents(
     const stateAfterStart =
       outcome(name) === 'fails'
         ? ({ active: 'failed', sub: 'failed', message: 'exit code 1' } as const)
-        : ({ active: 'active', sub: 'running' } as const)
+        : outcome(name) === 'waits'
+          ? ({ active: 'activating', sub: 'waiting-for-client' } as const)
+          : ({ active: 'active', sub: 'running' } as const)
     const isStarted = desired === 'launched' && outcome(name) !== 'ends'
     const ended = { active: 'inactive', sub: 'dead' } as const
     // A loaded unit has no container. The container of an ended unit is kept.

@@ -161,17 +161,17 @@ export class UnitAddresses {
   }
 
   /**
-   * Removes only the networks of an earlier subnet, and a network of the other kind with the same addresses. Other unused
+   * Removes only the networks of an earlier subnet, and a private bridge that has to become internal, or the reverse. Other unused
    * networks stay: there are at most 128.
    */
   async #createNetwork(network: NetworkSpec, subnet: string): Promise<void> {
     const { networks } = this.#options
     const all = await networks.list()
     if (all.some(({ name }) => name === network.Name)) return
-    const own = bridgeOfNetwork(network.Name)?.address
+    const newAddress = bridgeOfNetwork(network.Name)?.address
     for (const { id, name } of all) {
       const { address } = bridgeOfNetwork(name) ?? {}
-      if (address !== undefined && (address === own || !isContainerAddress(subnet, address)))
+      if (address !== undefined && (address === newAddress || !isContainerAddress(subnet, address)))
         await networks.remove(id)
     }
     await networks.create(network)

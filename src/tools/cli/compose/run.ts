@@ -1,10 +1,9 @@
 /** `compose run`. The container is a unit of the project, but belongs to no revision. */
 import { oneOffOf } from '../../../core/compose/one-off.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { waitsForAttachText } from '../../../base/exec-frames.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import type { UnitAnswer, UnitRow } from '../../../node/api/answers.ts'
-import { defineCommand, wordsAfterDashes } from '../command.ts'
+import { defineCommand, type GlobalArguments, wordsAfterDashes } from '../command.ts'
 import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
 import { text, texts } from '../options.ts'
 import { printJson } from '../output.ts'
@@ -12,10 +11,13 @@ import { pollMs } from '../unit-changes/options.ts'
 import { runInContainer } from '../units/exec.ts'
 import { hasEnded } from '../units/unit-row.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
-import { deploy, type ProjectArguments, withProjectOptions } from './project.ts'
+import { deploy, withProjectOptions } from './project.ts'
 import { statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
 import { unplacedMsMax } from './wait.ts'
+
+/** The command keeps running while the node of the client restarts. */
+const nodeRestartMsMax = 60_000
 
 const unitPath = (unit: string): string => `/v1/units/${encodeUrlPart(unit)}`
 
@@ -103,46 +105,66 @@ async function startDependencies(
 
 /** Attaches to the unit's container when it is ready to start, and resolves with its exit code. */
 async function runAttached(
-  args: ProjectArguments,
-  node: NodeClient,
+  args: GlobalArguments,
+  node: Pick<NodeClient, 'get'>,
   { unit, hasTerminal }: { readonly unit: string; readonly hasTerminal: boolean },
 ): Promise<number> {
-  const { environment } = args
   const until = stateWaiter(args, node, unit)
-  const isReady = (row: UnitRow): boolean => row.message === waitsForAttachText
+  const attempt = { hasStarted: false }
+  const onStart = (): void => void (attempt.hasStarted = true)
   for (;;) {
-    const row = await until((each) => isReady(each) || isOver(each))
-    if (isOver(row)) return exitCodeOf(args, row)
+    const row = await until((each) => each.sub === 'waiting-for-client' || hasFinished(each))
+    if (hasFinished(row)) return reportUnseenEnd(args, row)
     try {
-      const request = { unit, machine: row.machine ?? undefined, command: undefined, hasTerminal }
-      return await runInContainer(args, request)
+      const machine = row.machine ?? undefined
+      return await runInContainer(args, { unit, machine, command: undefined, hasTerminal, onStart })
     } catch (error) {
-      if (!isJangadaError(error)) throw error
-      // The start has failed or is repeated. The next state of the unit says which.
-      if (error.code === 'JGD_CONFLICT') await environment.sleep(pollMs)
-      else if (error.code !== 'JGD_UNREACHABLE') throw error
-      else {
-        // The command may be a long migration, which must not be stopped only because its output is lost.
-        environment.stderr(`warning: ${error.message}. Waiting for the end of the command\n`)
-        const last = await until((each) => isOver(each) || each.machine !== row.machine)
-        if (isOver(last)) return exitCodeOf(args, last)
-        const message = `${row.machineName} has failed, and the command may have run only in part`
-        throw new JangadaError('JGD_UNREACHABLE', message, { hint: 'jangada machines' })
-      }
+      if (!isJangadaError(error, 'JGD_CONFLICT') && !isJangadaError(error, 'JGD_UNREACHABLE'))
+        throw error
+      // Nobody could reach a shell again, so it is removed.
+      if (attempt.hasStarted && hasTerminal) throw error
     }
+    if (attempt.hasStarted) {
+      // The command may be a long migration, which must not be stopped only because its output is lost.
+      args.environment.stderr('warning: the connection broke. Waiting for the end of the command\n')
+      const last = await until(
+        (each) => hasFinished(each) || each.machine !== row.machine || each.sub === 'lost',
+      )
+      if (hasFinished(last)) return reportUnseenEnd(args, last)
+      const message = `${row.machineName} has failed, and the command may have run only in part`
+      throw new JangadaError('JGD_UNREACHABLE', message, { hint: 'jangada machines' })
+    }
+    // The start has failed or is repeated. The next state of the unit says which.
+    await args.environment.sleep(pollMs)
   }
 }
 
-const isOver = (row: UnitRow): boolean =>
+const hasFinished = (row: UnitRow): boolean =>
   row.active === 'failed' || row.sub === 'image-pull-backoff' || hasEnded(row)
 
 /** Returns a function that waits for a state of the unit, and prints the unit's status meanwhile. */
-function stateWaiter({ environment, json }: ProjectArguments, node: NodeClient, unit: string) {
+function stateWaiter(
+  { environment, json }: GlobalArguments,
+  node: Pick<NodeClient, 'get'>,
+  unit: string,
+) {
   const startMs = environment.monotonicMs()
   let printed = ''
+  const readState = async (): Promise<UnitRow | undefined> => {
+    const endMs = environment.monotonicMs() + nodeRestartMsMax
+    for (;;) {
+      try {
+        return (await node.get<UnitAnswer>(unitPath(unit))).states[0]
+      } catch (error) {
+        const mayRetry = environment.monotonicMs() < endMs && !environment.signal.aborted
+        if (!mayRetry || !isJangadaError(error, 'JGD_UNREACHABLE')) throw error
+        await environment.sleep(pollMs)
+      }
+    }
+  }
   return async (isReached: (row: UnitRow) => boolean): Promise<UnitRow> => {
     for (;;) {
-      const [row] = (await node.get<UnitAnswer>(unitPath(unit))).states
+      const row = await readState()
       if (row !== undefined && isReached(row)) return row
       const latestStatus = row === undefined || row.message === '' ? printed : statusText(row)
       const status = row?.machine
@@ -158,11 +180,15 @@ function stateWaiter({ environment, json }: ProjectArguments, node: NodeClient, 
   }
 }
 
-/** For a command whose end the client has not seen. */
-function exitCodeOf({ environment, json }: ProjectArguments, row: UnitRow): number {
-  const written = /^exit code (\d+)/.exec(row.message)?.[1]
-  const code = row.active === 'inactive' ? 0 : Number(written ?? 1)
-  if (json) printJson(environment, { unit: row.name, code, message: row.message })
-  else if (code !== 0 && written === undefined) environment.stderr(`${row.message}\n`)
+/** Never returns 0: a command whose input or output was cut off has not succeeded, whatever its exit code. */
+function reportUnseenEnd({ environment, json }: GlobalArguments, row: UnitRow): number {
+  const own = row.active === 'inactive' ? '0' : /^exit code (\d+)/.exec(row.message)?.[1]
+  const message =
+    own === undefined
+      ? row.message
+      : `the command ended with ${own}, but its input and output were cut off`
+  const code = Number(own ?? 1) || 1
+  if (json) printJson(environment, { unit: row.name, code, message })
+  else environment.stderr(`${message}\n`)
   return code
 }

@@ -70,6 +70,8 @@ interface ExecRequest {
   readonly command: readonly string[] | undefined
   readonly hasTerminal: boolean
   readonly settings?: ExecSettings
+  /** Called when the command runs. No input is read before that. */
+  readonly onStart?: () => void
 }
 
 /** Runs the command and resolves with its exit code. */
@@ -87,14 +89,18 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
       `/v1/units/${encodeUrlPart(unit)}/exec${query}`,
       input,
     )
-    // Raw mode starts only after the node has answered. In raw mode Ctrl-C is a key for the command and
-    // could not end the wait for a node.
-    if (hasTerminal) restoreTerminal = terminal.makeRaw()
-    accepted.resolve()
+    let hasStarted = false
     const output = json
       ? new CollectedOutput()
       : new ForwardedOutput(hasTerminal ? environment.unfiltered : environment)
     for await (const frame of decodeExec(answer)) {
+      if (!hasStarted) {
+        hasStarted = true
+        // In raw mode Ctrl-C is a key for the command, and could not end the wait for its start.
+        if (hasTerminal) restoreTerminal = terminal.makeRaw()
+        accepted.resolve()
+        request.onStart?.()
+      }
       if (frame.type === 'exit') {
         const { code } = readExecJson(frame) as { code: number }
         if (output instanceof CollectedOutput) {
