@@ -16,7 +16,7 @@ import {
 
 export const nftTable = 'ip jangada'
 
-/** The MAC address of a machine's VXLAN device follows from its address, so no record has to contain it. */
+/** The MAC address of a machine's VXLAN device is derived from its overlay address, so no record has to contain it. */
 export const macOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'>): string =>
   [
     '02',
@@ -155,7 +155,7 @@ chain source-addresses { type nat hook postrouting priority srcnat;
 }`
 
 /**
- * A container sees the address of its client, also when the client has connected to another machine. The reply must go
+ * A container sees the real address of its client, even when the client connected to another machine. The reply must go
  * back through that machine, which undoes its translation. So the connection gets the mark of that machine.
  */
 const returnPathChains = `
@@ -191,7 +191,7 @@ export function forwardingTo(peer: OverlayPeer): string {
 }
 
 /**
- * The lines for `conntrack --load-file` that delete the connections which the new tables would route elsewhere. The kernel
+ * The lines for `conntrack --load-file` that delete connections that the new tables would route elsewhere. The kernel
  * chooses a backend only for the first packet. So a client would repeat its SYN to a dead machine until it gives up,
  * and a UDP flow would never move. kube-proxy deletes UDP entries for the same reason. Open TCP connections stay.
  */
@@ -200,7 +200,9 @@ export function staleConnections(before: OverlayTables, after: OverlayTables): r
     new Set(
       ports.flatMap(({ protocol, backends }) => {
         const filter = protocol === 'tcp' ? '-p tcp --state SYN_SENT' : '-p udp'
-        return backends.map(({ address }) => `-D ${filter} --reply-src ${address}`)
+        return backends.map(
+          ({ address, port }) => `-D ${filter} --reply-src ${address} --reply-port-src ${port}`,
+        )
       }),
     )
   // A flow that began while its port had no backend is not translated.

@@ -1,6 +1,6 @@
 /**
  * The overlay of two machines and a host outside the cluster, in network namespaces. To show that a packet is dropped,
- * a test sends a second one on the same path, and expects that one to arrive first.
+ * a test sends a second packet on the same path, and expects the second packet to arrive first.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -35,7 +35,7 @@ function startNode(namespace: string, args: readonly string[]) {
   }
 }
 
-/** Listens on the ports of its arguments. Each line of input is `FROM_ADDRESS FROM_PORT TO_ADDRESS TO_PORT TEXT`. */
+/** Listens on the ports given as arguments. Each line of input is `FROM_ADDRESS FROM_PORT TO_ADDRESS TO_PORT TEXT`. */
 const udpProgram = `
 const sockets = new Map()
 const socketAt = async (address, port) => {
@@ -89,7 +89,7 @@ async function startMachine(number: 1 | 2) {
   addAddress(namespace, 'eth0', `10.77.0.20${number}/24`)
   addAddress(namespace, 'eth0', `${own.address}/24`)
   shell(namespace, `ip route add default via ${outsideAddress}`)
-  // A loose filter is the default of most distributions.
+  // Loose reverse path filtering is the default of most distributions.
   shell(namespace, 'cd /proc/sys/net/ipv4; echo 1 >ip_forward; echo 2 >conf/all/rp_filter')
   const container = connectClient(t, namespace, 'jgd-o1')
   const gateway = `10.192.${number * 4 + 2}.1`
@@ -136,7 +136,7 @@ await t.test(
   },
 )
 
-await t.test('a UDP port of another machine keeps the address of the client', async (t) => {
+await t.test('a UDP service port preserves the client address across machines', async (t) => {
   client.send('question', `${outsideAddress}:4000`, `10.77.0.1:${servicePort}`)
   t.equal(await second.container.receive(), `question from ${outsideAddress}:4000`)
   second.container.send('answer', inContainer, `${outsideAddress}:4000`)
@@ -166,20 +166,42 @@ const routeTo = (
 })
 /** No bridge has this address. Its machine sends the packets on to its default route, where the rules drop them. */
 const deadContainer = '10.192.8.6'
-async function untilTracked(text: string): Promise<void> {
-  while (!shell(first.namespace, 'conntrack -L 2>&1').includes(text)) await sleep(20)
+async function untilTracked(text: string, isTracked = true): Promise<void> {
+  while (shell(first.namespace, 'conntrack -L 2>&1').includes(text) !== isTracked) await sleep(20)
 }
 
-await t.test('a client that waits for a dead container gets another one', async (t) => {
-  const server = `require('net').createServer((socket) => socket.end('welcome\\n')).listen(${containerPort}, () => console.log('listening')).unref(); process.stdin.resume()`
+await t.test('an open connection survives when its container leaves the port', async (t) => {
+  const server = `require('net').createServer((socket) => socket.unref().pipe(socket)).listen(5003, () => console.log('listening')).unref(); process.stdin.resume()`
   await startNode(second.containerNamespace, ['-e', server]).read()
-  await first.check(routeTo('tcp', deadContainer))
-  const connect = `require('net').connect(${servicePort}, '10.77.0.1').on('error', (error) => console.log(error.code)).pipe(process.stdout)`
-  const waiting = startNode(outside, ['-e', connect])
-  await untilTracked('SYN_SENT')
-  await first.check(routeTo('tcp', containerOf(2)))
-  t.equal(await waiting.read(), 'welcome')
+  const receiver = await startUdp(second.containerNamespace, 5003)
+  const ports = [routeTo('tcp', containerOf(2), 5003), routeTo('udp', containerOf(2), 5003)]
+  await first.check({ ports: ports.flatMap((each) => each.ports ?? []) })
+  const connect = `process.stdin.pipe(require('net').connect(${servicePort}, '10.77.0.1')).pipe(process.stdout)`
+  const connection = startNode(outside, ['-e', connect])
+  connection.write('before')
+  await connection.read()
+  // The UDP entry is deleted last, which shows that the node has finished.
+  client.send('flow', `${outsideAddress}:5003`, `10.77.0.1:${servicePort}`)
+  await receiver.receive()
+  await first.check({ ports: [] })
+  await untilTracked(`sport=5003 dport=${servicePort}`, false)
+  connection.write('after')
+  t.equal(await connection.read(), 'after')
 })
+
+await t.test(
+  'a client that is connecting to a dead container is redirected to another',
+  async (t) => {
+    const server = `require('net').createServer((socket) => socket.end('welcome\\n')).listen(${containerPort}, () => console.log('listening')).unref(); process.stdin.resume()`
+    await startNode(second.containerNamespace, ['-e', server]).read()
+    await first.check(routeTo('tcp', deadContainer))
+    const connect = `require('net').connect(${servicePort}, '10.77.0.1').on('error', (error) => console.log(error.code)).pipe(process.stdout)`
+    const waiting = startNode(outside, ['-e', connect])
+    await untilTracked('SYN_SENT')
+    await first.check(routeTo('tcp', containerOf(2)))
+    t.equal(await waiting.read(), 'welcome')
+  },
+)
 
 for (const [title, before, port] of [
   ['whose container has gone', routeTo('udp', deadContainer), 5001],

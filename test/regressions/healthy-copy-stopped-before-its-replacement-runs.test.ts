@@ -27,7 +27,12 @@ async function startMove(): Promise<{ cluster: SimulatedCluster; partitioned: Si
   const partitioned = nonLeaders(cluster)[0] as SimulatedMachine
   await setMetadata(cluster, partitioned, { chosen: 'yes' })
   partitioned.engine.publish('rare:1')
-  await startUnit(cluster, unit, unitFile('Prefer=chosen=yes:50', { image: 'rare:1' }))
+  // With this flag, the other machines do not copy the image.
+  await startUnit(
+    cluster,
+    unit,
+    unitFile('Prefer=chosen=yes:50', { image: 'rare:1', flags: '--pull=always' }),
+  )
   await waitUntilEachRunsOnce(cluster, unit)
   const others = cluster.machines.flatMap((each) => (each === partitioned ? [] : [each.host]))
   cluster.network.partition([partitioned.host], others)

@@ -56,7 +56,7 @@ async function drain(
 }
 
 t.test(
-  'during a drain every unit keeps running, and in the end runs once on another machine',
+  'during a drain every unit keeps running, and ends up as one copy on another machine',
   async (t) => {
     const cluster = await startCluster(5)
     await startAll(cluster)
@@ -206,6 +206,8 @@ t.test(
     await cluster.runFor(30_000)
     const machine = cluster.machines.find((each) => runsOn(each, 'big.service'))!
     for (const other of cluster.machines) if (other !== machine) other.engine.stallPulls('big:1')
+    // The copy from this machine takes longer than the crash and the restart.
+    machine.engine.imageStore.saveMs = 20_000
     await drain(cluster, machine)
     await cluster.runFor(5000)
     machine.engine.killContainer(machine.engine.running[0]!.id)

@@ -16,7 +16,7 @@ import type {
   Work,
 } from './types.ts'
 
-/** A container with the ownership that its labels contain. */
+/** A container, with the ownership parsed from its labels. */
 export interface OwnedContainer extends ObservedContainer {
   readonly owner: Ownership
 }
@@ -27,7 +27,7 @@ export interface UnitView {
   readonly containers: readonly OwnedContainer[]
   readonly work: Work | undefined
   readonly history: UnitHistory | undefined
-  /** The last report of the previous agent process; only while there is no history. */
+  /** The last report of the previous agent process. Set only while there is no history. */
   readonly reported: ReportedState | undefined
   /** The container to keep; see `chooseCurrentContainer`. */
   readonly current: OwnedContainer | undefined
@@ -81,6 +81,7 @@ export function updateHistory(
   const carriedOver = withFinalState(carryOver(restored, desired), desired)
   const known: UnitHistory = {
     ...carriedOver,
+    lastRun: withEndOfStop(carriedOver.lastRun, view, nowMs),
     highestGeneration: highest,
     stoppedOnPurpose: carriedOver.stoppedOnPurpose.filter((id) => ids.has(id)),
   }
@@ -89,7 +90,7 @@ export function updateHistory(
     const running = withRunningContainer(known, current, view.reported, nowMs)
     return work === undefined ? endIfUnhealthy(running, current, desired, nowMs) : running
   }
-  // While the agent works on the unit, a container may have exited only because the agent removes it.
+  // While the agent is working on the unit, an exit may merely mean that the agent is removing the container.
   const isExitRelevant = work === undefined && desired.desiredState === 'launched'
   return isExitRelevant ? withFinishedRun(known, { ...view, desired }, bootId, nowMs) : known
 }
@@ -114,7 +115,7 @@ function restoreHistory(
 }
 
 /**
- * Starts a new history for another generation or hash, and for a unit that is only loaded. If only the
+ * Starts a new history if the generation or hash has changed, or if the unit is loaded but not launched. If only the
  * generation changed, the running container and the number of restarts are kept.
  */
 function carryOver(history: UnitHistory | undefined, desired: DesiredUnit): UnitHistory {
@@ -212,13 +213,30 @@ function endIfUnhealthy(
     desired,
     nowMs,
   )
-  return { ...ended, stoppedOnPurpose: [...history.stoppedOnPurpose, current.id] }
+  return {
+    ...ended,
+    lastRun: { result, atMs: nowMs, isStopping: true },
+    stoppedOnPurpose: [...history.stoppedOnPurpose, current.id],
+  }
+}
+
+/** The pause before a restart begins when the unhealthy container has stopped. A crash loop is reported only during it. */
+function withEndOfStop(
+  lastRun: UnitHistory['lastRun'],
+  { containers, work }: Pick<UnitView, 'containers' | 'work'>,
+  nowMs: number,
+): UnitHistory['lastRun'] {
+  if (lastRun?.isStopping !== true || work?.kind === 'remove') return lastRun
+  const isStopping = containers.some(
+    (each) => isRunning(each) && each.health?.status === 'unhealthy',
+  )
+  return { result: lastRun.result, atMs: nowMs, ...(isStopping && { isStopping }) }
 }
 
 /**
  * Whether a container exited by itself. False when the engine may have stopped it during its own shutdown:
  * then the engine run that reports the exit is not the run that created the container. True if an agent has already
- * seen the exit, because an engine that shuts down reports no exits.
+ * seen the exit, because an engine reports no exits while it shuts down.
  */
 function exitedByItself(
   { id, owner, reportedBy }: OwnedContainer,
@@ -305,7 +323,7 @@ interface FinishedRun {
   readonly result: RunResult
   /** The length of the run; 0 for a start that failed. */
   readonly ranMs: number
-  /** The engine did not answer for a while during the run, and may have ended the container itself. */
+  /** The engine was unresponsive for part of the run, and may have stopped the container itself. */
   readonly mayBeEndedByEngine?: boolean
 }
 

@@ -23,22 +23,25 @@ export interface StopRule {
 export interface UnitRules {
   readonly restart: RestartPolicy
   readonly restartDelayMs: number
-  /** After `burst` failures in a row another machine should try. A run of `resetAfterMs` resets the count. */
+  /**
+   * After `burst` failures in a row, the unit should be tried on another machine. A run that lasts `resetAfterMs`
+   * resets the count.
+   */
   readonly startLimit: { readonly burst: number; readonly resetAfterMs: number }
   /** An exit with an error counts as a success. */
   readonly ignoreFailure: boolean
   readonly after: readonly string[]
   readonly requires: readonly string[]
   readonly bindsTo: readonly string[]
-  /** Units that start after this one, as if their own files had `After=` this unit. */
+  /** Units that start after this one, as if their own files listed this unit in `After=`. */
   readonly before?: readonly string[]
   /** Units of `requires` and `bindsTo` that the cluster need not have: the host may run them itself. */
   readonly mayBeAbsent?: readonly string[]
-  /** They must hold before the first start on this machine. */
+  /** Conditions that must hold before the first start on this machine. */
   readonly startConditions?: readonly StartCondition[]
   /** Undefined: all instances are replaced at once. */
   readonly update?: UpdateRule | undefined
-  /** With `cluster`, the leader applies `startConditions` and `update.parallelism`, and the unit needs its permit. */
+  /** With `cluster`, the leader applies `startConditions` and `update.parallelism`, and the unit needs a permit. */
   readonly orderScope?: OrderScope
   /** The container name in the unit file. The `links` of other units refer to it. */
   readonly containerName?: string | undefined
@@ -94,7 +97,7 @@ export interface ObservedContainer {
   readonly labels: Readonly<Record<string, string>>
   readonly state: 'created' | 'running' | 'paused' | 'restarting' | 'removing' | 'exited' | 'dead'
   readonly exitCode: number | undefined
-  /** This time and the next one are on the engine's wall clock. */
+  /** `startedAtMs` and `finishedAtMs` use the engine's wall clock. */
   readonly startedAtMs: number | undefined
   readonly finishedAtMs: number | undefined
   /** The run of the engine that reported the exit; set once the container has exited. */
@@ -133,7 +136,7 @@ export type RunResult =
     }
   /** The container was removed, but not by the agent. */
   | { readonly kind: 'vanished'; readonly containerId: string }
-  /** The agent stops the container because of `RestartUnhealthy=`. `output` is that of the health check. */
+  /** The agent stops the container because of `RestartUnhealthy=`. `output` is the health check's output. */
   | { readonly kind: 'unhealthy'; readonly output: string }
   | ({ readonly kind: 'start-failed' } & StartFailure)
 
@@ -165,8 +168,8 @@ export interface UnitHistory {
         /** The container has passed its health check at least once. */
         readonly wasHealthy?: true
         /**
-         * The engine has not answered for a while since then. It may have ended the container as it shut
-         * down.
+         * The engine was unresponsive at some point since the container was last seen running. It may have stopped
+         * the container during its own shutdown.
          */
         readonly engineWasDown?: true
       }
@@ -180,11 +183,13 @@ export interface UnitHistory {
         readonly atMs: number
         /** The engine may have ended the container; see `running`. Absent when the cause is known. */
         readonly engineWasDown?: true
+        /** The agent is still stopping the unhealthy container. `atMs` is set again when that is done. */
+        readonly isStopping?: true
       }
     | undefined
   /** The store records the unit as ended. When that record disappears, a user has started the unit again. */
   readonly isRecordedAsEnded?: true
-  /** Whether the image of the unit's new content is on the machine. Used while the old content still runs. */
+  /** Whether the image of the new unit file is on the machine. Used while the old container still runs. */
   readonly newImagePull:
     'unknown' | 'done' | { readonly message: string; readonly tries: number; readonly atMs: number }
   /**
@@ -204,7 +209,7 @@ export type Action =
       readonly restarts: number
       readonly leftovers: readonly string[]
     }
-  /** Pull the images for the next start, while the old content of the unit still runs. */
+  /** Pull the images for the next start, while the unit's old container still runs. */
   | { readonly kind: 'pull-images'; readonly unit: UnitName; readonly hash: string }
   /** Stop the running containers, each by its own stop rule, and remove all of them. */
   | {
@@ -239,7 +244,7 @@ export interface UnitState {
   readonly message: string
   /** Present while a container with a health check runs. */
   readonly health?: Health
-  /** The last run ran out of memory. The field stays while the unit runs again. */
+  /** The last run ran out of memory. Stays set after the unit has restarted. */
   readonly outOfMemory?: true
   /**
    * The unit is in a crash loop, and another machine should try it. `run`: its runs or starts fail. `image`:
@@ -248,7 +253,10 @@ export interface UnitState {
   readonly crashLoop?: 'run' | 'image'
   /** The unit is leaving this machine. None of its containers runs here any more, and none will start. */
   readonly released?: true
-  /** The earlier container runs, and the machine has failed several times to get the image or files for the new one. */
+  /**
+   * The old container is still running, and the machine has repeatedly failed to fetch the image or files for the new
+   * one.
+   */
   readonly isUpdateBlocked?: true
   /** Absent unless a container of the unit runs in the overlay. */
   readonly addresses?: ContainerAddress[]
@@ -263,7 +271,7 @@ export type ReportedState = Pick<
 
 export interface ReconcileInput {
   readonly clusterId: string
-  /** The boot id of the machine. If a container has another one, the machine has been restarted since. */
+  /** The boot id of the machine. A container with a different boot id predates the last reboot. */
   readonly bootId: string
   readonly nowMs: number
   readonly desired: readonly DesiredUnit[]

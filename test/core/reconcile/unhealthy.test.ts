@@ -43,7 +43,7 @@ t.test('a replacement that never becomes healthy keeps running', async (t) => {
   t.same(check('starting', 'unhealthy', 'unhealthy'), [])
 })
 
-t.test('the pauses grow when each replacement fails soon after its start', async (t) => {
+t.test('the backoff grows when each replacement fails soon after its start', async (t) => {
   const { machine, check } = startWeb({ restartDelayMs: 1000 })
   const pauses = [1, 2, 3].map(() => {
     const beforeMs = machine.nowMs
@@ -51,6 +51,19 @@ t.test('the pauses grow when each replacement fails soon after its start', async
     return machine.nowMs - beforeMs
   })
   t.same(pauses, [1000, 2000, 4000])
+})
+
+t.test('a crash loop is reported even if the stop takes longer than the pause', async (t) => {
+  const { machine, setHealth, check, state } = startWeb({
+    startLimit: { burst: 1, resetAfterMs: 60_000 },
+  })
+  check('healthy')
+  setHealth('unhealthy')
+  const [removal] = machine.reconcile()
+  machine.nowMs += 2000
+  machine.carryOut(removal!)
+  t.same(machine.reconcile(), [])
+  t.has(state(), { sub: 'auto-restart', crashLoop: 'run' })
 })
 
 t.test('the replacement does not wait for a dependency again', async (t) => {
@@ -65,17 +78,20 @@ t.test('the replacement does not wait for a dependency again', async (t) => {
   t.same(check('healthy', 'unhealthy'), ['remove', 'start'], 'the database is unhealthy too')
 })
 
-t.test('a new agent replaces the container, also if the last one had begun to', async (t) => {
-  for (const last of ['healthy', 'unhealthy'] as const) {
-    const { machine, setHealth, check } = startWeb()
-    check('healthy')
-    setHealth(last)
-    machine.reconcile()
-    machine.restartAgent()
-    t.same(check('unhealthy'), ['remove', 'start'])
-  }
-})
+t.test(
+  'a new agent replaces the container, even if the previous agent had begun to do so',
+  async (t) => {
+    for (const last of ['healthy', 'unhealthy'] as const) {
+      const { machine, setHealth, check } = startWeb()
+      check('healthy')
+      setHealth(last)
+      machine.reconcile()
+      machine.restartAgent()
+      t.same(check('unhealthy'), ['remove', 'start'])
+    }
+  },
+)
 
-t.test('without the key, an unhealthy container keeps running', async (t) => {
+t.test('without RestartUnhealthy=, an unhealthy container keeps running', async (t) => {
   t.same(startWeb({ restartsUnhealthy: false }).check('healthy', 'unhealthy'), [])
 })

@@ -22,13 +22,15 @@ t.test('the table of keys and the parser know the same keys', async (t) => {
   )
 })
 
-/** `ServicePort=` and `ClusterSocket=` need a network, and `ForwardPorts=` a published port. */
+/** `ServicePort=`, `ClusterSocket=` and `OverlayInternal=` need a network, and `ForwardPorts=` a published port. */
 const withPorts = (_section: string, line: string): string =>
   `[X-Fleet]\n${line}\nOverlayNetwork=shop\n[Service]\nExecStart=docker run -p 81:81 busybox`
 
 for (const [section = '', key = '', example] of keyRows) {
   t.test(`[${section}] ${key}`, async (t) => {
-    const unitWith = ['ServicePort', 'ForwardPorts', 'ClusterSocket'].includes(key)
+    const unitWith = ['ServicePort', 'ForwardPorts', 'ClusterSocket', 'OverlayInternal'].includes(
+      key,
+    )
       ? withPorts
       : plainUnitWith
     const line = withoutBackquotes(example)
@@ -45,7 +47,7 @@ for (const [section = '', key = '', example] of keyRows) {
     // effect.
     const specWithComment = JSON.stringify(specOf(unitWith(section, '# nothing')))
     const differs = JSON.stringify(specOf(unitWith(section, line))) !== specWithComment
-    t.equal(changed && differs, hasEffect, 'it has an effect exactly if the table says so')
+    t.equal(changed && differs, hasEffect, 'it has an effect if and only if the table says so')
   })
 }
 

@@ -15,7 +15,7 @@ t.test('a missing image is pulled, the state shows it, and the unit runs', async
   await fixture.untilState('cache.service', 'active/running')
 })
 
-t.test('a unit whose image may not be pulled starts once the image is loaded', async (t) => {
+t.test('a unit with --pull=never starts once the image is loaded', async (t) => {
   const fixture = new AgentFixture({ registry: ['cache/redis:7'] })
   fixture.place('cache.service', dockerRun('--pull=never cache/redis:7 sleep 100000'))
   fixture.agent.start()
@@ -25,7 +25,7 @@ t.test('a unit whose image may not be pulled starts once the image is loaded', a
   await fixture.untilState('cache.service', 'active/running')
 })
 
-t.test('a job with Restart=no waits for its image in the registry, and runs once', async (t) => {
+t.test('a job with Restart=no waits until its image is published, and runs once', async (t) => {
   const fixture = new AgentFixture()
   fixture.place('job.service', ['Restart=no', ...dockerRun('cache/redis:8 true')])
   fixture.agent.start()
@@ -60,7 +60,7 @@ t.test('a failed pull in ExecStartPre= is ignored only with the - prefix', async
 
 const newest = 'web/app:latest'
 
-/** A machine with an image of which the registry has a newer version. */
+/** A machine with an outdated image: the registry has a newer version. */
 function fixtureWithNewerImage(times: { firstProgressMs: number; totalMs: number }): AgentFixture {
   const fixture = new AgentFixture()
   fixture.engine.imageStore.add(newest)
@@ -81,20 +81,23 @@ t.test('an optional pull that makes progress is not cut short', async (t) => {
   t.not(fixture.engine.running[0]?.imageDigest, old, 'the newer image runs')
 })
 
-t.test('a silent registry delays an optional pull of a present image by 5 seconds', async (t) => {
-  const fixture = fixtureWithNewerImage({ firstProgressMs: 3_600_000, totalMs: 3_600_001 })
-  const old = fixture.engine.imageStore.find(newest)
-  fixture.place('web.service', [
-    `ExecStartPre=-/usr/bin/docker pull ${newest}`,
-    ...dockerRun(newest),
-  ])
-  fixture.agent.start()
-  const tookMs = await fixture.untilState('web.service', 'active/running')
-  t.ok(tookMs >= 5_000 && tookMs < 6_000, `${tookMs} ms`)
-  t.equal(fixture.engine.running[0]?.imageDigest, old, 'the present image runs')
-})
+t.test(
+  'an optional pull of a local image gives up on a silent registry after 5 seconds',
+  async (t) => {
+    const fixture = fixtureWithNewerImage({ firstProgressMs: 3_600_000, totalMs: 3_600_001 })
+    const old = fixture.engine.imageStore.find(newest)
+    fixture.place('web.service', [
+      `ExecStartPre=-/usr/bin/docker pull ${newest}`,
+      ...dockerRun(newest),
+    ])
+    fixture.agent.start()
+    const tookMs = await fixture.untilState('web.service', 'active/running')
+    t.ok(tookMs >= 5_000 && tookMs < 6_000, `${tookMs} ms`)
+    t.equal(fixture.engine.running[0]?.imageDigest, old, 'the local image runs')
+  },
+)
 
-t.test('without TimeoutStartSec, a pull of minutes is not a failure', async (t) => {
+t.test('without TimeoutStartSec, a pull may take minutes', async (t) => {
   const fixture = new AgentFixture({ registry: ['model/huge:1'] })
   fixture.engine.imageStore.registryTimes = { firstProgressMs: 1_000, totalMs: 600_000 }
   fixture.place('slow.service', dockerRun('model/huge:1'))
@@ -164,7 +167,7 @@ t.test('TimeoutStartSec applies to the pull too', async (t) => {
   t.match(fixture.state('cache.service')?.message, /TimeoutStartSec/)
 })
 
-t.test('TimeoutStartSec applies to each command of a start on its own', async (t) => {
+t.test('TimeoutStartSec applies to each start command separately', async (t) => {
   const images = ['a/one:1', 'a/two:1', 'a/three:1']
   const fixture = new AgentFixture({ registry: images })
   fixture.engine.imageStore.registryTimes = { firstProgressMs: 100, totalMs: 2_500 }
@@ -176,7 +179,7 @@ t.test('TimeoutStartSec applies to each command of a start on its own', async (t
   t.ok(tookMs > 7_500, `${tookMs} ms`)
 })
 
-t.test('TimeoutStartSec does not include the wait behind other units', async (t) => {
+t.test('TimeoutStartSec does not include time spent queued behind other units', async (t) => {
   const fixture = new AgentFixture()
   const slowMs = 3_000
   const clock = new SimulatedClock(fixture.time, fixture.random.fork())
@@ -299,13 +302,14 @@ t.test('the pull of a destroyed unit is cancelled, and other pulls continue', as
   t.ok(tookMs < 5_000, `${tookMs} ms`)
 })
 
-t.test('a pull without progress ends after a minute, and other pulls continue', async (t) => {
+t.test('a stalled pull is aborted after a minute, and other pulls continue', async (t) => {
   const fixture = await fixtureWithStalledPulls()
   fixture.place('other.service', dockerRun('other/app:1'))
+  // The stall takes 60 s, the pause after it 10 s, and the next pull up to 3 s.
   const tookMs = await fixture.until(
     'it runs',
     () => fixture.stateText('other.service') === 'active/running',
-    70_000,
+    75_000,
   )
   t.ok(tookMs > 50_000, `${tookMs} ms`)
 })
@@ -349,9 +353,9 @@ t.test('a unit whose image is present does not wait for other pulls', async (t) 
   }
 })
 
-t.test('an agent that stops does not cut the grace of a container short', async (t) => {
+t.test('stopping the agent does not shorten the grace period of a container', async (t) => {
   const fixture = new AgentFixture()
-  // Process 1 ignores SIGTERM, so the container uses its whole grace.
+  // Process 1 ignores SIGTERM, so the container uses its whole grace period.
   fixture.place('slow.service', ['TimeoutStopSec=20', ...dockerRun('busybox:jangada sleep 100000')])
   fixture.agent.start()
   await fixture.untilState('slow.service', 'active/running')
@@ -363,7 +367,7 @@ t.test('an agent that stops does not cut the grace of a container short', async 
   t.equal(fixture.engine.running.length, 1, 'the container is not killed')
   await fixture.restartAgent()
   await fixture.time.runFor(15_000)
-  t.equal(fixture.engine.running.length, 1, 'the new agent gives it the whole grace again')
+  t.equal(fixture.engine.running.length, 1, 'the new agent restarts the grace period')
   await fixture.until('it is gone', () => fixture.engine.all.length === 0)
 })
 
@@ -415,7 +419,7 @@ t.test('a destroyed unit is gone, even if its container cannot be removed', asyn
   t.match(fixture.engine.all, [{ id: container?.id, state: 'dead' }])
 })
 
-t.test('a program that the image lacks fails the start and leaves no container', async (t) => {
+t.test('a start fails and leaves no container if the program is not in the image', async (t) => {
   const fixture = new AgentFixture()
   fixture.place('web.service', dockerRun('busybox:jangada no-such-program'))
   fixture.agent.start()
@@ -424,7 +428,7 @@ t.test('a program that the image lacks fails the start and leaves no container',
   await fixture.until('nothing is left', () => fixture.engine.all.length === 0)
 })
 
-t.test('the state of a unit names a missing file of the machine', async (t) => {
+t.test('the unit state names a file that is missing on the machine', async (t) => {
   const fixture = new AgentFixture()
   const run = dockerRun('busybox:jangada sleep 100000')
   fixture.place('web.service', ['EnvironmentFile=/etc/web.env', 'Restart=on-failure', ...run])
@@ -445,7 +449,7 @@ t.test('a running unit keeps running while its record is missing', async (t) => 
   t.equal(fixture.stateText('web.service'), 'active/running', 'the running container is left alone')
   await fixture.restartAgent()
   await fixture.until('it is reported', () => fixture.state('web.service') !== undefined)
-  t.equal(fixture.stateText('web.service'), 'active/running', 'also with a new agent')
+  t.equal(fixture.stateText('web.service'), 'active/running', 'even after an agent restart')
 })
 
 t.test('an engine error shows no value from an environment file', async (t) => {

@@ -57,7 +57,7 @@ async function shop(
 const web = 'web: {image: "web:1", ports: ["8080:80"]}'
 const db = 'db: {image: "db:1"}'
 
-t.test('"up" replaces only what has changed, and "rollback" brings it back', async (t) => {
+t.test('"up" replaces only what has changed, and "rollback" undoes the change', async (t) => {
   const { write, compose, jangada } = await shop(t)
   write(web, db)
   t.match(await compose('up -d'), {
@@ -160,7 +160,7 @@ t.test('"up --force-recreate" restarts a service that has not changed', async (t
   t.match(await compose('up --force-recreate'), { code: 0, err: /db-1: stopped\ndb-1: started/ })
 })
 
-t.test('a large path is not uploaded until the user has chosen what it is', async (t) => {
+t.test('a large path is not uploaded until the user chooses --upload or --volume', async (t) => {
   const { write, compose, directory } = await shop(t)
   write('db: {image: "db:1", volumes: ["./dump:/dump:ro"]}')
   writeFileSync(path.join(directory, 'dump'), Buffer.alloc(17 * 2 ** 20))
@@ -199,7 +199,7 @@ t.test('"down" never deletes data', async (t) => {
   t.match((await compose('ps')).out, /db-1 .*running/)
 })
 
-t.test('command lines have the meaning that they have in Docker Compose', async (t) => {
+t.test('command lines mean the same as in Docker Compose', async (t) => {
   const cases = {
     'compose -f a.yaml logs -f web': 'compose -f a.yaml logs --follow web',
     'compose -p logs up -f a.yaml': 'compose -p logs up -f a.yaml',
@@ -213,7 +213,7 @@ t.test('command lines have the meaning that they have in Docker Compose', async 
   }
 })
 
-t.test('"run" attaches again if the start of its container is repeated', async (t) => {
+t.test('"run" attaches again if its node restarts during the start', async (t) => {
   let attempts = 0
   const { write, compose, jangada } = await shop(t, () => 'waits', {
     async *unitExec() {
@@ -250,4 +250,19 @@ t.test('a plain file is spread when it joins the network of a spread project', a
   await compose('-p first up --spread')
   await compose('-p second up')
   t.match((await jangada('cat second-db@1')).out, 'OverlayNetwork=edge:')
+})
+
+t.test('"run" does not attach again after its machine has restarted', async (t) => {
+  let attempts = 0
+  const { node, write, compose } = await shop(t, () => 'waits', {
+    async *unitExec({ unit }) {
+      if (++attempts > 1) return yield { kind: 'exit', code: 0 }
+      const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value.states[0]
+      const waiting = { active: 'activating', sub: 'waiting-for-client' } as const
+      node.store.put(state(node, unit, ids.n1, { ...waiting, hash, sinceMs: 2 }))
+      throw new JangadaError('JGD_UNREACHABLE', 'the machine has lost power')
+    },
+  })
+  write(db)
+  t.match(await compose('run db migrate'), { code: 1, err: /may have run only in part/ })
 })

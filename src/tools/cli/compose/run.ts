@@ -16,7 +16,7 @@ import { statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
 import { unplacedMsMax } from './wait.ts'
 
-/** The command keeps running while the node of the client restarts. */
+/** How long to retry an unreachable node. The command keeps running while that node restarts. */
 const nodeRestartMsMax = 60_000
 
 const unitPath = (unit: string): string => `/v1/units/${encodeUrlPart(unit)}`
@@ -87,7 +87,10 @@ export const run = defineCommand({
   },
 })
 
-/** Creates the dependencies that the project lacks, and starts those that are stopped. Replaces none. */
+/**
+ * Creates the dependencies that the project lacks, and starts those that are stopped. Existing services are not
+ * updated.
+ */
 async function startDependencies(
   plan: ProjectPlan,
   service: string,
@@ -112,16 +115,21 @@ async function runAttached(
   const until = stateWaiter(args, node, unit)
   const attempt = { hasStarted: false }
   const onStart = (): void => void (attempt.hasStarted = true)
+  /** The unit's state before an attempt that got no answer. The command may have started then. */
+  let unanswered: UnitRow | undefined
   for (;;) {
     const row = await until((each) => each.sub === 'waiting-for-client' || hasFinished(each))
     if (hasFinished(row)) return reportUnseenEnd(args, row)
+    if (unanswered && (row.machine !== unanswered.machine || row.sinceMs !== unanswered.sinceMs))
+      throw interruptedError(unanswered)
     try {
       const machine = row.machine ?? undefined
       return await runInContainer(args, { unit, machine, command: undefined, hasTerminal, onStart })
     } catch (error) {
       if (!isJangadaError(error, 'JGD_CONFLICT') && !isJangadaError(error, 'JGD_UNREACHABLE'))
         throw error
-      // Nobody could reach a shell again, so it is removed.
+      if (isJangadaError(error, 'JGD_UNREACHABLE')) unanswered = row
+      // An interactive session cannot be reattached, so fail and let the caller remove the container.
       if (attempt.hasStarted && hasTerminal) throw error
     }
     if (attempt.hasStarted) {
@@ -131,13 +139,19 @@ async function runAttached(
         (each) => hasFinished(each) || each.machine !== row.machine || each.sub === 'lost',
       )
       if (hasFinished(last)) return reportUnseenEnd(args, last)
-      const message = `${row.machineName} has failed, and the command may have run only in part`
-      throw new JangadaError('JGD_UNREACHABLE', message, { hint: 'jangada machines' })
+      throw interruptedError(row)
     }
-    // The start has failed or is repeated. The next state of the unit says which.
+    // The start has either failed or is being retried. The unit's next state tells which.
     await args.environment.sleep(pollMs)
   }
 }
+
+const interruptedError = ({ machineName }: UnitRow): JangadaError =>
+  new JangadaError(
+    'JGD_UNREACHABLE',
+    `the connection to ${machineName} broke, and the command may have run only in part`,
+    { hint: 'jangada machines' },
+  )
 
 const hasFinished = (row: UnitRow): boolean =>
   row.active === 'failed' || row.sub === 'image-pull-backoff' || hasEnded(row)
