@@ -10,6 +10,7 @@ export const documentationPages = {
   glossary: 'Terms, and their names in other systems',
   'known-limits': 'What Jangada does not do yet',
   kv: 'Keys and values for programs',
+  networks: 'Networks and ports across machines',
   operations: 'Operate a cluster; all error codes',
   placement: 'Where units run',
   security: 'Tokens, users and certificates',
@@ -49,7 +50,7 @@ export const docs = defineCommand({
   },
 })
 
-/** What the documentation says to do about an error. Undefined for an unknown code. */
+/** The documented remedy for an error. Undefined for an unknown code. */
 export async function documentedRemedy(
   { readDocumentation }: Pick<CliEnvironment, 'readDocumentation'>,
   code: string,
@@ -59,7 +60,7 @@ export async function documentedRemedy(
   return row?.split(' | ').at(-1)?.replace(/ \|$/, '').replaceAll('`', '')
 }
 
-/** Replaces links between pages by their text, and names the command for the other page. */
+/** Replaces links between pages by their text, plus the command that prints the linked page. */
 const withoutLinks = (markdown: string): string =>
   markdown.replace(
     /\[((?:[^[\]]|\[[^\]]*\])+)\]\(([^)\s]+)\)/g,

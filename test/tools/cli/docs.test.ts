@@ -1,3 +1,4 @@
+import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
 import { embeddedAsset } from '../../../src/platform/assets.ts'
 import { documentationPages, documentedRemedy } from '../../../src/tools/cli/docs.ts'
@@ -18,6 +19,17 @@ t.test('the documentation is part of the program', async (t) => {
   t.match(await jangada('docs nosuch'), { code: 2, err: /units/ })
   files.set('bad.service', '[Service]\nExecStart=/usr/bin/docker run busybox\nNoSuchKey=1\n')
   t.match((await jangada('verify bad.service')).err, 'next: jangada docs units')
+})
+
+t.test('every page that a message names can be printed', async (t) => {
+  const named = globSync(`${import.meta.dirname}/../../../src/**/*.ts`).flatMap(
+    (file) => readFileSync(file, 'utf8').match(/(?<=jangada docs )[a-z-]+/g) ?? [],
+  )
+  t.ok(named.includes('networks'))
+  t.same(
+    named.filter((page) => !Object.hasOwn(documentationPages, page)),
+    [],
+  )
 })
 
 t.test('every error has a next step', async (t) => {
