@@ -19,6 +19,7 @@ import type { ArchiveEntry, Unpack } from '../../ports/archive.ts'
 import type { NewSha256, Sha256 } from '../../ports/digest.ts'
 import { DiskError, replaceFile } from '../../ports/disk.ts'
 import type { Disk, DiskFile } from '../../ports/disk.ts'
+import { SharedChunks } from './shared-chunks.ts'
 import { chunkBytesMax, streamFile } from './stream-file.ts'
 import type { ByteRange, FileStream } from './stream-file.ts'
 
@@ -80,6 +81,7 @@ export interface ImportOptions {
 
 export class Assets {
   readonly #environment: AssetsEnvironment
+  readonly #sharedChunks = new SharedChunks()
   /** Invariant: true exactly while `importImage` runs. Two imports would share the incoming directory. */
   #isImporting = false
   /** Settles when the last change of the image records has ended. Never rejects. */
@@ -271,7 +273,7 @@ export class Assets {
         hint: '"jangada image ls" shows which nodes have which image',
       })
     }
-    return await streamFile(this.#environment.disk, filePath(sha256), range)
+    return await streamFile(this.#environment.disk, filePath(sha256), range, this.#sharedChunks)
   }
 
   /** Reads the whole archive into the incoming directory, and checks everything on the way. */

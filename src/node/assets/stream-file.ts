@@ -2,6 +2,7 @@
 import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { Disk, DiskFile } from '../../ports/disk.ts'
+import type { SharedChunks } from './shared-chunks.ts'
 
 /**
  * A slow reader costs this much memory. Hashing or copying one chunk blocks the event loop for much less than
@@ -28,9 +29,14 @@ export interface FileStream {
 
 /**
  * Opens `path` for reading `range`. Throws `JGD_BAD_REQUEST` when the range does not lie within
- * the file, and `DiskError`.
+ * the file, and `DiskError`. With `shared`, the file must never change, and the caller must not change its chunks.
  */
-export async function streamFile(disk: Disk, path: string, range: ByteRange): Promise<FileStream> {
+export async function streamFile(
+  disk: Disk,
+  path: string,
+  range: ByteRange,
+  shared?: SharedChunks,
+): Promise<FileStream> {
   const file = await disk.open(path, { create: false })
   try {
     const size = await file.size()
@@ -39,13 +45,14 @@ export async function streamFile(disk: Disk, path: string, range: ByteRange): Pr
       throw invalidRangeError(start, end, size)
     }
     if (end > size) throw invalidRangeError(start, end, size)
+    const reader = shared?.open(path, file) ?? file
     let closed = false
     const close = async (): Promise<void> => {
       if (closed) return
       closed = true
-      await file.close()
+      await reader.close()
     }
-    return { size, start, end, chunks: readChunks(file, start, end, close), close }
+    return { size, start, end, chunks: readChunks(reader, start, end, close), close }
   } catch (error) {
     await file.close()
     throw error
@@ -53,7 +60,7 @@ export async function streamFile(disk: Disk, path: string, range: ByteRange): Pr
 }
 
 async function* readChunks(
-  file: DiskFile,
+  file: Pick<DiskFile, 'read'>,
   start: number,
   end: number,
   close: () => Promise<void>,
@@ -61,7 +68,8 @@ async function* readChunks(
   try {
     let at = start
     while (at < end) {
-      const bytes = await file.read(at, Math.min(chunkBytesMax, end - at))
+      // Chunks end at the same offsets wherever a range begins, so that readers can share them.
+      const bytes = await file.read(at, Math.min(chunkBytesMax - (at % chunkBytesMax), end - at))
       assert(bytes.length > 0, 'a stored file keeps its size')
       yield bytes
       at += bytes.length

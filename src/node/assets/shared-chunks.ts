@@ -1,0 +1,47 @@
+/**
+ * Machines that are switched on together download the same files at the same time. Reading a chunk from the disk costs
+ * several times as much processor time as sending it, so concurrent readers share the chunks that they read.
+ */
+import type { DiskFile } from '../../ports/disk.ts'
+
+type Reader = Pick<DiskFile, 'read' | 'close'>
+
+/** 32 MiB, with the chunks of `stream-file.ts`. A reader that is further behind the others reads the disk itself. */
+export const sharedChunksMax = 128
+
+export class SharedChunks {
+  /** By path, offset and length, the least recently used first. Invariant: empty while no file is open. */
+  readonly #chunks = new Map<string, Promise<Uint8Array>>()
+  #openFiles = 0
+
+  /** The file must never change. The caller must call `close` exactly once. */
+  open(path: string, file: Reader): Reader {
+    this.#openFiles += 1
+    return {
+      // A single reader would only fill the memory.
+      read: (offset, length) =>
+        this.#openFiles === 1
+          ? file.read(offset, length)
+          : this.#read(`${path} ${offset} ${length}`, () => file.read(offset, length)),
+      close: () => {
+        this.#openFiles -= 1
+        if (this.#openFiles === 0) this.#chunks.clear()
+        return file.close()
+      },
+    }
+  }
+
+  async #read(key: string, read: () => Promise<Uint8Array>): Promise<Uint8Array> {
+    const chunk = this.#chunks.get(key) ?? read()
+    this.#chunks.delete(key)
+    this.#chunks.set(key, chunk)
+    if (this.#chunks.size > sharedChunksMax)
+      this.#chunks.delete(this.#chunks.keys().next().value ?? '')
+    try {
+      return await chunk
+    } catch (error) {
+      this.#chunks.delete(key)
+      throw error
+    }
+  }
+}
