@@ -205,7 +205,7 @@ function writeBytes(stream: NodeJS.WriteStream, bytes: Uint8Array): Promise<void
   })
 }
 
-// A reader such as `head` may close the pipe early. That is no failure.
+// A reader such as `head` may close the pipe early. That is not an error.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   process.exit(error.code === 'EPIPE' ? 0 : 1)
 })

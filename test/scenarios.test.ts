@@ -32,12 +32,12 @@ t.test('each scenario names tests that exist', async (t) => {
   }
 })
 
-t.test('each position of an attacker names tests that exist', async (t) => {
+t.test('each attacker position names tests that exist', async (t) => {
   const rows = rowsOf('security.md', 6)
   t.ok(rows.length > 5)
   for (const [position = '', , , , , tests = ''] of rows) {
     const names = testNames(tests)
-    // Nothing limits root on a voter.
+    // Root on a voter has no restrictions, so there is nothing to test.
     t.ok(names.length > 0 || position === 'root on a voter', position)
     for (const name of names) t.ok(fileExists(name), `${name}.test.ts exists`)
   }

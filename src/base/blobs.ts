@@ -15,7 +15,7 @@ export interface BlobMount {
 /** No registry has a name that ends in `.invalid` (RFC 6761), so no engine can pull another image in its place. */
 const blobRegistry = 'blob.jangada.invalid'
 
-/** The name of the image in the blob `digest`. `name` is for people only. */
+/** The name of the image in the blob `digest`. `name` is only there for readability. */
 export const blobImageName = (name: string, digest: string): string =>
   `${blobRegistry}/${name}:${digest}`
 
@@ -55,8 +55,8 @@ export type BlobSource =
 
 /**
  * The names in the archive of a mount. `content` is the file or directory that is mounted. `origin` is a text that
- * names the project and the path. Containers that mount the same blob share it, so equal files of different origin
- * must not have the same digest.
+ * names the project and the path. Containers that mount the same blob share its files, so identical files from
+ * different origins must get different digests.
  */
 export const mountEntries = { origin: 'origin', content: 'content' } as const
 /** The name of the Dockerfile in the archive of a build. */

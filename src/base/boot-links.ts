@@ -1,2 +1,2 @@
-/** The most links on which one machine boots others. Its record has their addresses and subnets. */
+/** The maximum number of boot links per machine. The machine's record lists their addresses and subnets. */
 export const bootLinksMax = 16

@@ -1,6 +1,6 @@
 /**
  * Writes bytes field by field, for the formats on disk and between members. Integers are LEB128 varints of up
- * to 53 bits, or fixed little-endian. Text and byte strings have their length in front. `ByteReader` reads
+ * to 53 bits, or fixed little-endian. Text and byte strings are length-prefixed. `ByteReader` reads
  * this format.
  */
 import { assert } from './assert.ts'
@@ -63,7 +63,7 @@ export class ByteWriter {
     this.#length += 1
   }
 
-  /** Writes `bytes` without their length in front. */
+  /** Writes `bytes` without a length prefix. */
   raw(bytes: Uint8Array): void {
     this.#reserve(bytes.length)
     this.#bytes.set(bytes, this.#length)

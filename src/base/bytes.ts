@@ -8,7 +8,7 @@ export const utf8 = (text: string): Uint8Array => encoder.encode(text)
 /** Invalid sequences become U+FFFD. Use this only where that is harmless. */
 export const fromUtf8 = (bytes: Uint8Array): string => decoder.decode(bytes)
 
-/** Makes one character of each byte, for any bytes. */
+/** Maps each byte to one character. Works for arbitrary bytes. */
 export const toLatin1 = (bytes: Uint8Array): string =>
   Buffer.prototype.latin1Slice.call(bytes, 0, bytes.length)
 

@@ -1,8 +1,8 @@
 /** Combines repeated requests for the same work. */
 
 /**
- * Runs `work` after each request, one run at a time. All requests during a run cause one further run. `work`
- * never rejects.
+ * Runs `work` after each request, one run at a time. Requests that arrive during a run are coalesced into one further
+ * run. `work` must not reject.
  */
 export class CoalescedTask {
   readonly #work: () => Promise<void>

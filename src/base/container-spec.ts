@@ -130,7 +130,7 @@ export interface PortBinding {
   readonly HostPort: string
 }
 
-/** The names of the volumes that the agent creates for `KeepAnonymousVolumes=` begin with this. */
+/** The name prefix of the volumes that the agent creates for `KeepAnonymousVolumes=`. */
 export const keptVolumePrefix = 'jangada-anonymous-'
 
 export interface Mount {
@@ -184,7 +184,7 @@ export interface ThrottleDevice {
 }
 
 export interface NetworkingConfig {
-  /** By the name of the network. It may have several networks, which the engine accepts only since API v1.44. */
+  /** Keyed by network name. There may be several entries, although the engine accepts that only since API v1.44. */
   readonly EndpointsConfig: Readonly<Record<string, EndpointSettings>>
 }
 
@@ -215,6 +215,6 @@ export interface IpamRange {
   readonly Subnet: string
   readonly IPRange?: string
   readonly Gateway?: string
-  /** Addresses that the engine gives to no container. The keys are only descriptions. */
+  /** Reserved addresses, which the engine never assigns to a container. The keys are only descriptions. */
   readonly AuxiliaryAddresses?: Readonly<Record<string, string>>
 }

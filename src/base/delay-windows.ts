@@ -31,7 +31,7 @@ export class DelayWindows {
 
   /**
    * 0 with fewer than `rankMin` samples. The result is too low if more than `longestMax` of the longest
-   * samples are from one window, because a window keeps no more.
+   * samples are from one window, because a window keeps only that many.
    */
   p999(): number {
     const count = this.#windows.reduce((sum, window) => sum + window.count, 0)

@@ -1,9 +1,9 @@
 /** The read-only Docker API that a node serves to the containers of units with `ClusterSocket=`. */
 
-/** Current clients refuse older versions. Older clients get the same answers. */
+/** Current Docker clients refuse older API versions. Clients that ask for an older version get the same responses. */
 export const dockerApiVersion = '1.44'
 
-/** The API shows only the lowest exposed ports of a container. A proxy uses the first one. */
+/** The API lists at most this many exposed ports of a container, lowest first. A proxy uses the first port. */
 export const exposedPortsMax = 16
 
 export interface DockerRequest {

@@ -1,5 +1,6 @@
 /**
- * The frames of the connection over which a command runs in a container, in both directions: type (1 byte),
+ * The framing of an exec connection, which runs a command in a container. Both directions use the same format: type
+ * (1 byte),
  * length (4 bytes, little-endian), payload. `open` contains the command, `end` closes its standard input, and
  * `exit` reports its exit code.
  */
@@ -63,5 +64,5 @@ export async function* decodeExec(source: AsyncIterable<Uint8Array>): AsyncGener
   }
 }
 
-/** `USER[:GROUP]`, as names or numbers. Events quote this text, so it has no other characters. */
+/** `USER[:GROUP]`, as names or numbers. Events quote this text, so the character set is restricted. */
 export const execUserPattern = /^[\w.$@-]+(?::[\w.$@-]+)?$/

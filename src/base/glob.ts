@@ -24,7 +24,7 @@ const slash = 0x2f
 export function globMatcher(pattern: string): ((name: string) => boolean) | undefined {
   const parts = parsePattern(pattern)
   if (parts === undefined) return undefined
-  // Most names already differ from the literal beginning of a pattern, and this check is cheap.
+  // Fast path: most names already fail on the pattern's literal prefix.
   const firstWildcard = parts.findIndex((part) => typeof part !== 'number')
   const literalCodes = (
     firstWildcard < 0 ? parts : parts.slice(0, firstWildcard)

@@ -25,11 +25,11 @@ export interface ImageManifest {
   readonly kernel: string
   readonly architecture: 'amd64'
   /**
-   * Kernel arguments that the image needs on every machine. Contains nothing about a cluster or a machine. If the
-   * image is another system, `{{NAME}}` stands for the URL of the file with this name.
+   * Kernel arguments that the image needs on every machine. Contains nothing about a cluster or a machine. In the
+   * image of another operating system, `{{NAME}}` stands for the URL of the file with this name.
    */
   readonly bootArguments: string
-  /** Present when the image is another system: machines with it do not join the cluster. */
+  /** Present when the image contains another operating system. Machines that boot it do not join the cluster. */
   readonly joins?: false
   /** In the order of the archive. See `imageFileNames`. */
   readonly files: readonly ImageFile[]
@@ -43,7 +43,8 @@ export interface ImageFile {
 }
 
 /**
- * Every image has these files. A manifest without one of them is refused. Another system needs only the first two, and
+ * Every image has these files. A manifest without one of them is refused. The image of another operating system needs
+ * only the first two, and
  * may have more files with any names.
  */
 export const imageFileNames = ['vmlinuz', 'initrd.img', 'root.squashfs'] as const
@@ -52,7 +53,7 @@ const otherSystemFileNames = imageFileNames.slice(0, 2)
 const plainName = /^[a-z0-9][a-z0-9._-]{0,63}$/
 const digest = /^[0-9a-f]{64}$/
 
-/** Whether the name is safe as a file name and in a URL. In profiles, `none` is no image. */
+/** Whether the name is safe as a file name and in a URL. `none` is reserved: in a profile it means "no image". */
 export const isImageName = (text: string): boolean => plainName.test(text) && text !== 'none'
 export const isSha256 = (text: string): boolean => digest.test(text)
 
@@ -72,7 +73,7 @@ export function parseImageManifest(text: string): ImageManifest {
     throw invalidManifestError('its bootArguments have invalid characters')
   const joins = value['joins'] !== false
   const files = parseFiles(value['files'], joins ? imageFileNames : otherSystemFileNames)
-  if (!joins) requireArguments(bootArguments, files)
+  if (!joins) validateArguments(bootArguments, files)
   return {
     format: imageFormat,
     name,
@@ -85,7 +86,10 @@ export function parseImageManifest(text: string): ImageManifest {
   }
 }
 
-/** The digest of the root image, by which a machine tells which image it runs. Undefined for another system. */
+/**
+ * The digest of the root image, which identifies the image that a machine runs. Undefined for another operating
+ * system.
+ */
 export const rootImageOf = ({ files, joins }: ImageManifest): string | undefined =>
   joins === false ? undefined : files.find(({ name }) => name === 'root.squashfs')?.sha256
 
@@ -95,8 +99,11 @@ export const withFileUrls = (
   urlOf: (name: string) => string | undefined,
 ): string => bootArguments.replace(/\{\{([^{}]*)\}\}/g, (text, name: string) => urlOf(name) ?? text)
 
-/** The arguments of another system come from an operator, and become a part of the boot script. */
-function requireArguments(bootArguments: string, files: readonly ImageFile[]): void {
+/**
+ * Validates the kernel arguments of another operating system, because they are operator input and end up in the boot
+ * script.
+ */
+function validateArguments(bootArguments: string, files: readonly ImageFile[]): void {
   const names = new Set(files.map(({ name }) => name))
   const text = withFileUrls(bootArguments, (name) => (names.has(name) ? 'x' : undefined))
   const invalidWord = text.split(' ').find((word) => word !== '' && !isKernelArgument(word))

@@ -62,7 +62,7 @@ export const networkAddress = (subnet: Subnet): Ipv4 =>
 export const broadcastAddress = (subnet: Subnet): Ipv4 =>
   ((subnet.address | ~netmask(subnet.prefixLength)) >>> 0) as Ipv4
 
-/** Whether `address` belongs to the subnet, also as its network or broadcast address. */
+/** Whether `address` belongs to the subnet, including its network and broadcast addresses. */
 export const isIn = (subnet: Subnet, address: Ipv4): boolean =>
   networkAddress({ ...subnet, address }) === networkAddress(subnet)
 

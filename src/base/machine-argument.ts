@@ -1,8 +1,8 @@
-/** Names a machine in a command that a message suggests. */
+/** Formats a machine as an argument for a suggested command. */
 
 /**
  * Returns the machine's name, or the beginning of its id if the name is not a plain word. Each machine chooses its
- * own name, so root on a worker could choose a shell command, and wait for an operator to paste it.
+ * own name, so root on a worker could use a shell command as the name, and wait for an operator to paste it.
  */
 export const machineArgument = ({
   id,

@@ -1,6 +1,6 @@
 /** Suggests the word that was probably meant when a typed word is unknown. */
 
-/** The most letters that may differ. With more, it is a different word and not a typing error. */
+/** The maximum edit distance. Anything further is a different word, not a typo. */
 const typosMax = 2
 
 /** The word of `words` that is nearest to `typed`, ignoring case. Undefined when none is near. */

@@ -14,7 +14,7 @@ export const reservedPorts = { first: 7380, last: 7389 } as const
 export const isReservedPort = (port: number): boolean =>
   port >= reservedPorts.first && port <= reservedPorts.last
 
-/** The names of the VXLAN device and of the bridges of the overlay begin with this. */
+/** The name prefix of the overlay's VXLAN device and bridges. */
 export const overlayLinkPrefix = 'jgd-o'
 /** The containers on bridges with this prefix reach only the overlay. */
 export const internalLinkPrefix = `${overlayLinkPrefix}i`
@@ -64,7 +64,7 @@ export interface OverlayMachine {
   readonly address: string
 }
 
-/** Why a machine cannot encrypt. Records contain these words. */
+/** The reasons why a machine cannot encrypt. These strings are stored in records. */
 export const plainReasons = ['no-kernel-support', 'no-wg-program'] as const
 export type PlainReason = (typeof plainReasons)[number]
 

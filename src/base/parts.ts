@@ -81,7 +81,7 @@ export function* firstInParts<T>(
 }
 
 /**
- * Merges two sorted lists. Of equal items, those of `a` come first. Needs few comparisons if `b` is short.
+ * Merges two sorted lists. On a tie, the item from `a` comes first. Needs few comparisons if `b` is short.
  */
 export function* mergeInParts<T>(
   a: readonly T[],
@@ -108,7 +108,7 @@ export function* mergeInParts<T>(
 
 /**
  * Returns the first position at or after `start` where `holds` is false. `holds` must be true for all items
- * before that position, and false for all after it. The search doubles its steps.
+ * before that position, and false for all after it. Uses exponential search.
  */
 function endOfRun<T>(items: readonly T[], start: number, holds: (item: T) => boolean): number {
   let [from, step] = [start, 1]

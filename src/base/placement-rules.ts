@@ -1,5 +1,5 @@
 /**
- * What a unit file says about the machine that runs the unit (`[X-Fleet]`). `core/units` reads these rules,
+ * The placement rules of a unit file (`[X-Fleet]`). `core/units` reads these rules,
  * and `core/placement` applies them.
  */
 
@@ -26,7 +26,7 @@ export interface PlacementRules {
   readonly replaces: readonly string[]
   /** For every key, the machine's label must have one of the values. */
   readonly metadata: Readonly<Record<string, readonly string[]>>
-  /** The unit never runs on these machines. The ids have the forms of `machineId`. */
+  /** The unit never runs on these machines. The ids are full or short, as in `machineId`. */
   readonly excludedMachineIds: readonly string[]
   /** The unit never runs on a machine that has one of these labels. */
   readonly excludedMetadata: readonly { readonly key: string; readonly value: string }[]
@@ -54,7 +54,7 @@ export interface PlacementRules {
    * and stops only when its replacement runs.
    */
   readonly minAvailable: number
-  /** The most instances of the unit's template that run on one machine. Undefined: no limit. */
+  /** The maximum number of the template's instances on one machine. Undefined: no limit. */
   readonly maxPerMachine: number | undefined
   /** The units of one group are placed on one machine, and move together. */
   readonly group: string | undefined
@@ -64,7 +64,7 @@ export const startConditionKinds = ['started', 'healthy', 'completed'] as const
 
 /** How the changed instances of a template are replaced. */
 export interface UpdateRule {
-  /** The most instances that are updated at a time. At least 1. */
+  /** The maximum number of instances that are updated at a time. At least 1. */
   readonly parallelism: number
   /** A new container counts as available when it has run for this long, and is healthy. */
   readonly delayMs: number
@@ -72,10 +72,10 @@ export interface UpdateRule {
   readonly startsFirst: boolean
 }
 
-/** `OrderScope=`: whether `DependsOn=` and `UpdateParallelism=` concern the units of one machine, or of all. */
+/** `OrderScope=`: whether `DependsOn=` and `UpdateParallelism=` apply per machine or across the cluster. */
 export type OrderScope = 'machine' | 'cluster'
 
-/** `DependsOn=`: what another unit must have reached before a unit starts for the first time. */
+/** `DependsOn=`: the state that a dependency must reach before a unit starts for the first time. */
 export interface StartCondition {
   /** A unit, or a template, which stands for all its instances on the machine. */
   readonly unit: string

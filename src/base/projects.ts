@@ -1,4 +1,4 @@
-/** The names of projects and of their units, and the computer that has their files. */
+/** The names of projects and their units, and access to the user's computer, which holds the project files. */
 
 /** Compose's rule for project names, with a limit that leaves room for the names of units, volumes and secrets. */
 export const isProjectName = (text: string): boolean => /^[a-z0-9][a-z0-9_-]{0,62}$/.test(text)

@@ -10,7 +10,7 @@ export interface Capacity {
   readonly nanoCpus: number
 }
 
-/** What a unit reserves on its machine, as far as its file states it. Zero reserves nothing. */
+/** The resources that a unit reserves on its machine, as declared in its file. Zero reserves nothing. */
 export interface Needs extends Capacity {
   /** Fixed ports of the host. */
   readonly ports: readonly HostPort[]

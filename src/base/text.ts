@@ -1,6 +1,6 @@
 /** Limits the length of messages. */
 
-/** The most names that a message lists. */
+/** The maximum number of names that a message lists. */
 export const listedNamesMax = 5
 
 /** Returns at most `charactersMax` characters of `text`. A final `…` shows that characters are missing. */

@@ -1,4 +1,4 @@
-/** The `jangada` binary for the machines that this one boots. */
+/** The `jangada` binary that this boot node serves to netbooting machines. */
 import { createReadStream } from 'node:fs'
 import path from 'node:path'
 import { Readable } from 'node:stream'
@@ -23,14 +23,14 @@ const compressedDirectory = 'compressed-binary'
 export interface OwnBinaryOptions {
   readonly stateDirectory: string
   readonly log: Log
-  /** Ends the compression. */
+  /** Cancels the compression. */
   readonly signal: AbortSignal
 }
 
 /** The running binary, or `dist/jangada` in a checkout. */
 export async function ownBinary(options: OwnBinaryOptions): Promise<NodeBinary> {
-  // During an upgrade, the path of this program may already have the next version. The kernel's link still leads
-  // to the file that runs.
+  // During an upgrade, this program's path may already point to the next version. `/proc/self/exe` still points to
+  // the running binary.
   const file = isBinary()
     ? '/proc/self/exe'
     : path.join(import.meta.dirname, '..', '..', 'dist', 'jangada')
@@ -49,7 +49,7 @@ export function compressedCopies(
   { stateDirectory, log, signal }: OwnBinaryOptions,
 ): (digest: string) => FileContent | undefined {
   const directory = path.join(stateDirectory, compressedDirectory)
-  /** Has few entries, because a node stores few binaries of other nodes. */
+  /** Stays small, because a node stores only a few binaries from other nodes. */
   const copies = new Map<string, FileContent | undefined>()
   const create = async (digest: string): Promise<void> => {
     try {

@@ -1,4 +1,4 @@
-/** The loaders and the templates of boot scripts that the binary contains. */
+/** The boot loaders and boot script templates that are embedded in the binary. */
 import { fromUtf8 } from '../base/bytes.ts'
 import type { ScriptTemplates } from '../node/boot/http.ts'
 import { embeddedAsset } from '../platform/assets.ts'

@@ -44,7 +44,7 @@ import { findLink } from './machine.ts'
 
 /** Time between two attempts to open a boot link. */
 const retryMs = 1000
-/** Time between two checks whether an open boot link still has its address. */
+/** How often to check that an open boot link still has its address. */
 const checkMs = 5000
 
 export interface BootServiceOptions {
@@ -68,7 +68,7 @@ export interface BootServiceOptions {
   readonly signal: AbortSignal
   /** Resolves with a nonce from a voter. */
   readonly createNonce: (machine: NonceRequest) => Promise<string>
-  /** Resolves with the answer of a voter. */
+  /** Asks a voter whether the nonce is still unused. */
   readonly isUnusedNonce: (nonce: string) => Promise<boolean>
   /** Called when a boot link has opened. */
   readonly onLinkOpen: () => void
@@ -106,7 +106,7 @@ export async function openBootService(
     reserved: () => [...ownAddresses(), ...cluster.machineAddresses()],
   })
   const binary = await ownBinary({ stateDirectory: config.stateDirectory, log, signal })
-  // The compression takes seconds, and the first machine should not have to download the original.
+  // Start compressing now: it takes seconds, and the first machine should not have to download the uncompressed binary.
   binary.compressed?.(binary.sha256)
   const bootd = createBootd({
     datagrams: udpDatagrams(config.stateDirectory),
@@ -138,7 +138,8 @@ export async function openBootService(
 }
 
 /**
- * Writes an event when another DHCP server appears or disappears on a boot link, when this cannot be known, and when an
+ * Writes an event when another DHCP server appears or disappears on a boot link, when probing for other servers
+ * fails, and when an
  * unknown relay sends requests.
  */
 const dhcpEvents = (
@@ -173,7 +174,7 @@ const dhcpEvents = (
   onUnknownRelay: (relay) => writeEvent(options, unknownRelayEvent(relay)),
 })
 
-/** Anybody can send such packets, so the operator must recognize the addresses. */
+/** Anybody can send relay packets, so the operator must confirm that the addresses belong to their router. */
 function unknownRelayEvent({
   address,
   clientAddress,
@@ -205,7 +206,7 @@ function writeEvent(options: BootServiceOptions, event: Parameters<typeof putEve
 
 /**
  * Serves network boot on one link until `signal` aborts. Tries again while the link is not ready: a cable may be
- * plugged in later. Opens the link again after its address has changed, and after its interface had disappeared,
+ * plugged in later. Reopens the link when its address changes, and when its interface disappears and comes back,
  * because a new interface needs new sockets. Never rejects.
  */
 async function keepLinkOpen(
@@ -265,7 +266,7 @@ export const imageImport =
   }
 
 /**
- * Imports an image on a machine whose node does not run; the node finds the image when it starts.
+ * Imports an image while the machine's node is not running; the node finds the image when it starts.
  * Rejects with JGD_NOT_INITIALIZED when the directory belongs to no cluster, and with the errors of
  * `Assets.importImage`.
  */

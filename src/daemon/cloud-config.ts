@@ -1,7 +1,7 @@
 /**
- * Applies the cloud-config of this machine's profile, in the system image. The node gets it with its admission, and
- * keeps it in the state directory for starts without the cluster. cloud-init applies it, at most once after each start
- * of the machine.
+ * On machines that run the system image, applies the cloud-config of the machine's profile. The node receives it on
+ * admission, and keeps it in the state directory in case the cluster is unreachable at a later boot. cloud-init
+ * applies it at most once per boot.
  */
 import { utf8 } from '../base/bytes.ts'
 import { describeError } from '../base/errors.ts'
@@ -13,7 +13,7 @@ import { kernelArgument } from './machine.ts'
 /** In the state directory. `systemd/image/apply-cloud-config` reads it. */
 const storedFile = 'cloud-config'
 const unit = 'jangada-cloud-config.service'
-/** The node starts after this time, even if a command of the cloud-config still runs. */
+/** The node waits at most this long, and then starts even if a cloud-config command is still running. */
 const applyMsMax = 60_000
 
 /** Keeps `text` for the next start. Undefined: the profile has no cloud-config. */
@@ -24,7 +24,7 @@ export async function storeCloudConfig(disk: Disk, text: string | undefined): Pr
   await disk.syncDirectory('')
 }
 
-/** Never rejects. Does nothing on a machine with an operating system of its own. */
+/** Never rejects. Does nothing on a machine that does not run the system image. */
 export async function applyCloudConfig(disk: Disk, log: Log): Promise<void> {
   try {
     const isSystemImage = (await kernelArgument('sha256')) !== undefined

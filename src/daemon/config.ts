@@ -53,7 +53,7 @@ export interface UpConfig extends MachineConfig {
   readonly kernelArguments: readonly string[]
   readonly logLevel: 'debug' | 'info' | 'warn' | 'error'
   /**
-   * The cluster to join first when the state directory is empty. The token is read only for this, so its file may
+   * The cluster to join first when the state directory is empty. The token is read only for that join, so its file may
    * be deleted afterwards.
    */
   readonly join: { readonly host: string; readonly readToken: () => Promise<string> } | undefined

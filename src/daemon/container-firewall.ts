@@ -1,5 +1,5 @@
 /**
- * Keeps up to date the firewall rules that keep this machine's containers away from ports of the cluster's
+ * Maintains the firewall rules that block this machine's containers from reaching the cluster's own ports on its
  * machines. `platform/container-firewall.ts` writes the rules.
  */
 import { describeError } from '../base/errors.ts'
@@ -19,7 +19,7 @@ export interface ContainerFirewallOptions {
   readonly log: Log
   readonly signal: AbortSignal
   readonly firewall: Pick<ContainerFirewall, 'apply'>
-  /** This machine's interfaces to its containers. Rejects while the engine does not answer. */
+  /** The bridge interfaces of this machine's containers. Rejects while the engine does not answer. */
   readonly bridges: () => Promise<readonly string[]>
   readonly peerPort: number
   readonly servesBoot: boolean

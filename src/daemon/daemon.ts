@@ -44,7 +44,7 @@ const diskRetryMs = 5 * 60_000
 const cloudConfigMsMax = 30_000
 
 /**
- * Runs until `stop` aborts, or until the machine has a new identity, with which systemd starts the node again. The
+ * Runs until `stop` aborts, or until the machine gets a new identity, in which case systemd restarts the node. The
  * process ends at most `exitMs` later (`platform/exit-deadline.ts`), even if some work has not finished. Rejects when
  * the machine cannot take part in the cluster at all.
  */
@@ -65,10 +65,10 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
       const address = await waitForAddress(config, systemClock(), log, signal)
       const spending = spendBootNonce(config, files, log, signal).then((hasNewIdentity) => {
         if (hasNewIdentity) end.abort()
-        // The cluster may have other labels for this machine now.
+        // The cluster may have changed this machine's labels.
         else node?.factsChanged()
       })
-      // The cluster may also have another cloud-config. Without the cluster, the machine uses the stored one.
+      // The cloud-config may have changed too. If the cluster is unreachable, the machine uses the stored one.
       void Promise.race([spending, sleep(systemClock(), cloudConfigMsMax, signal)]).then(
         async () => {
           if (!signal.aborted) await applyCloudConfig(await openStateDirectory(config), log)
@@ -93,7 +93,7 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
   }
 }
 
-/** Refuses a state directory that was copied from another machine. One in memory cannot be a copy. */
+/** Refuses a state directory that was copied from another machine. An in-memory directory cannot be a copy. */
 async function requireSameHardware(config: UpConfig, { machineId }: IdentityFiles): Promise<void> {
   if (!(await isStateDurable(config.stateDirectory))) return
   const { smbiosUuid, macs } = await systemHost().facts()

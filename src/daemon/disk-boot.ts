@@ -26,14 +26,14 @@ import { bootCardMac, kernelArgument } from './machine.ts'
 /** Where `jangada-disk.service` mounts the disk with the state of this machine. */
 const diskDirectory = '/var/lib/jangada-disk'
 const settleUnit = 'jangada-boot-disk.service'
-/** GRUB's files have 64 MiB, and a busy disk may need long to write everything else. */
+/** Generous because GRUB's files take 64 MiB, and a busy disk may be slow to flush its other writes. */
 const settleMsMax = 10 * 60_000
 /**
- * A start counts as good when the node has run for this time. At the same interval, the node checks whether it has
+ * A boot counts as successful once the node has run for this long. At the same interval, the node checks whether it has
  * to store a system image, which it first has to copy from other nodes.
  */
 const checkEveryMs = 30_000
-/** How often the last address and the time are stored for the next start. */
+/** How often the machine's current address and the time are stored for the next boot. */
 const confirmEveryMs = 3600_000
 
 export interface DiskBootOptions {
@@ -106,8 +106,8 @@ export async function maintainDiskBoot(
 }
 
 /**
- * The kernel arguments that only this machine needs. The initramfs gives the address to the network card with which
- * the machine booted. So the result is undefined while this card has no address, for example because its switch is off.
+ * The machine-specific kernel arguments. The initramfs assigns the address to the network card that the machine
+ * booted from, so the result is undefined while that card has no address, for example because its switch is off.
  */
 function ownArguments(
   mac: string | undefined,

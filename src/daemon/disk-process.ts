@@ -45,7 +45,7 @@ export async function runDiskProcess(): Promise<void> {
   }
 }
 
-/** Uses the disk with the state of this machine if it was not ready when the machine started. */
+/** Sets up the disk that holds this machine's state, if that disk became ready only after boot. */
 export async function runLateDiskProcess(): Promise<void> {
   const known = (await readDiskReport())?.disks ?? []
   const bootCluster = await kernelArgument('cluster')

@@ -24,7 +24,7 @@ const requestName = 'disk-request.json'
 export const diskRequestFile = `${runtimeDirectory}/${requestName}`
 
 const pollMs = 200
-/** Longer than systemd waits for `jangada-disk.service` before it kills the process. */
+/** Exceeds systemd's timeout for `jangada-disk.service`. */
 const requestMsMax = 15 * 60_000
 const retryMs = 5000
 
@@ -76,7 +76,7 @@ export interface DiskEventContext {
   readonly signal: AbortSignal
 }
 
-/** Writes an event when this machine began to use a disk, or does not use one that it should use. */
+/** Writes an event if this machine has started using a disk, or is not using a disk although it should. */
 export async function reportDisk(context: DiskEventContext): Promise<void> {
   const { machineId, machineName, store, clock, signal } = context
   const report = await readDiskReport()

@@ -1,12 +1,12 @@
 /**
  * Puts the state of the node and the data of the container engine on a disk of this machine, on machines that
- * run the system image. This runs as a separate process (`jangada-disk.service`), because the node itself may
- * neither mount nor write disks:
- * - At every start, before the node and the engine start. It then uses only a disk that has the state of this
- *   machine.
+ * run the system image. This runs as a separate process (`jangada-disk.service`), because the node itself may neither
+ * mount nor write disks. It runs:
+ * - At every boot, before the node and the engine start. In this case it uses only a disk that already holds this
+ *   machine's state.
  * - When the node has joined a cluster that allows it to use a disk. The node has no units yet, so the engine
  *   can restart with its data on the disk.
- * - When the disk with the state of this machine becomes ready only after the start, while the node waits to join.
+ * - When the disk that holds this machine's state becomes ready after boot, while the node is waiting to join.
  */
 import type { BlockDevice } from '../base/block-device.ts'
 import { describeError, isJangadaError, JangadaError } from '../base/errors.ts'
@@ -48,7 +48,7 @@ export interface DiskReport {
   readonly disks: readonly DiskRecord[]
   /** The disk was empty until now. */
   readonly isNew: boolean
-  /** Why a disk that this machine should use is not used. */
+  /** Why this machine is not using a disk although it should. */
   readonly problem?: string
 }
 
@@ -66,7 +66,7 @@ export interface DiskSetup {
 
 const copyMsMax = 60_000
 
-/** Never rejects because of a disk: then the machine works without it, and the report has the reason. */
+/** Never rejects because of a disk error. The machine then works without the disk, and the report gives the reason. */
 export async function setUpDisk(setup: DiskSetup): Promise<DiskReport> {
   const { devices, paths } = setup
   const failures = new Map<string, string>()
@@ -75,8 +75,8 @@ export async function setUpDisk(setup: DiskSetup): Promise<DiskReport> {
     const decision = decideDisk(input)
     if (decision.kind === 'none') return createReport(input, undefined, false)
     const { kind, name } = decision
-    // Another disk may replace a defective one. It must not replace a good one with this machine's state, for
-    // example when the engine does not stop. After a restart, the machine can then use this disk.
+    // Fall back to another disk only if this one is defective. If it is good and holds this machine's state, but
+    // setup fails (for example, the engine does not stop), the machine can still use it after a reboot.
     let isGood = false
     try {
       if (kind === 'prepare') {
@@ -167,8 +167,8 @@ const hasLabelOf = (disk: BlockDevice | undefined, machineIds: readonly string[]
 
 /**
  * Rejects with JGD_OTHER_HARDWARE when the disk was moved here from another machine, or when that machine uses it
- * at this moment. Nothing is written before this is known. `hasOwnLabel`: the label of the disk has an id of this
- * machine.
+ * at this moment. Nothing is written before this check. `hasOwnLabel`: the disk's label contains one of this
+ * machine's ids.
  */
 async function requireOwnDisk(setup: DiskSetup, name: string, hasOwnLabel: boolean): Promise<void> {
   const { devices, host, paths } = setup
@@ -186,7 +186,7 @@ async function requireOwnDisk(setup: DiskSetup, name: string, hasOwnLabel: boole
       await devices.unmount(paths.disk)
     }
   } catch (error) {
-    // After a power cut, a file system may be readable only after its repair.
+    // After a power cut, a file system may be unreadable until it is repaired.
     if (!hasOwnLabel || isJangadaError(error, 'JGD_OTHER_HARDWARE')) throw error
   }
 }
@@ -206,10 +206,10 @@ async function useMountedDisk({ devices, host, paths, request, withoutEngine }: 
     await checkAndRecordHardware(state, machineId, await host.facts())
     const bindEngine = (): Promise<void> => devices.bind(`${paths.disk}/docker`, paths.engine)
     if (request === undefined) {
-      // When the machine starts, the engine starts after this process.
+      // At boot, the engine starts only after this process, so it need not be stopped.
       await bindEngine()
     } else {
-      // The cluster has admitted this machine with a new key. The log of the member stays.
+      // The cluster has admitted this machine with a new key. The member's Raft log on the disk is kept.
       await withoutEngine(async () => {
         await copyState(paths)
         await bindEngine()

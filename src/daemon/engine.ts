@@ -59,7 +59,7 @@ interface EngineOptions extends Pick<
   'machineId' | 'core' | 'clock' | 'entropy' | 'log'
 > {
   readonly blobs: Blobs
-  /** The logins of the cluster. They take precedence over those of the machine's Docker client. */
+  /** The cluster's registry credentials. They take precedence over those of the machine's Docker client. */
   readonly registryCredentials: RegistryCredentials
   readonly signal: AbortSignal
 }

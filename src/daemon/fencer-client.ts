@@ -13,11 +13,10 @@ import { LineReader, pidFile, readResponse, writeRequest } from './fencer-messag
 /** A fencer that does not answer in this time is considered dead; the agent starts another. */
 const answerTimeoutMs = 1000
 /**
- * If a timer fires this much too late, the machine was suspended. The fencer was suspended too, and gets the
- * whole time again.
+ * If a timer fires this late, the machine was suspended. The fencer was suspended too, so its timeout starts over.
  */
 const suspendedMsMin = 100
-/** The time in which a new fencer must listen, on a busy machine. */
+/** How long a new fencer may take to start listening. Allows for a busy machine. */
 const startTimeoutMs = 5000
 const retryMs = 20
 
@@ -105,8 +104,8 @@ export class FencerClient implements Fencer {
   }
 
   /**
-   * Kills the fencer that does not answer. If it continued later, it would stop the containers at their old
-   * deadline, which the agent now extends only at the next fencer.
+   * Kills the unresponsive fencer. If it resumed later, it would stop the containers at their old deadline, because
+   * the agent now sends deadline extensions only to the new fencer.
    */
   async #killUnresponsive(): Promise<void> {
     this.#isUnresponsive = false

@@ -7,7 +7,7 @@ import type { FencerResponse, FencerRequest } from '../core/liveness/fencer.ts'
  */
 const lineBytesMax = 4 * 1024 * 1024
 
-/** The file in which the fencer of this socket has written its process id. */
+/** The PID file of the fencer that listens on this socket. */
 export const pidFile = (socketPath: string): string => `${socketPath}.pid`
 
 /** Splits a stream into lines. Throws when a line grows too long. */

@@ -19,7 +19,7 @@ const idleMs = 60_000
 /** The fencer notices within this time that its machine was suspended. */
 const longestWaitMs = 250
 /**
- * A shorter suspension is ignored. It may be an error of measurement, because two clocks are read one after
+ * A shorter suspension is ignored. It may be a measurement error, because two clocks are read one after
  * the other, each with its own resolution.
  */
 const suspendedMsMin = 100
@@ -41,7 +41,7 @@ class FencerProcess {
   #finish: () => void = () => undefined
 
   async serve(socketPath: string): Promise<void> {
-    // The agent starts a fencer only when none answers on this socket. So an existing file is a remnant.
+    // The agent starts a fencer only when none answers on this socket. So an existing socket file is stale.
     rmSync(socketPath, { force: true })
     const server = net.createServer((socket) => this.#handleConnection(socket))
     server.maxConnections = connectionsMax

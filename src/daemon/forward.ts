@@ -161,8 +161,8 @@ export class NodeForwarder {
   #enrolFor(peer: PeerIdentity, body: unknown): Promise<EnrolAnswer> {
     const { request, remoteAddress } = (body ?? {}) as Record<string, unknown>
     if (!isEnrolRequest(request) || typeof remoteAddress !== 'string') throw malformedRequestError()
-    // A token is enough as proof. A boot nonce is valid only with the address of the machine that joins, and
-    // a worker could invent this address.
+    // A token is sufficient proof by itself. A boot nonce is valid only together with the joining machine's address,
+    // which a worker could forge.
     if (request.proof.kind === 'nonce' && this.#options.core().isRestrictedWorker(peer)) {
       throw new JangadaError(
         'JGD_FORBIDDEN',
@@ -282,16 +282,16 @@ export class NodeForwarder {
     return answer
   }
 
-  /** Whether a machine that shows this nonce still boots; see `isUnusedBootNonce`. */
+  /** Whether the machine that presents this nonce is still booting; see `isUnusedBootNonce`. */
   async isUnusedBootNonce(nonce: string): Promise<boolean> {
     const local = (): Promise<unknown> => isUnusedBootNonce(this.#options.core().enrol, nonce)
     return (await this.#callLocalOrMember(local, 'boot.check-nonce', { nonce })) === true
   }
 
   /**
-   * Credentials for this machine's own pulls. A voter's answer is kept in memory until the record of the
-   * registry changes, so the next pull needs no voter. While the cluster is unreachable, a pull uses the
-   * answer in memory, or no credentials if there is none: most images need no login, and a container that
+   * Credentials for this machine's own pulls. The voter's response is cached until the record of the
+   * registry changes, so the next pull needs no voter. While the cluster is unreachable, a pull uses the cached
+   * credentials, or none: most images need no login, and a container that
    * exited must start again.
    */
   readonly registryCredentials: RegistryCredentials = async (registry) => {

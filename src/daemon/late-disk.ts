@@ -1,13 +1,13 @@
 /**
- * A disk may be ready only minutes after the start, for example behind a RAID controller. The machine then has no
- * state, and asks for admission with a new key. Without a quorum nobody can admit it, although its own vote may be
- * the missing one. So the node looks for its disk while it waits.
+ * A disk may take minutes after boot to become ready, for example behind a RAID controller. The machine then has no
+ * state, and asks for admission with a new key. Without a quorum nobody can admit it, and its own vote may be the one
+ * that the quorum lacks. So the node looks for its disk while it waits.
  */
 import { runCommand } from '../platform/commands.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 
 const searchEveryMs = 60_000
-/** Longer than systemd waits for the unit. */
+/** Exceeds systemd's timeout for `jangada-late-disk.service`. */
 const searchMsMax = 11 * 60_000
 
 /**
@@ -47,13 +47,13 @@ async function searchUntil(
   }
 }
 
-/** Mounts the disk with the state of this machine over its state directory, if the disk has become ready. */
+/** If the disk that holds this machine's state has become ready, mounts it over the state directory. */
 export async function mountLateDisk(): Promise<void> {
   try {
     await runCommand('systemctl', ['start', 'jangada-late-disk.service'], {
       timeoutMs: searchMsMax,
     })
   } catch {
-    // The log of the unit has the reason. The node tries again.
+    // The systemd unit's log has the reason. The node tries again.
   }
 }

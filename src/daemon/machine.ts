@@ -17,8 +17,8 @@ export const findLink = (name: string): Link | undefined =>
   networkLinks().find((link) => link.name === name)
 
 /**
- * The facts that this machine reports to the cluster. `clusterHost` is a machine of the cluster that this
- * machine is about to join.
+ * The facts that this machine reports to the cluster. `clusterHost` is the address of a machine in the cluster that
+ * is being joined.
  */
 export async function machineFacts(
   config: MachineConfig,
@@ -51,7 +51,7 @@ export interface BootArguments {
   readonly joinAddresses: readonly string[]
   /** The SHA-256 of the public key of the cluster's CA, in hex. */
   readonly pin: string
-  /** Proves to the cluster that it booted this machine. */
+  /** Proves that this machine was booted by the cluster. */
   readonly nonce: string
   /** The URL of the `jangada` binary on the boot node. Empty if the arguments lack it. */
   readonly binaryUrl: string
@@ -88,7 +88,7 @@ export async function bootArguments(): Promise<BootArguments | undefined> {
 
 /**
  * Whether the state directory survives a restart of the machine. The system image runs from memory, whether it
- * was started over the network or from a disk. So its state directory survives only on a disk of its own.
+ * was started over the network or from a disk. So its state directory survives only if it is mounted from a disk.
  */
 export async function isStateDurable(stateDirectory: string): Promise<boolean> {
   const isSystemImage = (await kernelArgument('sha256')) !== undefined

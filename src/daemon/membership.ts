@@ -41,7 +41,7 @@ import { requestDisk } from './disk-request.ts'
 import { joinUnlessDiskAppears, mountLateDisk } from './late-disk.ts'
 import { bootArguments, isStateDurable, machineFacts, parseHostPort } from './machine.ts'
 
-/** A clock with a larger error than this is set to the cluster's time. NTP corrects smaller errors. */
+/** A clock that is off by more than this is set to the cluster's time. NTP corrects smaller errors. */
 const clockErrorMsMax = 120_000
 const dateTimeoutMs = 5000
 /**
@@ -139,7 +139,7 @@ export async function joinCluster(
 
 /**
  * Joins a blank machine to the cluster that booted it. If the disk with the machine's state appears meanwhile,
- * resolves to the identity there. Undefined when this machine was not booted by a cluster.
+ * resolves to the identity on that disk. Undefined when this machine was not booted by a cluster.
  */
 export async function joinWithBootArguments(
   config: MachineConfig,
@@ -195,11 +195,12 @@ export async function joinWithBootArguments(
 }
 
 /**
- * Invalidates the boot nonce of a machine that continues with the identity on its disk. Otherwise its containers
+ * Invalidates the unused boot nonce of a machine that already has an identity on its disk. Otherwise its containers
  * could read the nonce on the kernel's command line, and enrol with it. Never rejects.
  *
- * Resolves to true if the cluster did not know the machine's key any more, and has admitted it with a new key. The
- * node must then start again.
+ * Resolves to true if the cluster no longer knew the machine's key, and has admitted the machine again with a new
+ * key. The node must
+ * then restart.
  */
 export async function spendBootNonce(
   config: MachineConfig,

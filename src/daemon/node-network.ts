@@ -12,7 +12,7 @@ import { sleep, type Clock } from '../ports/clock.ts'
 import type { Host } from '../ports/host.ts'
 import { findLink } from './machine.ts'
 
-/** They change when DHCP gives this machine others, or when an administrator edits a file. */
+/** The gateway and the name servers can change with a new DHCP lease, or when an administrator edits a file. */
 const readEveryMs = 30_000
 
 /** More than the three that the C library uses. */
@@ -26,8 +26,8 @@ export interface NodeNetworkOptions {
 }
 
 /**
- * Reads the gateway of each interface and the name servers again and again, until `signal` aborts. The returned
- * function gives what was read last, as the same object until it changes. Before the first read has ended, the result
+ * Polls each interface's gateway and the name servers until `signal` aborts. The returned function gives the latest
+ * values, and returns the same object until they change. Before the first read has ended, the result
  * has neither a gateway nor name servers.
  */
 export function followNodeNetwork(options: NodeNetworkOptions): (link: string) => NodeNetwork {

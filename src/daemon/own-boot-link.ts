@@ -1,6 +1,6 @@
 /**
- * A machine that booted over the network and has its state on a disk boots other machines too, on the link over
- * which it booted itself. So the cluster can still boot new machines when the first boot node is gone. The setting
+ * A netbooted machine that keeps its state on a disk also acts as a boot node, on the link that it booted from. So
+ * the cluster can still boot new machines when the first boot node is gone. The setting
  * `boot-nodes` switches this off.
  */
 import { describeError } from '../base/errors.ts'
@@ -63,7 +63,7 @@ export async function bootOthersWhileAllowed(options: BootOthersOptions): Promis
         serving = undefined
       }
     } catch (error) {
-      // Without the setting, this machine continues as before.
+      // While the setting cannot be read, this machine continues as before.
       log.debug('cannot read the setting for boot nodes', { cause: describeError(error) })
     }
     await sleep(clock, checkMs, signal)

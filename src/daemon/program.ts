@@ -1,6 +1,7 @@
 /**
- * Replaces the `jangada` binary of this machine. The directory of `jangada` may also contain `jangada.previous`, the
- * binary before it, and `jangada.new`, the next one, which does not run yet. A file gets one of these names only
+ * Replaces the `jangada` binary of this machine. The directory of `jangada` may also contain `jangada.previous` (the
+ * previous binary) and `jangada.new` (the staged binary, which is not running yet). A file gets one of these names
+ * only
  * when it is complete, so the machine has a working binary at any time.
  */
 import { spawn } from 'node:child_process'
@@ -38,7 +39,7 @@ export const installedProgram = (
 
 export class InstalledProgram implements Program {
   readonly #options: InstalledProgramOptions
-  /** By path, inode and time of change, because computing a digest takes a quarter of a second. */
+  /** Digests, cached by path, inode and mtime, because computing a digest takes a quarter of a second. */
   readonly #digests = new Map<string, Promise<ProgramFile>>()
 
   constructor(options: InstalledProgramOptions) {
@@ -50,7 +51,7 @@ export class InstalledProgram implements Program {
   }
 
   running(): Promise<StoredProgram> {
-    // The name may already lead to another binary. The kernel's link leads to the file that runs.
+    // The path may already point to another binary. `/proc/self/exe` points to the running one.
     return this.#read(this.#options.runningFile ?? '/proc/self/exe')
   }
 
@@ -143,7 +144,7 @@ export async function restorePrevious(file: string): Promise<void> {
  */
 export async function startTrialWatch(file: string, stateDirectory: string): Promise<void> {
   const args = ['upgrade-trial', path.resolve(stateDirectory), file]
-  // In a session of its own, it survives this node.
+  // The child runs in its own session, so it survives this node's exit.
   const child = spawn(previousOf(file), args, { detached: true, stdio: 'ignore', cwd: '/' })
   child.on('error', () => undefined)
   await once(child, 'spawn')
@@ -190,7 +191,7 @@ async function writeChecked(
   } finally {
     await handle.close()
   }
-  // The umask of the node hides new files from other users.
+  // The node's umask would otherwise make the binary unreadable to other users.
   await chmod(file, 0o755)
 }
 

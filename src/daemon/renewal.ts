@@ -31,8 +31,8 @@ const reasonAfterRotation = 'it is not from the current CA'
  */
 const pauseAfterRotationMsMax = 60_000
 /**
- * After a rotation, all machines need new certificates. Each machine first waits for a random time, which is longer
- * in a larger cluster. So the voters sign about one certificate in this time.
+ * After a rotation, all machines need new certificates. Each machine first waits for a random delay of up to this
+ * value times the number of machines. So the voters sign about one certificate per such interval.
  */
 const msPerRenewal = 20
 
@@ -67,14 +67,14 @@ export async function keepCertificateValid(options: RenewalOptions): Promise<voi
 }
 
 class CertificateKeeper implements RangeCopy {
-  /** Only the record of the CA. A worker may not read the others with this prefix. */
+  /** Covers only the CA record, because a worker may not read the other records with the same prefix. */
   readonly range = caRange
   readonly #options: RenewalOptions
   #files: IdentityFiles
   /** The certificate that was read last: `facts` are undefined if the current CA has not signed it. */
   #lastRead:
     { readonly files: IdentityFiles; readonly facts: CertificateFacts | undefined } | undefined
-  /** The CA in the records, as far as this machine knows. Undefined until the record is read. */
+  /** The CA certificate that this machine last read from the store. Undefined until the record is read. */
   #recorded: { readonly certificatePem: string; readonly revision: number } | undefined
   /** After a rotation, this machine asks for a new certificate at this time, and not earlier. */
   #renewAtMs = 0
@@ -124,7 +124,7 @@ class CertificateKeeper implements RangeCopy {
   }
 
   /**
-   * Writes the file of the CA first. If this process ends before it has a new certificate, the next process
+   * Writes the CA certificate file first. If this process ends before it has a new certificate, the next process
    * finds that the current CA has not signed the stored certificate, and renews it.
    */
   async #adoptCa(): Promise<void> {

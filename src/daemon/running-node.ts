@@ -78,8 +78,8 @@ import { keepCertificateValid } from './renewal.ts'
 
 const bootRetryMs = 1000
 /**
- * The delay of the event loop is measured only after this time, because a start blocks the loop for longer
- * than normal operation.
+ * Event loop delay is measured only after this time, because startup blocks the loop for longer than normal operation
+ * does.
  */
 const startupMs = 5000
 /**
@@ -87,7 +87,7 @@ const startupMs = 5000
  * over the last minute.
  */
 const loopDelayWindowMs = 1000
-/** The time for which the cluster waits for an agent that was stopped on purpose. */
+/** How long the cluster waits for an agent after a planned stop. */
 const plannedSilenceMs = 15_000
 /**
  * A stopping agent announces its stop to the members, and waits at most this long after SIGTERM for their
@@ -159,7 +159,7 @@ export class RunningNode {
   #bootSlots: Promise<SlotUpdates | undefined> | undefined
   #hasBootSlot = false
 
-  /** `program` is undefined in a checkout. */
+  /** `program` is undefined when running from a source checkout. */
   constructor(
     config: UpConfig,
     files: IdentityFiles,
@@ -252,7 +252,7 @@ export class RunningNode {
     return { blobs, engine: openEngine(this.#config, options) }
   }
 
-  /** For the system image and for the binary. Returns the upgrade of the binary. */
+  /** Creates the upgrade handlers for the system image and the binary. Returns the binary's handler. */
   #createUpgrades(disk: Disk, bootId: string): MachineUpgrade | undefined {
     this.#reboot = this.#createReboot(bootId)
     if (this.#program === undefined) return undefined
@@ -285,7 +285,7 @@ export class RunningNode {
     })
   }
 
-  /** The leader upgrades its own machine without a connection. */
+  /** The leader upgrades its own machine through direct calls, not over a connection. */
   #ownUpgrades(): Pick<ClusterCoreOptions, 'upgradeOwnMachine' | 'upgradeOwnImage'> {
     const [upgrade, reboot] = [this.#upgrade, this.#reboot]
     return {
@@ -303,8 +303,8 @@ export class RunningNode {
   }
 
   /**
-   * Creates the object that forwards to another node what only that node can do, such as reading the output
-   * of a unit there.
+   * Creates the forwarder for requests that only another node can serve, such as reading the logs of a unit that runs
+   * there.
    */
   #createNodeForwarder(audit: AuditLog): NodeForwarder {
     return new NodeForwarder({
@@ -383,7 +383,7 @@ export class RunningNode {
     loopDelay.stop()
   }
 
-  /** Operations are API requests and applied log entries. */
+  /** Load is measured as the number of API requests plus applied log entries. */
   async #optimizeWhenBusy(core: ClusterCore): Promise<void> {
     const { signal } = this.#stopController
     const optimization = new EarlyOptimization()
@@ -528,7 +528,7 @@ export class RunningNode {
     agent.start()
   }
 
-  /** Copies the system images from other nodes, and the running one into the boot slots of this machine's disk. */
+  /** Copies the system images from other nodes, and stores the running image in this machine's boot slots. */
   #startImageCopies(core: ClusterCore, assets: Assets): ImageCopies {
     const images = new ImageCopies({
       machineId: this.#files.machineId,
@@ -556,7 +556,7 @@ export class RunningNode {
       entropy: this.#entropy,
       ...shared,
     })
-    // A node that has started as a worker has no copies of the images, also after an operator has let it vote.
+    // A node that started as a restricted worker has no image copies, even after an operator allows it to vote.
     const hasCopies = !core.isOnRestrictedWorker
     this.#bootSlots = openBootSlots({
       ...shared,
@@ -669,7 +669,7 @@ export class RunningNode {
     }
   }
 
-  /** Boots other machines on the link over which this machine booted, although it runs without `--link`. */
+  /** Serves network boot on the link that this machine booted from, even though the node runs without `--link`. */
   #bootOthers(service: BootServiceOptions, assets: Assets, images: ImageCopies): void {
     const { clock, log, signal } = service
     const serve = (link: string, whileAllowed: AbortSignal): void => {
@@ -687,7 +687,7 @@ export class RunningNode {
     void bootOthersWhileAllowed({ store, clock, log, signal, findLink: ownBootLink, serve })
   }
 
-  /** Starts network boot, for which the rest of the node does not wait. Never rejects. */
+  /** Starts the boot service. The rest of the node does not wait for it. Never rejects. */
   async #openBoot(service: BootServiceOptions, assets: Assets, images: ImageCopies): Promise<void> {
     if (service.config.bootLinks.length === 0 && this.#isNetbootedWithDisk) {
       this.#bootOthers(service, assets, images)
@@ -734,7 +734,7 @@ export class RunningNode {
       this.#listeners.push(await openListener(api, address, this.#log, options))
   }
 
-  /** Only for machines whose boot this node has seen, because anyone can send a request to join. */
+  /** Records a refusal only if this node saw the machine boot, because anyone can send a join request. */
   #recordRefused(macs: readonly string[], code: ErrorCode): void {
     for (const text of macs) {
       const mac = parseMac(text)
@@ -759,7 +759,7 @@ export class RunningNode {
     ]
   }
 
-  /** The agent has started before the first call. */
+  /** The agent always starts before the first call arrives. */
   #agentMethods(): CallMethods {
     const streamingCalls: CallMethods['streamingCalls'] = new Map([
       // The request says whether it wants the output of the previous run, so one handler serves both calls.
@@ -810,8 +810,8 @@ export class RunningNode {
   }
 
   /**
-   * Ends this process after a fatal error, such as a failed log or disk. If the log of the member failed, it
-   * was set aside before, so the next process starts without it.
+   * Ends this process after a fatal error, such as a failed log or disk. If the log of the member failed, it has
+   * already been set aside, so the next process starts without it.
    */
   #exitAfterFailure(reason: string): void {
     this.#log.error('this process ends and must be started again', { reason })

@@ -1,6 +1,6 @@
 /**
- * `jangada upgrade-trial STATE-DIR FILE`: a process of the earlier binary that watches the first start of a new one.
- * If no node of the new binary works with the cluster in time, the process puts the earlier binary back.
+ * `jangada upgrade-trial STATE-DIR FILE`: a watchdog that runs from the previous binary and monitors the first start
+ * of the new one. It restores the previous binary unless the upgraded node works with the cluster in time.
  */
 import { readdir, readFile, stat } from 'node:fs/promises'
 import path from 'node:path'
@@ -19,7 +19,7 @@ export async function runTrialWatch(stateDirectory: string, file: string): Promi
   await watchTrial(stateDirectory, file, trialMs)
 }
 
-/** Resolves when a node has confirmed the new binary, or when the earlier one is back. */
+/** Resolves when a node has confirmed the new binary, or when the previous binary has been restored. */
 export async function watchTrial(
   stateDirectory: string,
   file: string,
@@ -39,14 +39,14 @@ export async function watchTrial(
       const trial = await readTrial(disk)
       if (trial !== undefined) await writeTrial(disk, { ...trial, state: 'returned' })
     } finally {
-      // Also on a full disk: otherwise a node that hangs would stay.
+      // Do this even if the write fails on a full disk. Otherwise a hung node would keep running.
       await endNodes(clock, { dev, ino })
     }
     return
   }
 }
 
-/** A restart of the machine ends the process that watches the trial, so the next node starts another one. */
+/** A reboot kills the trial watchdog, so the node starts a new watchdog after the reboot. */
 export async function resumeTrialWatch(
   stateDirectory: string,
   file: string,
@@ -55,15 +55,15 @@ export async function resumeTrialWatch(
   const disk = directoryDisk(path.resolve(stateDirectory))
   const trial = await readTrial(disk)
   if (trial?.state !== 'trial' || trial.bootId === bootId) return
-  // If this node restarts again, it must not start one more process.
+  // If this node restarts again, it must not start a second watchdog.
   await writeTrial(disk, { ...trial, bootId })
-  // A netbooted machine has no earlier binary after a restart, and its node must start anyway.
+  // A netbooted machine has no previous binary after a reboot, but its node must start anyway.
   await startTrialWatch(file, stateDirectory).catch(() => undefined)
 }
 
-/** Ends the nodes that run this file. Their service starts the next ones, with the earlier binary. */
+/** Kills the node processes that run `binary`. The service manager restarts them with the previous binary. */
 async function endNodes(clock: Clock, binary: Binary): Promise<void> {
-  // A node that still handles signals tells the cluster that it restarts.
+  // A node that still handles signals tells the cluster that it is restarting.
   for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
     for (const pid of await nodePids(binary)) endProcess(pid, signal)
     const deadlineMs = clock.monotonicMs() + exitMs * 2
@@ -96,7 +96,7 @@ async function nodePids(binary: Binary): Promise<readonly number[]> {
         const [, command] = (await readFile(`/proc/${pid}/cmdline`, 'latin1')).split('\0')
         return dev === binary.dev && ino === binary.ino && command === 'up' ? [pid] : []
       } catch {
-        // The process has ended, or is a thread of the kernel.
+        // The process has ended, or is a kernel thread.
         return []
       }
     }),

@@ -87,7 +87,7 @@ import { type AddressSource, OwnAddress } from './wire/own-address.ts'
 const heartbeatTimeoutMs = 1000
 const quorumTimeoutMs = 2000
 const identityTimeoutMs = 1000
-/** For its first answer, a machine computes the digest of its binary. */
+/** Long because a machine hashes its binary before its first response. */
 const upgradeTimeoutMs = 10_000
 /**
  * Several heartbeat intervals. A machine that has sent this node no heartbeat for longer may now send them to
@@ -106,7 +106,7 @@ const checkTransfer = checker(Type.Object({ to: Type.Integer({ minimum: 1 }) }))
 export interface ClusterCoreOptions {
   readonly clusterId: ClusterId
   readonly machineId: MachineId
-  /** The role ceiling when this machine joined. The records have the current one. */
+  /** The role ceiling when this machine joined. The records have the current ceiling. */
   readonly roleCeiling: RoleCeiling
   /** The boot id of the running kernel. */
   readonly bootId: string
@@ -137,7 +137,7 @@ export interface ClusterCoreOptions {
   readonly metrics: Metrics
   /** Upgrades this machine while it leads the cluster. Only some tests leave this out. */
   readonly upgradeOwnMachine?: (request: UpgradeRequest) => Promise<UpgradeAnswer>
-  /** The same for the system image. Only netbooted machines have it. */
+  /** Like `upgradeOwnMachine`, for the system image. Set only on netbooted machines. */
   readonly upgradeOwnImage?: (request: ImageRequest) => Promise<MachineReport>
   /** Further calls from other machines that this machine answers. */
   readonly methods: readonly CallMethods[]
@@ -413,7 +413,7 @@ export class ClusterCore {
     void this.enrol.refusals.refuse({ code, message, remoteAddress: from, machineId: machine })
   }
 
-  /** What the records say about this peer's key. Called in every handshake. */
+  /** The status of this peer's key according to the records. Called in every handshake. */
   keyStatusOf(peer: Pick<PeerIdentity, 'machineId' | 'keyHash'>): KeyStatus {
     return this.#listedKeys.statusOf(peer)
   }
@@ -445,7 +445,7 @@ export class ClusterCore {
   }
 
   /**
-   * Connects to the machine of this cluster at `host`, also if its record has another address. Both machines
+   * Connects to the machine of this cluster at `host`, even if its record has a different address. Both machines
    * then know each other's address. Resolves with the id of the machine at `host`. Rejects with
    * JGD_UNREACHABLE.
    */
@@ -532,7 +532,7 @@ export class ClusterCore {
   }
 
   /**
-   * Tells this machine's member how late the event loop of this process runs: the member adapts its timeouts.
+   * Tells this machine's member the event loop delay of this process, so that the member can adapt its timeouts.
    * Must be called repeatedly, because a member that starts later does not get an earlier value.
    */
   setLoopDelay(loopDelayMs: number): void {

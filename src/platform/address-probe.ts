@@ -1,7 +1,7 @@
 /**
  * Implements `ports/AddressProbe` with ARP. Node.js cannot send ARP requests, but the kernel sends one before it
- * sends a datagram to a host of its own subnet. The kernel's table then shows whether a host has answered. The table
- * keeps hosts that have left for minutes or hours, and the kernel does not ask for them again at once. So an existing
+ * sends a datagram to a host of its own subnet. The kernel's table then shows whether a host has answered. Stale
+ * entries stay in the table for minutes or hours, and the kernel does not revalidate them at once. So an existing
  * entry is removed first.
  */
 import { createSocket } from 'node:dgram'
@@ -12,19 +12,19 @@ import { removeArpEntry } from './link-sockets.ts'
 
 /** Hosts on a wired link answer within a few milliseconds. */
 const answerMs = 100
-/** The port "discard". Hosts ignore what arrives there. */
+/** The port of the discard protocol. Hosts ignore anything sent to it. */
 const discardPort = 9
 /**
- * The kernel keeps an entry for each address without an answer for about three seconds. Its table has 1024 entries
+ * The kernel keeps the entry of an unanswered address for about three seconds. Its table has 1024 entries
  * by default, and this machine needs some of them for its own connections.
  */
 const probesMax = 256
 const entryMs = 3000
 
-/** Removing an entry briefly writes a file to `codeDirectory`. Its file system must allow programs. */
+/** Removing an entry writes a temporary file to `codeDirectory`, which must not be mounted noexec. */
 export function arpProbe(codeDirectory: string): AddressProbe {
   let probes = 0
-  /** The read of the table that is in progress, for all callers that wait for it. */
+  /** The table read in progress, shared by concurrent callers. */
   let tableRead: Promise<ReadonlyMap<string, ArpEntry>> | undefined
   const readTable = (): Promise<ReadonlyMap<string, ArpEntry>> =>
     (tableRead ??= readTextIfExists('/proc/net/arp')

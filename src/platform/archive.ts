@@ -80,7 +80,7 @@ export async function writeTarZstd(path: string, files: readonly FileToPack[]): 
     createWriteStream(path),
   )
   const packed = packFiles(archive, files)
-  // If one of the two fails, it ends the other. Both are awaited, so that no error is lost.
+  // A failure in either packing or writing aborts the other. Both are awaited, so that no error is lost.
   packed.catch((error: unknown) => archive.destroy(error as Error))
   await Promise.all([written, packed])
 }
@@ -107,14 +107,15 @@ async function packFiles(
 
 /** The result is 7 % larger than at level 6, which needs three times as long. */
 const fileCompressionLevel = 3
-/** The compression pauses for this multiple of the time that it works. */
+/** After each chunk, compression pauses for this multiple of the time that the chunk took. */
 const pauseFactor = 4
 /** As in `node/assets`: a sync of the member's log must not have to wait for the whole file. */
 const syncEveryBytes = 8 * 1024 * 1024
 
 /**
- * Writes a compressed copy of the file `from`. The file `to` exists only when it is complete. The threads of this
- * process run before all others on the machine, so the compression uses only a fifth of one processor. Rejects when
+ * Writes a compressed copy of the file `from`. The file `to` exists only when it is complete. This process runs at a
+ * higher priority than containers, so compression is throttled to a fifth of one processor. Rejects
+ * when
  * `signal` aborts.
  */
 export async function compressFile(from: string, to: string, signal: AbortSignal): Promise<void> {

@@ -24,12 +24,15 @@ import { namesIn } from './file-tree.ts'
 
 /** An empty file that is written last. If a file has a later ctime, a container has changed it. */
 const marker = 'unpacked'
-/** For a blob that is being unpacked or removed. */
+/** Marks the directory of a blob that is being unpacked or removed. */
 const temporarySuffix = '.part'
-/** Without set-user-id, set-group-id and the sticky bit. */
+/** Excludes setuid, setgid and the sticky bit. */
 const permissionBits = 0o777
 
-/** The log of a member may be on the same disk. Machines without a disk have little space to spare. */
+/**
+ * Space to keep free, because a member's log may share the disk. It is small, because diskless machines have little
+ * to spare.
+ */
 const defaultReservedBytes = 64 * 2 ** 20
 
 /** `directory` must be absolute, and the same for this process and for the container engine. */
@@ -103,7 +106,7 @@ const invalidArchive = (reason: string): JangadaError =>
   new JangadaError('JGD_BAD_REQUEST', `the blob cannot be mounted: ${reason}`)
 
 /**
- * An entry is created only in a directory that an earlier entry has created, and never replaces another one. So
+ * An entry is created only in a directory that an earlier entry has created, and never replaces an existing entry. So
  * nothing is written through a link. The mounted entry itself must not be a link, because the engine would follow it.
  */
 async function unpackInto(

@@ -8,7 +8,8 @@
  * | 3, the rest | ext4 with the label `JANGADA` |
  *
  * The id of the partition table is the id of the cluster, and the id of partition 3 is the id of the machine.
- * So the owner of a disk is known without mounting it. The id of partition 1 is the time of the preparation.
+ * So the owner of a disk is known without mounting it. The id of partition 1 encodes the time at which the disk was
+ * prepared.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open, readdir, readFile, realpath } from 'node:fs/promises'
@@ -40,9 +41,9 @@ const copiesAt = [8 * mebibyte, 128 * mebibyte, 64 * mebibyte] as const
 const copyBytes = 64 * 1024
 
 /**
- * The program in the first sector until GRUB replaces it, as text for `printf`. A BIOS jumps into any disk with a
- * partition table, and would hang without a program. `int 0x18` asks it for its next device, `int 0x19` to begin
- * again, and a jump repeats both.
+ * The MBR boot code that is used until GRUB replaces it, as text for `printf`. A BIOS boots any disk with a partition
+ * table, and would hang without boot code. `int 0x18` tells the BIOS to try its next device, `int 0x19` restarts the
+ * boot sequence, and a jump repeats both.
  */
 const nextDeviceProgram = String.raw`\315\030\315\031\353\372`
 
@@ -80,8 +81,8 @@ const run = (program: string, ...args: readonly string[]): Promise<string> =>
   runCommand(program, args, { timeoutMs: commandMsMax })
 
 /**
- * udev does not touch the disk meanwhile. After each write it reads the partition table again, and then the
- * partitions are missing for a moment.
+ * Runs a command under a lock that keeps udev away from the disk. Otherwise udev would reread the partition table
+ * after each write, and the partitions would briefly disappear.
  */
 const runLocked = (name: string, ...command: readonly string[]): Promise<string> =>
   run('flock', pathOf(name), ...command)
@@ -94,7 +95,7 @@ const partitionPath = (name: string, partition: number): string =>
 
 /**
  * Disks have a device of their own in sysfs. Loop devices, RAM disks, volume groups and RAIDs have none.
- * CD-ROM and floppy drives are left out, and the single paths to an NVMe disk, such as `nvme0c1n1`.
+ * CD-ROM and floppy drives are left out, as are the individual paths of a multipath NVMe disk, such as `nvme0c1n1`.
  */
 async function diskNames(): Promise<readonly string[]> {
   const found: string[] = []
@@ -109,7 +110,7 @@ async function diskNames(): Promise<readonly string[]> {
 const numberOf = async (name: string, file: string): Promise<number> =>
   Number(await readFile(path.join('/sys/block', name, file), 'utf8'))
 
-/** The kernel counts sectors of 512 bytes, whatever the disk has. */
+/** The kernel counts sectors of 512 bytes, whatever the disk's real sector size. */
 const sizeOf = async (name: string): Promise<number> => (await numberOf(name, 'size')) * 512
 
 async function readDevice(name: string): Promise<BlockDevice> {
@@ -135,7 +136,7 @@ async function readDevice(name: string): Promise<BlockDevice> {
 export const isInStorageNetwork = (sysfsPath: string, transports: readonly string[]): boolean =>
   /\/(rport-|session)\d/.test(sysfsPath) || transports.some((transport) => transport !== 'pcie')
 
-/** How the machine reaches an NVMe disk: by one controller, or by several that the kernel combines. */
+/** The transport of each controller of an NVMe disk. A multipath disk has several controllers. */
 async function nvmeTransports(name: string): Promise<readonly string[]> {
   if (!name.startsWith('nvme')) return []
   const device = `/sys/block/${name}/device`
@@ -218,7 +219,7 @@ const isZero = async (disk: FileHandle, at: number, length: number): Promise<boo
 
 /**
  * Undefined when the disk has the mark, but also something that did not come from its preparation. Somebody may
- * have installed another system since then: partitioning tools do not touch the place of the mark.
+ * have installed another system since then: partitioning tools do not overwrite the mark.
  */
 async function readUnfinishedLabel(
   name: string,
@@ -244,7 +245,7 @@ async function hasOnlyOwnPartitions(name: string): Promise<boolean> {
   for (const [index, expected] of partitionNames.entries()) {
     const device = partitionPath(name, index + 1)
     const found = await probe(device)
-    // Without this line, `blkid` has failed, so the content is unknown.
+    // If this field is missing, `blkid` has failed and the content is unknown.
     if (found.get('PART_ENTRY_NAME') !== expected) return false
     const isBlank = [...found.keys()].every((key) => /^(PART_ENTRY_.*|DEVNAME|)$/.test(key))
     const isOwnFileSystem =
@@ -252,14 +253,14 @@ async function hasOnlyOwnPartitions(name: string): Promise<boolean> {
       found.get('TYPE') === 'ext4' &&
       found.get('LABEL') === fileSystemLabel
     if (isOwnFileSystem) continue
-    // mkfs.ext4 writes the first block last. Encrypted data may have no signature, but it has no zeros either.
+    // mkfs.ext4 writes the first block last. Encrypted data may have no signature, but it is not all zeros either.
     const isZeroed = await withDevice(device, constants.O_RDONLY, (each) => isZero(each, 0, 4096))
     if (!isBlank || !isZeroed) return false
   }
   return true
 }
 
-/** Undefined when the disk has another layout than `prepare` creates. */
+/** Undefined when the disk does not have the layout that `prepare` creates. */
 async function readLabel(name: string): Promise<DiskLabel | undefined> {
   const table = await probe(pathOf(name))
   if (table.get('PTTYPE') !== 'gpt') return undefined
@@ -323,8 +324,8 @@ async function prepare(
 }
 
 /**
- * What `prepare` fills with zeros: all but the mark. The partition table comes last, so that the disk is either one
- * with our partitions or a blank one, whenever the power fails.
+ * The ranges that `prepare` zeroes: both ends of the disk, except for the mark. The partition table comes last, so
+ * that a power failure at any point leaves the disk either with our partitions or blank.
  */
 const erasedRanges = (bytes: number): readonly (readonly [at: number, length: number])[] => [
   [markAt + mark.length, endBytes - markAt - mark.length],

@@ -11,7 +11,7 @@ const log = { vertex: 1, message: 4 } as const
 export class BuildProgress {
   /** The number of each step that has started, by its digest. */
   readonly #steps = new Map<string, number>()
-  /** BuildKit repeats the state of a step. */
+  /** The lines printed so far, because BuildKit reports the state of a step repeatedly. */
   readonly #printed = new Set<string>()
 
   linesOf(message: Buffer): readonly string[] {

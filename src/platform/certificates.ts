@@ -26,8 +26,8 @@ export const keyHashOf = (certificate: X509Certificate): string =>
   hashPublicKey(certificate.publicKey)
 
 /**
- * More certificates than a machine sends: its own, those in which a CA has signed the key of the next CA, and
- * that of the oldest CA.
+ * Exceeds the length of any chain that a machine sends: its own certificate, the cross-signed certificates that link
+ * each CA to the next, and the oldest CA's certificate.
  */
 const chainMax = 8
 
@@ -96,7 +96,10 @@ export function factsOf(certificate: X509Certificate): CertificateFacts | undefi
   }
 }
 
-/** The organizational unit (OU) in the certificates of users. That of a machine is its role ceiling. */
+/**
+ * The organizational unit (OU) in the certificates of users. A machine's certificate has its role ceiling there
+ * instead.
+ */
 export const userOrganizationalUnit = 'user'
 
 /**

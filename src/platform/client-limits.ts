@@ -1,4 +1,4 @@
-/** Reports the clients that a limit has disconnected or refused. A metric counts them all, and the log names some. */
+/** Reports the clients that a limit has disconnected or refused. A metric counts all of them; logging is rate-limited. */
 import type { Log } from '../ports/log.ts'
 import type { Metrics } from '../ports/metrics.ts'
 

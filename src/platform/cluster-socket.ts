@@ -11,16 +11,16 @@ import { type SocketHandler, socketFileName, type SocketServer } from '../ports/
 import { sha256OfText } from './digest.ts'
 import type { DockerConnection } from './docker-connection.ts'
 
-/** For each socket. A proxy uses two or three. */
+/** The limit per socket. A proxy uses two or three connections. */
 const connectionsMax = 32
 /** A client that has not read this many bytes of events is disconnected. It then lists all containers again. */
 const unreadBytesMax = 4 * 1024 * 1024
-/** After a request, the next one waits for its computation time multiplied by this factor. */
+/** After each request, the queue pauses for that request's computation time multiplied by this factor. */
 const pauseFactor = 3
 
 /** `parent` must be in a directory that only root can write to. It keeps an empty directory for each former unit. */
 export function socketServer(parent: string, connection: DockerConnection): SocketServer {
-  // The name of a unit may be longer than the path of a socket.
+  // Hash the name, because a unit name may exceed the length limit for socket paths.
   const directoryOf = (unit: string): string => path.join(parent, sha256OfText(unit).slice(0, 24))
   const requests = new RequestQueue()
   return {
@@ -58,8 +58,8 @@ class RequestQueue {
   #last: Promise<void> = Promise.resolve()
 
   add(response: ServerResponse, answer: () => void): void {
-    // Node gives a response its socket only when the response before it has ended. So this request is pipelined, and
-    // one connection could queue any number of them.
+    // Node gives a response its socket only when the response before it has ended. So a missing socket means a
+    // pipelined request. Refuse it, or one connection could queue any number of requests.
     if (response.socket === null) return void response.req.socket.destroy()
     this.#last = this.#last.then(async () => {
       if (response.req.socket.destroyed) return

@@ -40,7 +40,7 @@ interface Counts {
 }
 
 /**
- * The most requests without an answer on one connection, for a client from outside that has not authenticated.
+ * The maximum number of outstanding requests on one connection of an unauthenticated client outside the cluster.
  * Browsers and most other clients send one request at a time.
  */
 const pipelinedRequestsMax = 16
@@ -74,7 +74,7 @@ export class LimitedConnections {
     return this.#connections.size
   }
 
-  /** Adds `connection`. If there are then too many, closes it or another one. */
+  /** Adds `connection`. If that exceeds a limit, closes this or another connection. */
   add(connection: LimitedConnection): void {
     const state = { activeRequests: 0, isAuthenticated: false }
     this.#connections.set(connection, state)
@@ -156,8 +156,8 @@ export class LimitedConnections {
   }
 
   /**
-   * Chooses a connection of the address that has the most connections that may be closed. If several
-   * addresses have equally many, it chooses one of the address of `newest`. `newest` itself may always be
+   * Chooses a connection from the address with the most closable connections. In a tie, the address of `newest` is
+   * preferred. `newest` itself may always be
    * closed.
    */
   #connectionToClose(newest: LimitedConnection, isCounted: IsCounted): LimitedConnection {

@@ -1,7 +1,7 @@
 /**
- * Firewall rules that keep containers away from ports of the cluster's machines. A packet of a container
- * leaves its machine with the address of the machine. So the receiver cannot tell whether a machine or one of
- * its containers sent the packet, and only the machine of the container can stop it.
+ * Firewall rules that keep containers away from ports of the cluster's machines. A container's packets are
+ * masqueraded with the address of its machine. So the receiver cannot tell whether a machine or one of
+ * its containers sent the packet, and only the sending machine can block it.
  *
  * The rules apply to packets that enter through the bridges of the container engine. They name the addresses
  * of the cluster's machines, so that containers can use the same ports of all other hosts. Packets to this
@@ -12,7 +12,7 @@ import { overlayLinkPrefix } from '../base/overlay.ts'
 import { runCommand } from './commands.ts'
 import { ownBridgePrefix } from './docker-bridges.ts'
 
-/** The rules follow from these values. All addresses are IPv4, because the listeners have no others. */
+/** The input for the rules. All addresses are IPv4, because the listeners use only IPv4. */
 export interface ContainerFirewallConfig {
   /** This machine's interfaces to its containers, such as `docker0`. */
   readonly bridges: readonly string[]
@@ -64,7 +64,7 @@ export class ContainerFirewall {
       ['INPUT', 'JANGADA-INPUT'],
       [forwardHook, 'JANGADA-FORWARD'],
     ].filter(([hook, chain]) => !existing.includes(`-A ${hook} -j ${chain}`))
-    // `iptables -S` prints rules in another form than they were written in. So only their number is compared.
+    // `iptables -S` normalizes the rules that it prints, so only their number is compared.
     const isComplete =
       existing.filter((line) => line.startsWith('-A JANGADA-')).length === rules.length
     const text = rules.join('\n')
@@ -102,7 +102,7 @@ function rulesFor(config: ContainerFirewallConfig): readonly string[] {
   const peer = [`-p tcp --dport ${peerPort}`, `-p udp --dport ${peerPort}`]
   const boot = ['-p udp --dport 67', '-p udp --dport 69', '-p udp --dport 4011']
   // A relay hides the sender of a packet. ISC's dhcrelay forwards every packet to port 67 that passes it, whatever its
-  // destination. The answers of a DHCP server in a container belong to known connections.
+  // destination. Replies from a DHCP server in a container still pass, because they belong to established connections.
   const toRelays = hasRelays ? ['-p udp --dport 67 -m conntrack --ctstate NEW'] : []
   const others = config.bridges.filter(
     (name) => isInterfaceName(name) && !name.startsWith(ownBridgePrefix),

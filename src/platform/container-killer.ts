@@ -19,7 +19,7 @@ const realTree: KernelTree = {
 }
 
 /**
- * The search rounds of one `kill`. A process may fork while it is killed; the next round finds the new
+ * The maximum number of search rounds in one `kill`. A process may fork while it is killed; the next round finds the new
  * process, and the next call of `kill` finds the rest.
  */
 const roundsMax = 5
@@ -28,7 +28,7 @@ const idPattern = /[0-9a-f]{64}/
 
 interface ContainerProcesses {
   readonly pids: number[]
-  /** The container's cgroups of version 2, as paths below the mount of that version. */
+  /** The container's cgroup v2 paths, relative to the cgroup v2 mount. */
   readonly unified: Set<string>
   /** The container's cgroups in the freezer hierarchy of version 1, as paths below its mount. */
   readonly freezer: Set<string>

@@ -5,7 +5,7 @@
  */
 import { readEngineSettings } from './engine-settings.ts'
 
-/** 100 MB for each container: the output of an ordinary service over days. */
+/** 100 MB per container, which holds days of output from an ordinary service. */
 export const outputLimit = {
   Type: 'json-file',
   Config: { 'max-size': '50m', 'max-file': '2' },

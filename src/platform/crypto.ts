@@ -37,7 +37,7 @@ import { sealTo, unsealWith } from './sealing.ts'
 const ecdsa = { name: 'ECDSA', namedCurve: 'P-256' } as const
 const signing = { name: 'ECDSA', hash: 'SHA-256' } as const
 
-/** Real requests have less than 1 KiB. The limit bounds the work that an untrusted client can cause. */
+/** Real requests are under 1 KiB. The limit bounds the work that an untrusted client can cause. */
 const requestPemCharactersMax = 8192
 
 export function nodeCrypto(): Crypto {
@@ -185,8 +185,7 @@ const readCsr: Crypto['readCsr'] = async (csrPem) => {
     })
     if (key.asymmetricKeyDetails?.namedCurve !== 'prime256v1') return undefined
     if (!(await request.verify())) return undefined
-    // The key is exported again: one key has several DER encodings, and the hash must always use the same
-    // one.
+    // The key is exported again: one key has several DER encodings, and the hash must always use the same encoding.
     return {
       keyHash: hashPublicKey(key),
       publicKeySpki: new Uint8Array(key.export({ type: 'spki', format: 'der' })),

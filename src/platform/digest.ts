@@ -1,4 +1,4 @@
-/** Computes SHA-256 digests, also of bytes that arrive in pieces. */
+/** Computes SHA-256 digests, including incremental digests of streamed data. */
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import type { Sha256 } from '../ports/digest.ts'

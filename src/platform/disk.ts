@@ -191,7 +191,7 @@ async function attempt<T>(what: string, name: string, work: () => Promise<T>): P
     return await work()
   } catch (error) {
     if (!isSystemError(error)) throw error
-    // A directory must be opened before it is synced. An error of that open has lost no data.
+    // A directory must be opened before it is synced. If only the open fails, no data was lost.
     const isSyncFailure = what.startsWith('sync') && error.syscall !== 'open'
     throw new DiskError(
       error.code,
@@ -212,7 +212,7 @@ async function ifAbsent<T>(value: T, work: () => Promise<T>): Promise<T> {
 }
 
 /**
- * Errors that Node itself raises for a wrong call also have a code (`ERR_…`), but they are not disk errors.
+ * Errors that Node itself raises for an invalid call also have a code (`ERR_…`), but they are not disk errors.
  */
 function isSystemError(error: unknown): error is Error & { code: string; syscall?: unknown } {
   if (!(error instanceof Error) || !('code' in error)) return false

@@ -11,7 +11,7 @@ import { BuildProgress } from './buildkit-progress.ts'
 import type { DockerConnection } from './docker-connection.ts'
 import { jsonLines } from './docker-streams.ts'
 
-/** A line of the engine's answer to a build or a load. */
+/** A line of the engine's response to a build or a load. */
 interface EngineMessage {
   readonly id?: string
   readonly stream?: string
@@ -107,7 +107,7 @@ function manifestWithoutNames(manifest: string): string {
       return JSON.stringify([{ Config, Layers }])
     }
   } catch {
-    // The text has another form.
+    // The manifest is malformed.
   }
   throw new JangadaError('JGD_IMAGE_PULL', 'this is not the archive of one image')
 }

@@ -5,7 +5,7 @@ import type { DockerConnection } from './docker-connection.ts'
 
 export const bridgeNameOption = 'com.docker.network.bridge.name'
 /**
- * The beginning of the names of the bridges that the agent creates. The firewall has rules for all such names, so it
+ * The name prefix of the bridges that the agent creates. The firewall has rules for all such names, so it
  * guards a new network before its first container starts.
  */
 export const ownBridgePrefix = 'jgd-'

@@ -19,9 +19,8 @@ const changeTimeoutMs = 60_000
 const idleMs = 5_000
 
 /**
- * The version of the engine's API that `base/container-spec.ts` is written for. The engine answers a request
- * without a version in its path with its newest version, so an upgrade of the engine would change the
- * answers.
+ * The version of the engine's API that `base/container-spec.ts` is written for. Without a version in the request
+ * path, the engine uses its newest API version, so an engine upgrade would change the responses.
  */
 const apiVersion = '1.41'
 
@@ -36,7 +35,7 @@ interface ModemRequest {
 type ModemCallback = (error: unknown, answer: unknown) => void
 
 /**
- * docker-modem describes the options of each request for a debug message, with the `http.Agent` and all its
+ * docker-modem formats the options of each request for a debug message, including the `http.Agent` and all its
  * sockets, even when debug messages are off. That took the main thread 10 ms per request.
  */
 class BrieflyDescribedAgent extends Agent {
@@ -62,7 +61,7 @@ export class DockerConnection {
   /** Holds the sockets of all requests. */
   readonly #agent: Agent
   #client: Promise<Docker> | undefined
-  /** Set while `#withTimeout` starts requests: their time limit. */
+  /** The timeout signal for the requests that `#withTimeout` is starting; otherwise undefined. */
   #currentTimeout: AbortSignal | undefined
   /**
    * The last version that the engine accepted. The engine may refuse it later, because engines are replaced
@@ -98,7 +97,7 @@ export class DockerConnection {
     })
   }
 
-  /** Ends each request of `send` after `limitMs`, also where dockerode accepts no AbortSignal. */
+  /** Aborts each request of `send` after `limitMs`, even where dockerode accepts no AbortSignal. */
   #withTimeout<T>(
     limitMs: number,
     send: (docker: Docker, signal: AbortSignal) => Promise<T>,
@@ -168,8 +167,8 @@ export class DockerConnection {
 }
 
 /**
- * The version in "client version 1.41 is too old. Minimum supported API version is 1.44, …", or in the
- * message with "too new" and "Maximum".
+ * Extracts the supported version from "client version 1.41 is too old. Minimum supported API version is 1.44, …", or
+ * from the corresponding "too new … Maximum" message.
  */
 function readSupportedVersion(error: unknown): string | undefined {
   if (statusOf(error) !== 400) return undefined

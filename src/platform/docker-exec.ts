@@ -64,7 +64,7 @@ export async function dockerAttach(
     file: Buffer.alloc(0),
     ...{ isStream: true, hijack: true, openStdin: true, statusCodes: { 200: true } },
   }
-  // The time limit ends with the answer. Afterwards, it would close the stream.
+  // The timeout is cancelled once the engine responds. Otherwise it would later close the attached stream.
   const timeout = new AbortController()
   const timer = globalThis.setTimeout(() => timeout.abort(), attachTimeoutMs)
   const dial = (docker: Docker): Promise<Duplex> =>
@@ -109,7 +109,7 @@ function processOn(stream: Duplex, hasTerminal: boolean, requests: ProcessReques
         else stream.write(bytes, () => resolve())
       }),
     end: () => void stream.end(),
-    // The process may have ended just now. Its terminal has no size then.
+    // Ignore errors, because the process may have just exited and its terminal is then gone.
     resize: async ({ rows, columns }) =>
       void (await requests.resize({ h: rows, w: columns }).catch(() => undefined)),
     exitCode: () => requests.exitCode(),
@@ -139,8 +139,8 @@ async function hangUp(
 }
 
 /**
- * Checks that `pid` belongs to the container. The command may have ended, or the engine may count PIDs in
- * another PID namespace than this process. Then `pid` is the number of another process.
+ * Checks that `pid` belongs to the container. The command may have ended, or the engine may run in a different PID
+ * namespace. In both cases `pid` may belong to an unrelated process.
  */
 async function isInContainer(pid: number, containerId: string): Promise<boolean> {
   if (pid <= 0) return false

@@ -124,7 +124,7 @@ export class DockerImages {
         removeTimeoutMs,
       )
     } catch (error) {
-      // An earlier removal has also removed this reference: the last name removes the image, and the last tag
+      // This reference may already be gone: removing the last name removes the image, and removing the last tag
       // removes the digest.
       if (!isAbsent(error)) throw error
     }
@@ -132,8 +132,7 @@ export class DockerImages {
 
   /**
    * Reads the data directories from the engine's `info`. The agent requests `info` at the first contact, and
-   * not for each check of the disk: the engine does not answer `info` while it looks up a registry whose name
-   * server is silent.
+   * not for each check of the disk: the engine does not answer `info` while a DNS lookup for a registry hangs.
    */
   setDataDirectories(info: Readonly<Record<string, unknown>>): readonly string[] {
     const { DockerRootDir, DriverStatus } = info as unknown as EngineData
@@ -143,7 +142,7 @@ export class DockerImages {
   }
 
   /**
-   * Returns an id of the disk that holds the volumes: the inode and the time of birth of their directory.
+   * Returns an id of the disk that holds the volumes: the inode and birth time of their directory.
    * Device numbers are not used, because they change when a machine restarts.
    */
   async volumesDisk(): Promise<string | undefined> {

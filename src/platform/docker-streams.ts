@@ -5,8 +5,7 @@ import type { ExecOutput } from '../ports/containers.ts'
 /** The limit for one line of events or of a pull. The engine's lines are far shorter. */
 const lineLengthMax = 1024 * 1024
 /**
- * The header has the stream, three zero bytes, and the length in big-endian order: Docker Engine API,
- * "attach".
+ * The header consists of the stream type, three zero bytes, and a big-endian length (Docker Engine API, "attach").
  */
 const headerBytes = 8
 const stderrStream = 2

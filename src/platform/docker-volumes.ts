@@ -26,7 +26,7 @@ export function dockerVolumes(connection: DockerConnection): Volumes {
         await connection.change((docker) => docker.getVolume(name).remove())
         return true
       } catch (error) {
-        // 409: a container has the volume.
+        // 409: a container is using the volume.
         if (statusOf(error) !== 409 && !isAbsent(error)) throw error
         return isAbsent(error)
       }

@@ -31,7 +31,8 @@ import { engineError, isAbsent, statusOf } from './docker-errors.ts'
 export interface DockerOptions {
   readonly socketPath?: string
   /**
-   * The path at which this process sees the engine's `/` directory. The engine's data is searched below it.
+   * The path at which this process sees the engine's `/` directory. The engine's data directories are resolved
+   * against it.
    */
   readonly root?: string
   /** When it aborts, open requests end and later requests are refused. */
@@ -48,9 +49,9 @@ export const defaultDockerSocket = '/var/run/docker.sock'
 const parallelRequestsMax = 8
 /** The time limit from SIGKILL until the engine reports the container's exit. */
 const killTimeoutMs = 30_000
-/** The most lines of earlier output that can be read. */
+/** The maximum number of past log lines that can be read. */
 const logTailMax = 10_000
-/** The characters to keep of a health check's output. The engine keeps equally many. */
+/** The characters to keep of a health check's output. The engine has the same limit. */
 const healthOutputMax = 4096
 
 /**
@@ -97,8 +98,8 @@ export function dockerContainers(options: DockerOptions = {}): Containers {
 class DockerEngine implements Containers {
   readonly #connection: DockerConnection
   /**
-   * Opens a new connection for each request, so an answer shows that dockerd is not shutting down. A dockerd
-   * that shuts down accepts no new connections, but it still answers on open connections while it stops its
+   * Opens a new connection for each request, so a response proves that dockerd is not shutting down. During shutdown,
+   * dockerd accepts no new connections, but it still answers on open connections while it stops its
    * containers (Docker 20.10).
    */
   readonly #newConnections: DockerConnection
@@ -107,11 +108,11 @@ class DockerEngine implements Containers {
   /** The path at which this process sees the engine's `/` directory. */
   readonly #root: string
   /**
-   * The facts from each container's last inspection, kept while the container stays in the same state. A list
-   * contains neither exit codes nor times.
+   * The facts from each container's last inspection, kept while the container stays in the same state. Inspections
+   * are needed because a container list has neither exit codes nor times.
    */
   readonly #inspected = new Map<string, ContainerFacts>()
-  /** Per container, the latest inspection, while it has no answer yet and no event has made it stale. */
+  /** By container: a token for the latest inspection in flight. An event that makes the inspection stale removes it. */
   readonly #pendingInspections = new Map<string, symbol>()
 
   constructor(
@@ -449,7 +450,7 @@ class DockerEngine implements Containers {
         docker.getContainer(id).inspect({ abortSignal }),
       )
       const facts = await this.#addReportedBy(toFacts(inspection))
-      // The answer is not kept if an event has arrived since the request.
+      // The result is not cached if an event has arrived since the request.
       if (this.#pendingInspections.get(id) === token) this.#inspected.set(id, facts)
       return facts
     } catch (error) {
@@ -627,8 +628,8 @@ const healthStates: ReadonlySet<string> = new Set<ContainerHealth['status']>([
 ])
 
 /**
- * Events are lost while the agent reconnects to a busy engine, so a listing must show that facts are outdated. It has
- * the health only in a text for people, such as `Up 2 seconds (health: starting)`.
+ * Events are lost while the agent reconnects to a busy engine, so outdated facts must be detected from the container
+ * list. The list reports health only as human-readable text, such as `Up 2 seconds (health: starting)`.
  */
 function agreesWith({ State, Status }: Docker.ContainerInfo, facts?: ContainerFacts): boolean {
   const health = /(starting|healthy|unhealthy)\)$/.exec(Status)?.[1]
@@ -640,7 +641,7 @@ function readHealth(
   health: Docker.ContainerInspectInfo['State']['Health'],
 ): Pick<ContainerFacts, 'health'> {
   if (health === undefined || !healthStates.has(health.Status)) return {}
-  // After `docker pause`, the engine calls a container unhealthy until its next check, although none has failed.
+  // After `docker pause`, the engine calls a container unhealthy until its next check, although no check has failed.
   const isUnchecked = health.Status === 'unhealthy' && health.FailingStreak === 0
   const status = isUnchecked ? 'starting' : (health.Status as ContainerHealth['status'])
   const output = health.Log?.at(-1)?.Output ?? ''

@@ -1,6 +1,6 @@
 /**
  * Makes V8 optimize functions sooner once a node is busy. With V8's defaults, a node that serves a few hundred requests
- * a second runs unoptimized code for minutes (docs/bench/consensus.md). A node that starts or is idle keeps the
+ * a second runs unoptimized code for minutes (docs/bench/consensus.md). A starting or idle node keeps the
  * defaults, because compiling would take a third of its processor time (docs/bench/footprint.md).
  */
 import { setFlagsFromString } from 'node:v8'

@@ -15,7 +15,7 @@ const timeoutMs = 5_000
 export async function hasEngineFirewallRules(root: string): Promise<boolean | undefined> {
   if (!createsIptablesRules(await readEngineSettings(root))) return undefined
   try {
-    // This rule leads packets to published ports. Every way to remove the engine's rules removes it too.
+    // This rule routes packets to published ports. Anything that wipes the engine's rules removes it too.
     const rules = await runCommand('iptables', ['-w', '3', '-t', 'nat', '-S', 'PREROUTING'], {
       timeoutMs,
     })
@@ -26,8 +26,8 @@ export async function hasEngineFirewallRules(root: string): Promise<boolean | un
 }
 
 /**
- * True when the engine makes rules that `hasEngineFirewallRules` can find. False when `dockerd` does not run,
- * without a bridge, with `iptables` switched off (an administrator writes the rules), and with `nftables`,
+ * True when the engine makes rules that `hasEngineFirewallRules` can find. False when `dockerd` is not running, has
+ * no bridge, has `iptables` switched off (an administrator writes the rules), or uses `nftables`,
  * whose rules have other names.
  */
 export function createsIptablesRules({ daemonArguments, daemonJson }: EngineSettings): boolean {

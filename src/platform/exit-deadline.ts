@@ -1,4 +1,4 @@
-/** Ends a process that does not end by itself in time after SIGTERM, and logs what was still open. */
+/** Forces the process to exit if it has not done so in time after SIGTERM, and logs what was still open. */
 import type { Log } from '../ports/log.ts'
 
 /**
@@ -23,7 +23,7 @@ export function exitInTime(signal: AbortSignal, { log, flush, step }: ExitDeadli
       open: openResources(),
     })
     flush()
-    // The exit code is that of the error, if the node has failed.
+    // Without an argument, this keeps the exit code that a failure has already set.
     process.exit()
   }
   const begin = (): void => void setTimeout(end, exitMs).unref()

@@ -114,13 +114,13 @@ export const removeTree = (directory: string): Promise<void> =>
 
 export const moveTree = (from: string, to: string): Promise<void> => rename(from, to)
 
-/** Copies one file, by reference where the file system supports it. The target directory must exist. */
+/** Copies one file, as a reflink where the file system supports it. The target directory must exist. */
 export const copyOneFile = (from: string, to: string): Promise<void> => copyFile(from, to)
 
 /**
- * Follows all links in `name`, a path in the tree at `root`, as a process does whose root directory is `root`.
- * Returns a path relative to `root` that contains no links. For other programs, an absolute link such as
- * `/lib/ld.so` leads out of the tree, to a file of this machine.
+ * Follows all links in `name`, a path in the tree at `root`, as if chrooted to `root`.
+ * Returns a path relative to `root` that contains no links. Without this, an absolute link such as `/lib/ld.so` would
+ * resolve to a file of this machine, outside the tree.
  */
 export async function followLinksInTree(root: string, name: string): Promise<string> {
   const waiting = name.split('/')

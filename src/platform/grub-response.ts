@@ -1,9 +1,10 @@
-/** Answers over plain HTTP, which GRUB also reads. */
+/** Makes plain HTTP responses readable by GRUB. */
 import { ServerResponse } from 'node:http'
 import type { IncomingMessage, OutgoingHttpHeader, OutgoingHttpHeaders } from 'node:http'
 
 /**
- * Spells `Content-Length` with capital letters. HTTP ignores the case of names, but GRUB cannot read a response if it
+ * Spells `Content-Length` with capital letters. HTTP header names are case-insensitive, but GRUB cannot read a
+ * response if it
  * does not find the length in this spelling (findings/grub-ignores-lower-case-http-headers.sh). fastify writes all
  * names in lower case.
  */

@@ -41,8 +41,8 @@ export async function readMountPoints(root: string): Promise<readonly string[] |
 const diskFaultCodes = new Set(['EROFS', 'EIO', 'EUCLEAN', 'ENXIO', 'ENODEV'])
 
 /**
- * The error code when the file system at `directory` has failed; otherwise undefined, also for an absent
- * directory. With `triesWrite` it creates and removes a directory, because a failed file system is not always
+ * The error code when the file system at `directory` has failed; otherwise undefined, even if the directory is
+ * absent. With `triesWrite` it creates and removes a directory, because a failed file system is not always
  * marked read-only: since Linux 6.12, a failed ext4 is not marked, and only a write shows the failure
  * (longhorn/longhorn#13452).
  */

@@ -72,6 +72,6 @@ function readCgroupMemory(limit: string, used: string, inactive = '0'): MemoryAm
   return { totalBytes, availableBytes: Math.max(0, totalBytes - usedBytes) }
 }
 
-/** Returns the one that will probably run out of memory first: the machine or its cgroup. */
+/** Returns the amounts of the machine or of its cgroup, whichever will probably run out of memory first. */
 const withLessAvailable = (a: MemoryAmounts, b: MemoryAmounts): MemoryAmounts =>
   a.availableBytes / a.totalBytes < b.availableBytes / b.totalBytes ? a : b

@@ -41,7 +41,7 @@ export function systemHost(options: HostOptions = {}): Host {
   }
 }
 
-/** Bridges and virtual links that belong to container engines on this machine, not to the network. */
+/** Bridges and virtual links of local container engines, which do not lead to the physical network. */
 const virtualLink = /^(docker|br-|jgd-|veth|virbr|cni|flannel|tap)/
 
 /** The current IPv4 addresses of this machine, in the kernel's order. */
@@ -160,8 +160,8 @@ interface Interface {
 }
 
 /**
- * The permanent addresses of network cards. A host in a network namespace has no card. There the addresses
- * that were set explicitly are used: they are as stable, while random addresses change at every start.
+ * The permanent addresses of network cards. A host in a network namespace has no card. In that case explicitly
+ * assigned addresses are used: they are equally stable, whereas random addresses change at every start.
  */
 async function readMacs(directory: string): Promise<string[]> {
   const names = await readdir(directory).catch(() => [])

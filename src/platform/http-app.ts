@@ -1,6 +1,6 @@
 /**
  * The API as a fastify app. `node/api` defines the routes as plain data: method, URL, rights, schemas,
- * handler. This file registers them, and tells fastify how to read bodies and how to answer errors.
+ * handler. This file registers them, and tells fastify how to read bodies and how to report errors.
  */
 import type { IncomingHttpHeaders, Server } from 'node:http'
 import { Readable } from 'node:stream'
@@ -20,9 +20,9 @@ declare module 'fastify' {
   interface FastifyRequest {
     client: ApiClient
     caller: Caller
-    /** True once the handler has begun to answer with a stream. */
+    /** True once the handler has begun to stream its response. */
     isStreaming: boolean
-    /** The bytes of a streamed answer that stay in memory until the client has read them. */
+    /** The bytes of a streamed response that stay in memory until the client has read them. */
     heldBytes: number | undefined
   }
   interface FastifyReply {
@@ -40,7 +40,7 @@ export interface RegisterOptions {
   readonly bodyDeadlineMs: number
 }
 
-/** The largest body that is not a stream, in bytes. The largest unit file is a quarter of it. */
+/** The largest body that is not a stream, in bytes. This is four times the size limit for unit files. */
 export const bodyBytesMax = 1_048_576
 /** The same for routes without authentication: requests to join are a few thousand bytes long. */
 const openBodyBytesMax = 65_536
@@ -65,7 +65,7 @@ export async function createApp(
     ...server,
     routerOptions: { maxParamLength: parameterLengthMax },
     schemaController: { compilersFactory: compilers },
-    // These errors occur before a route is found: the path is not well percent-encoded, for example.
+    // These errors occur before a route is found: for example, the path has invalid percent-encoding.
     frameworkErrors: (error, request: FastifyRequest, reply: FastifyReply) => {
       const group = api.groups.findLast(({ prefix }) => request.url.startsWith(prefix))
       reply.send(group?.toErrorBody(codedError(error, request), request, reply))
@@ -141,11 +141,11 @@ function addRoute(
     schema,
     exposeHeadRoute: answersHead && method === 'GET',
     bodyLimit: access === 'open' ? openBodyBytesMax : bodyBytesMax,
-    // Before the body is read: nothing of an unauthorized request is kept.
+    // Authorize before the body is read, so that nothing of an unauthorized request is buffered.
     onRequest: async (request: FastifyRequest) => {
       request.caller = await api.authorize(request.client, route)
     },
-    // Again after the body, because the sender may have lost the access while it sent the body slowly.
+    // Authorize again after the body, because the sender's access may have been revoked during a slow upload.
     preHandler: async (request: FastifyRequest) => {
       if (announcesBody(request.headers)) {
         request.caller = await api.authorize(request.client, route)
@@ -188,7 +188,7 @@ function readBodies(
     else void parse(request, text as string, done)
   })
   if (bodyFormat === 'json') return
-  // The connection stays open when the handler stops reading early, because the answer is still to be sent.
+  // The connection stays open when the handler stops reading early, because the response has yet to be sent.
   scope.addContentTypeParser('*', (request, payload, done) =>
     done(
       null,
@@ -210,9 +210,8 @@ function refuseLateBody({ raw }: FastifyRequest, reply: FastifyReply, deadlineMs
 }
 
 /**
- * An upload has no time limit, but `progressBytes` must arrive in each `deadlineMs` that the handler waits
- * for the client. The requirement ends when the handler begins to answer: after that, the client may be a
- * terminal at which nobody types.
+ * An upload has no time limit, but at least `progressBytes` must arrive per `deadlineMs` of waiting for the client.
+ * This stops applying once the handler begins to respond, because the client may then be an idle terminal.
  */
 async function* refuseStalledUpload(
   request: FastifyRequest,
@@ -256,15 +255,14 @@ async function readNextInTime<T>(
 
 /**
  * Whether a request has a body (RFC 9112, section 6). A request without a body gets no time limit: Node marks
- * it as complete only after the first handlers have run, so the limit could cut off a long answer, such as
- * the file that a machine boots.
+ * it as complete only after the first handlers have run, so the limit could cut off a long response, such as a boot file.
  */
 const announcesBody = (headers: IncomingHttpHeaders): boolean =>
   headers['transfer-encoding'] !== undefined || Number(headers['content-length'] ?? 0) > 0
 
 /**
- * A client that still sends its body would not read the answer. So the rest of the body is read and dropped,
- * and the connection closes after the answer. An answer that is a stream may read the body as it goes.
+ * A client that is still sending its body would not read the response. So the rest of the body is discarded, and the
+ * connection closes after the response. Streamed responses are exempt, because they may read the body as they go.
  */
 function dropUnreadBody(
   { raw }: FastifyRequest,
@@ -290,14 +288,14 @@ function streamOf(
     this.request.heldBytes = heldBytes
     return Readable.from(toSlices(chunks), { objectMode: true, highWaterMark: 1 })
   }
-  // The answer to HEAD has no body, so no client would read the stream or end it.
+  // A response to HEAD has no body, so no client would read the stream or end it.
   chunks[Symbol.asyncIterator]()
     .return?.()
     .catch(() => undefined)
   return undefined
 }
 
-/** Gives fastify's own errors a code of ours. */
+/** Converts fastify's own errors to Jangada error codes. */
 function codedError(error: unknown, { url, routeOptions }: FastifyRequest): unknown {
   const { code, statusCode, message } = error as Partial<FastifyError>
   switch (code) {

@@ -6,12 +6,12 @@ import { describeError, isJangadaError, JangadaError } from '../base/errors.ts'
 import type { ClientRequest, ClientResponse, HttpClient, NodeTarget } from '../ports/http-client.ts'
 import type { PinnedTarget } from '../ports/pinned-https.ts'
 
-/** The limit for connecting only. An answer may take longer. */
+/** The limit for connecting only. The response may take longer. */
 const connectTimeoutMs = 10_000
 
 /**
  * Opens a connection for each request, because a command makes only a few requests and then ends. TLS and
- * certificates are loaded only for a target that needs them: that takes a fifth of the time of a command.
+ * certificates are loaded only for a target that needs them: loading them takes a fifth of a command's run time.
  */
 export function openHttpClient(given: NodeTarget): HttpClient {
   return {
@@ -27,7 +27,7 @@ export function openHttpClient(given: NodeTarget): HttpClient {
 type Target =
   Exclude<NodeTarget, { kind: 'certificate' }> | (PinnedTarget & { kind: 'certificate' })
 
-/** Rejects with JGD_USAGE if the file has not the certificates and the key of a user. */
+/** Rejects with JGD_USAGE if the file does not contain a user's certificates and key. */
 async function withCertificates(target: NodeTarget): Promise<Target> {
   if (target.kind !== 'certificate') return target
   const { readUserFile } = await import('./user-file.ts')
@@ -75,7 +75,7 @@ function sendRequest(
     })
     sendBody(raw, body, (error) => {
       // A JangadaError comes from the source of the upload. The `error` event of the request reports all
-      // other errors. After an answer no error counts: a server may refuse an upload before it has read all
+      // other errors. Errors after the response are ignored: a server may refuse an upload before it has read all
       // of it.
       if (!answered && isJangadaError(error)) reject(error)
     })

@@ -11,7 +11,7 @@ import { checkPeer, type TlsIdentity } from './tls-identity.ts'
 
 /**
  * The reason with which `disconnectSignal` aborts, when the client disconnects and when this listener closes.
- * All requests share one error, because each new one would cost a stack trace.
+ * All requests share one error, because creating an error per request would cost a stack trace.
  */
 const disconnectedError = new JangadaError('JGD_SHUTTING_DOWN', 'the connection is closed')
 
@@ -63,7 +63,8 @@ export class HttpClients {
   }
 
   /**
-   * fastify's own `request.signal` aborts as soon as the body has been read. Each request has its own signal:
+   * fastify's own `request.signal` is unsuitable, because it aborts as soon as the body has been read. Each request
+   * has its own signal:
    * a signal that `AbortSignal.any` combines with the listener's own signal would stay in memory until the
    * listener closes.
    */

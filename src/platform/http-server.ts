@@ -49,8 +49,7 @@ export interface OpenListener {
 
 export interface HttpLimits extends AnswerLimits {
   /**
-   * The limit for the arrival of a body that is kept in memory until it is complete. An upload that is not
-   * kept in memory must make progress in this time.
+   * The time limit for receiving a buffered body. A streamed upload only has to make progress within this time.
    */
   readonly bodyDeadlineMs: number
   readonly connections: ConnectionLimits
@@ -78,7 +77,7 @@ const commonLimits = {
   stalledStreamMs: 600_000,
   slowAfterMs: 5000,
   checkEveryMs: 1000,
-  // A quarter of a link with 1 Gbit/s.
+  // A quarter of a 1 Gbit/s link.
   anonymousBytesPerSecond: 32 * mebibyte,
 }
 
@@ -126,7 +125,7 @@ const limitsOf: Readonly<Record<ApiListener, HttpLimits>> = {
 }
 /** The interval at which Node looks for requests whose headers exceed `headersTimeoutMs`. */
 const headersCheckEveryMs = 5000
-/** The time limit after `close` for answers in progress. A node must exit within one second. */
+/** The time limit after `close` for responses in progress. A node must exit within one second. */
 const graceMs = 500
 
 /**
@@ -191,15 +190,15 @@ export async function openListener(
 }
 
 /**
- * Reports to `server` which connections have requests and which clients have authenticated, and limits the
- * answers with `answers`.
+ * Reports to `server` which connections have requests and which clients have authenticated, and applies the response
+ * limits of `answers`.
  */
 function limitRequests(app: FastifyInstance, server: LimitedServer, answers: HttpAnswers): void {
   app.addHook('onRequest', ({ raw: { socket } }, { raw }, done) => {
     raw.once('close', server.beginRequest(socket))
     done()
   })
-  // After the hooks `onRequest`, the last of which authorizes the client.
+  // Runs after the `onRequest` hooks, the last of which authorizes the client.
   app.addHook('preParsing', (request, _reply, _payload, done) => {
     // A request without a route has no caller.
     const { caller }: { readonly caller?: Caller } = request
@@ -215,7 +214,7 @@ function serverOptions(
   kind: ApiListener,
   identity: TlsIdentity | undefined,
 ): FastifyHttpOptions<Server> {
-  // Whole requests have no time limit, because the upload of an image may take long. The headers have one.
+  // Whole requests have no time limit, because an image upload may take a long time. Only the headers have a limit.
   const http = {
     connectionsCheckingInterval: headersCheckEveryMs,
     headersTimeout: headersTimeoutMs,
@@ -266,7 +265,7 @@ async function listenPrivately(app: FastifyInstance, path: string): Promise<void
   }
 }
 
-/** Removes the socket file of a process that was killed: no process answers there. */
+/** Removes a stale socket file that a killed process left behind. Throws if a process still listens there. */
 async function removeStale(path: string): Promise<void> {
   const state = await probe(path)
   if (state === 'stale') await unlink(path)

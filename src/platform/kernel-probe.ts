@@ -8,8 +8,7 @@ import type { StreamAddress } from '../ports/streams.ts'
  */
 const attempts = 3
 /**
- * The errors that mean that nothing at the address answers. All other errors count as an answer, for example
- * a refused connection.
+ * These errors mean that no host responded. Any other error, such as a refused connection, counts as a response.
  */
 const silentCodes: ReadonlySet<string> = new Set(['EHOSTUNREACH', 'EHOSTDOWN', 'ETIMEDOUT'])
 
@@ -35,7 +34,7 @@ export function probeKernel(to: StreamAddress, timeoutMs: number): Promise<boole
     for (let number = 1; number < attempts; number += 1) {
       timers.push(setTimeout(attempt, (number * timeoutMs) / attempts).unref())
     }
-    // After a stall of this process, timers fire before answers that have arrived are read. `setImmediate`
+    // After a stall of this process, timers fire before pending responses are read. `setImmediate`
     // runs after both.
     timers.push(setTimeout(() => setImmediate(finish, false), timeoutMs).unref())
   })

@@ -8,7 +8,8 @@ const largeHeapBytes = 128 * 2 ** 20
 const checkMs = 5000
 
 /**
- * V8 reads these flags whenever it needs them. A small heap keeps the defaults, because they save memory.
+ * V8 rereads these flags on each use, so they can be set at run time. A small heap keeps the defaults, because they
+ * save memory.
  * - `--heap-growing-percent=100`: V8 collects garbage when the heap has doubled. By default, it also lowers this
  *   limit while the process does little. If a large heap is then far above the limit, V8 marks it in one pause.
  * - `--no-memory-reducer-favors-memory`: V8 keeps freed memory for later. Otherwise it returns this memory to the

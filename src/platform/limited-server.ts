@@ -64,6 +64,6 @@ export class LimitedServer {
 const clientKey = ({ remoteAddress, remotePort }: ClientSocket): string =>
   `${remoteAddress} ${remotePort}`
 
-/** Restores IPv4 addresses: a socket for IPv4 and IPv6 reports an IPv4 client with an IPv6 address. */
+/** Restores IPv4 addresses: a dual-stack socket reports an IPv4 client with an IPv4-mapped IPv6 address. */
 export const plainAddress = (address: string | undefined): string =>
   (address ?? '').replace(/^::ffff:(?=\d+\.\d+\.\d+\.\d+$)/, '')

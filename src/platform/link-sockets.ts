@@ -24,7 +24,7 @@ interface CLibrary {
   readonly errno: () => number
 }
 
-/** Linux's values on x86-64 and ARM64. Both store numbers with the lowest byte first. */
+/** Linux's values on x86-64 and ARM64. Both are little-endian. */
 const linux = {
   AF_INET: 2,
   SOCK_DGRAM: 2,
@@ -38,9 +38,8 @@ const linux = {
 } as const
 
 /**
- * The kernel keeps this much for a socket until the process reads it, which is enough for the requests of 3,000 machines.
- * The default is full after 127 requests. When a row of racks is switched on, the other machines would have to repeat
- * theirs, seconds later.
+ * This receive buffer holds the requests of 3,000 machines. The default buffer holds only 127, so when a row of racks
+ * is switched on, the remaining machines would have to retry seconds later.
  */
 const receiveBufferBytes = 2 * 1024 * 1024
 
@@ -82,7 +81,7 @@ export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions
     const name = Buffer.from(`${device}\0`)
     const { SOL_SOCKET, SO_BINDTODEVICE } = linux
     check('setsockopt', library.setsockopt(socket, SOL_SOCKET, SO_BINDTODEVICE, name, name.length))
-    // Without the capability for it, the default remains.
+    // This fails without CAP_NET_ADMIN, which leaves the default size.
     const size = new Uint8Array(new Uint32Array([receiveBufferBytes]).buffer)
     library.setsockopt(socket, SOL_SOCKET, linux.SO_RCVBUFFORCE, size, size.length)
     setShared(codeDirectory, socket, shared)
@@ -152,7 +151,7 @@ function loadLibrary(codeDirectory: string): CLibrary {
  */
 function loadKoffi(codeDirectory: string): typeof Koffi {
   const file = path.join(codeDirectory, 'koffi.node')
-  // A process that was killed while it loaded the file has left it behind.
+  // A process that was killed while loading the file may have left it behind.
   rmSync(file, { force: true })
   try {
     writeFileSync(file, embeddedAsset('koffi.node'), { flag: 'wx', mode: 0o700 })

@@ -45,7 +45,7 @@ export async function openLog(options: LogOptions): Promise<OpenLog> {
       timestamp: () => `,"time":"${new Date().toISOString()}"`,
       messageKey: 'message',
       formatters: { level: (label) => ({ level: label }) },
-      // JSON escapes only the first 32 control characters, and a node may run at a terminal.
+      // JSON escapes only the 32 C0 control characters, and the log may be going to a terminal.
       hooks: { streamWrite: escapeTerminalControls },
     },
     destination,

@@ -18,7 +18,7 @@ export interface LoopDelay {
 const resolutionMs = 20
 /**
  * A window of one second has at most fifty samples, so its 99.9th percentile would be the longest
- * sample: a single garbage collection. In a minute, the six longest samples count.
+ * sample: a single garbage collection. Over a minute, the result is the sixth-longest sample.
  */
 const windowsMax = 60
 

@@ -14,7 +14,7 @@ export interface MetricsRegistry {
 
 /**
  * The limit of label sets for one metric. Updates with further label sets are dropped and counted. So a bug
- * that uses units or addresses as labels costs a counter, and not the memory of the process.
+ * that uses units or addresses as labels only increments a counter instead of exhausting the memory of the process.
  */
 const seriesMax = 256
 

@@ -1,7 +1,7 @@
 /**
- * The DNS server of the overlay. Containers ask Docker's own server at 127.0.0.11, which passes the query on to this one.
- * If this server answers REFUSED or does not run, Docker asks the machine's name servers next. So other names do not
- * depend on this process.
+ * The DNS server of the overlay. Containers ask Docker's own server at 127.0.0.11, which forwards the query here.
+ * If this server answers REFUSED or does not run, Docker asks the machine's name servers next. So resolving names
+ * outside the overlay does not depend on this process.
  */
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -12,7 +12,10 @@ import type { ResolveName } from '../ports/overlay.ts'
 const refused = 5
 /** The containers of a service change within seconds. nginx and Java cache an answer for its whole TTL. */
 const ttlSeconds = 1
-/** The size of an answer without EDNS (RFC 1035), and the largest one that fits into a packet of the overlay. */
+/**
+ * The maximum size of an answer without EDNS (RFC 1035), and the largest answer that fits into a packet of the
+ * overlay.
+ */
 const [answerBytesMin, answerBytesMax] = [512, 1232]
 
 export async function serveNames(
@@ -34,7 +37,7 @@ export async function serveNames(
     if (!signal.aborted) socket.close()
     throw error
   }
-  // A client asks again when it gets no answer.
+  // Socket errors are ignored, because a client retries when it gets no answer.
   socket.on('error', () => undefined)
 }
 

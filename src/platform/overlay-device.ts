@@ -57,13 +57,17 @@ export class KernelOverlay implements OverlayDevice {
   #applied: { readonly script: string; readonly machines: string } | undefined
   /** The tables of the last `apply` that has succeeded. */
   #tables: OverlayTables | undefined
-  /** Each line makes the kernel list all its connections, so the next tables do not wait for this. */
+  /**
+   * Pending `conntrack` deletions. Each makes the kernel list all its connections, so they run in the background and
+   * do not delay the next `apply`.
+   */
   readonly #staleConnections = new Set<string>()
   readonly #deleteTask = new CoalescedTask(async () => {
     const lines = [...this.#staleConnections]
     this.#staleConnections.clear()
     if (lines.length === 0) return
-    // conntrack opens /dev/stdin, which fails for the socket that Node gives it. The overlay works without the program.
+    // `cat` provides a pipe, because conntrack cannot open /dev/stdin when it is Node's socket. Failures are ignored,
+    // because the overlay works without conntrack.
     const input = `${lines.join('\n')}\n`
     await succeeds(runCommand('sh', ['-c', 'cat | conntrack --load-file -'], { timeoutMs, input }))
   })
@@ -223,7 +227,7 @@ async function connectPeers({ own, peers }: OverlayTables): Promise<void> {
       (mark) => `rule add priority ${rulePriority} fwmark ${mark} lookup ${mark}`,
     ),
   ])
-  // The other entries of a machine that has left do no harm, so their removal may fail.
+  // Best effort, because the remaining entries of a machine that has left do no harm.
   for (const mark of staleMarks) {
     const overlayAddress = formatIpv4(ipv4(mark))
     await succeeds(run('ip', `route flush table ${mark}`))

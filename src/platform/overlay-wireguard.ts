@@ -25,7 +25,10 @@ const run = (program: string, args: string): Promise<string> =>
 const show = async (what: string): Promise<readonly string[]> =>
   (await run('wg', `show ${what}`)).match(/\S+/g) ?? []
 
-/** Undefined if the device or its key is missing. Rejects if `wg` fails, because the device may have a key then. */
+/**
+ * Undefined if the device or its key is missing. Rejects if `wg` fails, because a failure does not prove that the key
+ * is missing.
+ */
 async function readPublicKey(): Promise<string | undefined> {
   if (!(await show('interfaces')).includes(wireguardDevice)) return undefined
   const [shown = ''] = await show(`${wireguardDevice} public-key`)
@@ -46,7 +49,7 @@ export async function setUpWireguard(takenKeys: ReadonlySet<string>): Promise<En
   }
   const present = await readPublicKey()
   const publicKey = present === undefined || takenKeys.has(present) ? await createKey() : present
-  // This fails if another program has the port.
+  // This fails if another program is using the port.
   await run('wg', `set ${wireguardDevice} listen-port ${wireguardPort}`)
   await run('ip', `link set ${wireguardDevice} mtu ${overlayMtu + vxlanHeaderBytes} up`)
   return { publicKey }

@@ -1,10 +1,10 @@
-/** Requests over plain HTTP, for what a boot node serves on its boot link. */
+/** Fetches text over plain HTTP from a boot node on its boot link. */
 import { get } from 'node:http'
 import { fromUtf8 } from '../base/bytes.ts'
 import { readBody } from './pinned-https.ts'
 
 const timeoutMs = 10_000
-/** Far more than a boot script has. */
+/** Far larger than any boot script. */
 const textBytesMax = 65_536
 
 /** Resolves with the text, whatever the status is. Rejects with errors of the connection, or with JGD_TOO_LARGE. */

@@ -45,7 +45,7 @@ function orUnreadable<T>(file: string, read: () => T): T {
 
 interface Entry {
   readonly header: Partial<Header> & Pick<Header, 'name'>
-  /** The file with the content, or the content itself. */
+  /** The path of the file to read, or a buffer with the content. */
   readonly content?: string | Buffer
 }
 

@@ -1,6 +1,6 @@
 /**
- * Decides when a pull is cancelled: on request, or when the engine has reported nothing for too long. The
- * limit depends on what the pull waits for, which the status of its layers shows. Docker reports "Waiting"
+ * Decides when a pull is cancelled: on request, or when the engine has reported nothing for too long. The limit
+ * depends on what the pull is waiting for, as shown by the status of its layers. Docker reports "Waiting"
  * for a layer without a download slot, then "Downloading" every 512 KiB. Docker itself sets no limit, and a
  * registry that stops sending holds the engine's download slots until the client disconnects.
  */
@@ -11,7 +11,7 @@ const timerMsMax = 2 ** 31 - 1
 
 type WaitKind = Exclude<keyof PullLimits, 'totalMs'>
 
-/** A line of the engine's answer to a pull. */
+/** A line of the engine's response to a pull. */
 export interface PullReport {
   /** The id of a layer. */
   readonly id?: string
@@ -60,7 +60,7 @@ export class PullTimeouts {
   }
 
   /**
-   * Handles a report of the engine. A report that repeats known values is no progress; engines with
+   * Handles a report of the engine. A report that repeats known values does not count as progress; engines with
    * containerd's image store send such reports.
    */
   handleReport({ id, status = '', progressDetail }: PullReport): void {

@@ -20,7 +20,7 @@ const memoryFileSystems: ReadonlySet<number> = new Set([0x01021994, 0x858458f6])
 /** Only root may enter the directory. A container reaches a file through its mount. */
 const directoryMode = 0o700
 
-/** The longest names of units are too long for a file name. With `d` instead of `service` they fit. */
+/** Replaces the suffix `service` with `d`, because the longest unit names would otherwise exceed the file name limit. */
 const directoryNameOf = (unit: string): string => unit.replace(/service$/, 'd')
 const unitNameOf = (directory: string): string => directory.replace(/d$/, 'service')
 

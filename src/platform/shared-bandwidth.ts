@@ -1,8 +1,8 @@
 /**
- * Limits how fast long answers are sent to clients that have not authenticated. Without a limit they could
- * take the whole processor time of a node, and the whole link that it needs for heartbeats.
+ * Limits how fast long responses are sent to unauthenticated clients. Without a limit, these clients could use up a
+ * node's processor time and saturate the link that it needs for heartbeats.
  *
- * The answers take turns: each sends one slice, and then waits until all other answers have sent a slice.
+ * Responses are sent round-robin: each sends one slice, then waits until all other responses have sent a slice.
  */
 export class SharedBandwidth {
   readonly #slicesPerTick: number
@@ -18,8 +18,8 @@ export class SharedBandwidth {
   }
 
   /**
-   * Resolves when the caller may send one slice, or when its answer has ended. `isEnded` tells whether it has:
-   * the slices of a client that has disconnected would only delay the others.
+   * Resolves when the caller may send one slice, or when `isEnded` reports that its response has ended. An ended
+   * response uses no turn, so a disconnected client does not delay the others.
    */
   takeTurn(isEnded: () => boolean): Promise<void> {
     // The timer runs only while slices are sent.

@@ -51,7 +51,7 @@ export interface TlsStreams extends PeerStreams {
   /** Uses a new identity from the next handshake on, for example after a renewal. Open streams stay open. */
   setIdentity(identity: IdentityFiles): void
   /**
-   * Closes every stream and stops every attempt to connect, also connections that no caller has received yet.
+   * Closes every stream and stops every attempt to connect, including connections that no caller has received yet.
    * Called when the process stops: an open connection would keep it running.
    */
   close(): void
@@ -61,11 +61,11 @@ export interface TlsStreams extends PeerStreams {
 const handshakeTimeoutMs = 5_000
 /** More than the largest cluster needs, with two streams for each peer. */
 const streamsPerListenerMax = 16_384
-/** A machine needs two or three. More exist for a moment after its network was interrupted. */
+/** A machine needs two or three streams, but briefly has more after a network interruption. */
 const streamsPerMachineMax = 64
 /**
- * Limits for connections that have not finished their handshake. `outside`: from addresses that no machine of
- * the cluster has. docs/operations.md lists these limits.
+ * Limits for connections that have not finished their handshake. `outside` applies to addresses that belong to no
+ * machine of the cluster. docs/operations.md lists these limits.
  */
 const handshakeLimits: ConnectionLimits = {
   total: 1024,
@@ -76,7 +76,7 @@ const handshakeLimits: ConnectionLimits = {
 }
 /** The limit of bytes that wait to be sent, on all streams together. */
 const bufferedBytesMax = 268_435_456
-/** A stream is closed because of that limit only after it has been blocked for this long. */
+/** A stream must have been blocked for this long before `bufferedBytesMax` can close it. */
 const blockedMsMin = 5000
 
 const acceptedByte = 0x41
@@ -269,7 +269,7 @@ class NodeTlsStreams implements TlsStreams {
     streams[0]?.fail(new StreamError('refused', 'the peer has opened too many connections'))
   }
 
-  /** If too many bytes wait on all streams together, closes the blocked stream with the most of them. */
+  /** If all streams together buffer too many bytes, closes the blocked stream with the largest buffer. */
   #limitBuffers(): void {
     let bytes = 0
     let longest: TlsStream | undefined

@@ -1,14 +1,14 @@
 /**
  * Decides whether a write to a file may be synchronous: whether the main thread calls `writeSync`, instead of
  * passing the write to another thread. The write only copies into the kernel's cache, which takes
- * microseconds; passing it on takes ten times as long. But when the disk is busy, the kernel delays writes as
- * long as syncs (calls of fdatasync), and a synchronous write would delay the heartbeats too. So writes are
+ * microseconds; passing it on takes ten times as long. But when the disk is busy, a write can block for as long as an
+ * fdatasync, and a synchronous write would delay the heartbeats too. So writes are
  * synchronous only after a quick sync.
  */
 
 /** Copying more bytes takes longer than passing the write to another thread. */
 const bytesMax = 64 * 1024
-/** The limit for a sync of a disk that is not busy. A hard disk takes ten milliseconds. */
+/** A sync within this time shows that the disk is not busy. A hard disk takes ten milliseconds. */
 const quickSyncMs = 20
 /** A write that took longer was delayed by the disk, even if the syncs were quick. */
 const slowWriteMs = 3

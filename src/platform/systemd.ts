@@ -8,7 +8,7 @@ const answerTimeoutMs = 400
 
 /**
  * The property `SystemState`, which `systemctl is-system-running` prints: `stopping` while the machine shuts
- * down. Undefined without systemd, and without an answer in time. This function does not run `systemctl`: on
+ * down. Undefined if systemd is absent or does not respond in time. This function does not run `systemctl`: on
  * a machine that stops all its services at the same time, starting a program can take longer than the node
  * has left.
  */
@@ -22,8 +22,8 @@ export function systemState(): Promise<string | undefined> {
     }
     const timeout = setTimeout(end, answerTimeoutMs)
     const reader = new ReplyReader()
-    // Both lines are sent together, and the request later: systemd ignores a message that it reads together
-    // with the second line.
+    // Send AUTH and BEGIN together, but the request later: systemd ignores a message that arrives in the same read as
+    // BEGIN.
     const begin = `\0AUTH EXTERNAL ${ownUserId()}\r\nBEGIN\r\n`
     socket.once('connect', () => socket.write(begin))
     socket.once('error', () => end())

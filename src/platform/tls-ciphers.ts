@@ -1,7 +1,6 @@
 /**
  * Chooses the cipher of TLS connections between machines. Without AES instructions, a processor encrypts several times
- * faster with ChaCha20 than with AES. Such processors are in some small boards, in old computers, and in emulated
- * machines.
+ * faster with ChaCha20 than with AES. This affects some single-board computers, old computers, and emulated machines.
  */
 import { constants } from 'node:crypto'
 import { readFileSync } from 'node:fs'

@@ -39,12 +39,12 @@ export type PeerCheck =
 export class TlsIdentity {
   readonly clusterId: string
   readonly caKey: KeyObject
-  /** For a server, which makes one TLS context from them. */
+  /** The options from which a server creates its TLS context. */
   readonly contextOptions: SecureContextOptions
   /**
    * The TLS context of all outgoing connections. Most of its memory is outside of the JavaScript heap, so V8
-   * frees unused contexts late. With a new context for each attempt, a machine that is cut off would need more
-   * and more memory.
+   * frees unused contexts late. If each attempt had its own context, a partitioned machine's memory use would keep
+   * growing.
    */
   readonly clientContext: SecureContext
 
@@ -84,8 +84,8 @@ const withIssuers = ({ certificatePem, caCertificatePem }: IdentityFiles): strin
 /**
  * Checks the peer of a finished handshake. TLS has already proven that the peer holds its key. The key is the
  * identity: if the records list it for the machine that the certificate names, neither the dates nor the
- * signature of the certificate matter. So a rotation of the CA locks nobody out. Only if this machine's copy
- * of the records may lack a new key, the CA of the cluster must have signed the certificate.
+ * signature of the certificate matter. So a rotation of the CA locks nobody out. The signature of the cluster's CA is
+ * required only for an unlisted key, while this machine's copy of the records may be stale.
  */
 export function checkPeer(
   socket: TLSSocket,

@@ -18,7 +18,7 @@ const closeLingerMs = 500
  * Keeps firewalls and NAT routers from dropping the connection. Heartbeats detect a dead peer much sooner.
  */
 const keepAliveMs = 15_000
-/** A stream of which the peer has accepted nothing for this long is closed. */
+/** A stream is closed if the peer has accepted no data for this long. */
 const stalledMs = 60_000
 /** A buffer that is longer than this is reported to `onLongBuffer`. */
 const longBufferBytes = 4_194_304
@@ -122,7 +122,7 @@ export class TlsStream implements Stream {
   /** Drops the bytes after `close`, or when the connection is gone; `onClose` reports that. */
   write(bytes: Uint8Array): void {
     if (this.#isClosing || this.#socket.destroyed) return
-    // Every stream is written to several times a second, so this needs no timer.
+    // Every stream is written to several times a second, so the stall check needs no timer.
     if (this.blockedMs > stalledMs) {
       this.#events.onStalled()
       this.fail(new StreamError('timeout', `the peer has read nothing for ${stalledMs / 1000} s`))

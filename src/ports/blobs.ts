@@ -37,7 +37,7 @@ export interface ImageArchives {
 export interface BuildOptions {
   readonly args: Readonly<Record<string, string>>
   readonly labels: Readonly<Record<string, string>>
-  /** The stage to build. Empty: the last one. */
+  /** The stage to build. Empty means the last stage. */
   readonly target: string
   readonly usesCache: boolean
 }
@@ -48,9 +48,12 @@ export interface ProjectFiles extends LocalComputer {
 }
 
 export interface PackedBlob {
-  /** The sizes of the files together. */
+  /** The total size of the files. */
   readonly bytes: number
-  /** The same files give the same archive, whatever their times. Throws JGD_USAGE when a file cannot be read. */
+  /**
+   * The same files give the same archive, regardless of their timestamps. Throws JGD_USAGE when a file cannot be
+   * read.
+   */
   archive(): AsyncIterable<Uint8Array>
   /** The SHA-256 of `archive`. */
   digest(): Promise<string>

@@ -26,6 +26,6 @@ export interface BlockDevices {
   mountReadOnly(name: string, directory: string): Promise<void>
   /** Bind-mounts the directory `from` at `to`. Creates both. */
   bind(from: string, to: string): Promise<void>
-  /** Writes everything to the disk first. */
+  /** Flushes all pending writes before unmounting. */
   unmount(directory: string): Promise<void>
 }

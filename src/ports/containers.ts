@@ -77,8 +77,8 @@ export interface Containers extends Images {
    */
   exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess>
   /**
-   * Connects to the standard streams of a container that has not started yet. `terminal` is defined if the container has
-   * one. When `signal` aborts, the connection ends, and the container keeps running.
+   * Connects to the standard streams of a container that has not started yet. `terminal` is defined if the container
+   * has a TTY. When `signal` aborts, the connection ends, and the container keeps running.
    */
   attach(id: string, terminal: TerminalSize | undefined, signal: AbortSignal): Promise<ExecProcess>
   /**
@@ -91,8 +91,8 @@ export interface Containers extends Images {
 export interface VolumeFacts {
   readonly exists: boolean
   /**
-   * Identifies the disk that the engine's volumes are on now. If the disk changes, so does the set of
-   * volumes. Undefined where the disk cannot be determined.
+   * Identifies the disk that the engine's volumes are on now. A different disk has a different set of volumes.
+   * Undefined where the disk cannot be determined.
    */
   readonly disk: string | undefined
 }
@@ -170,9 +170,9 @@ export interface ContainerFacts {
   readonly startedAtMs: number | undefined
   readonly finishedAtMs: number | undefined
   /**
-   * The run of the engine that reported the exit, with the same identifier as in `instance`. An engine that
-   * shuts down reports no exits. So the exit was not caused by a shutdown of this run, though it may have
-   * been caused by the shutdown of an earlier one. Present once the container has exited, even with
+   * The run of the engine that reported the exit, with the same identifier as in `instance`. An engine reports no
+   * exits while it is shutting down. So a shutdown of this run did not cause the exit, though the shutdown of an
+   * earlier run may have. Present once the container has exited, even with
    * live-restore, which may have been off when the container was created.
    */
   readonly reportedBy?: string
@@ -187,7 +187,7 @@ export interface ContainerFacts {
   /** Paths of the machine that are mounted in the container. Absent when there are none. */
   readonly hostPaths?: readonly string[]
   /**
-   * Paths in the container that have anonymous volumes, also those of `KeepAnonymousVolumes=`. Absent when
+   * Paths in the container that have anonymous volumes, including those of `KeepAnonymousVolumes=`. Absent when
    * there are none.
    */
   readonly anonymousVolumePaths?: readonly string[]

@@ -37,7 +37,7 @@ export interface Crypto {
   /**
    * Parses and verifies the certificate of a machine. `pem` contains this certificate, followed by the link
    * certificates (see `createCaCertificate`). Undefined when the certificate is malformed, belongs to no
-   * machine, or is signed neither by the CA of `caCertificatePem` nor by a CA that is linked to that one.
+   * machine, or is signed neither by the CA of `caCertificatePem` nor by a CA linked to it.
    * Does not check the dates.
    */
   readCertificate(pem: string, caCertificatePem: string): Promise<CertificateFacts | undefined>

@@ -5,8 +5,8 @@
  */
 export interface Fencer {
   /**
-   * Finds the running fencer or starts one, and sends it the request. Times are of the caller's monotonic
-   * clock. Once this has resolved, the fencer stops the guarded containers at the deadline, even if the
+   * Finds the running fencer or starts one, and sends it the request. Times are on the caller's monotonic clock. Once
+   * this has resolved, the fencer stops the guarded containers at the deadline, even if the
    * caller has died. Only a later request can move the deadline. Rejects with `JGD_FENCER_DOWN` when no
    * fencer answers; the next call tries again.
    */

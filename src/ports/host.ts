@@ -11,8 +11,8 @@ export interface Host {
   mountPoints(): Promise<readonly string[] | undefined>
   /**
    * The system's error name, such as `EROFS` or `EIO`, when the file system of `directory` has failed and
-   * accepts no writes. Otherwise undefined, also when a write fails for another reason, such as missing
-   * rights. With `triesWrite`, the check writes to the disk: this finds more faults and costs a little disk
+   * accepts no writes. Otherwise undefined, even when a write fails for another reason, such as missing permissions.
+   * With `triesWrite`, the check writes to the disk: this finds more faults and costs a little disk
    * time.
    */
   whyNotWritable(directory: string, triesWrite: boolean): Promise<string | undefined>

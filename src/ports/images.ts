@@ -18,13 +18,16 @@ export interface Images {
    */
   removeImage(id: string, names: readonly string[]): Promise<void>
   /**
-   * The space on the file system that holds the images. With several file systems, the one with the smallest
-   * free share of bytes or inodes.
+   * The space on the file system that holds the images. If there are several, this reports the file system with the
+   * smallest fraction of free bytes or inodes.
    */
   diskSpace(): Promise<DiskSpace>
 }
 
-/** Copies a missing image from another machine. Resolves with true when this machine has it then. Never rejects. */
+/**
+ * Copies a missing image from another machine. Resolves with true if this machine has the image afterwards. Never
+ * rejects.
+ */
 export type CopyImage = (
   reference: string,
   options: Omit<PullOptions, 'limits'>,

@@ -8,7 +8,7 @@ export interface Networks {
    * for example because another network has the subnet.
    */
   create(spec: NetworkSpec): Promise<void>
-  /** Resolves with false, and leaves the network, while a running container uses it. An absent network counts as removed. */
+  /** Resolves with false, and keeps the network, if a running container uses it. An absent network counts as removed. */
   remove(id: string): Promise<boolean>
 }
 

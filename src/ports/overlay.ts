@@ -16,7 +16,7 @@ export interface OverlayDevice {
   setUpEncryption(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup>
   /**
    * Makes the devices, routes and firewall rules match `tables`. The rules change in one step. Everything stays in
-   * place when the process ends. The caller waits for one call before it makes the next. Rejects with
+   * place when the process ends. Calls must not overlap. Rejects with
    * JGD_COMMAND_FAILED.
    */
   apply(tables: OverlayTables): Promise<void>

@@ -1,4 +1,4 @@
-/** The `jangada` binary of this machine, with the copies of it that are beside it. */
+/** The `jangada` binary of this machine, with the previous and staged binaries stored next to it. */
 export interface ProgramFile {
   /** 64 lower-case hex digits. */
   readonly sha256: string
@@ -10,7 +10,7 @@ export interface StoredProgram extends ProgramFile {
   readonly read: (offset: number) => AsyncIterable<Uint8Array>
 }
 
-/** What a binary says about itself. */
+/** The version information that a binary reports. */
 export interface ProgramInfo {
   readonly version: string
   /** The highest feature level that the binary knows. */
@@ -20,7 +20,7 @@ export interface ProgramInfo {
 export interface Program {
   /** The binary of this process. */
   running(): Promise<StoredProgram>
-  /** The binary with this digest: the running one, the one that it replaced, or the staged one. */
+  /** The binary with this digest: the running, the previous or the staged binary. */
   find(sha256: string): Promise<StoredProgram | undefined>
   /**
    * Writes another binary beside the running one, and runs it to see that it works on this machine. Nothing uses it
@@ -29,10 +29,10 @@ export interface Program {
    */
   stage(chunks: AsyncIterable<Uint8Array>, file: ProgramFile): Promise<ProgramInfo>
   /**
-   * Puts the staged binary in the place of the running one, which is kept beside it. A process of the running binary
-   * then watches the next node (`watchTrial` in `daemon/upgrade-trial.ts`).
+   * Replaces the running binary with the staged binary, and keeps the old binary next to it. A process of the old
+   * binary then watches the restarted node (`watchTrial` in `daemon/upgrade-trial.ts`).
    */
   activate(): Promise<void>
-  /** Ends this node. Its service starts the next one. */
+  /** Exits this node, so that its service manager restarts it. */
   restart(): void
 }

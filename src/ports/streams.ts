@@ -24,15 +24,15 @@ export interface PeerStreams extends Streams {
   /** This machine's addresses on its open streams, without duplicates, the most used first. */
   localAddresses(): readonly string[]
   /**
-   * Closes the streams whose local address is not in `addresses`. This machine no longer has their local
-   * address, so their packets no longer arrive, and neither side gets an error.
+   * Closes the streams whose local address is not in `addresses`. After this machine loses an address, the packets of
+   * its streams stop arriving, but neither side gets an error.
    */
   closeFromOtherAddresses(addresses: ReadonlySet<string>): void
 }
 
 /**
  * The status of a peer's key in the records on this machine. `unknown`: the records may be older than the
- * key, so the signature of the CA decides.
+ * key, so the key is accepted if the CA has signed its certificate.
  */
 export type KeyStatus = 'listed' | 'refused' | 'unknown'
 
@@ -50,8 +50,7 @@ export interface Stream {
   readonly peer: PeerIdentity
   handlers: StreamHandlers
   /**
-   * Queues `bytes`. The caller checks `bufferedBytes` and stops writing when it exceeds the caller's own
-   * limit.
+   * Queues `bytes`. For backpressure, the caller must check `bufferedBytes` against its own limit.
    */
   write(bytes: Uint8Array): void
   readonly bufferedBytes: number
@@ -81,7 +80,7 @@ export interface PeerIdentity {
    */
   readonly machineId: string
   readonly clusterId: string
-  /** The role ceiling when the certificate was issued. The peer's admission has the current one. */
+  /** The role ceiling when the certificate was issued. The current ceiling is in the peer's admission. */
   readonly roleCeiling: RoleCeiling
   readonly remoteAddress: string
 }

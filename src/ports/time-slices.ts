@@ -8,7 +8,7 @@ import type { Clock } from './clock.ts'
 const sliceMs = 3
 
 /**
- * For each clock, the slice that was requested last: the promise resolves when this slice begins. All
+ * For each clock, a promise that resolves when the most recently requested slice begins. All
  * `TimeSlices` of a clock take turns, with one slice in each turn of the event loop.
  */
 const lastSlices = new WeakMap<Clock, Promise<void>>()

@@ -5,7 +5,7 @@ export interface Volumes {
   declaredBy(image: string): Promise<readonly string[]>
   /** The volumes whose `label` has `value`. */
   list(label: string, value: string): Promise<readonly LabelledVolume[]>
-  /** Removes a volume with its data. Resolves with false while a container has it, running or not. */
+  /** Removes a volume with its data. Resolves with false while any container, running or not, uses the volume. */
   remove(name: string): Promise<boolean>
 }
 

@@ -41,7 +41,7 @@ t.test('a pattern with many stars is matched quickly', async (t) => {
   t.ok(globMatches('?[^a]*', '😀é😀'), 'a character outside the BMP is one character')
 })
 
-t.test('malformed patterns are reported as such', async (t) => {
+t.test('malformed patterns have no matcher', async (t) => {
   for (const pattern of ['[', '[a', '[]', '[-]', '[a-]', '\\', '[\\']) {
     t.equal(globMatcher(pattern), undefined, pattern)
   }

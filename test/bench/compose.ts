@@ -1,6 +1,6 @@
 /**
  * Measures the time from `jangada compose up` until 10 services with 60 containers are healthy. It compares that with
- * the same containers from `docker run` on three engines, and from `docker stack deploy`. The images are present.
+ * the same containers from `docker run` on three engines, and from `docker stack deploy`. No image has to be pulled.
  */
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
@@ -15,9 +15,12 @@ import { withRack } from './rack.ts'
 
 const [serviceCount, replicas] = [10, 6]
 const containerCount = serviceCount * replicas
-/** A check costs about as much processor time as a start, so with a shorter interval the checks would dominate. */
+/**
+ * A health check costs about as much processor time as a container start, so with a shorter interval the checks would
+ * dominate.
+ */
 const checkInterval = '10s'
-/** The numbers of `docker run` calls that each engine gets at a time. */
+/** The numbers of concurrent `docker run` calls per engine to measure. */
 const parallelisms = [1, 4, 20]
 const timeoutMs = 600_000
 const file = '/run/bench.yaml'

@@ -1,4 +1,4 @@
-/** Unpacks programs of Debian without installing them, because many would start as a service. */
+/** Unpacks Debian packages without installing them, because many would start as a service. */
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
@@ -8,8 +8,8 @@ const cacheDirectory = path.join(import.meta.dirname, '../../.cache/debian-progr
 const fetchTimeoutMs = 300_000
 
 /**
- * Resolves with a directory that contains the files of these packages, without those that they depend on. They are
- * downloaded once. Throws when this is not possible.
+ * Resolves with a directory that contains the files of these packages, without their dependencies. The packages are
+ * downloaded once. Throws if they cannot be downloaded or unpacked.
  */
 export async function debianPrograms(packages: readonly string[]): Promise<string> {
   const directory = path.join(cacheDirectory, packages.join('+'))

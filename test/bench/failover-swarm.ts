@@ -21,14 +21,13 @@ export interface SwarmCut {
 }
 
 const serviceCount = 12
-/** After the first cut, two hosts run six containers each. Each later cut takes one of these hosts. */
+/** After the first cut, two hosts run six containers each. Each later cut hits one of these hosts. */
 const lostCount = 6
 /** Longer than Swarm takes when the leader is cut, which was 44 to 54 s. */
 const replacedTimeoutMs = 180_000
 const readyTimeoutMs = 180_000
 /**
- * Each host has its own registry on the loopback address, because an engine uses no other registry
- * without TLS.
+ * Each host has its own registry on the loopback address, because an engine requires TLS for any other address.
  */
 export const swarmImage = '127.0.0.1:5000/busybox:jangada'
 const serviceName = (at: number): string => `swarm${at}`
@@ -95,8 +94,8 @@ async function cutOnce(rack: Rack, hosts: readonly string[], cut: number): Promi
   const leader = await leaderOf(rack, observer)
   const counts = await countContainers(rack, hosts)
   const fullHosts = hosts.filter((host) => cut === 0 || counts.get(host) === lostCount)
-  // Odd cuts take the leader, and even cuts a follower. The bench cannot choose Swarm's leader: while the
-  // leader has no containers, an odd cut takes a follower, too.
+  // Odd cuts hit the leader, and even cuts a follower. The bench cannot choose Swarm's leader: while the
+  // leader has no containers, an odd cut hits a follower, too.
   const hostsWithRole = fullHosts.filter((host) => (host === leader) === (cut % 2 === 1))
   const victim = hostsWithRole[0] ?? fullHosts[0]
   if (victim === undefined) throw new Error(`no host has ${lostCount} containers of the swarm`)

@@ -30,7 +30,7 @@ import { type Figure, median, medianAndWorst } from './figures.ts'
 import { swarmCuts } from './failover-swarm.ts'
 import { withRack } from './rack.ts'
 
-/** How often to measure Docker starting the containers without Jangada, before the first cut. */
+/** How many times to measure Docker starting the containers without Jangada, before the first cut. */
 const dockerOnlyRounds = 5
 const unitCount = 12
 const lostCount = 6

@@ -2,7 +2,7 @@
 
 export interface Figure {
   readonly name: string
-  /** Empty for a count. `%` is percent, of one processor if the name says nothing else. `x` is a ratio. */
+  /** Empty for a count. `%` is percent of one processor, unless the name says otherwise. `x` is a ratio. */
   readonly unit: 's' | 'ms' | 'MB' | '%' | 'KB/s' | 'x' | ''
   readonly value: number
   /** The largest value that meets the goal; `Infinity` without a goal. */
@@ -34,7 +34,7 @@ export function figureLines(figures: readonly Figure[]): string[] {
   })
 }
 
-/** With an even number of samples, the lower one of the two in the middle. */
+/** With an even number of samples, returns the lower of the two middle values. */
 export function median(samples: readonly number[]): number {
   const sorted = samples.toSorted((a, b) => a - b)
   return sorted[Math.floor((sorted.length - 1) / 2)] ?? NaN

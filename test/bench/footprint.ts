@@ -24,7 +24,7 @@ import { type Figure, median } from './figures.ts'
 import { withRack } from './rack.ts'
 
 const unitCount = 20
-/** Long enough for the garbage collector to free the memory that only the starts needed. */
+/** Long enough for the garbage collector to free the memory that was needed only to start the units. */
 const settleMs = 60_000
 const sampleCount = 5
 const sampleEveryMs = 5000

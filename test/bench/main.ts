@@ -29,6 +29,7 @@ const repository = path.join(import.meta.dirname, '../..')
 const usage = `usage: npm run bench -- failover [--cuts N] [--swarm-cuts N | --baseline BINARY] [--json]
        npm run bench -- compose [--runs N] [--json]
        npm run bench -- ports [--runs N] [--json]
+       npm run bench -- boot [--runs N] [--json]
        npm run bench -- footprint [--json]
        npm run bench -- leader-loss [--cuts N] [--json]
        npm run bench -- stability [--minutes N] [--json]

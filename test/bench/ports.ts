@@ -1,5 +1,6 @@
 /**
- * Measures service ports: the requests per second beside `docker run -p`, and the failed requests after a power cut. n4 is
+ * Measures service ports: the requests per second compared with `docker run -p`, and the failed requests after a
+ * power cut. n4 is
  * the client, and belongs to no cluster.
  */
 import path from 'node:path'
@@ -106,7 +107,7 @@ async function measureThroughput(rack: Rack, runs: number, progress: Progress): 
   })
 }
 
-/** The least that a machine can do to pass a port on. It has no tunnel, and hides the address of the client. */
+/** The cheapest possible port forwarding: plain NAT, which uses no tunnel and hides the client's address. */
 const bareForwarding = (address: string): string => `table ip bare {
   chain in { type nat hook prerouting priority dstnat - 20; tcp dport 8009 dnat to ${address}:8001; }
   chain out { type nat hook postrouting priority srcnat - 10; tcp dport 8001 masquerade; }
@@ -143,14 +144,14 @@ async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): P
     const answer = await rack.sh(others[0] ?? '', [jangadaPath, 'machines', '--json'])
     const lost = (JSON.parse(answer) as MachinesAnswer).machines.find(({ name }) => name === victim)
     const lostMs = lost?.statusSinceMs ?? NaN
-    // Without a failure, the figure is the time of the power cut.
+    // If no request failed, the time of the power cut stands in for the last failure.
     samples.push(Math.max(cutMs, ...failures.map(({ sentMs }) => sentMs)) - lostMs)
     const last =
       failures.length === 0 ? '' : `, the last ${samples.at(-1)} ms after the loss was recorded`
     progress(`${victim}: ${failures.length} requests failed${last}`)
     await rack.powerOn(victim)
     await waitForNode(rack, victim)
-    // The file is in memory on n1.
+    // Write the file again: n1 keeps it in memory, and loses it in a power cut.
     await project.write('compose.yaml', file)
   }
   return {

@@ -14,7 +14,7 @@ let rackCount = 0
 
 export interface BenchRackOptions extends ClusterOptions {
   readonly hosts: number
-  /** The path of another binary than the one that was just built. */
+  /** The path of a binary to use instead of the one that was just built. */
   readonly binary?: string
 }
 

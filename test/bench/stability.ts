@@ -31,7 +31,7 @@ interface LoadFigures {
   readonly leaders: ReadonlySet<string>
   readonly writesMs: readonly number[]
   readonly failed: number
-  /** Machines that were declared lost although they ran. */
+  /** Machines that were declared lost although they were running. */
   readonly lost: number
 }
 
@@ -91,14 +91,14 @@ async function measureLoad(
   progress: (line: string) => void,
 ): Promise<LoadFigures> {
   const hosts = rack.spec.hosts.map((host) => host.name)
-  const [writtenHost = ''] = hosts
+  const [writeHost = ''] = hosts
   const untilMs = performance.now() + ms
   const termBefore = await highestTerm(rack, hosts)
   const preVotesBefore = await countInLogs(rack, hosts, preVote)
   const lostBefore = await countInLogs(rack, hosts, machineLost)
   const [leaders, writes] = await Promise.all([
     watchLeaders(rack, hosts, untilMs),
-    writeUntil(rack, writtenHost, untilMs),
+    writeUntil(rack, writeHost, untilMs),
   ])
   const elections = (await highestTerm(rack, hosts)) - termBefore
   const preVotes = (await countInLogs(rack, hosts, preVote)) - preVotesBefore

@@ -14,7 +14,7 @@ import { flagOf, UnknownCommand, type Command } from './script.ts'
 
 /** Runs one script. Each command changes the state for the next one. */
 export class ConfchangeSuite {
-  /** The id of this leader is not in the configuration, so that every member is new to it. */
+  /** This leader's id never appears in a configuration, so the leader tracks every added member as a new peer. */
   readonly #state = new RaftState(
     raftOptions({ id: Number.MAX_SAFE_INTEGER as MemberId }),
     {

@@ -39,7 +39,8 @@ export class InteractionSuite {
   /** Changes that were proposed in etcd's first format, `ConfChange`. Only their printed name differs. */
   readonly #firstFormat = new WeakSet<MemberChange>()
   /**
-   * The member change that was proposed last, as etcd prints it. etcd repeats it when it ignores the change.
+   * The member change that was proposed last, as etcd prints it. etcd includes this text in its log line when it
+   * ignores the change.
    */
   #proposedChange = ''
   #nextProposal = 1
@@ -244,8 +245,8 @@ export class InteractionSuite {
   }
 
   /**
-   * Forwards a proposal to the leader. In etcd the Raft core does this, in Jangada the code around the core,
-   * so this class does it here. `propose` is called with the leader's node when the message arrives. Returns
+   * Forwards a proposal to the leader. etcd's Raft core does this itself, but Jangada's core leaves it to the caller,
+   * so this class does it. `propose` is called with the leader's node when the message arrives. Returns
    * false when `node` is not a follower of a leader.
    */
   #forwardToLeader(node: ScriptNode, entry: Entry, propose: (to: ScriptNode) => void): boolean {
@@ -310,7 +311,7 @@ export class InteractionSuite {
     this.#wire.transmit(packets)
   }
 
-  /** Processes the next work of a thread, or all its work if `all` is true. */
+  /** Processes a thread's next work item, or its whole queue if `all` is true. */
   #processThread(nodes: readonly ScriptNode[], thread: 'append' | 'apply', all: boolean): boolean {
     let hasProgress = false
     for (const node of nodes) {

@@ -156,7 +156,7 @@ export class ScriptNode {
     if (last !== undefined) this.keepSnapshot()
   }
 
-  /** The storage of the scripts always has a snapshot of the applied index. */
+  /** The scripts assume that the storage always has a snapshot at the applied index. */
   keepSnapshot(): void {
     const snapshot = this.raft.appliedRef()
     if (snapshot !== undefined) this.raft.step({ kind: 'compacted', snapshot, upto: 0 as Index })

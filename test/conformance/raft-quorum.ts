@@ -39,7 +39,7 @@ const ids = (values: readonly string[] | undefined): readonly MemberId[] =>
   [...new Set((values ?? []).map((value) => Number(value) as MemberId))].toSorted((a, b) => a - b)
 
 /**
- * Returns the values of the argument `key` by member id, or an error text if their number is wrong. The
+ * Returns the values of the argument `key` by member id, or an error text if there are too many or too few values. The
  * values are in the order in which the ids first appear in the configurations. `_` means that the member has
  * no value.
  */

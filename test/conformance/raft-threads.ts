@@ -1,6 +1,6 @@
 /**
- * The asynchronous mode of the test scripts of etcd-io/raft. In this mode, etcd's node sends the entries to
- * write and to apply as messages to two threads. Each message contains the answers that the thread sends when
+ * The asynchronous mode of the test scripts of etcd-io/raft. In this mode, etcd's node passes entries as messages to
+ * an append thread and an apply thread. Each message contains the responses that the thread sends when
  * it has finished.
  */
 import { assertPresent } from '../../src/base/assert.ts'
@@ -31,7 +31,7 @@ export const packetOf = (message: Message, entryText: EntryText): Packet => ({
   arrive: undefined,
 })
 
-/** Formats a message to a thread with its answers, as in etcd's `Ready`. */
+/** Formats a message to a thread with its responses, as in etcd's `Ready`. */
 export const describeWork = ({ text, answers }: ThreadWork): string =>
   answers.length === 0
     ? text
@@ -103,7 +103,7 @@ export class Threads {
       answers,
       perform: () => {
         this.#node.write(append)
-        // There is no answer that reports the write, so report it here.
+        // No response will report this write, so report it here.
         if (selfAddressed.length === 0 && !isUnwritten) this.#report(append.token)
       },
     }

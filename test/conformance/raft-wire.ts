@@ -1,4 +1,4 @@
-/** The simulated network of an etcd test script: messages that its nodes have sent and not received yet. */
+/** The simulated network of an etcd test script: it holds the messages in flight. */
 import type { MemberId } from '../../src/base/ids.ts'
 import type { Message, Session } from '../../src/core/raft/types.ts'
 import type { Packet } from './raft-node.ts'
@@ -39,9 +39,9 @@ export class ScriptWire {
   }
 
   /**
-   * Removes and returns the messages to `to`, optionally only those of one type. `drop`: the script loses
-   * them instead of delivering them. The answers of a node's own append and apply threads stay, because they
-   * cross no network.
+   * Removes and returns the messages to `to`, optionally only those of one type. `drop` means that the script
+   * discards them instead of delivering them. Responses from a node's own append and apply threads are never dropped,
+   * because they do not cross the network.
    */
   remove(to: MemberId, drop: boolean, type?: string): Packet[] {
     const matches = (packet: Packet): boolean =>

@@ -10,7 +10,7 @@ export interface ClockFixture {
 }
 
 export function clockContract(t: Test, makeFixture: () => ClockFixture): void {
-  t.test('a timer fires once, and not before its time', async (t) => {
+  t.test('a timer fires once, and never early', async (t) => {
     const { clock, run } = makeFixture()
     for (const delayMs of [0, 0.4, 1, 3.7, 12]) {
       const startMs = clock.monotonicMs()
@@ -29,10 +29,10 @@ export function clockContract(t: Test, makeFixture: () => ClockFixture): void {
     }
   })
 
-  t.test('timers fire in the order of their times', async (t) => {
+  t.test('timers fire in the order of their deadlines', async (t) => {
     const { clock, run } = makeFixture()
     const order: number[] = []
-    // A pause of the process between two of these calls changes the order of the times.
+    // Retry if the process pauses between these calls, because that could reorder the deadlines.
     for (;;) {
       const startMs = clock.monotonicMs()
       const timers = [40, 5, 20].map((delayMs) => clock.after(delayMs, () => order.push(delayMs)))

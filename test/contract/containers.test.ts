@@ -17,7 +17,7 @@ import { rackDependencies } from '../tools/rack/dependencies.ts'
 import { containersContract } from './containers.ts'
 
 t.setTimeout(120_000)
-/** The agent repeats a request that a busy engine does not answer in time. The contract sends each request once. */
+/** A long timeout for a busy engine: unlike the agent, the contract tests do not retry requests. */
 const readTimeoutMs = 60_000
 /** Starts the host's dockerd again after `stopService`. */
 const dockerd = ['sh', '-c', 'rm -f /run/docker.pid; exec dockerd']

@@ -1,6 +1,5 @@
 /**
- * Tests that every implementation of `ports/Containers` must pass. The programs are those of
- * busybox.
+ * Tests that every implementation of `ports/Containers` must pass. The containers run busybox programs.
  */
 import type { Test } from 'tap'
 import type { ContainerSpec } from '../../src/base/container-spec.ts'
@@ -22,7 +21,7 @@ export interface ContainersFixture {
 }
 
 const image = 'busybox:jangada'
-/** Each test gives its containers another value of this label, and lists only those with its `value`. */
+/** Each test uses its own `value` for this label, so that it lists only its own containers. */
 const label = 'jangada.test'
 
 type Run = ContainersFixture['run']
@@ -86,7 +85,7 @@ export function containersContract(t: Test, fixture: ContainersFixture): void {
 }
 
 function reportsInfo(t: Test, tester: EngineTester): void {
-  t.test('an engine reports its identity and size', async (t) => {
+  t.test('an engine reports its identity and resources', async (t) => {
     const info = await tester.run(tester.engine.info())
     t.ok(info.id !== '' && info.name !== '')
     t.ok(info.cpus > 0 && info.memoryBytes > 0)
@@ -96,7 +95,7 @@ function reportsInfo(t: Test, tester: EngineTester): void {
 
 function reportsLifecycle(t: Test, tester: EngineTester): void {
   t.test(
-    'a container is created, runs, ends and is removed, and its times are known',
+    'a container is created, runs, ends and is removed, and its start and end times are reported',
     async (t) => {
       const id = await tester.create('life', ['sleep', '1000'])
       t.match(await tester.facts('life', id), { state: 'created', exitCode: undefined })
@@ -232,7 +231,7 @@ function stops(t: Test, tester: EngineTester): void {
 }
 
 function refusesInvalidRequests(t: Test, tester: EngineTester): void {
-  t.test('impossible requests are refused with a code', async (t) => {
+  t.test('invalid requests are refused with an error code', async (t) => {
     const withoutImage = tester.engine.create('contract-none', { Image: 'missing/image:1' })
     await t.rejects(tester.run(withoutImage), { code: 'JGD_IMAGE_MISSING' })
     t.equal(await tester.run(tester.engine.imageId('missing/image:1')), undefined)
@@ -373,7 +372,7 @@ function survivesCrash(t: Test, tester: EngineTester): void {
 
 function reportsVolumes(t: Test, tester: EngineTester): void {
   t.test(
-    'a named volume exists from its first container on; anonymous volumes and host paths are listed',
+    'a named volume is created with its first container; anonymous volumes and host paths are listed',
     async (t) => {
       const name = 'contract-data'
       const before = await tester.run(tester.engine.volume(name))

@@ -6,7 +6,7 @@ import type { CertificateAuthority, Crypto } from '../../src/ports/crypto.ts'
 
 const clusterId = 'c'.repeat(32)
 const machineId = 'a'.repeat(32)
-/** Whole seconds, because X.509 dates are no finer. */
+/** Whole seconds, because X.509 dates have one-second resolution. */
 const notBeforeMs = Date.UTC(2026, 0, 1)
 const notAfterMs = Date.UTC(2026, 3, 1)
 
@@ -41,7 +41,7 @@ export function cryptoContract(t: Test, makeFixture: () => Crypto): void {
     refusesImpostors(t, makeFixture()),
   )
   t.test(
-    'neither the CA certificate nor a certificate that a machine issued is accepted for a machine',
+    'neither the CA certificate nor a machine-issued certificate is accepted as a machine certificate',
     (t) => refusesSigners(t, makeFixture()),
   )
   t.test('a user certificate is not accepted as a machine certificate', (t) =>
@@ -135,8 +135,8 @@ async function tellsUsersFromMachines(t: Test, crypto: Crypto): Promise<void> {
 }
 
 /**
- * Three CAs of one cluster, each of which replaced the one before. The old CA signed a link certificate for
- * the new one. `chain`: what a machine sends after its own certificate, which the last CA issued.
+ * Three successive CAs of one cluster. Each CA signed a link certificate for its successor. `chain` is the issuer
+ * chain that a machine sends after a certificate from the last CA.
  */
 async function rotatedTwice(crypto: Crypto) {
   const first = await createCa(crypto)

@@ -39,7 +39,7 @@ async function open(fixture: DatagramsFixture, port = 0): Promise<Mailbox> {
 }
 
 export function datagramsContract(t: Test, makeFixture: () => DatagramsFixture): void {
-  t.test('a datagram arrives whole, with the address and port for the answer', async (t) => {
+  t.test('a datagram arrives whole, with the address and port of its sender', async (t) => {
     const fixture = makeFixture()
     const [first, other] = [await open(fixture), await open(fixture)]
     t.ok(

@@ -55,7 +55,7 @@ const meaningWhenEmpty = new Set(['Init', 'StopTimeout', 'MaskedPaths', 'Readonl
 /** Fields that are kept even if they are null. */
 const alwaysKept = new Set(['HostPort', 'Count', 'Options', 'Driver', 'Hard', 'Soft', 'Rate'])
 
-/** Removes values that the command writes although they are the defaults of the engine. */
+/** Removes the values that equal the engine's defaults, which the command sends explicitly. */
 function withoutDefaults(value: Json, isUserMap = false): Json {
   const result: Record<string, unknown> = {}
   for (const [key, field] of Object.entries(value)) {
@@ -106,8 +106,8 @@ function sorted(key: string, list: readonly unknown[]): readonly unknown[] {
 }
 
 /**
- * Later versions of Docker's command send these flags in another way: 25 sends the MAC address for each network, and
- * 25.0 to 27.1 forget the limits (findings/docker-26-ignores-device-limits.sh).
+ * Later versions of Docker's command send these flags differently: 25 sends the MAC address for each network, and
+ * 25.0 to 27.1 drop the device limits (findings/docker-26-ignores-device-limits.sh).
  */
 const flagsChangedLater = [
   '--mac-address',

@@ -30,7 +30,7 @@ export function entropyContract(t: Test, entropy: Entropy): void {
     t.end()
   })
 
-  t.test('wide ranges are used completely', (t) => {
+  t.test('integers cover both halves of a wide range', (t) => {
     const max = 2 ** 40
     const drawn = Array.from({ length: 200 }, () => entropy.integer(0, max))
     t.ok(drawn.every((value) => Number.isSafeInteger(value) && value >= 0 && value <= max))

@@ -33,7 +33,7 @@ async function contract(t: Test, files: SecretFiles): Promise<void> {
   t.same(await files.units(), [long])
 }
 
-/** In memory on every Linux, also where `/run` is on a disk. */
+/** This is a tmpfs on every Linux system, even where `/run` is on a disk. */
 const memory = '/dev/shm'
 
 function makeDirectory(t: Test): string {

@@ -40,7 +40,7 @@ const ignoringHandlers: StreamHandlers = {
   onClose: () => undefined,
 }
 
-/** Handlers that collect what arrives, and promises for what a test waits for. */
+/** Handlers that collect what arrives, and let a test wait for a condition. */
 class Collector implements StreamHandlers {
   readonly parts: Uint8Array[] = []
   closes: (Error | undefined)[] = []
@@ -185,7 +185,7 @@ async function reportsBufferedBytes(t: Test, fixture: StreamsFixture): Promise<v
   const { clientStream, clientHandlers, serverHandlers } = await connectPair(t, fixture)
   const piece = new Uint8Array(262_144)
   for (let i = 0; i < 32; i += 1) clientStream.write(piece)
-  t.ok(clientStream.bufferedBytes > 1_000_000, 'most of the 8 MiB waits')
+  t.ok(clientStream.bufferedBytes > 1_000_000, 'most of the 8 MiB is still buffered')
   await fixture.run(clientHandlers.until(() => clientHandlers.drains > 0))
   t.equal(clientStream.bufferedBytes, 0)
   await fixture.run(serverHandlers.until(() => serverHandlers.bytes === 32 * piece.length))

@@ -3,8 +3,9 @@
  * only on shared networks, ports answer, services start in order, and volumes survive `down` and `up`.
  *
  * The images of the files are not available. So an override file gives each service a stub, which answers with the name
- * of its service on each of its ports. The override also removes what only the author's images and machines have: health
- * commands, names of users and groups, placement constraints, and volume drivers with their options. Paths of the machine are moved
+ * of its service on each of its ports. The override also removes settings that depend on the author's images and
+ * machines: health
+ * commands, names of users and groups, placement constraints, and volume drivers with their options. Host paths are moved
  * below `/run`, because a host of the rack shares most other directories with this computer.
  */
 import { cp, rm, writeFile } from 'node:fs/promises'
@@ -58,7 +59,7 @@ class StubRun {
   readonly #counts: Record<'names' | 'ports' | 'dependencies' | 'volumes', number>
   /** The id of the first container of each service. */
   #containers = new Map<string, string>()
-  /** The directory of the Compose file on the host. The commands are typed there. */
+  /** The directory of the Compose file on the host. Commands run in this directory. */
   #directory = '/'
 
   constructor(
@@ -184,7 +185,7 @@ class StubRun {
     }
   }
 
-  /** Runs a command for a file in each writable volume. Resolves with the number of volumes. */
+  /** Runs a command on a marker file in each writable volume. Resolves with the number of volumes. */
   async #inVolumes(commandFor: (marker: string) => string): Promise<number> {
     let count = 0
     for (const [name, { volumes = [] }] of this.#running()) {
@@ -198,7 +199,7 @@ class StubRun {
   }
 }
 
-/** The external networks with fixed addresses. Their author has created them by hand, and `up` asks for that too. */
+/** The external networks with fixed addresses. They must be created by hand before `up`, as the file's author did. */
 function externalSubnetsOf({ services, networks = {} }: Reference): ReadonlyMap<string, string> {
   const uses = Object.values(services).flatMap((service) => Object.entries(service.networks ?? {}))
   return new Map(

@@ -1,9 +1,10 @@
 /**
  * Plans public Compose files as `jangada compose up` would, and counts the reasons for refusals. `DIR/files.txt` lists
- * the files, and the first part of each path is its repository. Every repository counts as much as any other.
+ * the files, and the first part of each path is its repository. All repositories have equal weight.
  *
- * With `JANGADA_COMPOSE` set to the binary of Docker Compose, files that Compose itself refuses are left out, and for
- * the others the image, command, variables, labels and health check of each container are compared with Compose's.
+ * With `JANGADA_COMPOSE` set to the binary of Docker Compose, files that Compose itself refuses are skipped. For the
+ * remaining files, the image, command, variables, labels and health check of each container are compared with
+ * Compose's.
  */
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -131,7 +132,7 @@ function outcomeOf(
   }
 }
 
-/** The reason without the names of this file. */
+/** Strips file-specific names and numbers from a reason, so that reasons can be grouped. */
 const kindOf = (reason: string): string =>
   reason
     .replace(/^(services|networks|volumes|secrets|configs)\.[^.:]+/, '$1.*')

@@ -126,7 +126,7 @@ function filesFor(spec: UnitSpec, text: string): readonly string[] | string {
   }
 }
 
-/** Returns each reason once, without the values of the file, so that equal reasons can be counted. */
+/** Returns each reason once, without file-specific values, so that equal reasons can be counted. */
 const reasonsOf = (parsed: ParseResult): readonly string[] => [
   ...new Set(parsed.ok ? [] : parsed.problems.map(({ reason }) => withoutDetails(reason))),
 ]

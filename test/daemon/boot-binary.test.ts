@@ -28,7 +28,7 @@ t.test('the binary is compressed once for each release in use', async (t) => {
   t.equal(readFileSync(binary, 'utf8'), 'a newer binary')
 })
 
-t.test('a machine that boots does not wait for the compression', async (t) => {
+t.test('a booting machine does not wait for the binary to be compressed', async (t) => {
   const stateDirectory = t.testdir({ binary: Buffer.alloc(1e6, 'the binary') })
   const binary = path.join(stateDirectory, 'binary')
   const options = { stateDirectory, log: silentLog, signal: running }

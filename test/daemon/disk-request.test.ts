@@ -5,7 +5,7 @@ import { pollForIdentity } from '../../src/daemon/daemon.ts'
 import { waitForDiskRequest } from '../../src/daemon/disk-request.ts'
 import type { Clock } from '../../src/ports/clock.ts'
 
-/** Each wait ends at once, after `onWait`. */
+/** A clock whose timers call `onWait` and then fire immediately. */
 function skippingClock(onWait: (nowMs: number) => void = () => undefined): Clock {
   let nowMs = 0
   return {
@@ -21,7 +21,7 @@ function skippingClock(onWait: (nowMs: number) => void = () => undefined): Clock
   }
 }
 
-t.test('a node that restarts while its disk is prepared waits for the disk', async (t) => {
+t.test('a node that restarts while its disk is being prepared waits for the disk', async (t) => {
   const file = path.join(t.testdir(), 'request.json')
   writeFileSync(file, '{}')
   let waits = 0

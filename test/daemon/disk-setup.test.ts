@@ -85,11 +85,14 @@ class Machine {
 const isMounted = (directory: string): boolean =>
   readFileSync('/proc/self/mountinfo', 'utf8').includes(` ${directory} `)
 
-/** The seventh number of the kernel's statistics of a disk. */
+/** Reads the seventh field of the kernel's block device statistics. */
 const sectorsWritten = ({ name }: EmptyDisk): number =>
   Number(readFileSync(`/sys/block/${name}/stat`, 'utf8').trim().split(/\s+/)[6])
 
-/** A machine that has used its disk, and has lost its power. The tests get copies, because this takes seconds. */
+/**
+ * A machine that has used its disk, and has lost its power. Preparing the disk takes seconds, so the tests use
+ * copies.
+ */
 async function prepareUsedDisk(): Promise<{ machine: Machine; disk: EmptyDisk }> {
   const disk = makeEmptyDisk(t)
   const machine = await new Machine(t, [disk]).join()
@@ -222,7 +225,7 @@ t.test(
   },
 )
 
-t.test('a machine uses neither its disk nor a copy of it', async (t) => {
+t.test('a machine that finds both its disk and a copy of it uses neither', async (t) => {
   const { machine, disk } = makeUsedDisk(t)
   const copy = copyDisk(t, disk)
   machine.devices = systemBlockDevices({ names: [disk.name, copy.name] })
@@ -231,7 +234,7 @@ t.test('a machine uses neither its disk nor a copy of it', async (t) => {
 
 t.test('a damaged disk is reported, and another one can replace it', async (t) => {
   const { machine, disk } = makeUsedDisk(t)
-  // The superblock stays, but the description of all block groups is gone.
+  // The superblock stays, but all block group descriptors are destroyed.
   run(
     'dd',
     'if=/dev/urandom',

@@ -24,8 +24,9 @@ const waitFor = (what: string, isTrue: () => Promise<boolean> | boolean): Promis
   until(clock, { what, timeoutMs: 60_000 }, async () => ((await isTrue()) ? true : undefined))
 
 /**
- * The clock of an agent. While it is held, it stands still and its long timers take a minute, so a fencer may start and
- * answer slowly on a busy computer. A deadline then counts from the moment of its request. It is held at first.
+ * The clock of an agent. While the clock is held, time stands still and long timers take a minute, which tolerates a
+ * fencer that starts or responds slowly on a busy computer. A deadline then counts from when the request is sent. The
+ * clock starts out held.
  */
 function holdableClock(): Clock & { hold(): void; release(): void } {
   let heldAtMs: number | undefined = clock.monotonicMs()
@@ -76,7 +77,7 @@ t.test(
     t.teardown(() => remove().catch(() => undefined))
     const agentClock = holdableClock()
     const agent = new FencerClient(socketFile, agentClock)
-    // The first request starts the fencer, which must not use up the time until the deadline.
+    // The first request starts the fencer. Send it early, so that the startup time does not count against the deadline.
     await agent.send({ deadlineMs: undefined, guard: [], drop: [] })
     const guard = [{ id, unit: 'db.service', graceMs: 0 }]
     agentClock.hold()
@@ -94,7 +95,7 @@ t.test(
     t.match(
       (await secondAgent.send(drop)).fenced,
       [{ id }],
-      'the answer to the request that drops the container still reports it',
+      'the response to the drop request still reports the container',
     )
     t.match(await secondAgent.send(drop), { fenced: [] })
   },

@@ -1,4 +1,4 @@
-/** Requests for which a node may need a voter: one while no voter answers, and one that a voter answers. */
+/** Requests that a node may forward to a voter, tested with and without a reachable voter. */
 import t from 'tap'
 import { JangadaError } from '../../src/base/errors.ts'
 import { machineId } from '../../src/base/ids.ts'

@@ -2,7 +2,7 @@ import t from 'tap'
 import { joinUnlessDiskAppears } from '../../src/daemon/late-disk.ts'
 import type { Clock } from '../../src/ports/clock.ts'
 
-/** Each wait ends at once. */
+/** A clock whose timers fire immediately. */
 const skippingClock: Clock = {
   monotonicMs: () => 0,
   wallMs: () => 0,
@@ -27,7 +27,7 @@ t.test('a voter whose disk is late does not wait for a quorum that needs its vot
   t.equal(searches, 3)
 })
 
-t.test('a machine that joins or is refused first ends its search for a disk', async (t) => {
+t.test('the search for a disk stops once the machine joins or is refused', async (t) => {
   let isSearching = false
   let begin = (): void => undefined
   const begun = new Promise<void>((resolve) => {

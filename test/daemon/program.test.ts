@@ -30,7 +30,7 @@ async function install(t: Test): Promise<{ program: InstalledProgram; file: stri
   return { program, file }
 }
 
-t.test('a binary takes the place of the running one, which is kept beside it', async (t) => {
+t.test('a new binary replaces the running binary, which is kept as a backup', async (t) => {
   const { program, file } = await install(t)
   t.same(await program.stage(chunksOf(next), fileOf(next)), { version: '2', featureLevel: 5 })
   t.same(await readFile(file), old, 'nothing has changed yet')
@@ -49,7 +49,7 @@ t.test('a file that is damaged, or that does not run here, leaves nothing behind
   for (const suffix of ['new', 'part']) await t.rejects(stat(`${file}.${suffix}`))
 })
 
-t.test('the earlier binary returns when no node confirms the new one in time', async (t) => {
+t.test('the previous binary is restored if the new one is not confirmed in time', async (t) => {
   const { program, file } = await install(t)
   const stateDirectory = path.join(path.dirname(file), 'state')
   const disk = directoryDisk(stateDirectory)

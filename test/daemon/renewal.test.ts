@@ -29,7 +29,7 @@ async function makeCa(crypto: Crypto, store: LocalAccess) {
   let record: CaCertificateRecord = { v: 1, certificatePem: first.certificatePem, createdMs: 1 }
   const ca = {
     current: first,
-    /** What `jangada recover` does if its voter has not seen the last rotation. */
+    /** Simulates `jangada recover` from a voter that missed the last rotation. */
     forgetRotation: async (): Promise<void> => {
       record = { v: 1, certificatePem: first.certificatePem, createdMs: 1 }
       ca.current = first
@@ -171,22 +171,19 @@ t.test('a node that stops during a rotation of the CA continues at its next star
   }
 })
 
-t.test(
-  'a certificate that was stored without the certificate of its CA gets it after a rotation',
-  async (t) => {
-    const { time, state, crypto, changes, startRenewal, ca, files } = await machine()
-    const first = ca.current
-    // The simulated certificate has three lines. The certificate of its CA follows.
-    const certificatePem = files.certificatePem.split('\n').slice(0, 3).join('\n')
-    t.same(crypto.issuerKeyHashes(certificatePem), [])
-    state.hasQuorum = false
-    await ca.rotate()
-    startRenewal({ certificatePem })
-    await time.runFor(minuteMs)
-    t.equal(changes.at(-1)?.caCertificatePem, ca.current.certificatePem)
-    t.same(crypto.issuerKeyHashes(changes.at(-1)?.certificatePem ?? ''), [first.key.keyHash])
-  },
-)
+t.test('a rotation appends the CA certificate to a certificate stored without it', async (t) => {
+  const { time, state, crypto, changes, startRenewal, ca, files } = await machine()
+  const first = ca.current
+  // The simulated certificate has three lines. The certificate of its CA follows.
+  const certificatePem = files.certificatePem.split('\n').slice(0, 3).join('\n')
+  t.same(crypto.issuerKeyHashes(certificatePem), [])
+  state.hasQuorum = false
+  await ca.rotate()
+  startRenewal({ certificatePem })
+  await time.runFor(minuteMs)
+  t.equal(changes.at(-1)?.caCertificatePem, ca.current.certificatePem)
+  t.same(crypto.issuerKeyHashes(changes.at(-1)?.certificatePem ?? ''), [first.key.keyHash])
+})
 
 t.test('a machine soon follows a rotation after hours without a quorum', async (t) => {
   const { time, state, crypto, changes, startRenewal, ca } = await machine()
@@ -200,19 +197,16 @@ t.test('a machine soon follows a rotation after hours without a quorum', async (
   t.equal(issuer, ca.current.key.keyHash)
 })
 
-t.test(
-  'a machine whose CA a recovered cluster does not know accepts the CA of the next rotation',
-  async (t) => {
-    const { time, changes, startRenewal, ca } = await machine()
-    await ca.rotate()
-    startRenewal()
-    await time.runFor(minuteMs)
-    const lostCaPem = ca.current.certificatePem
-    await ca.forgetRotation()
-    await time.runFor(minuteMs)
-    t.equal(changes.at(-1)?.caCertificatePem, lostCaPem)
-    await ca.rotate()
-    await time.runFor(minuteMs)
-    t.equal(changes.at(-1)?.caCertificatePem, ca.current.certificatePem)
-  },
-)
+t.test('after a recovery forgets a rotation, a machine still accepts the next CA', async (t) => {
+  const { time, changes, startRenewal, ca } = await machine()
+  await ca.rotate()
+  startRenewal()
+  await time.runFor(minuteMs)
+  const lostCaPem = ca.current.certificatePem
+  await ca.forgetRotation()
+  await time.runFor(minuteMs)
+  t.equal(changes.at(-1)?.caCertificatePem, lostCaPem)
+  await ca.rotate()
+  await time.runFor(minuteMs)
+  t.equal(changes.at(-1)?.caCertificatePem, ca.current.certificatePem)
+})

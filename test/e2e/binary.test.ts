@@ -7,25 +7,25 @@ import t from 'tap'
 
 const root = path.join(import.meta.dirname, '..', '..')
 const binary = path.join(root, 'dist', 'jangada')
-/** Kept between runs, because downloading a Debian takes a minute. */
+/** Kept between runs, because downloading Debian takes a minute. */
 const cache = '/var/cache/jangada-build'
 
 /** The highest allowed start time, as a multiple of the start time of an empty Node program. */
 const startFactorMax = 2
 /**
  * The limit for the binary after `zstd -3`, which is fast. `npm run bench -- footprint` measures the size
- * after `zstd -19`. The signed boot loaders for UEFI and the documentation need 2 MB of it.
+ * after `zstd -19`. The signed UEFI boot loaders and the documentation account for 2 MB.
  */
 const compressedBytesMax = 43e6
 const startCount = 21
 
 /**
- * Downloading a Debian and compressing the binary block the whole process, for a long time on a slow machine.
+ * Downloading Debian and compressing the binary block the whole process, for a long time on a slow machine.
  */
 const timeoutMs = 600_000
 t.setTimeout(timeoutMs)
 
-/** A Debian of debootstrap's smallest variant. */
+/** Returns a Debian root file system, built with debootstrap's minbase variant. */
 function bareDebian(): string {
   const directory = path.join(cache, 'minbase')
   if (existsSync(directory)) return directory
@@ -65,7 +65,7 @@ t.test('an unknown command exits with 2', (t) => {
 })
 
 /**
- * Starts the binary and an empty Node program in turns and compares their times, because a busy machine slows
+ * Alternately starts the binary and an empty Node program, and compares their times, because a busy machine slows
  * down both. `npm run bench -- footprint` reports milliseconds.
  */
 t.test('`jangada --version` starts fast, because it loads no other command', (t) => {

@@ -5,7 +5,7 @@ import { mutateSample } from './netboot.ts'
 import type { Receiver } from './receivers.ts'
 
 export interface DamagedInputResult {
-  /** How often the code has done each thing, by the word that `Receive` returns for it. */
+  /** The number of times that `Receive` returned each outcome. */
   readonly counts: Readonly<Record<string, number>>
   /** The longest time that one input took. */
   readonly slowestMs: number
@@ -25,7 +25,7 @@ export async function sendDamagedInput(
 ): Promise<DamagedInputResult> {
   const random = new SeededRandom(seed)
   const stop = new AbortController()
-  // With a generator of its own, the code cannot change the input.
+  // The receiver gets its own random generator, so that it cannot affect the sequence of inputs.
   const receive = await open(new SeededRandom(seed + 1), stop.signal)
   const counts: Record<string, number> = {}
   let slowestMs = 0

@@ -9,7 +9,7 @@ import { dhcpSamples, mutateSample, tftpSamples } from './netboot.ts'
 
 const [address = '127.0.0.1', count = '1000', seed = '1'] = process.argv.slice(2)
 const random = new SeededRandom(Number(seed))
-/** The number of packets without a pause, small enough for the receive buffer. */
+/** The number of packets sent back to back, small enough for the receive buffer. */
 const burst = 16
 
 const socket = createSocket('udp4')

@@ -53,7 +53,7 @@ t.test(`${packetCount} damaged DHCP packets cause no error and no wrong reply`, 
   t.end()
 })
 
-t.test(`${packetCount} damaged TFTP packets cause no error and no oversized answer`, (t) => {
+t.test(`${packetCount} damaged TFTP packets cause no error and no oversized reply`, (t) => {
   const random = new SeededRandom(2)
   const content = random.bytes(5000)
   const counts = { malformed: 0, started: 0, finished: 0, sent: 0 }

@@ -1,5 +1,5 @@
 /**
- * All code that reads input of strangers on the network of blank machines, with valid samples of this input. The code
+ * All code that parses untrusted input from the boot network, with valid sample inputs. The code
  * runs as in a node, but without a network.
  */
 import { timingSafeEqual } from 'node:crypto'
@@ -21,7 +21,7 @@ import { unconfigured } from '../node/boot/simulated-link.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
 import { dhcpSamples, tftpSamples } from './netboot.ts'
 
-/** Passes one input to the code. Returns in a word what the code has done. */
+/** Passes one input to the code. Returns a short label for the outcome. */
 export type Receive = (input: Uint8Array) => string | Promise<string>
 
 export interface Receiver {
@@ -62,14 +62,14 @@ const dhcp = (mode: 'full' | 'proxy'): Receiver => ({
       const [reply] = receive(input, sender, random.chance(0.8) ? 67 : 4011)
       const result = reply?.messageType ?? 'no reply'
       if (received % 100 !== 0) return result
-      // The bindings that the server waits for are written now.
+      // Let the server finish writing its pending bindings.
       wait(1000)
       return runLoopTurns().then(() => result)
     }
   },
 })
 
-/** The answers to the DISCOVER with which a node looks for other DHCP servers. */
+/** Replies to the DHCP probe, which a node sends to detect other DHCP servers. */
 const dhcpOffers: Receiver = {
   name: 'DHCP offers',
   samples: [1, 2].flatMap((xid) => {

@@ -59,7 +59,7 @@ t.test('any text is either a valid unit or has a list of problems', async () => 
       const reparsed = parseOptions(formatOptions(result.options))
       if (!reparsed.ok || unitHash(reparsed.options) !== unitHash(result.options)) return false
       if (name === 'web@.service') return true
-      // The unit may need files of the machine, and these may name more files. After that, there
+      // The unit may need host files, and these may name more files. After that, there
       // must be a result.
       const first = onMachine(result.spec)
       if (first.kind !== 'needs-files') return true

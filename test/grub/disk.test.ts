@@ -27,14 +27,15 @@ const loaders = await prepareLoaders(directory)
 interface Surroundings {
   /** Another disk, which BIOS tries first. The firmware tries the network next. */
   readonly firstDisk?: string
-  /** What TFTP serves, by name. */
+  /** The files served over TFTP, by name. */
   readonly files: Readonly<Record<string, string | Uint8Array>>
   /** The name or URL of the file that the firmware starts. */
   readonly bootFile: string
 }
 
 /**
- * Starts a machine whose slots have these configurations, instead of those that start a kernel. Returns the
+ * Starts a machine with the given GRUB configurations in its slots, in place of the real ones that boot a kernel.
+ * Returns the
  * first `count` lines that contain `test:`.
  */
 async function linesOf(
@@ -96,7 +97,7 @@ function networkOf(surroundings: Surroundings | undefined): string {
   return `user,id=lan,tftp=${served},bootfile=${surroundings.bootFile}`
 }
 
-t.test('after three starts without a node, the other slot starts', async (t) => {
+t.test('GRUB switches slots after three boots in which the node did not start', async (t) => {
   const config = 'echo "test: $name $tries $machine"\nreboot\n'
   t.same(await linesOf({ a: config, b: config }, 7), [
     'test: a x x=1 y=2',

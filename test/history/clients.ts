@@ -25,7 +25,7 @@ export interface ClientsOptions {
   /** The API socket of each node. */
   readonly sockets: readonly string[]
   readonly random: SeededRandom
-  /** The prefix of all keys, which no existing key has. */
+  /** The prefix of all test keys. No existing key may have it. */
   readonly prefix: string
 }
 
@@ -100,7 +100,7 @@ export class Clients {
       if (outcome.kind === 'failed' || outcome.kind === 'unknown') {
         const name = `${outcome.kind}: ${outcome.code}`
         this.failures.set(name, (this.failures.get(name) ?? 0) + 1)
-        // Without an error code of Jangada, no answer has come from the node.
+        // A code that is not a Jangada error code means that the node did not respond.
         if (!outcome.code.startsWith('JGD_')) node.avoidedUntilMs = end / 1e6 + avoidMs
         if (outcome.kind === 'failed') await pause(refusalPauseMs)
       }
@@ -118,7 +118,7 @@ export class Clients {
     outcome: Outcome,
     [start, end]: readonly [number, number],
   ): void {
-    // Failed operations are not recorded. If one has happened after all, the history is not
+    // Failed operations are not recorded. If a failed operation did take effect, the history is not
     // linearizable.
     if (outcome.kind === 'failed') return
     const { op } = request

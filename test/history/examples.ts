@@ -5,7 +5,8 @@ import type { SeededRandom } from '../../src/base/random.ts'
 import type { Operation } from './operation.ts'
 
 /**
- * Tries every order of the operations on one key that their times allow. Use it for up to about
+ * Tries every ordering of the operations on one key that is consistent with their start and end times. Use it for up
+ * to about
  * eight operations.
  */
 export function hasValidOrder(operations: readonly Operation[]): boolean {

@@ -23,7 +23,7 @@ const get = (value: Text, start: number, end: number): Operation =>
   operationOf('get', [value, null], true, [start, end])
 const cas = (expected: Text, value: Text, ok: boolean, at: readonly [number, number]): Operation =>
   operationOf('cas', [value, expected], ok, at)
-/** `lostPut` and `lostCas`: the answer was lost, so the client does not know whether the write happened. */
+/** `lostPut` and `lostCas`: the response was lost, so the client does not know whether the write happened. */
 const lostPut = (value: Text, start: number): Operation =>
   operationOf('put', [value, null], null, [start, null])
 const lostCas = (expected: Text, value: Text, start: number): Operation =>
@@ -94,7 +94,7 @@ const examples: readonly (readonly [string, boolean, readonly Operation[]])[] = 
     [put('a', 0, 1), lostCas('a', 'b', 2), get('a', 3, 4), get('b', 5, 6)],
   ],
   [
-    'a swap with an unknown outcome and another expected value happens',
+    'a swap with an unknown outcome happens despite a wrong expected value',
     false,
     [put('a', 0, 1), lostCas('x', 'b', 2), get('b', 5, 6)],
   ],
@@ -139,7 +139,7 @@ t.test('random short histories get the same verdict from both checkers', (t) => 
   })
   const { failed, counterexample, numRuns } = fc.check(property, { numRuns: 4000 })
   t.equal(failed, false, JSON.stringify(counterexample))
-  t.ok(broken > numRuns / 20 && broken < numRuns, 'there were linearizable and other histories')
+  t.ok(broken > numRuns / 20 && broken < numRuns, 'both linearizable and broken histories occurred')
   t.end()
 })
 

@@ -1,12 +1,12 @@
 /**
  * Checks whether a history is linearizable: for each key there must be an order of all operations
- * that explains every answer, and in which each operation takes effect between its start and its
+ * that explains every response, and in which each operation takes effect between its start and its
  * end. Keys can be checked separately (Herlihy and Wing 1990, locality).
  *
  * The algorithm is the just-in-time variant of Wing and Gong's (G. Lowe, "Testing for
- * linearizability", 2017). It goes through the starts and ends of operations in the order of time,
+ * linearizability", 2017). It goes through the starts and ends of operations in chronological order,
  * and keeps the set of all states in which the key may be. It applies an operation only when the
- * end of some operation requires it. States that another state covers are dropped (`KeyStates`).
+ * end of some operation requires it. A state is dropped if another state covers it (`KeyStates`).
  */
 import { assert } from '../../src/base/assert.ts'
 import type { Operation } from './operation.ts'
@@ -14,7 +14,8 @@ import type { Operation } from './operation.ts'
 export type Verdict =
   | { readonly kind: 'linearizable' }
   /**
-   * `operation` is the first whose answer no order explains. `possibleValues` are the values that
+   * `operation` is the first operation whose response cannot be explained by any ordering. `possibleValues` are the
+   * values that
    * the key could have had.
    */
   | {
@@ -25,7 +26,7 @@ export type Verdict =
   /** The search was stopped, because too many operations on `key` overlap. */
   | { readonly kind: 'undecided'; readonly key: string }
 
-/** The most states that the search of one key visits, which takes some seconds. */
+/** The maximum number of states to visit per key. Reaching it takes a few seconds. */
 const keyStatesMaxDefault = 1_000_000
 
 export function checkHistory(
@@ -42,8 +43,8 @@ export function checkHistory(
 }
 
 /**
- * The number of a value. All values that no answer contains and no compare-and-swap expects have
- * the number `otherValue`.
+ * A numeric id for a value. Values that are never read and never expected by a compare-and-swap share the id
+ * `otherValue`.
  */
 type ValueId = number
 const noValue: ValueId = 0
@@ -127,7 +128,7 @@ class PendingSteps {
     for (const bit of first.values()) {
       const step = this.steps.get(bit) as Step
       const then = stateAfter(value, step)
-      // Do not use up a step that may never happen if it would not change the value.
+      // Skip an optional step (one that may never happen) if it would not change the value.
       if (then === undefined || (then === value && step.end === null)) continue
       yield this.withReads({ value: then, completed: completed | bit })
     }
@@ -256,7 +257,7 @@ class KeySearch {
 }
 
 /**
- * Returns no step for operations without information: a read without an answer, or a write that did
+ * Returns no step for operations without information: a read without a response, or a write that did
  * not happen.
  */
 function stepsOf(operation: Operation, valueIds: ReadonlyMap<string | null, ValueId>): Step[] {

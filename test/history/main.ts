@@ -1,6 +1,6 @@
 /**
- * `npm run history -- --seconds N --faults kill,partition,pause --out FILE` records the answers to
- * clients of a real cluster while its machines fail, and checks whether they are linearizable.
+ * `npm run history -- --seconds N --faults kill,partition,pause --out FILE` records the client history of a real
+ * cluster while its machines fail, and checks whether it is linearizable.
  * `--check FILE` checks a recorded file. The exit code is 1 when the history is not linearizable,
  * when the checker cannot decide it, or when too little happened.
  */
@@ -24,7 +24,7 @@ const options = {
   check: { type: 'string' },
 } as const
 
-/** A run of at least this time must have `operationsMin` operations and `leadersMin` leaders. */
+/** A run of at least this duration must have `operationsMin` operations and `leadersMin` leaders. */
 const longRunSeconds = 60
 const operationsMin = 5000
 const leadersMin = 3

@@ -1,5 +1,5 @@
 /**
- * An operation of a history: a client's request to the store, its answer, and the times of both. A
+ * An operation of a history: a client's request to the store, its response, and the times of both. A
  * history file has one operation on each line, as JSON, so that other checkers can read it too.
  */
 import { JangadaError } from '../../src/base/errors.ts'

@@ -1,4 +1,4 @@
-/** Records the answers to clients of a real cluster of five machines during faults. */
+/** Records the client history of a real five-machine cluster while faults are injected. */
 import { setTimeout as pause } from 'node:timers/promises'
 import { SeededRandom } from '../../src/base/random.ts'
 import type { StatusReport } from '../../src/node/api/answers.ts'
@@ -14,7 +14,7 @@ const pollMs = 250
 /** The time before the first fault, in which clients write some keys. */
 const firstFaultMs = 1000
 const requestTimeoutMs = 1000
-/** After this time, the run no longer waits for kinds of faults that have not happened. */
+/** After this time, the run stops waiting for every kind of fault to occur. */
 const faultsMsMax = 120_000
 
 export interface RunOptions {

@@ -93,7 +93,7 @@ export class StoreClient {
   }
 }
 
-/** Throws if the answer is incomplete because the connection broke. */
+/** Throws if the response is incomplete because the connection broke. */
 function outcomeOf({ op }: Request, text: string): Outcome {
   const answer: unknown = JSON.parse(text)
   if (op === 'get') return { kind: 'read', value: (answer as KvGetAnswer).item?.value ?? null }

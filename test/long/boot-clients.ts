@@ -1,6 +1,6 @@
 /**
- * Debian's DHCP clients, and firmware and boot loaders in virtual machines, on the link of a boot node and behind a router
- * with ISC's DHCP relay.
+ * Tests Debian's DHCP clients, as well as firmware and boot loaders in virtual machines. Each client runs both on a
+ * boot node's link and behind a router with ISC's DHCP relay.
  *
  *     npm run test:long -- boot-clients [CLIENT…]
  *

@@ -1,7 +1,7 @@
 /**
- * A system image is imported on one node, and the others copy it. Then this node loses its power, and a blank
- * machine boots from another one. That node loses its power too, after the machine has got its boot script. The
- * machine continues its downloads at the third node, which has just restarted, and joins the cluster.
+ * A system image is imported on one node, and the others copy it. Then the first node loses power, and a blank
+ * machine boots from a second node. The second node loses power too, after the machine has received its boot script.
+ * The machine continues its downloads from the third node, which has just restarted, and joins the cluster.
  *
  *     npm run test:long -- boot-node-loss      (as root)
  */
@@ -68,7 +68,7 @@ await t.test('a machine boots although two boot nodes lose their power', async (
   await onConsole('the kernel starts', /jangada-boot: .* kernel .* is up/)
   await rack.powerOff(server)
   say(`${server} has lost its power`)
-  // The other node forgets which machines boot.
+  // Restarting the third node makes it forget which machines are booting.
   await rack.signalService(other, 'jangada', 'KILL')
   await rack.powerOn('n1')
   await onConsole('the root image', /downloaded the root image/)

@@ -28,10 +28,10 @@ const cuts = Number(options.cuts)
 const random = new SeededRandom(Number(options.seed))
 const startMsMax = 300_000
 
-/** For the disk, its file system, and the files of this computer, which the machine reads over 9p. */
+/** Kernel modules for the disk, its file system, and the host's files, which the machine reads over 9p. */
 const modules = ['virtio_pci', 'virtio_blk', 'crc32c_generic', 'ext4', '9pnet_virtio', '9p']
 
-/** The first process of the machine. It stores versions, or checks the version that GRUB has started. */
+/** The init script of the machine. It stores versions, or checks the version that GRUB has started. */
 const firstProcess = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 export PATH=/bin
@@ -94,7 +94,7 @@ async function prepareFiles(directory: string): Promise<void> {
 
 interface Machine {
   readonly process: ChildProcess
-  /** The lines that begin with `test:`, without this word. Ends when the machine is off. */
+  /** The lines that begin with `test:`, without that prefix. Ends when the machine is off. */
   readonly lines: AsyncIterator<string>
 }
 
@@ -122,11 +122,11 @@ function startMachine(disk: string, more: readonly string[]): Machine {
 interface Progress {
   /** The last version that was stored completely. */
   stored: number
-  /** What the machine did when its power was cut. */
+  /** The machine's activity at the time of the power cut. */
   phase: string
 }
 
-/** The longest time that storing a version took, for the choice of moments. */
+/** The longest time that storing a version has taken so far. It bounds the random delay before a power cut. */
 let storeMsMax = 5000
 
 async function storeUntilPowerCut(
@@ -142,7 +142,7 @@ async function storeUntilPowerCut(
     ...['-virtfs', 'local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap'],
   ])
   const progress: Progress = { stored: from - 1, phase: '' }
-  // The first version must be complete, because an empty disk starts nothing.
+  // The first version must be complete, because an empty disk cannot boot.
   const isFirst = from === 1
   let cut: Promise<void> | undefined
   let startedMs = performance.now()

@@ -1,5 +1,5 @@
 /**
- * Sends damaged input to all code that reads input of strangers on the network of blank machines. It must neither throw
+ * Sends damaged input to all code that parses untrusted input from the boot network. The code must neither throw
  * an error nor take long.
  *
  *     npm run test:long -- damaged-input [COUNT [SEED]]
@@ -11,7 +11,7 @@ import { sendDamagedInput } from '../fuzz/damaged-input.ts'
 import { receivers } from '../fuzz/receivers.ts'
 
 const [count = 1_000_000, seed = 1] = process.argv.slice(2).map(Number)
-/** The longest time for one input, on the main thread of a node that has other work. */
+/** The time limit for one input, which is handled on the main thread of a node that has other work. */
 const inputMsMax = 5
 
 t.setTimeout(0)

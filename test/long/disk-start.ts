@@ -1,6 +1,6 @@
 /**
- * Starts virtual machines from their own disks, while nobody answers on the network and their clocks are years
- * behind: by BIOS, by UEFI, and by UEFI with Secure Boot. A shell script replaces the `jangada` binary, because
+ * Boots virtual machines from their own disks with BIOS, UEFI, and UEFI with Secure Boot. Nothing answers on the
+ * network, and their clocks are years behind. A shell script replaces the `jangada` binary, because
  * only the start is tested.
  *
  *     npm run test:long -- disk-start [--image FILE]      (as root)

@@ -27,7 +27,7 @@ const random = new SeededRandom(Number(options.seed))
 
 const workMsMin = 200
 const workMsMax = 1500
-/** A member without a disk must exit within this time. */
+/** A member that has lost its disk must exit within this time. */
 const exitMsMax = 20_000
 const sizes = { segmentBytes: 2 * 1024 * 1024, entriesBetweenSnapshots: 3000 }
 

@@ -53,7 +53,7 @@ async function waitForOneCopyEach(
 }
 
 /**
- * Cuts off or switches off one of the three machines with the most units. Returns the number of its units.
+ * Partitions or powers off one of the three machines with the most units. Returns the number of its units.
  */
 async function loseMachine(cluster: SimulatedCluster): Promise<number> {
   const byLoad = (a: SimulatedMachine, b: SimulatedMachine): number =>

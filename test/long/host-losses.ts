@@ -28,7 +28,7 @@ const random = new SeededRandom(Number(options.seed))
 const lossIntervalMs = 30_000
 const outageMs = 15_000
 const pollMs = 500
-/** How often to wait again for a host whose engine does not answer in time. */
+/** The number of retries for a host whose engine does not respond in time. */
 const powerOnRetries = 4
 /** The next host is lost only when this many hosts are online, so that the cluster keeps its majority. */
 const onlineMin = 4
@@ -39,7 +39,7 @@ const stableMs = 20_000
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
 
-/** The containers have no network, because creating it takes most of an engine's time. */
+/** The containers have no network, because setting up the network takes most of an engine's time. */
 const unitFileWith = (rules: string): string =>
   unitFile(rules, { flags: '--pull never --network none' })
 
@@ -94,7 +94,7 @@ async function waitUntilEachRunsOnce(rack: Rack, units: readonly string[]): Prom
 }
 
 interface Loss {
-  /** The number of units that ran on the lost host, without the conflicting ones. */
+  /** The number of units that ran on the lost host, excluding the conflicting units. */
   readonly units: number
   /**
    * The time until the last of these units ran elsewhere; undefined when some did not start during the

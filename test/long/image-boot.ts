@@ -28,7 +28,7 @@ const server = `http://${address}:8080`
 const bootMsMax = 240_000
 
 /**
- * The script in place of the agent. It imports a small image into the engine, and runs a container
+ * The script that replaces the agent. It imports a small image into the engine, and runs a container
  * from it.
  */
 const testAgent = `#!/bin/sh

@@ -208,7 +208,7 @@ async function measureRunningMember(directory: string): Promise<readonly Measure
     let bytes = 0
     for await (const piece of saver.save(store, new AbortController().signal)) {
       bytes += piece.length
-      // The real sender waits for an answer to each piece.
+      // The real sender waits for a response after each piece.
       await new Promise((resolve) => setImmediate(resolve))
     }
     say(`  ${(bytes / 1e6).toFixed(0)} MB`)
@@ -246,6 +246,6 @@ async function main(): Promise<void> {
   }
 }
 
-// A node raises its priority too.
+// Raise the process priority, as a real node does.
 raisePriority()
 await main()

@@ -1,6 +1,6 @@
 /**
  * A blank machine with an empty disk boots over the network and becomes a voter. After a power cut it boots
- * over the network again, and is the same member with the same data of its containers.
+ * over the network again, as the same member and with its container data intact.
  *
  *     npm run test:long -- netbooted-voter      (as root)
  */
@@ -65,7 +65,7 @@ await t.test('the machine keeps its state on the disk, and becomes a voter', asy
   t.match(await machineOf(), { durable: true, disks: [{ status: 'used' }] })
 })
 
-/** How often the container has started. It counts that in a volume. NaN while there is no output. */
+/** The container's start count, which it keeps in a volume. NaN while there is no output. */
 const startsOf = async (): Promise<number> => {
   const output = await jangada(rack, 'n1', 'logs', 'counter.service').catch(() => '')
   const lines = output.split('\n')

@@ -35,7 +35,7 @@ interface NetworkCase {
   readonly vlan?: number
 }
 
-/** The cards that QEMU emulates, and the drivers of Linux that must find them. */
+/** The cards that QEMU emulates, and the Linux drivers that must detect them. */
 const cardDrivers = {
   e1000: 'e1000',
   e1000e: 'e1000e',
@@ -73,7 +73,7 @@ const cases: readonly NetworkCase[] = [
   },
 ]
 
-/** Replaces the first process of the initramfs. It requests an address on each card. */
+/** Replaces the init script of the initramfs. It requests an address on each card. */
 const allCards = `#!/bin/sh
 export PATH=/bin:/usr/bin
 . /lib/initramfs-functions
@@ -153,7 +153,7 @@ function networkArguments({ cards }: NetworkCase, ports: Ports | undefined): rea
   ]
 }
 
-/** Resolves with the lines of the initramfs. */
+/** Resolves with the console output of the initramfs. */
 async function boot(directory: string, network: NetworkCase): Promise<string> {
   const wire = network.vlan === undefined ? undefined : vlanSwitch(network.vlan)
   const kernelArguments = `console=ttyS0 quiet panic=-1 ${network.kernelArguments}`

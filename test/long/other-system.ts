@@ -1,5 +1,5 @@
 /**
- * A live system of Debian is made from packages, packed into an image and imported. A profile selects it for a blank
+ * A Debian live system is built from packages, packed into an image and imported. A profile selects it for a blank
  * machine, which boots it over the network and does not join the cluster.
  *
  *     npm run test:long -- other-system      (as root)

@@ -5,7 +5,7 @@
  *     npm run test:long -- reproducible DIR    builds one release, and compares it with the release in DIR
  *
  * The builds differ in everything that `Builder` lists. The npm packages are copied, because package-lock.json
- * fixes their digests. Needs root, and takes a quarter of an hour for each build on a busy computer. Results:
+ * pins their digests. Needs root, and takes a quarter of an hour for each build on a busy computer. Results:
  * docs/bench/reproducible.md.
  */
 import { spawnSync } from 'node:child_process'
@@ -94,7 +94,7 @@ const fakeTime = '/usr/lib/x86_64-linux-gnu/faketime'
 
 /**
  * Replaces mmdebstrap in the fresh Debian, so that the installation scripts of the image's packages also see
- * the other date. apt has to accept that the package lists have expired by then.
+ * the fake date. apt has to accept that the package lists have expired by then.
  */
 const mmdebstrapWithFakeTime = `#!/bin/sh
 exec /usr/bin/mmdebstrap --aptopt='Acquire::Check-Date "false"' \\

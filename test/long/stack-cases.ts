@@ -1,5 +1,6 @@
 /**
- * `npm run test:long -- stack-cases` runs stacks on real hosts that take too long for every change: a volume that waits for
+ * `npm run test:long -- stack-cases` tests stacks on real hosts, with cases that are too slow to run for every
+ * change: a volume that waits for
  * its machine, a global service on a machine that joins later, and a hub with 60 workers.
  */
 import t from 'tap'
@@ -94,7 +95,7 @@ await t.test(
 )
 
 await t.test(
-  'a global service starts on a machine that joins, with a volume of its own',
+  'a global service starts on a newly joined machine, with a volume of its own',
   async (t) => {
     const monitor = projectOn(rack, 'monitor')
     await monitor.write(

@@ -79,7 +79,7 @@ await t.test('a machine with a disk stores the system that it runs', async (t) =
   t.pass()
 })
 
-await t.test('after a power cut of all machines, it starts without any other', async (t) => {
+await t.test('after all machines lose power, the machine boots on its own', async (t) => {
   const address = (await machineOf())?.address
   const earlierBootId = await bootIdOf()
   await Promise.all([rack.powerOff('n1'), rack.powerOff(blank.name)])

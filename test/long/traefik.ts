@@ -1,6 +1,6 @@
 /**
- * A real Traefik finds the containers of other projects by their labels, on three hosts. It needs the program of
- * Traefik 2.11 or 3, such as that of conda-forge:
+ * A real Traefik finds the containers of other projects by their labels, on three hosts. It needs a Traefik 2.11 or 3
+ * binary, for example from conda-forge:
  *
  *     npm run test:long -- traefik PATH      (as root; the results are in docs/bench/compose.md)
  */
@@ -27,7 +27,7 @@ const importImage = `tar -ch -C / $(ldd /bin/sh | grep -o ' */[^ ]*' | cut -d/ -
   docker import --change 'ENTRYPOINT ["/${path.basename(binary)}"]' - traefik:test`
 await rack.sh('n2', ['sh', '-ec', importImage], { timeoutMs: 300_000 })
 
-/** The different answers to 18 requests through all of these hosts. A failed request gives an empty one. */
+/** The distinct responses to 18 requests spread over the given hosts. A failed request gives an empty string. */
 async function answersOf(site: string, through: readonly string[]): Promise<readonly string[]> {
   const urls = Array.from(
     { length: 18 },
@@ -67,7 +67,7 @@ ${edge}`,
   return shop.run('jangada compose up')
 }
 
-await t.test('the provider for Docker finds three replicas on three machines', async (t) => {
+await t.test('the Docker provider finds three replicas on three machines', async (t) => {
   const provider = '--providers.docker --providers.docker.exposedbydefault=false'
   t.comment(
     await deploy(provider, `expose: [8000], labels: [${labelsOf('shop')}], deploy: {replicas: 3}`),
@@ -111,7 +111,7 @@ await t.test('a container cannot be stopped through the socket', async (t) => {
   })
 })
 
-await t.test('the provider for Swarm reads deploy.labels, and follows a power cut', async (t) => {
+await t.test('the Swarm provider reads deploy.labels, and adapts to a power cut', async (t) => {
   const port = '"traefik.http.services.store.loadbalancer.server.port=8000"'
   await deploy(swarm, `deploy: {replicas: 3, labels: [${labelsOf('store')}, ${port}]}`)
   t.ok(await waitForAnswers('store.test', 3))

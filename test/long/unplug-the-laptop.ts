@@ -1,7 +1,6 @@
 /**
- * A laptop boots three blank machines with empty disks, and is unplugged for ever. The three machines keep their
- * units running and boot a fourth machine. Then all machines lose power at once, and the cluster comes back without
- * a user.
+ * A laptop boots three blank machines with empty disks, and is then unplugged for good. The three machines keep their
+ * units running and boot a fourth machine. Then all machines lose power at once, and the cluster recovers unattended.
  *
  *     npm run test:long -- unplug-the-laptop [SLOWDOWN]      (as root)
  *
@@ -78,7 +77,7 @@ const fetchFirst = `
   })
   process.stdout.write(await Promise.any(answers))`
 
-/** Waits until a racked machine that has a leader reports a status which `accepts` accepts. */
+/** Waits until a racked machine knows a leader and reports a status that satisfies `accepts`. */
 const waitForStatus = async (
   what: string,
   accepts: (status: StatusReport) => boolean,
@@ -153,7 +152,7 @@ await t.test('after a power cut of all machines, the cluster is back by itself',
   const after = await waitForStatus('a leader is elected', ({ term }) => term > before.term)
   t.equal(after.cluster, before.cluster, 'it is the same cluster')
   t.ok(after.revision >= before.revision, 'no write is lost')
-  // The records still say that the units run. Only the containers themselves prove it.
+  // The records still say that the units run. Only the containers' own output proves that they have restarted.
   for (const { name } of racked) {
     const what = `the container on ${name} runs again, with its data`
     await until(rack.clock, { what, ...wait }, async () => (await startsOn(name)) > 1 || undefined)

@@ -39,7 +39,7 @@ const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
 if (!existsSync(image)) await runScript('build-image.mjs')
 const manifest = assertPresent(await readImageManifest(image), 'the manifest of the image')
 
-/** Writes an image whose root image has more zeros at its end. Resolves with the digest of this root image. */
+/** Writes a copy of the system image with zeros appended to its root image. Resolves with the new root digest. */
 async function deriveImage(output: string): Promise<string> {
   const pathOf = (name: string): string => `${output}.${name}`
   for await (const { name, content } of readTarZstd((await openFile(image)).chunks)) {
@@ -84,7 +84,7 @@ const isUnitActive = async (): Promise<boolean> =>
     ({ machine, active }) => machine === id && active === 'active',
   )
 
-/** Prints each reason for which the upgrade waits. Resolves with the state in which it ends. */
+/** Prints the reason whenever the upgrade waits. Resolves with the final state of the upgrade. */
 function followUpgrade(): Promise<string> {
   let lastReason = ''
   return until(rack.clock, { what: 'the upgrade ends', ...wait }, async () => {

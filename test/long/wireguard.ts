@@ -1,7 +1,7 @@
 /**
  * Two virtual machines with Debian's kernel configure the overlay with the node's own code, under the hardening of
- * systemd/jangada.service and with a strict reverse path filter. The test plays the store. A network namespace on each
- * machine is its container. The LAN's own namespace is the client, the eavesdropper and the forger.
+ * systemd/jangada.service and with a strict reverse path filter. The test plays the store. On each machine, a network
+ * namespace stands in for a container. The LAN's own namespace is the client, the eavesdropper and the forger.
  *
  *     npm run test:long -- wireguard      (as root; the results are in docs/bench/wireguard.md)
  */
@@ -161,7 +161,7 @@ const endpoint: EndpointRecord = {
 /** Passes the report of each machine to the other one. Resolves with the report of n2. */
 async function exchangeKeys(): Promise<DriverResult['setup']> {
   const [first, second] = await Promise.all([runDriver(n1), runDriver(n2)])
-  // A hostile third machine has a key that is a point of low order, with which no handshake can succeed.
+  // A hostile third machine reports a low-order point as its key, with which no handshake can succeed.
   const hostile = placeOf(3)
   const subnets = [
     { ...subnetOf(n1), encryption: first.setup },
@@ -187,7 +187,7 @@ async function getFromContainer(page: string, seconds = 60): Promise<string | un
 const getThroughN2 = (page: string): Promise<string> =>
   onLan(`curl -sSf --noproxy '*' --max-time 60 http://${n2.address}:8080/${page}`)
 
-/** Records the cable of n1 while the container on n2 requests the marker. */
+/** Captures the traffic on n1's link while the container on n2 requests the marker. */
 async function eavesdrop(seconds?: number) {
   const file = path.join(directory, 'capture')
   const options = ['-i', n1.name, '-Z', 'root', '--immediate-mode', '-U', '-w', file]
@@ -235,7 +235,7 @@ const encrypted = { hasArrived: true, isReadable: false, vxlan: 0 }
 const plain = { hasArrived: true, isReadable: true, wireguard: 0 }
 let setupOfN2: DriverResult['setup'] | undefined
 
-await t.test('traffic is in clear while one machine lacks wg', async (t) => {
+await t.test('traffic is unencrypted while one machine lacks wg', async (t) => {
   await n2.runOrThrow('mv /usr/bin/wg /root/')
   t.has(await exchangeKeys(), { reason: 'no-wg-program' })
   t.has(await eavesdrop(), plain)
@@ -248,25 +248,32 @@ await t.test('traffic is encrypted once both machines have WireGuard', async (t)
   setupOfN2 = await exchangeKeys()
   t.has(await eavesdrop(), encrypted)
   t.equal((await getFromContainer('big'))?.length, bigBytes, 'large packets pass')
-  t.equal((await getThroughN2('big')).length, bigBytes, 'also to a client outside')
+  t.equal((await getThroughN2('big')).length, bigBytes, 'they also reach an external client')
   t.equal((await getThroughN2('cgi-bin/whoami')).trim(), clientAddress)
   t.equal(await forgePings(n2.address, n1.address), 0, 'forged plain packets are dropped')
   t.equal(
     await forgePings(n2.overlayAddress, n1.overlayAddress),
     0,
-    'also with the addresses of the tunnel',
+    'they are dropped even if they use the tunnel addresses',
   )
-  t.match(await n2.runOrThrow('nstat -asz IpFragCreates'), /Creates\s+0 /, 'no packet was split')
+  t.match(
+    await n2.runOrThrow('nstat -asz IpFragCreates'),
+    /Creates\s+0 /,
+    'no packet was fragmented',
+  )
 })
 
-await t.test('the private key outlasts a restart of the node, and is in no file', async (t) => {
-  t.strictSame((await runDriver(n2)).setup, setupOfN2)
-  const places = '/var/lib/jangada /var/log /run/log /run/jangada /run/result.json /tmp'
-  const search = `wg show ${wireguardDevice} private-key | grep -rlFf - ${places}`
-  t.same(await n2.run(search), { code: 1, output: '' })
-})
+await t.test(
+  'the private key survives a node restart, and is never written to a file',
+  async (t) => {
+    t.strictSame((await runDriver(n2)).setup, setupOfN2)
+    const places = '/var/lib/jangada /var/log /run/log /run/jangada /run/result.json /tmp'
+    const search = `wg show ${wireguardDevice} private-key | grep -rlFf - ${places}`
+    t.same(await n2.run(search), { code: 1, output: '' })
+  },
+)
 
-await t.test('nothing is sent in clear when the device is gone, and a new key works', async (t) => {
+await t.test('no cleartext is sent when the device is gone, and a new key works', async (t) => {
   await n2.runOrThrow(`ip link delete ${wireguardDevice}`)
   t.has(await eavesdrop(5), { hasArrived: false, vxlan: 0 })
   t.notSame(await exchangeKeys(), setupOfN2)

@@ -1,6 +1,6 @@
 /**
- * Tests the binary and the system image on a Debian machine without the repository. The machine is first a
- * cluster of its own, then a boot node, and then a blank machine joins it. Both are virtual machines on a
+ * Tests the binary and the system image on a Debian machine without the repository. The machine first runs as a
+ * single-node cluster and then becomes a boot node. Finally a blank machine joins it. Both are virtual machines on a
  * separate LAN. The blank machine has no disk and boots over the network.
  *
  *     npm run test:long -- without-repository      (as root; ten minutes on an idle computer)
@@ -43,7 +43,7 @@ const importMsMax = 240_000
 const bootMsMax = 600_000
 const pollMs = 1000
 
-/** The content of a small image to test a wrong digest. With the real image this would take half a minute. */
+/** A small image for the digest mismatch test, which would take half a minute with the real image. */
 const smallFiles = Object.fromEntries(
   ['vmlinuz', 'initrd.img', 'root.squashfs'].map((name) => [name, utf8(`no ${name}`)]),
 )
@@ -87,7 +87,7 @@ async function bootHost(): Promise<DebianMachine> {
     [imageName]: image,
     'small.tar.zst': (await smallImage(directory, smallFiles)).file,
     examples: path.join(repository, 'examples'),
-    // The only image of the examples, because there is no registry on this LAN.
+    // The only image that the examples use. It is copied, because there is no registry on this LAN.
     'busybox.tar': await buildBusyboxImage(directory),
   }
   lan.addTap('debian')
@@ -229,7 +229,7 @@ await t.test('a restart with --link keeps all containers running', async (t) => 
   await host.runOrThrow('systemctl stop jangada')
   await startNode('--metadata disk=ssd --link eth0')
   await waitFor('the node is ready again', unitsMsMax, () => isMachineReady(hostId))
-  // The node serves blank machines later than its API, because it first hashes the files that it serves.
+  // Network boot becomes ready later than the API, because the node first hashes the files that it serves.
   // Firmware that gets no answer in time gives up for good.
   await waitFor('the node serves blank machines', unitsMsMax, async () => {
     const { code } = await host.run('journalctl --unit jangada | grep -q "network boot is ready"')
@@ -246,7 +246,7 @@ let blankId = ''
  */
 const lacksImage = /JGD_IMAGE_MISSING.*busybox:jangada/
 
-await t.test('a blank machine waits for admission, and gets no units before', async (t) => {
+await t.test('a blank machine waits for admission, and gets no units until then', async (t) => {
   lan.addTap('p-blank')
   blank = startBlankMachine(lan, {
     ...blankIdentity,

@@ -73,7 +73,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
   return { time, boot }
 }
 
-t.test('one machine leads its cluster, writes and reads, also after a restart', async (t) => {
+t.test('one machine leads its cluster, writes and reads, even after a restart', async (t) => {
   const { time, boot } = await oneMachine((reason) => t.fail(reason))
   const settle = <T>(promise: Promise<T>): Promise<T> => time.runUntilSettled(promise, 5000)
   const core = await settle(boot())

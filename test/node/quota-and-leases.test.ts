@@ -1,4 +1,4 @@
-/** Leases that run out and a store that fills up, in a cluster of whole nodes in simulated time. */
+/** Lease expiry and the store quota, in a cluster of complete nodes that runs in simulated time. */
 import t, { type Test } from 'tap'
 import { utf8 } from '../../src/base/bytes.ts'
 import { events, quotaAlarm, quotaLimit } from '../../src/core/records/keyspace.ts'
@@ -76,7 +76,7 @@ t.test('a lease that is not kept alive expires, and its keys are deleted', async
   )
   t.match(lateWrite, { code: 'JGD_LEASE_UNKNOWN' })
 
-  // A new leader does not know earlier keep-alives, so it gives every lease its full time.
+  // A new leader does not know about earlier keep-alives, so it gives every lease its full TTL.
   leader.machine.crash()
   const hasLeader = (): boolean =>
     simulation.leader !== undefined && simulation.leader.machine !== leader.machine
@@ -112,7 +112,7 @@ function exportedGauges(
   return gauges
 }
 
-t.test('a full store refuses writes of users, but not those of the system', async (t) => {
+t.test('a full store refuses user writes, but accepts system writes', async (t) => {
   const { simulation, untilSettled, leader, follower, worker } = await startCluster()
   const followerStore = follower.process!.core!.store
   const stores = [leader.store, followerStore, worker.process!.core!.store]

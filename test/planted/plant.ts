@@ -1,7 +1,7 @@
 /**
- * Checks that the tests catch known bugs. Each patch in this directory plants a bug of another system in the
- * code that a test loads (`runner.ts`). The test that the header of the patch names must then fail, with the
- * symptom in its output.
+ * Checks that the tests catch known bugs. Each patch in this directory plants a bug known from another system in the
+ * code that a test loads (`runner.ts`). The test named in the patch header must then fail, with the symptom in its
+ * output.
  *
  * The header has these lines, before the first `--- a/…`:
  *
@@ -101,7 +101,7 @@ async function applyPatch(patch: string): Promise<Patched> {
 
 /** Returns the error message, or undefined on success. */
 function gitApply(directory: string, patch: string): Promise<string | undefined> {
-  // With this, git finds no repository around the directory. In one, `git apply` would skip untracked files.
+  // Keeps git from finding an enclosing repository. Inside a repository, `git apply` would skip untracked files.
   const env = { ...cleanEnvironment(), GIT_CEILING_DIRECTORIES: path.dirname(directory) }
   return new Promise((resolve) => {
     const child = execFile(

@@ -1,5 +1,5 @@
 /**
- * Plants bugs of other systems, and checks that a test catches each. To run only some:
+ * Plants bugs known from other systems, and checks that a test catches each. To run only some:
  * `node test/planted/planted.test.ts 07`.
  */
 import { availableParallelism } from 'node:os'
@@ -64,7 +64,7 @@ t.test('with each bug, its test fails with the expected symptom', async (t) => {
 const harmless = [
   'Bug: 1. nothing at all',
   'Source: here',
-  'Test: test/core/raft/quorum.test.ts: an election is won, lost or open exactly as its missing votes allow',
+  'Test: test/core/raft/quorum.test.ts: an election is pending exactly as long as the missing votes can change its result',
   'Symptom: .',
   '--- a/src/core/raft/quorum.ts',
   '+++ b/src/core/raft/quorum.ts',

@@ -1,7 +1,7 @@
 /**
- * The process of `BugRunner`: runs tests with planted bugs, one after another. Each bug gets new modules of all
- * files in `src` and `test`, whose URLs end in `?bug=N`. The changed files are replaced when they are loaded. A
- * process for each bug would need several times as long, because it would have to load tap and all files again.
+ * The process of `BugRunner`: runs tests with planted bugs, one after another. Each bug gets fresh instances of all
+ * modules in `src` and `test`, because their URLs end in `?bug=N`. Patched files are substituted at load time. One
+ * process per bug would take several times as long, because it would have to load tap and all files again.
  */
 import { readFileSync } from 'node:fs'
 import { registerHooks, stripTypeScriptTypes } from 'node:module'

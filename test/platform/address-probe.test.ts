@@ -41,7 +41,7 @@ t.test(
       return (await runIn(node, ...command)).output.trim()
     }
     t.testdir()
-    // The carrier of a new link may come a second later.
+    // A new link may take a second to get carrier.
     let user = await probe()
     while (user === 'unused') user = await probe()
     t.match(user, /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/)

@@ -31,7 +31,7 @@ t.test('the next process removes a blob that a crash left half unpacked', async 
   t.same(readdirSync(root), [complete])
 })
 
-t.test('a blob can be listed while another one is being unpacked', async (t) => {
+t.test('blobs can be listed while one is being unpacked', async (t) => {
   const { directories } = setUp(t)
   async function* archive(): AsyncGenerator<Uint8Array> {
     t.same(await directories.list(), [])
@@ -41,10 +41,10 @@ t.test('a blob can be listed while another one is being unpacked', async (t) => 
   t.same(await directories.list(), [digest])
 })
 
-t.test('a blob stays when a container has written there', async (t) => {
+t.test('a blob is kept if a container has written to it', async (t) => {
   const { directories, fileAt } = setUp(t)
   await directories.unpack(digest, tarOf(top, file))
-  // The times of files advance in steps of some milliseconds.
+  // File timestamps have a granularity of a few milliseconds.
   const unpackedMs = statSync(path.join(fileAt, '../../unpacked')).ctimeMs
   do writeFileSync(fileAt, 'data')
   while (statSync(fileAt).ctimeMs <= unpackedMs)

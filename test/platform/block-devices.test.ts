@@ -1,4 +1,4 @@
-/** Prepares real disks: loop devices, with the real programs. */
+/** Prepares loop devices as disks, using the real system tools. */
 import { closeSync, openSync, writeSync } from 'node:fs'
 import t from 'tap'
 import type { BlockDevice } from '../../src/base/block-device.ts'
@@ -22,7 +22,7 @@ function writeAt(file: string, at: number, text: string): void {
   closeSync(handle)
 }
 
-t.test('a disk is empty only without any signature and data', async (t) => {
+t.test('a disk is empty only if it has neither signatures nor data', async (t) => {
   const { name, file } = makeEmptyDisk(t)
   const nothing = { signatures: [], hasUnknownData: false, label: undefined, isInUse: false }
   t.match(await readDisk(name), { name, bytes: diskBytes, isReadOnly: false, ...nothing })

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { BuildProgress } from '../../src/platform/buildkit-progress.ts'
 
-/** A field of Protocol Buffers with less than 16 KiB. */
+/** Encodes a length-delimited Protocol Buffers field of less than 16 KiB. */
 function field(number: number, ...parts: readonly (string | Buffer)[]): Buffer {
   const value = Buffer.concat(parts.map((part) => Buffer.from(part)))
   const length =
@@ -29,7 +29,7 @@ t.test('each step is printed once, with its output and its error', async (t) => 
   )
 })
 
-t.test('a message that ends early is no error', async (t) => {
+t.test('a truncated message causes no error', async (t) => {
   const message = step('RUN make', started)
   for (let end = 0; end < message.length; end += 1)
     new BuildProgress().linesOf(message.subarray(0, end))

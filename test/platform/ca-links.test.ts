@@ -1,6 +1,6 @@
 /**
- * After rotations of the CA, clients that know only an earlier CA still accept the cluster. They follow its
- * links: with each rotation, the old CA signs a certificate for the key of the new one.
+ * After rotations of the CA, clients that know only an earlier CA still accept the cluster. They follow the chain of
+ * link certificates: in each rotation, the old CA cross-signs the key of the new CA.
  */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
@@ -27,7 +27,7 @@ async function newCa(): Promise<CertificateAuthority> {
   return { key, certificatePem: await crypto.createCaCertificate(key, claims) }
 }
 
-/** A server with a certificate of the last of `cas`. It also sends the links from each CA to the next. */
+/** A server whose certificate is issued by the last CA in `cas`. It also sends the links from each CA to the next. */
 async function startServer(cas: readonly CertificateAuthority[]): Promise<number> {
   const previous: { certificatePem: string; linkPem: string }[] = []
   for (const [at, { key }] of cas.slice(1).entries()) {

@@ -30,7 +30,7 @@ async function request(url: string): Promise<IncomingMessage> {
 }
 
 await t.test(
-  'every user of a container may connect, and no other user of the machine',
+  'any user in the container may connect, but other users on the machine may not',
   async (t) => {
     await listen(t, (body) => ({ status: 200, body }))
     const modes = [parent, server.directoryOf(unit), socketPath].map(
@@ -40,12 +40,16 @@ await t.test(
     const response = await request('/v1.24/tasks?filters=%7B%7D')
     t.equal(response.headers['api-version'], '1.44')
     t.same(JSON.parse(await text(response)), { method: 'GET', path: '/v1.24/tasks', filters: '{}' })
-    t.match(await text(await request('//[')), '"path":""', 'a target that is no URL is harmless')
+    t.match(
+      await text(await request('//[')),
+      '"path":""',
+      'a target that is not a valid URL is harmless',
+    )
   },
 )
 
 await t.test(
-  'the next process serves events in the same directory, until the client leaves',
+  'the next process serves events in the same directory, until the client disconnects',
   async (t) => {
     const { ino } = statSync(server.directoryOf(unit))
     const opened = Promise.withResolvers<Parameters<SocketHandler>[1]>()
@@ -67,20 +71,17 @@ await t.test(
   },
 )
 
-await t.test(
-  'a client that sends requests without waiting for the answers is disconnected',
-  async (t) => {
-    let count = 0
-    await listen(t, () => ({ status: 200, body: (count += 1) }))
-    const client = connect(socketPath).on('error', () => undefined)
-    client.write('GET /info HTTP/1.1\r\nhost: docker\r\n\r\n'.repeat(3))
-    await new Promise((resolve) => client.resume().once('close', resolve))
-    t.ok(count <= 1)
-    const agent = new Agent({ keepAlive: true })
-    t.teardown(() => agent.destroy())
-    for (let index = 0; index < 20; index += 1) {
-      const [response] = await once(get({ socketPath, agent }), 'response')
-      t.equal(Number(await text(response)), count, 'one request after the other is fine')
-    }
-  },
-)
+await t.test('a client that pipelines requests is disconnected', async (t) => {
+  let count = 0
+  await listen(t, () => ({ status: 200, body: (count += 1) }))
+  const client = connect(socketPath).on('error', () => undefined)
+  client.write('GET /info HTTP/1.1\r\nhost: docker\r\n\r\n'.repeat(3))
+  await new Promise((resolve) => client.resume().once('close', resolve))
+  t.ok(count <= 1)
+  const agent = new Agent({ keepAlive: true })
+  t.teardown(() => agent.destroy())
+  for (let index = 0; index < 20; index += 1) {
+    const [response] = await once(get({ socketPath, agent }), 'response')
+    t.equal(Number(await text(response)), count, 'one request after the other is fine')
+  }
+})

@@ -28,11 +28,14 @@ t.test('lines of standard error are passed on', async (t) => {
   t.same(lines, ['one', 'two'])
 })
 
-t.test('a program that exits with 0 when it is stopped at the timeout has failed', async (t) => {
-  const script = 'trap "exit 0" TERM; while :; do sleep 0.02; done'
-  const run = runCommand('sh', ['-c', script], { timeoutMs: 300 })
-  await t.rejects(run, failed(/^sh timed out after 300 ms/))
-})
+t.test(
+  'a program that is stopped at the timeout has failed, even if it exits with 0',
+  async (t) => {
+    const script = 'trap "exit 0" TERM; while :; do sleep 0.02; done'
+    const run = runCommand('sh', ['-c', script], { timeoutMs: 300 })
+    await t.rejects(run, failed(/^sh timed out after 300 ms/))
+  },
+)
 
 t.test('a program that ignores SIGTERM is killed', async (t) => {
   const script = 'trap "" TERM; exec sleep 600'
@@ -40,7 +43,7 @@ t.test('a program that ignores SIGTERM is killed', async (t) => {
   await t.rejects(run, failed(/^sh timed out after 300 ms/))
 })
 
-t.test('the timeout holds when a child of the program keeps the output open', async (t) => {
+t.test('the timeout applies even when a child of the program keeps the output open', async (t) => {
   const script = '(while echo waiting; do sleep 0.02; done) & wait'
   const run = runCommand('sh', ['-c', script], { timeoutMs: 300, killAfterMs: 20 })
   await t.rejects(run, failed(/^sh timed out after 300 ms/))

@@ -45,7 +45,7 @@ function setUp() {
 
 const isOpen = ({ isClosed }: TestConnection): boolean => !isClosed
 
-t.test('a client with too many connections loses those that are idle for longest', (t) => {
+t.test('a client with too many connections loses its longest-idle connections', (t) => {
   const { connections, add } = setUp()
   const [first, second, third, fourth] = ['a', 'a', 'a', 'a'].map((address) => add(address))
   if (first === undefined || second === undefined) throw new Error('there are four')
@@ -68,13 +68,16 @@ t.test('a flood from many addresses does not keep a new client out', (t) => {
   t.end()
 })
 
-t.test('connections with unauthenticated requests are closed for a new client', (t) => {
-  const { connections, add } = setUp()
-  const flood = ['a', 'a', 'a', 'b', 'b', 'b'].map((address) => add(address))
-  for (const connection of flood) connections.beginRequest(connection)
-  t.ok(isOpen(add('c')))
-  t.end()
-})
+t.test(
+  'connections with unauthenticated requests are closed to make room for a new client',
+  (t) => {
+    const { connections, add } = setUp()
+    const flood = ['a', 'a', 'a', 'b', 'b', 'b'].map((address) => add(address))
+    for (const connection of flood) connections.beginRequest(connection)
+    t.ok(isOpen(add('c')))
+    t.end()
+  },
+)
 
 t.test('a request of an authenticated client is never interrupted', (t) => {
   const { add, addBusy } = setUp()
@@ -84,7 +87,7 @@ t.test('a request of an authenticated client is never interrupted', (t) => {
   t.end()
 })
 
-t.test('clients outside of the cluster leave connections for its machines', (t) => {
+t.test('some connections stay reserved for the machines of the cluster', (t) => {
   const { add, addBusy } = setUp()
   addBusy('a', 6)
   addBusy('b', 6)
@@ -93,18 +96,15 @@ t.test('clients outside of the cluster leave connections for its machines', (t) 
   t.end()
 })
 
-t.test(
-  'a client that sends many requests at once without reading an answer is disconnected',
-  (t) => {
-    const { connections, add } = setUp()
-    const [outside, inside] = [add('a'), add('n1', true)]
-    for (let count = 0; count < 17; count += 1) {
-      for (const connection of [outside, inside]) connections.beginRequest(connection)
-    }
-    t.same([isOpen(outside), isOpen(inside)], [false, true])
-    t.end()
-  },
-)
+t.test('a client that pipelines many requests without reading a response is disconnected', (t) => {
+  const { connections, add } = setUp()
+  const [outside, inside] = [add('a'), add('n1', true)]
+  for (let count = 0; count < 17; count += 1) {
+    for (const connection of [outside, inside]) connections.beginRequest(connection)
+  }
+  t.same([isOpen(outside), isOpen(inside)], [false, true])
+  t.end()
+})
 
 t.test('no sequence of events exceeds a limit', (t) => {
   const event = fc.record({

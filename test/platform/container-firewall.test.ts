@@ -65,10 +65,10 @@ async function makeMachines(t: Test): Promise<Machines> {
   await ip('-n', container, 'route', 'add', 'default', 'via', '172.17.0.1')
   await onHost('sysctl', ['-q', '-w', 'net.ipv4.ip_forward=1'], '')
   await onHost('iptables', ['-t', 'nat', '-A', 'POSTROUTING', '-o', 'eth0', '-j', 'MASQUERADE'], '')
-  // By default, a host refuses only one UDP packet per second.
+  // By default, the kernel sends only one ICMP refusal per second for UDP packets.
   for (const name of [host, others])
     await ip('netns', 'exec', name, 'sysctl', '-q', '-w', 'net.ipv4.icmp_ratelimit=0')
-  // A refusal fails the write or ends the read; without one, the read runs into its time limit.
+  // A refusal fails the write or ends the read. If the packet is dropped, the read times out.
   const probe = `exec 3<>/dev/$1/$2/$3 && echo x >&3 && read -r -t $4 -u 3; [ $? -le 128 ]`
   const isRefused = (target: Target, seconds: number): Promise<boolean> => {
     const script = ['timeout', 2 * seconds, 'bash', '-c', probe, 'probe', ...target, seconds]

@@ -29,7 +29,7 @@ async function settle(name: string, is: (processes: number) => boolean): Promise
 }
 
 const [target, other] = ['d'.repeat(64), 'e'.repeat(64)]
-// Each process waits until it is in its cgroup before it forks, so that no child is outside.
+// Each process forks only after it has been moved into its cgroup, so that no child escapes the cgroup.
 const forks = 'read go; while :; do sleep 600 & sleep 0.02; done'
 const running = [target, other].flatMap((name) => {
   mkdirSync(innerCgroupOf(name), { recursive: true })

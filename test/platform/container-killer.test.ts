@@ -1,5 +1,5 @@
 /**
- * Kills containers in a directory that imitates the kernel's tree, for both versions of cgroups,
+ * Kills containers in a directory that imitates /proc and the cgroup tree, for both cgroup versions,
  * and checks what is killed and written. Version 2 is also tested with the kernel of this machine,
  * even if its container engine uses version 1.
  */
@@ -37,7 +37,7 @@ async function createTree(processes: Readonly<Record<number, string>>) {
   return { killer: new ContainerKiller({ proc, cgroups, kill }), cgroups, killed }
 }
 
-t.test('version 1: kills every process of the container, also in cgroups below it', async (t) => {
+t.test('version 1: kills every process of the container, including nested cgroups', async (t) => {
   const cgroupsOf = (id: string, below = ''): string =>
     `5:pids:/docker/${id}${below}\n4:freezer:/docker/${id}${below}\n0::/\n`
   const { killer, cgroups, killed } = await createTree({

@@ -20,6 +20,6 @@ t.test('container output is limited in size unless dockerd configures logging', 
   t.equal(
     await configuresLogging(['--log-level=warn'], '{"log-level":"warn"}'),
     false,
-    'this sets the log of the engine itself',
+    'log-level applies only to the log of the engine itself',
   )
 })

@@ -21,7 +21,7 @@ t.test("the machine's UDP", (t) => {
   t.end()
 })
 
-t.test('links are the interfaces with an IPv4 address, loopback left out', (t) => {
+t.test('links are the interfaces with an IPv4 address, except loopback', (t) => {
   for (const each of networkLinks()) {
     t.not(each.name, 'lo')
     t.match(each.address, /^\d+\.\d+\.\d+\.\d+$/)
@@ -32,7 +32,7 @@ t.test('links are the interfaces with an IPv4 address, loopback left out', (t) =
 })
 
 t.test(
-  'an interface that was created again is another link, so network boot opens new sockets',
+  'a recreated interface is a different link, so network boot opens new sockets',
   { skip: cannotMakeNamespaces },
   async (t) => {
     const namespace = makeNamespace(t)
@@ -57,7 +57,7 @@ t.test(
   },
 )
 
-t.test('a port with broadcasts belongs to one socket until that socket closes', async (t) => {
+t.test('a broadcast socket holds its port exclusively until it closes', async (t) => {
   const first = await datagrams.open({ ...options, broadcast: true })
   for (const broadcast of [true, false]) {
     const second = datagrams.open({ ...options, broadcast, port: first.port })
@@ -78,7 +78,7 @@ t.test('an interface or address that this machine lacks is refused', async (t) =
   }
 })
 
-t.test('requests that arrive while the node is busy wait for it', async (t) => {
+t.test('requests that arrive while the node is busy are buffered', async (t) => {
   const { promise: allReceived, resolve } = Promise.withResolvers<void>()
   let received = 0
   const onMessage = (): void => {

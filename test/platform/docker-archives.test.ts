@@ -12,7 +12,7 @@ const manifestOf = (...images: readonly object[]): TarEntry => ({
   text: JSON.stringify(images),
 })
 
-/** The texts and link targets that the engine gets, by name. */
+/** The contents and link targets of the entries that reach the engine, by entry name. */
 async function filter(archive: AsyncIterable<Uint8Array>): Promise<Record<string, string>> {
   const entries = extract()
   entries.end(await buffer(withoutImageNames(archive)))
@@ -54,7 +54,7 @@ t.test('an archive without exactly one image is refused', async (t) => {
   }
 })
 
-t.test('an error of the source is passed on, in the middle of a layer too', async (t) => {
+t.test('an error from the source is propagated, even in the middle of a layer', async (t) => {
   const layer = { name: `${a}/layer.tar`, text: 'x'.repeat(5000) }
   const bytes = await buffer(tarOf(manifestOf(image), layer))
   for (const end of [0, 4000, bytes.length]) {

@@ -2,7 +2,7 @@ import t from 'tap'
 import type { DockerConnection } from '../../src/platform/docker-connection.ts'
 import { containerBridges } from '../../src/platform/docker-bridges.ts'
 
-/** An engine with these networks: the id, and the name of the interface if it is set. */
+/** An engine with these networks, each given as its id and an optional interface name. */
 const engine = (networks: readonly (readonly [id: string, name?: string])[]) => {
   const listNetworks = async () =>
     networks.map(([Id, name]) => ({
@@ -14,7 +14,7 @@ const engine = (networks: readonly (readonly [id: string, name?: string])[]) => 
   return { read } as Pick<DockerConnection, 'read'>
 }
 
-t.test('a bridge that also connects a network card of the machine is left out', async (t) => {
+t.test('a bridge that contains a network card of the machine is excluded', async (t) => {
   const root = t.testdir({
     'sys/class/net': {
       docker0: { brif: { veth01234ab: '', vethfedcba9: '' } },

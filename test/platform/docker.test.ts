@@ -1,5 +1,5 @@
 /**
- * Tests the client of the container engine with a simulated engine, whose answers a test can delay.
+ * Tests the client of the container engine with a simulated engine, whose responses a test can delay.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -26,13 +26,13 @@ class ScriptedEngine {
   health: 'starting' | 'healthy' | 'unhealthy' | undefined
   /** The time until the engine confirms a signal. */
   signalMs = 0
-  /** The time from the request for a signal until the container ends. */
+  /** The time from the kill request until the container exits. */
   exitMs = 100
   /**
-   * What the engine reports of a pull, by image name. Without a final report the pull stays open.
+   * The progress reports that the engine sends for a pull, by image name. Without a final report the pull stays open.
    */
   readonly pulls = new Map<string, PullReports>()
-  /** The oldest and newest version of the API that the engine accepts: those of Docker 20.10. */
+  /** The oldest and newest version of the API that the engine accepts. The defaults are those of Docker 20.10. */
   versions: readonly [number, number] = [1.12, 1.41]
   #delayedAnswers: (() => void)[] = []
   #onDelayed: () => void = () => undefined
@@ -42,14 +42,14 @@ class ScriptedEngine {
     this.#handleRequest(request, response),
   )
 
-  /** Resolves when the answer to an inspection is delayed. */
+  /** Resolves when the response to an inspection is delayed. */
   readonly untilDelayed = (): Promise<void> => new Promise((resolve) => (this.#onDelayed = resolve))
 
   release(): void {
     for (const answer of this.#delayedAnswers.splice(0)) answer()
   }
 
-  /** From API 1.52 on `id` and `status` are left out. */
+  /** API 1.52 and later omit `id` and `status`. */
   sendEvent(id: string, action: string): void {
     const older = this.#eventsVersion < 1.52 ? { id, status: action } : {}
     const event = { ...older, Type: 'container', Action: action, Actor: { ID: id } }
@@ -63,7 +63,7 @@ class ScriptedEngine {
     while ((await count()) > 0) await new Promise((resolve) => setImmediate(resolve))
   }
 
-  /** If the last report is about the whole image, the pull is complete and its answer ends. */
+  /** If the last report is about the whole image, the pull is complete and the response ends. */
   async #pull(response: ServerResponse, reports: PullReports = []): Promise<void> {
     for (const report of reports) {
       if (response.destroyed) return
@@ -142,31 +142,34 @@ async function startEngine(t: Test, signal?: AbortSignal) {
   return { scriptedEngine, engine: dockerContainers({ socketPath, ...(signal && { signal }) }) }
 }
 
-t.test('a container with an event during the inspection of another is still listed', async (t) => {
-  const { scriptedEngine, engine } = await startEngine(t)
-  const stop = new AbortController()
-  const events = engine.events('label', 'x', stop.signal)[Symbol.asyncIterator]()
-  t.match(await events.next(), { value: { kind: 'subscribed' } })
-  const [first, second] = ids
-  t.equal((await engine.list('label', 'x')).length, 2)
+t.test(
+  'a container is still listed if it has an event while another container is inspected',
+  async (t) => {
+    const { scriptedEngine, engine } = await startEngine(t)
+    const stop = new AbortController()
+    const events = engine.events('label', 'x', stop.signal)[Symbol.asyncIterator]()
+    t.match(await events.next(), { value: { kind: 'subscribed' } })
+    const [first, second] = ids
+    t.equal((await engine.list('label', 'x')).length, 2)
 
-  // A health check of the second container makes its facts outdated. While it is inspected, the
-  // first has an event.
-  scriptedEngine.sendEvent(second, 'health_status: healthy')
-  await events.next()
-  scriptedEngine.delayed.add(second)
-  const isDelayed = scriptedEngine.untilDelayed()
-  const listing = engine.list('label', 'x')
-  await isDelayed
-  scriptedEngine.sendEvent(first, 'pause')
-  await events.next()
-  scriptedEngine.release()
-  t.same(
-    (await listing).map(({ id }) => id),
-    [first, second],
-  )
-  stop.abort()
-})
+    // A health check of the second container makes its facts outdated. While it is inspected, the
+    // first has an event.
+    scriptedEngine.sendEvent(second, 'health_status: healthy')
+    await events.next()
+    scriptedEngine.delayed.add(second)
+    const isDelayed = scriptedEngine.untilDelayed()
+    const listing = engine.list('label', 'x')
+    await isDelayed
+    scriptedEngine.sendEvent(first, 'pause')
+    await events.next()
+    scriptedEngine.release()
+    t.same(
+      (await listing).map(({ id }) => id),
+      [first, second],
+    )
+    stop.abort()
+  },
+)
 
 t.test('a change of health is seen although its event was lost', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
@@ -216,14 +219,14 @@ t.test('a grace period of a month is not shortened to zero', async (t) => {
 
 t.test('the grace period of a container begins when the engine has sent the signal', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
-  // The container ends just before the confirmation, so that no timer races with its end.
+  // The container exits just before the engine confirms the signal, so that no timer races with the exit.
   scriptedEngine.signalMs = 1000
   scriptedEngine.exitMs = 900
   await engine.stop(ids[0], 'SIGTERM', 500)
   t.same(scriptedEngine.signals, ['SIGTERM'])
 })
 
-t.test('a pull has a separate limit for each thing that it waits for', async (t) => {
+t.test('a pull has a separate timeout for each phase', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
   const expectFailure = (
     image: string,
@@ -278,14 +281,17 @@ t.test('requests to an engine that hangs leave no connection open', async (t) =>
   await scriptedEngine.untilDisconnected()
 })
 
-t.test('a request does not make the Docker library describe all connections as text', async (t) => {
-  const { engine } = await startEngine(t)
-  await Promise.all(Array.from({ length: 8 }, () => engine.list('label', 'x')))
-  const described = t.capture(util, 'inspect', util.inspect)
-  await engine.list('label', 'x')
-  const lengths = described().map((call) => ('returned' in call ? call.returned.length : 0))
-  t.ok(Math.max(...lengths) < 2000, `the texts have ${lengths.join()} characters`)
-})
+t.test(
+  'a request does not make the Docker library run util.inspect on all connections',
+  async (t) => {
+    const { engine } = await startEngine(t)
+    await Promise.all(Array.from({ length: 8 }, () => engine.list('label', 'x')))
+    const described = t.capture(util, 'inspect', util.inspect)
+    await engine.list('label', 'x')
+    const lengths = described().map((call) => ('returned' in call ? call.returned.length : 0))
+    t.ok(Math.max(...lengths) < 2000, `the texts have ${lengths.join()} characters`)
+  },
+)
 
 t.test('all open requests end when the signal of the Docker client is aborted', async (t) => {
   const stop = new AbortController()

@@ -13,7 +13,7 @@ t.test('a node with few operations keeps the defaults, however long its log is',
   t.same(flagsAfter([50_000, 50_040, 50_080, 50_120, 50_160]), [])
 })
 
-t.test('a busy node sets each flag once, and this Node knows the flags', async (t) => {
+t.test('a busy node sets each flag once, and this Node.js version accepts the flags', async (t) => {
   const flags = flagsAfter([0, busyOperations, 5 * busyOperations])
   t.equal(new Set(flags).size, flags.length)
   t.ok(flags.length > 0)

@@ -10,7 +10,7 @@ import {
 } from '../../src/platform/host-limits.ts'
 import { systemHost } from '../../src/platform/host.ts'
 
-t.test('the mounts of process 1 are read, except those that keep no data', async (t) => {
+t.test('the mounts of process 1 are read, except non-persistent file systems', async (t) => {
   const mountinfo = [
     '21 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw',
     '22 21 0:21 / /run rw,nosuid shared:2 - tmpfs tmpfs rw',
@@ -42,7 +42,7 @@ t.test('the fill levels of the kernel tables are read', async (t) => {
   t.ok(tables.some(({ kind, used, max }) => kind === 'processes' && used > 0 && used < max))
 })
 
-t.test('a directory that accepts writes has no fault, nor has a missing directory', async (t) => {
+t.test('neither a writable directory nor a missing directory is a fault', async (t) => {
   const directory = t.testdir({})
   const triesWrite = true
   t.equal(await whyNotWritable(directory, triesWrite), undefined)
@@ -54,7 +54,7 @@ t.test('a directory that accepts writes has no fault, nor has a missing director
   )
 })
 
-t.test('ports are added to those that outgoing connections never use', async (t) => {
+t.test('ports are added to ip_local_reserved_ports', async (t) => {
   const reserved = (before: string, ports: readonly number[]): string => {
     const ipv4 = { ip_local_port_range: '32768\t60999\n', ip_local_reserved_ports: before }
     const root = t.testdir({ proc: { sys: { net: { ipv4 } } } })
@@ -64,13 +64,13 @@ t.test('ports are added to those that outgoing connections never use', async (t)
   t.equal(
     reserved('\n', [40_000, 80, 40_000, 61_000]),
     '40000\n',
-    'other ports are never used for outgoing connections',
+    'ports outside the ephemeral range need no reservation',
   )
   t.equal(reserved('35000-35010,50000\n', [35_005, 50_000, 40_000]), '35000-35010,50000,40000\n')
   t.equal(reserved('35000\n', [35_000]), '35000\n')
 })
 
-t.test('half of the ports for outgoing connections stay free', async (t) => {
+t.test('half of the ephemeral ports stay unreserved', async (t) => {
   const ipv4 = { ip_local_port_range: '32768\t60999\n', ip_local_reserved_ports: '32768-42767\n' }
   const root = t.testdir({ proc: { sys: { net: { ipv4 } } } })
   const ports = Array.from({ length: 10_000 }, (_, at) => 42_768 + at)

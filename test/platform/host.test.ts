@@ -32,7 +32,7 @@ t.test('a machine is identified by its network cards, not by its bridges', async
 })
 
 t.test(
-  'a host in a namespace has no network card, and is identified by the address that was set',
+  'a host in a namespace has no network card, and is identified by its configured MAC address',
   async (t) => {
     const net = { lo: loopback, docker0: bridge, veth1: random, eth0: chosen }
     const facts = await readHostFacts(t.testdir({ sys: { class: { net } } }))

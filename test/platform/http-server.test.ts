@@ -84,7 +84,7 @@ async function read(response: ClientResponse): Promise<{ status: number; text: s
 const get = async (client: HttpClient, target: string) =>
   read(await client.request({ method: 'GET', path: target }))
 
-t.test('GRUB recognizes the length of each answer over plain HTTP', async (t) => {
+t.test('GRUB recognizes the length of each response over plain HTTP', async (t) => {
   const answers: Readonly<Record<string, string | AsyncIterable<Uint8Array>>> = {
     '/boot/script.grub': 'a script',
     '/boot/grubx64.efi': (async function* () {
@@ -157,7 +157,7 @@ t.test('the API accepts a token over TLS 1.3; older TLS and a wrong pin are refu
 })
 
 t.test(
-  'a machine renews its certificate with that certificate; a machine of another cluster is refused',
+  'a machine renews its certificate by presenting it; a machine of another cluster is refused',
   async (t) => {
     const { node, listener } = await serve(t, onTls)
     const otherNode = await makeNode()
@@ -259,9 +259,9 @@ t.test('a text body that stops arriving is refused', async (t) => {
   t.match(await responseTo(t, { path: socketFile }, head), /^HTTP\/1\.1 408 /)
 })
 
-t.test('a terminal at which nobody types stays connected', async (t) => {
+t.test('an idle exec terminal stays connected', async (t) => {
   const socketFile = socketPath(t)
-  // The limit applies until the answer begins, so it leaves time for that.
+  // The limit applies until the response begins, so it must be long enough for that.
   const limits = { bodyDeadlineMs: 2000 }
   const { promise: hasWaited, resolve: endWaiting } = Promise.withResolvers<void>()
   async function* unitExec(
@@ -296,7 +296,7 @@ t.test('a terminal at which nobody types stays connected', async (t) => {
   t.match(await read(await answer), { status: 200, text: /typed late/ })
 })
 
-t.test('the time limit for bodies does not apply to answers', async (t) => {
+t.test('the time limit for bodies does not apply to responses', async (t) => {
   const metricsText = async (): Promise<{ text: string; contentType: string }> => {
     await new Promise((resolve) => setTimeout(resolve, 200))
     return { text: 'all of it', contentType: 'text/plain' }
@@ -329,7 +329,7 @@ t.test('the plain listener accepts no bodies, and answers without reading them',
   t.match(answer, /^HTTP\/1\.1 400 [^]*connection: close/i)
 })
 
-t.test('an upload that is refused immediately still gets its answer', async (t) => {
+t.test('an upload that is refused immediately still gets its response', async (t) => {
   const socketFile = socketPath(t)
   await serve(t, () => ({ kind: 'socket', path: socketFile }))
   async function* endless(): AsyncGenerator<Uint8Array> {
@@ -341,10 +341,10 @@ t.test('an upload that is refused immediately still gets its answer', async (t) 
   t.match(await read(response), { status: 400, text: /sha256/ })
 })
 
-t.test('a long answer arrives completely, with its length', async (t) => {
+t.test('a large response arrives completely, with its length', async (t) => {
   const socketFile = socketPath(t)
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }))
-  // Some of these characters lie on the border between two slices.
+  // Some of these characters straddle the boundary between two slices.
   const value = `x${'🙂'.repeat(50_000)}${'ä'.repeat(100_000)}`
   await node.ask('PUT', '/v1/kv?key=long', { value })
   const client = openHttpClient({ kind: 'socket', path: socketFile })
@@ -382,30 +382,27 @@ const withUnit = async ({ ask, store }: Node): Promise<void> => {
   store.put(placement('a.service', ids.n1))
 }
 
-t.test(
-  'a stream that fails late, but before its first byte, is answered with a code',
-  async (t) => {
-    const socketFile = socketPath(t)
-    let fail: (error: Error) => void = () => undefined
-    const failed = new Promise<never>((_, reject) => {
-      fail = reject
-    })
-    failed.catch(() => undefined)
-    async function* unitLogs(): AsyncGenerator<Uint8Array> {
-      yield await failed
-    }
-    const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitLogs })
-    await withUnit(node)
-    const client = openHttpClient({ kind: 'socket', path: socketFile })
-    const answer = get(client, '/v1/units/a.service/logs?follow')
-    // The API waits for the first output for one second, then it passes the stream on to the server. The
-    // server sends no status before the first byte, so the status can still be that of the error.
-    setTimeout(() => fail(new JangadaError('JGD_MACHINE_UNREACHABLE', 'n1 is off')), 1500)
-    const { status, text } = await answer
-    t.match(JSON.parse(text), { error: { code: 'JGD_MACHINE_UNREACHABLE', message: 'n1 is off' } })
-    t.equal(status, errorCodes['JGD_MACHINE_UNREACHABLE'].status)
-  },
-)
+t.test('a stream that fails late, but before its first byte, returns its error code', async (t) => {
+  const socketFile = socketPath(t)
+  let fail: (error: Error) => void = () => undefined
+  const failed = new Promise<never>((_, reject) => {
+    fail = reject
+  })
+  failed.catch(() => undefined)
+  async function* unitLogs(): AsyncGenerator<Uint8Array> {
+    yield await failed
+  }
+  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitLogs })
+  await withUnit(node)
+  const client = openHttpClient({ kind: 'socket', path: socketFile })
+  const answer = get(client, '/v1/units/a.service/logs?follow')
+  // The API waits for the first output for one second, then it passes the stream on to the server. The
+  // server sends no status before the first byte, so it can still send the error's status.
+  setTimeout(() => fail(new JangadaError('JGD_MACHINE_UNREACHABLE', 'n1 is off')), 1500)
+  const { status, text } = await answer
+  t.match(JSON.parse(text), { error: { code: 'JGD_MACHINE_UNREACHABLE', message: 'n1 is off' } })
+  t.equal(status, errorCodes['JGD_MACHINE_UNREACHABLE'].status)
+})
 
 t.test('a stream ends when its reader disconnects', async (t) => {
   const socketFile = socketPath(t)
@@ -450,7 +447,7 @@ t.test('a HEAD request for a stream leaves nothing open', async (t) => {
   t.ok(hasEnded)
 })
 
-t.test('a client that does not read its answer makes the source wait', async (t) => {
+t.test('a client that stops reading applies backpressure to the source', async (t) => {
   const socketFile = socketPath(t)
   const { logs, ended, sent } = endlessLogs()
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitLogs: logs })
@@ -482,7 +479,7 @@ function requestLogsAndStall(t: Test, socketFile: string): void {
   socket.write('GET /v1/units/a.service/logs?follow HTTP/1.1\r\nhost: x\r\n\r\n')
 }
 
-t.test('a client that does not read its answer for too long is disconnected', async (t) => {
+t.test('a client that does not read its response for too long is disconnected', async (t) => {
   const socketFile = socketPath(t)
   const { node } = await serve(
     t,
@@ -496,13 +493,13 @@ t.test('a client that does not read its answer for too long is disconnected', as
   const writeError = new Promise((resolve) => socket.once('error', resolve))
   socket.pause()
   socket.write('GET /v1/kv?key=big HTTP/1.1\r\nhost: x\r\n\r\n')
-  // A client that does not read notices the end only when it writes.
+  // A client that does not read notices the disconnect only when it writes.
   const writing = setInterval(() => socket.write('x'), 10)
   t.teardown(() => clearInterval(writing))
   t.match(await writeError, { code: 'EPIPE' })
 })
 
-t.test('unread long answers block further long answers, but not short ones', async (t) => {
+t.test('unread large responses block further large responses, but not small ones', async (t) => {
   const socketFile = socketPath(t)
   const limits = { unreadBytesPerAddress: 500_000, slowAfterMs: 60_000 }
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), {}, limits)
@@ -521,7 +518,7 @@ t.test('unread long answers block further long answers, but not short ones', asy
   t.equal(answer.status, 200, 'there is room again')
 })
 
-t.test('all answers that wait for slow clients share one memory limit', async (t) => {
+t.test('all responses buffered for slow clients share one memory limit', async (t) => {
   const socketFile = socketPath(t)
   const { logs, ended, sent } = endlessLogs()
   const changes = { unitLogs: logs }
@@ -590,7 +587,7 @@ t.test('closing the listener does not wait for a client that has not started TLS
 })
 
 t.test(
-  'a client whose token a voter has accepted counts as authenticated on a worker',
+  'a worker treats a client as authenticated once a voter has accepted its token',
   async (t) => {
     const { promise: isReleased, resolve: release } = Promise.withResolvers<void>()
     const forwarder = new ApiForwarder({
@@ -634,7 +631,7 @@ async function connectIdle(t: Test, port: number, localAddress: string): Promise
   return socket
 }
 
-t.test('a limit counts connections that it closes, and logs at most one a minute', async (t) => {
+t.test('connections closed by a limit are counted, and logged at most once a minute', async (t) => {
   const counted: unknown[] = []
   const logged: unknown[] = []
   const node = await makeNode()

@@ -5,7 +5,7 @@ import { watchLoopDelay } from '../../src/platform/loop-delay.ts'
 const blockMs = 200
 /**
  * `endWindow` returns the sixth-longest delay, so six blocks are enough. On a busy machine two blocks may
- * count as one, so each window has some more.
+ * count as one, so each window has a few extra blocks.
  */
 const blocksInWindow = 9
 const windowsMax = 8
@@ -18,7 +18,7 @@ async function blockLoop(): Promise<void> {
   }
 }
 
-t.test('an event loop that is blocked again and again reports the delay', async (t) => {
+t.test('an event loop that is blocked repeatedly reports the delay', async (t) => {
   const delay = watchLoopDelay()
   await pause(50)
   let reportedMs = 0

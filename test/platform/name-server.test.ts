@@ -32,7 +32,7 @@ t.test('a service has no IPv6 address, and other names are left to the next serv
   t.match(ask({ type: 'A', name: 'example.org' }), { rcode: 'REFUSED' })
 })
 
-t.test('a message that is no query gets no answer', async (t) => {
+t.test('a message that is not a query gets no answer', async (t) => {
   const response = dns.encode({ type: 'response', questions: [{ type: 'A', name: 'worker' }] })
   for (const message of [Buffer.alloc(0), Buffer.from('hello'), response])
     t.equal(

@@ -1,6 +1,6 @@
 /**
  * A real engine pulls from a real registry with a password. The registry is not called localhost,
- * because there the engine tries plain HTTP after a refusal, and reports that failure instead.
+ * because for localhost the engine falls back to plain HTTP after a refusal, and reports that failure instead.
  */
 import t from 'tap'
 import { dockerContainers } from '../../src/platform/docker.ts'

@@ -19,7 +19,7 @@ async function namesIn(source: BlobSource): Promise<string[]> {
   return names
 }
 
-t.test('the digest depends on content, mode and origin, and not on place or time', async (t) => {
+t.test('the digest depends on content, mode and origin, not on path or mtime', async (t) => {
   const top = t.testdir({ one: { a: 'a', b: { c: 'c' } }, two: { b: { c: 'c' }, a: 'a' } })
   const digestOf = async (name: string, origin = 'shop ./conf'): Promise<string> =>
     (await files.pack({ kind: 'path', origin, path: path.join(top, name) })).digest()
@@ -46,7 +46,7 @@ t.test('a mount keeps symbolic links, and does not follow them', async (t) => {
   ])
 })
 
-t.test('a build leaves out what .dockerignore names', async (t) => {
+t.test('a build excludes the files that match .dockerignore', async (t) => {
   const top = t.testdir({ 'a.log': '', dist: { app: { 'b.log': '' }, map: '' }, main: '' })
   for (const [ignore, names] of [
     ['*.log', 'dist dist/app dist/app/b.log dist/map main'],
@@ -63,7 +63,7 @@ t.test('a build leaves out what .dockerignore names', async (t) => {
 
 t.test('a build does not read an ignored directory that no exception can match', async (t) => {
   const top = t.testdir({ data: {}, main: '' })
-  // Node cannot find this file by its decoded name. Unlike a mode, that also stops root.
+  // The name is not valid UTF-8, so Node cannot open the file. Unlike a permission error, this affects root too.
   const unreadable = Buffer.concat([Buffer.from(`${top}/data/`), Buffer.of(0xff)])
   writeFileSync(unreadable, '')
   const source = { kind: 'build', path: top, dockerfile: '' } as const

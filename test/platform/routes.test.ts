@@ -1,7 +1,7 @@
 import t from 'tap'
 import { parseDefaultGateways } from '../../src/platform/routes.ts'
 
-t.test('the default gateway of each interface is read from the table of the kernel', (t) => {
+t.test('the default gateway of each interface is read from the kernel routing table', (t) => {
   const table = `Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT
 eth0\t00000000\t01004D0A\t0003\t0\t0\t200\t00000000\t0\t0\t0
 eth0\t00000000\tFE004D0A\t0003\t0\t0\t100\t00000000\t0\t0\t0

@@ -2,13 +2,13 @@ import { mock } from 'node:test'
 import t from 'tap'
 import { SharedBandwidth } from '../../src/platform/shared-bandwidth.ts'
 
-/** Lets 10 ms pass, in which 2 of 200 slices a second may be sent. */
+/** Advances the time by 10 ms, which allows 2 slices at a rate of 200 slices per second. */
 async function tick(): Promise<void> {
   mock.timers.tick(10)
   await new Promise((resolve) => setImmediate(resolve))
 }
 
-t.test('answers take turns, and send no more than the limit', async (t) => {
+t.test('responses take turns, and send no more than the limit', async (t) => {
   mock.timers.enable({ apis: ['setInterval'] })
   t.teardown(() => mock.timers.reset())
   const bandwidth = new SharedBandwidth(200)

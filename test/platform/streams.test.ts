@@ -1,5 +1,5 @@
 /**
- * TLS handshakes, also with clients that are not Jangada's. Simulated streams have no handshakes, so these
+ * TLS handshakes, including those with clients other than Jangada. Simulated streams have no handshakes, so these
  * tests use real connections.
  */
 import { once } from 'node:events'
@@ -172,7 +172,7 @@ t.test('the CA matters only for a key that the records do not contain yet', asyn
   t.equal(
     await firstAnswer(server.port, borrowed),
     wrongClusterByte,
-    'a listed certificate beside its own does not vouch for its key',
+    'appending a listed certificate to the chain does not vouch for the key',
   )
 })
 
@@ -217,7 +217,7 @@ t.test('no session is resumed: each connection proves its key', async (t) => {
   t.equal(server.accepted.length, 2)
 })
 
-t.test('a connection that is being opened ends when its address has gone', async (t) => {
+t.test('a connection attempt ends when its local address is removed', async (t) => {
   const identity = await cluster.machine('7'.repeat(32))
   const client = tlsStreams({ identity, keyStatusOf: () => 'unknown' })
   const server = await silentServer(t)
@@ -297,7 +297,7 @@ t.test('an unreadable CA is reported as damage to the state directory', async (t
   t.throws(make, { code: 'JGD_STATE_DIR' })
 })
 
-t.test('a process that ends closes its streams, and those that it is opening', async (t) => {
+t.test('shutting down closes open streams and aborts connection attempts', async (t) => {
   const server = await startListener(t)
   const silent = await silentServer(t)
   const identity = await cluster.machine('6'.repeat(32))

@@ -1,5 +1,6 @@
 /**
- * Which writes are synchronous: made by the main thread, not passed to another one. A sync is a call of
+ * Tests which writes are synchronous, that is, made on the main thread rather than in the thread pool. A sync is a
+ * call of
  * fdatasync. All times are in milliseconds.
  */
 import t from 'tap'

@@ -1,5 +1,5 @@
 /**
- * The CA of a cluster and certified machines for tests, from any implementation of `ports/Crypto`.
+ * A test CA and machine certificates, created with any implementation of `ports/Crypto`.
  */
 import type { CertificateAuthority, Crypto, KeyPair } from '../../src/ports/crypto.ts'
 

@@ -7,7 +7,7 @@ import { cipherOptions, hasAesInstructions } from '../../src/platform/tls-cipher
 import { TlsIdentity } from '../../src/platform/tls-identity.ts'
 import { makeTestCluster } from './test-identities.ts'
 
-t.test('AES instructions are found in the lists of x86 and Arm', async (t) => {
+t.test('AES instructions are found in the CPU flags of x86 and Arm', async (t) => {
   t.ok(hasAesInstructions('model name\t: Xeon\nflags\t\t: fpu sse4_2 aes avx\n'))
   t.ok(hasAesInstructions('Features\t: fp asimd aes pmull sha1\n'))
   t.notOk(hasAesInstructions('model name\t: aes\nflags\t\t: fpu sse3 vaes\n'))
@@ -17,7 +17,7 @@ t.test('AES instructions are found in the lists of x86 and Arm', async (t) => {
 const cluster = await makeTestCluster(nodeCrypto(), 'c'.repeat(32))
 const { contextOptions } = new TlsIdentity(await cluster.machine('1'.repeat(32)))
 
-/** The cipher of a connection between two machines that have AES instructions or not. */
+/** The negotiated cipher. `client` and `server` say whether each side has AES instructions. */
 async function cipherBetween(client: boolean, server: boolean): Promise<string> {
   const listener = createServer({ ...contextOptions, ...cipherOptions(server) })
   listener.listen(0, '127.0.0.1')

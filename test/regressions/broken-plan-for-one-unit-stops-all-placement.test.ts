@@ -1,4 +1,4 @@
-/** A plan that broke a rule for one unit was tried again forever, and no other unit was placed. */
+/** A plan that broke a rule for one unit was retried forever, and no other unit was placed. */
 import t from 'tap'
 import { term } from '../../src/base/ids.ts'
 import { events, placements, units } from '../../src/core/records/keyspace.ts'

@@ -11,8 +11,7 @@ import { SimulatedEngine } from '../sim/engine.ts'
 const file = '[Service]\nExecStart=/usr/bin/docker run --pull always busybox:jangada\n'
 
 /**
- * A start was cancelled just as it began to wait. Nothing handled the promise that was rejected then, so the
- * process ended.
+ * A start was cancelled just as it began to wait. The resulting promise rejection was unhandled, so the process exited.
  */
 t.test('cancelling a start just as it begins to wait causes no unhandled rejection', async (t) => {
   const rejected: unknown[] = []

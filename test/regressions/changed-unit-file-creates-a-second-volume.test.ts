@@ -1,5 +1,5 @@
 /**
- * A unit's file was changed to use a volume of another machine. The unit stayed on its machine and created a
+ * A unit's file was changed to use a volume on another machine. The unit stayed on its machine and created a
  * second, empty volume of the same name there, which counted as the volume from then on. When the machine of
  * the first volume was lost, the unit that had written to it started with the empty volume.
  */

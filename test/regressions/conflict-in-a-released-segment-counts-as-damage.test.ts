@@ -25,7 +25,7 @@ async function logWithConflict(mount: Disk): Promise<{ readonly wal: Wal; readon
   const { wal } = await Wal.create(mount, identity, smallSegments())
   await wal.append({ entries: entries(1, 3, 1), hardState: newHardState(1, 7, 3) })
   let last = 3
-  // The segment after the one in use is created ahead of need.
+  // The segment after the one in use is preallocated.
   while ((await segmentsOf(mount)).length < 3) {
     last += 1
     await wal.append({ entries: [entry(last, 1, 300)] })
@@ -42,7 +42,7 @@ async function logWithConflict(mount: Disk): Promise<{ readonly wal: Wal; readon
  * A partitioned leader had filled a segment with entries that no other member accepted. The entries of the
  * next leader replaced them in the following segment. When a snapshot covered all of them, the full segment
  * was released. At the next start the following segment replaced entries that no segment contained. The member
- * took this for damage and set a good log aside, and the cluster tolerated one failure less.
+ * mistook this for damage and set a good log aside, so the cluster could tolerate one fewer failure.
  */
 t.test(
   'a log is not damaged after the segment with its replaced entries was released',

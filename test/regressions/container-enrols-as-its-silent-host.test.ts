@@ -1,5 +1,5 @@
 /**
- * A container on a machine that had booted over the network requested the boot script. Its packets came from
+ * A container on a netbooted machine requested the boot script. Its packets came from
  * the address of its machine, so it got a genuine nonce. Once the agent of the machine had been silent for 15
  * seconds, the container enrolled as that machine.
  */
@@ -56,7 +56,10 @@ t.test(
       await runLoopTurns()
     }
     const address = (await lease({})) ?? ''
-    t.notOk(boots.isInProgress(mac), 'a running system gets an address and does not boot')
+    t.notOk(
+      boots.isInProgress(mac),
+      'a running system gets an address, but does not count as booting',
+    )
     await lease({ client: ipxe })
     t.ok(boots.isInProgress(mac))
     await put(admissions.put(admission('pending', 'a'.repeat(64)), machineId))
@@ -77,6 +80,6 @@ t.test(
 
     await lease({ client: ipxe })
     wait(600_000)
-    t.notOk(boots.isInProgress(mac), 'no boot takes longer than its nonce is valid')
+    t.notOk(boots.isInProgress(mac), 'a boot ends when its nonce expires')
   },
 )

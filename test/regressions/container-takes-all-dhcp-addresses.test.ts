@@ -1,5 +1,5 @@
 /**
- * A container on another machine sent DISCOVER and DECLINE in the name of one admitted machine. Within a
+ * A container on another machine sent DISCOVER and DECLINE with the MAC address of an admitted machine. Within a
  * minute, every address of the pool was in quarantine for 30 days, and the next machine got no address.
  */
 import t from 'tap'
@@ -28,7 +28,7 @@ t.test('packets from the address of another host change nothing', async (t) => {
   t.ok(await lease({ mac: newcomer }), 'the next machine gets an address')
 })
 
-t.test('a host on the link cannot empty the pool in the name of one machine', async (t) => {
+t.test('a host on the link cannot exhaust the pool by impersonating one machine', async (t) => {
   const { lease, send, wait } = await simulatedLink(t)
   for (let round = 0; round < 250; round += 1) {
     wait(1000)

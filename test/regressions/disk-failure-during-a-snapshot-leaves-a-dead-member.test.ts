@@ -9,7 +9,7 @@ import { stateMachineSafety } from '../sim/invariants/state-machine-safety.ts'
 import { SimulatedCluster } from '../sim/cluster.ts'
 
 const limitMs = 30_000
-/** After the disk failure, the process must end and start again within this time. */
+/** After the disk failure, the process must exit and restart within this time. */
 const restartMsMax = 2000
 const shape = {
   machines: 3,
@@ -17,7 +17,7 @@ const shape = {
   memberSizes: { entriesBetweenSnapshots: 100, segmentBytes: 8192 },
 } as const
 
-t.test('a member ends immediately when its disk fails while it receives a snapshot', async (t) => {
+t.test('a member exits immediately when its disk fails while it receives a snapshot', async (t) => {
   const cluster = new SimulatedCluster({ seed: 8, shape, invariants: [stateMachineSafety] })
   t.ok(await cluster.start(), 'the cluster is up')
   const leader = cluster.leader!
@@ -32,8 +32,12 @@ t.test('a member ends immediately when its disk fails while it receives a snapsh
   follower.restorePower()
   const isSendingSnapshot = (): boolean =>
     leader.store.member.status().progress.find((each) => each.id === id)?.state === 'snapshot'
-  const isBack = (): boolean => follower.process?.core?.memberId === id && isSendingSnapshot()
-  t.ok(await cluster.runUntil(isBack, limitMs), 'the leader sends the follower a snapshot')
+  const isReceivingSnapshot = (): boolean =>
+    follower.process?.core?.memberId === id && isSendingSnapshot()
+  t.ok(
+    await cluster.runUntil(isReceivingSnapshot, limitMs),
+    'the leader sends the follower a snapshot',
+  )
 
   const { starts, disk } = follower
   const { failedSyncs } = disk.counts

@@ -1,6 +1,6 @@
 /**
- * Each API request asks whether this machine is a restricted worker. The answer once also listed the network
- * interfaces of the machine, which took half of the processor time of a busy voter.
+ * Each API request checks whether this machine is a restricted worker. This check used to list the machine's network
+ * interfaces too, which took half the CPU time of a busy voter.
  */
 import t from 'tap'
 import { stateMachineSafety } from '../sim/invariants/state-machine-safety.ts'

@@ -12,7 +12,7 @@ import { SimulatedCluster } from '../sim/cluster.ts'
 const limitMs = 20_000
 const keyCount = maxOperationsPerTransaction + 100
 
-/** A lease with more keys than one step of its revocation deletes. */
+/** A cluster with a lease whose keys take more than one revocation step to delete. */
 async function clusterWithLease() {
   const cluster = new SimulatedCluster({ seed: 3, invariants: [stateMachineSafety] })
   if (!(await cluster.start())) throw new Error('the cluster did not start')

@@ -1,5 +1,5 @@
 /**
- * The placements of a lost machine were updated to unit files that had changed since the machine was cut off.
+ * A unit file changed while its machine was partitioned, and the leader updated that machine's placement to the new file.
  * The leader then relied on the fencing rules of the new file, which that machine had never received, and the
  * unit ran twice. Also, a unit that had become global kept its fencing on its old machine while a plan placed
  * its other copies. The plan verifier refused this plan, and nothing was placed any more.

@@ -16,8 +16,8 @@ async function startClusterWithSeed(seed: number): Promise<SimulatedCluster> {
 
 /**
  * Before a leader acknowledges a heartbeat, it waits until a quorum confirms its leadership. When it was
- * deposed during this wait, the next leader answered, and the old leader took this for its own confirmation.
- * So it acknowledged the heartbeat for a term that was over, from outdated records.
+ * deposed during this wait, the next leader answered, and the old leader mistook this for its own confirmation. So it
+ * acknowledged the heartbeat after its term had ended, based on stale records.
  */
 t.test('a deposed leader does not acknowledge heartbeats after a partition', async (t) => {
   const cluster = await startClusterWithSeed(4)
@@ -39,20 +39,20 @@ t.test('a deposed leader does not acknowledge heartbeats after a partition', asy
 })
 
 /**
- * A member sends the heartbeats of many machines to the leader in one message. One report with a unit name
- * that cannot be a key made all heartbeats of its message fail.
+ * A member sends the heartbeats of many machines to the leader in one message. A single report whose unit name was
+ * not a valid key made every heartbeat in the message fail.
  */
 t.test(
   'an invalid unit name in one heartbeat does not affect the heartbeats of other machines',
   async (t) => {
     const cluster = await startClusterWithSeed(4)
     const { relay } = cluster.leader!.machine.process!.core!
-    const [first, two] = cluster.machines
+    const [first, second] = cluster.machines
     const heartbeatOf = ({ bootId }: { readonly bootId: string }) => ({ ...heartbeat, bootId })
     const invalid = { ...heartbeatOf(first!), reports: [{ kind: 'gone', unit: 'a/b' } as const] }
     const answered = Promise.all([
       relay.receive(first!.id, invalid),
-      relay.receive(two!.id, heartbeatOf(two!)),
+      relay.receive(second!.id, heartbeatOf(second!)),
     ])
     const answers = await cluster.time.runUntilSettled(answered, limitMs)
     t.same(

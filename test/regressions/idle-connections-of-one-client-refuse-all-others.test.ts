@@ -5,7 +5,7 @@ import t from 'tap'
 import { openListener } from '../../src/platform/http-server.ts'
 import { makeNode, silentLog } from '../node/api/fixture.ts'
 
-/** More than all connections that a port accepts. */
+/** Exceeds the connection limit of a port. */
 const idleCount = 1100
 
 /**

@@ -1,5 +1,5 @@
 /**
- * A host on a boot link with the prefix length 16 sent requests from invented MAC addresses. The store got 28,671
+ * A host on a /16 boot link sent requests from fake MAC addresses. The store got 28,671
  * bindings, and each new one made the node read all others, in the thread that also runs Raft.
  */
 import t from 'tap'
@@ -13,17 +13,20 @@ import { simulatedLink } from '../node/boot/simulated-link.ts'
 const macNumber = (number: number): Mac =>
   `52:54:00:02:${[number >> 8, number & 0xff].map((byte) => byte.toString(16).padStart(2, '0')).join(':')}` as Mac
 
-t.test('invented machines get a few thousand addresses of the largest pool', async (t) => {
-  const pool = { first: ip('10.0.0.1'), last: ip('10.255.255.254') }
-  t.ok(mayAddUnadmitted(pool, { all: 3000, notBooting: 0 }, true))
-  t.notOk(mayAddUnadmitted(pool, { all: 4096, notBooting: 0 }, true))
-  t.notOk(
-    mayAddUnadmitted(pool, { all: 3000, notBooting: 3000 }, false),
-    'some addresses are left for new machines',
-  )
-})
+t.test(
+  'fake machines get at most a few thousand addresses, even in the largest pool',
+  async (t) => {
+    const pool = { first: ip('10.0.0.1'), last: ip('10.255.255.254') }
+    t.ok(mayAddUnadmitted(pool, { all: 3000, notBooting: 0 }, true))
+    t.notOk(mayAddUnadmitted(pool, { all: 4096, notBooting: 0 }, true))
+    t.notOk(
+      mayAddUnadmitted(pool, { all: 3000, notBooting: 3000 }, false),
+      'some addresses are left for new machines',
+    )
+  },
+)
 
-t.test('a new machine causes no more reads when many addresses are bound', async (t) => {
+t.test('the reads per new machine do not grow with the number of bindings', async (t) => {
   const largeLink = makeBootLink('10.76.0.1', 16)
   let reads = 0
   const link = {

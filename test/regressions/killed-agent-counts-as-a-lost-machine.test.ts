@@ -7,7 +7,7 @@ import type { SimulatedCluster } from '../sim/cluster.ts'
 const statusOf = ({ records }: SimulatedCluster, machine: SimulatedMachine): string | undefined =>
   records.machines.values.find(({ id }) => id === machine.id)?.status
 
-/** Collects every status that the records give the machine in the next `ms`. */
+/** Collects every status that the machine's record has during the next `ms`. */
 async function statusesFor(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,
@@ -41,7 +41,11 @@ for (const role of ['a follower', 'the leader'] as const) {
       machine.crash()
       t.same(await statusesFor(cluster, machine, 6000), ['ready'])
       machine.startIfStopped()
-      t.same(await statusesFor(cluster, machine, 15_000), ['ready'], 'also after the restart')
+      t.same(
+        await statusesFor(cluster, machine, 15_000),
+        ['ready'],
+        'it stays ready after the restart',
+      )
     },
   )
 }

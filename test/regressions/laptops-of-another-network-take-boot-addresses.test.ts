@@ -1,6 +1,6 @@
 /**
- * A node had a boot link and a second network card in an office network. It took the DHCP requests of the
- * office's laptops for requests of the boot link: each laptop used up an address of the boot link, and caused an
+ * A node had a boot link and a second network card in an office network. It mistook DHCP requests from office laptops
+ * for requests on the boot link: each laptop used up an address of the boot link, and caused an
  * alarm about another DHCP server. Then a blank machine got no address.
  */
 import { writeFileSync } from 'node:fs'
@@ -10,7 +10,7 @@ import { addAddress, cannotMakeNamespaces, connectClient } from '../node/boot/na
 import { makeNamespace, runIn, startNode } from '../node/boot/namespaces.ts'
 
 t.test(
-  'a node serves each boot link with its own addresses, and no other network',
+  'a node serves each boot link from its own pool, and ignores other networks',
   { skip: cannotMakeNamespaces },
   async (t) => {
     const script = path.join(t.testdir(), 'lease.sh')

@@ -17,7 +17,7 @@ t.test('a unit state that arrives after a newer one is not written', async (t) =
   await submitUnit(cluster, 'web.service', unitFile(''))
   const { machine } = cluster.leader!
   const { relay } = machine.process!.core!
-  // An invented machine without an agent, so only this test reports its units.
+  // A fake machine without an agent, so only this test reports its units.
   const reportingMachine = machineId('e'.repeat(32))
   const running = runningState('web.service', reportingMachine)
   const heartbeat = (sequence: number, active: UnitStateRecord['active']): Heartbeat => ({

@@ -5,7 +5,7 @@ import { startCluster, memberIdOf, timeoutMs, votersOf } from '../sim/cluster-he
 const transferMs = 100
 
 /**
- * Followers have no streams to each other. The new leader of a leadership transfer requested votes while its
+ * Followers have no streams to each other. The target of a leadership transfer requested votes while its
  * streams were still being opened. These requests were lost, so the cluster had no leader until the next
  * election timeout, and often elected another member.
  */

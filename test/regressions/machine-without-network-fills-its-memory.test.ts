@@ -13,36 +13,39 @@ import { SimulatedCluster } from '../sim/cluster.ts'
 import { stateMachineSafety } from '../sim/invariants/state-machine-safety.ts'
 
 const seconds = 20
-/** Ten for requests, and a few for the consensus streams of a voter. */
+/** Allows ten attempts per second for requests, plus a few for a voter's Raft streams. */
 const attemptsPerSecondMax = 15
 
-t.test('a machine without a network seldom tries to connect, and comes back', async (t) => {
-  const shape = { machines: 4, voters: 3, workers: 1, memberSizes: {} } as const
-  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: [stateMachineSafety] })
-  t.ok(await cluster.start())
-  const leader = cluster.leader!
-  const { voters } = leader.store.member.status().config
-  const voterHosts = voters.map((id) => cluster.machineOfMember(id)!.host)
-  const hosts = cluster.machines.map(({ host }) => host)
-  const worker = hosts.find((host) => !voterHosts.includes(host))!
-  const follower = voterHosts.find((host) => host !== leader.machine.host)!
-  for (const host of [worker, follower]) {
-    const others = hosts.filter((other) => other !== host)
-    cluster.network.partition([host], others)
-    cluster.endpoints.withoutInterface.set(host, 0)
-    await cluster.runFor(seconds * 1000)
-    t.equal(cluster.leader!.machine.process!.core!.machineCount, others.length)
-    const attempts = cluster.endpoints.withoutInterface.get(host)!
-    t.ok(attempts > 0, 'the machine tries to connect')
-    const perMachine = attempts / seconds / others.length
-    t.ok(perMachine <= attemptsPerSecondMax, `${perMachine} attempts per second and machine`)
-    cluster.endpoints.withoutInterface.delete(host)
-    cluster.network.healAll()
-    const isReadyAgain = (): boolean =>
-      cluster.leader?.machine.process?.core?.machineCount === hosts.length
-    t.ok(await cluster.runUntil(isReadyAgain, 10_000), 'the machine comes back')
-  }
-})
+t.test(
+  'a machine without a network limits its connection attempts, and recovers later',
+  async (t) => {
+    const shape = { machines: 4, voters: 3, workers: 1, memberSizes: {} } as const
+    const cluster = new SimulatedCluster({ seed: 1, shape, invariants: [stateMachineSafety] })
+    t.ok(await cluster.start())
+    const leader = cluster.leader!
+    const { voters } = leader.store.member.status().config
+    const voterHosts = voters.map((id) => cluster.machineOfMember(id)!.host)
+    const hosts = cluster.machines.map(({ host }) => host)
+    const worker = hosts.find((host) => !voterHosts.includes(host))!
+    const follower = voterHosts.find((host) => host !== leader.machine.host)!
+    for (const host of [worker, follower]) {
+      const others = hosts.filter((other) => other !== host)
+      cluster.network.partition([host], others)
+      cluster.endpoints.withoutInterface.set(host, 0)
+      await cluster.runFor(seconds * 1000)
+      t.equal(cluster.leader!.machine.process!.core!.machineCount, others.length)
+      const attempts = cluster.endpoints.withoutInterface.get(host)!
+      t.ok(attempts > 0, 'the machine tries to connect')
+      const perMachine = attempts / seconds / others.length
+      t.ok(perMachine <= attemptsPerSecondMax, `${perMachine} attempts per second and machine`)
+      cluster.endpoints.withoutInterface.delete(host)
+      cluster.network.healAll()
+      const isReadyAgain = (): boolean =>
+        cluster.leader?.machine.process?.core?.machineCount === hosts.length
+      t.ok(await cluster.runUntil(isReadyAgain, 10_000), 'the machine comes back')
+    }
+  },
+)
 
 t.test('all attempts to connect share one TLS context', async (t) => {
   const cluster = await makeTestCluster(nodeCrypto(), 'c'.repeat(32))

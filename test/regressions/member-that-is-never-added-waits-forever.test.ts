@@ -9,7 +9,7 @@ const limitMs = 30_000
  * second step failed, the member waited for it forever. Its machine read the member's empty store, received
  * no changes, and stayed lost.
  */
-t.test('a member that is never added to the configuration ends', async (t) => {
+t.test('a new member shuts down if it is never added to the configuration', async (t) => {
   const isWorker = ({ process }: SimulatedCluster['machines'][number]) =>
     process?.core?.memberId === 0
   let cluster = new SimulatedCluster({ seed: 1, invariants: clusterInvariants })
@@ -22,7 +22,7 @@ t.test('a member that is never added to the configuration ends', async (t) => {
   )
   const machine = cluster.machines.find(isWorker)!
   const leader = cluster.leader!
-  // Only the first of the leader's two steps. The index of a log entry becomes the id of the new member.
+  // Performs only the first of the leader's two steps. The index of a log entry becomes the id of the new member.
   const prepareMember = async (): Promise<void> => {
     const { index } = await leader.store.member.proposeEmpty()
     const calls = await leader.machine.process!.core!.connections.callStreamTo(machine.id)
@@ -30,7 +30,10 @@ t.test('a member that is never added to the configuration ends', async (t) => {
   }
   await cluster.time.runUntilSettled(prepareMember(), limitMs)
   t.not(machine.process?.core?.memberId, 0, 'it has a member')
-  t.ok(await cluster.runUntil(() => isWorker(machine), limitMs), 'the member ends after a while')
+  t.ok(
+    await cluster.runUntil(() => isWorker(machine), limitMs),
+    'the member shuts down after a while',
+  )
   const status = (): string | undefined =>
     cluster.records.machines.values.find(({ id }) => id === machine.id)?.status
   t.ok(await cluster.runUntil(() => status() === 'ready', limitMs), 'it is ready')

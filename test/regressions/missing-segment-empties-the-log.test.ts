@@ -13,12 +13,12 @@ import {
 } from '../node/wal/fixture.ts'
 
 /**
- * The segment after the one in use is created ahead of need. When the segment in use was missing, the log
+ * The segment after the one in use is preallocated. When the segment in use was missing, the log
  * seemed to contain only the empty next segment. So a member that had voted and acknowledged thirty entries
  * restarted under its old id, with only the state of its snapshot.
  */
 t.test(
-  'a log without its newest used segment is refused, even if there is a snapshot',
+  'a log whose active segment is missing is refused, even if there is a snapshot',
   async (t) => {
     const disk = newDisk()
     const { wal } = await Wal.create(disk.mount(), identity, smallSegments())

@@ -1,5 +1,5 @@
 /**
- * When a unit's file changed while the unit moved, the updated placement lost the mark that the unit moves.
+ * When a unit's file changed while the unit moved, the updated placement lost its `moving` marker.
  * The unit stayed on two machines, or the move was undone.
  */
 import t from 'tap'

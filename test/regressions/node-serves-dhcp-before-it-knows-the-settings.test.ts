@@ -1,6 +1,6 @@
 /**
  * A node opened its boot links before it had read the settings of the subnets and the admitted machines. For a moment
- * after each start, it gave addresses on a subnet that an operator had left to another DHCP server.
+ * after each start, it assigned addresses on a subnet that an operator had left to another DHCP server.
  */
 import t from 'tap'
 

@@ -1,13 +1,13 @@
 /**
- * A DHCP client sends DECLINE when another host already uses the address that it was given. One DECLINE that
- * another host sent in a machine's name removed the machine's binding, although the machine used its address.
+ * A DHCP client sends DECLINE when another host already uses the address that it was given. A single spoofed DECLINE
+ * removed a machine's binding, although the machine was still using its address.
  * Its renewals then got no answer, and it lost the address when the lease ended.
  */
 import t from 'tap'
 import { ip, mac, requested, server } from '../core/netboot/clients.ts'
 import { bootLink, simulatedLink, unconfigured } from '../node/boot/simulated-link.ts'
 
-t.test('a live machine keeps its address after a false DECLINE', async (t) => {
+t.test('a live machine keeps its address after a spoofed DECLINE', async (t) => {
   const { bindings, lease, send, wait } = await simulatedLink(t)
   const address = (await lease({})) ?? ''
   const decline = {

@@ -8,7 +8,7 @@ import { SimulatedCluster } from '../sim/cluster.ts'
 /**
  * A member that received its leader's heartbeats considered its records up to date, and refused every machine
  * that they do not list. But a member that needs a snapshot receives heartbeats too, and its records are old.
- * It refused the connection of the leader that wanted to send the snapshot, again and again.
+ * So it kept refusing the connection on which the leader wanted to send the snapshot.
  */
 
 const entriesBetweenSnapshots = 200
@@ -54,9 +54,9 @@ t.test(
     // majority of the old voters, and two of these five are down.
     const isChanging = (): boolean =>
       cluster.leader?.store.member.status().config.outgoing.length !== 0
-    const isBack = (): boolean => votersOf(cluster).includes(replaced) && !isChanging()
+    const isVoterAgain = (): boolean => votersOf(cluster).includes(replaced) && !isChanging()
     t.ok(
-      await cluster.runUntil(isBack, 60_000),
+      await cluster.runUntil(isVoterAgain, 60_000),
       'the replaced machine is a voter again, with a new key',
     )
     cluster.leader!.machine.process!.core!.transferTo(memberIdOf(replaced))

@@ -45,7 +45,7 @@ for (const pauseMs of [1800, 3000, 20_000]) {
  * After each pause, the leader ignored missing heartbeats for as long as the pause had lasted. When the
  * pauses were frequent, it never declared a machine lost.
  */
-t.test('an often paused leader declares a machine lost only after a power cut', async (t) => {
+t.test('a frequently paused leader declares a machine lost only after a power cut', async (t) => {
   const cluster = await startCluster(3)
   await write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, voters: 1 }, 'cluster'))
   t.ok(await cluster.runUntil(() => hasAllVoters(cluster, 1), timeoutMs))

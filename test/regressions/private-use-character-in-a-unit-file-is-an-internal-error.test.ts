@@ -1,5 +1,6 @@
 /**
- * The parser replaces values that are not known yet by the character U+E000. A unit file that contained this
+ * The parser uses the character U+E000 as a placeholder for values that are not known yet. A unit file that contained
+ * this
  * character was accepted, and each start failed with `invariant broken`.
  */
 import t from 'tap'
@@ -10,7 +11,7 @@ import { onMachine, refusals } from '../core/units/helpers.ts'
 const lines = ['-e A=\uE000 busybox true', 'busybox \uE000', '-v \uE000:/data busybox true']
 
 for (const [at, line] of lines.entries()) {
-  t.test(`the character in docker run line ${at + 1}`, async (t) => {
+  t.test(`U+E000 is refused in docker run line ${at + 1}`, async (t) => {
     const file = `[Service]\nExecStart=/usr/bin/docker run ${line}`
     t.match(refusals(file), ['2: ExecStart=: the characters U+E000'])
     const stored = parseUnit('web.service', file)

@@ -16,8 +16,8 @@ const unit = {
 } as const
 
 /**
- * A plan that the store refused was retried ten times a second, and only the log mentioned it. After this was
- * changed to every ten seconds, each change of the records still started another series of retries.
+ * A plan that the store refused was retried ten times a second, and only the log mentioned it. After the retry
+ * interval was raised to ten seconds, each change of the records still started another series of retries.
  */
 t.test(
   'a plan that the store refuses causes one event, and is retried every ten seconds',

@@ -1,6 +1,6 @@
 /**
- * `start --replace` reported that a unit was launched while its machine still ran the old content. So users
- * did not see whether the new content runs.
+ * `start --replace` reported that a unit was launched while its machine still ran the old content. So users could not
+ * tell whether the new content had started.
  */
 import t from 'tap'
 import { ids, placement, state } from '../node/api/fixture.ts'

@@ -8,8 +8,8 @@ import {
 } from '../sim/cluster-helpers.ts'
 
 /**
- * An agent announces when it stops for a while. An agent on the leader's machine announced this only to this
- * leader, which then transferred leadership and stopped too. The next leader did not know the announcement,
+ * An agent announces planned downtime. An agent on the leader's machine announced it only to that leader, which then
+ * transferred leadership and stopped too. The next leader did not know about the announcement,
  * declared the machine lost, and moved its units.
  */
 t.test('the machine of a leader that stops for a while is not declared lost', async (t) => {
@@ -30,8 +30,8 @@ t.test('the machine of a leader that stops for a while is not declared lost', as
   }
 })
 
-/** Only the current leader knew an announcement, so the next leader declared the machine lost. */
-t.test('a new leader knows which agents have announced that they stop for a while', async (t) => {
+/** Only the current leader knew about an announcement, so the next leader declared the machine lost. */
+t.test('a new leader knows which agents have announced downtime', async (t) => {
   const cluster = await startCluster(5)
   await cluster.runFor(2000)
   const leader = cluster.leader!.machine

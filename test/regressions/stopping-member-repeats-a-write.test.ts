@@ -6,8 +6,8 @@ import { Proposals } from '../../src/node/replica/proposals.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
 
 /**
- * A leader that stopped reported every pending write as failed. Machines without a member then sent these
- * writes to the next leader. Writes that were already in the log happened twice.
+ * A leader that stopped reported every pending write as failed. Workers then sent these
+ * writes to the next leader. Writes that were already in the log were applied twice.
  */
 t.test(
   'when a member stops, a write that is already in its log has an unknown outcome',

@@ -11,7 +11,7 @@ import { singleMemberOptions } from '../support/single-member-options.ts'
 
 /**
  * An entry that one binary cannot apply stops every member that runs this binary. Each of these members set
- * its log aside. With the last log, the state of the cluster was lost.
+ * its log aside. Once the last log was set aside, the state of the cluster was lost.
  */
 t.test('a member that cannot apply an entry keeps its log', async (t) => {
   const random = new SeededRandom(5)
@@ -47,7 +47,7 @@ t.test('a member that cannot apply an entry keeps its log', async (t) => {
   })
   await untilSettled(replica.open())
   await time.runFor(1000)
-  t.equal(stopped, 1, 'the member has ended')
+  t.equal(stopped, 1, 'the member has stopped')
   t.equal(replica.store, undefined, 'the machine continues without a member')
   const names = await untilSettled(disk.list(''))
   t.same(names, ['wal'], 'the log is still in place for another binary')

@@ -4,11 +4,11 @@ import { admissions } from '../../src/core/records/keyspace.ts'
 import { startCluster, timeoutMs, write } from '../sim/cluster-helpers.ts'
 
 /**
- * A machine accepts unknown keys while its copy of the records may be old, because the keys may be new. A
- * machine without a member never considered its copy up to date. So it accepted every key that the CA had
- * ever signed, also those of removed machines.
+ * A machine accepts unknown keys while its copy of the records may be old, because the keys may be new. A worker
+ * never considered its copy up to date. So it accepted every key that the CA had
+ * ever signed, even those of removed machines.
  */
-t.test('a machine without a member refuses a removed machine', async (t) => {
+t.test('a worker refuses a removed machine', async (t) => {
   const cluster = await startCluster(7)
   await cluster.runFor(10_000)
   const [worker, removedMachine] = cluster.machines.filter(

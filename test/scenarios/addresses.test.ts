@@ -86,8 +86,8 @@ async function requireNothingMoved(
 await t.test('the machines get new addresses one after the other, and each can lead', async (t) => {
   await setAddresses('n1', '10.77.0.101')
   await waitForAddresses('n2', ['10.77.0.101', '10.77.0.2', '10.77.0.3'])
-  // The node stops before the change. After it, the node would have 750 ms to reconnect and announce its stop, which is
-  // too short on a busy computer. test/sim/addresses.test.ts covers that order.
+  // Stop the node before changing its address. In the opposite order, the node would have only 750 ms to reconnect
+  // and announce its stop, which is too short on a busy computer. test/sim/addresses.test.ts covers that order.
   await rack.stopService('n2', nodeService)
   await setAddresses('n2', '10.77.0.102')
   await startNode(rack, 'n2')

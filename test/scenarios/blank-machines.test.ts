@@ -1,5 +1,5 @@
 /**
- * Blank machines boot with every kind of firmware. The one with BIOS asks to join and is admitted, while the network
+ * Blank machines boot with every kind of firmware. The BIOS machine asks to join and is admitted, while the network
  * traffic is recorded. The recording contains no secret, and the nonce in it is useless to an attacker. The machines
  * boot from n2, which is not a voter and gets the nonces from n1.
  */
@@ -90,7 +90,7 @@ await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', asy
     // From here on, the boot is the same as with BIOS, which the next test covers.
     await rack.blankDown(name)
   }
-  // One at a time, because each takes a whole processor from the tests beside this one.
+  // One at a time, because each boot takes a whole processor away from tests that run in parallel.
   for (const machine of blanksWithUefi) await bootUntilKernelRuns(machine)
 })
 
@@ -132,7 +132,7 @@ await t.test('after its admission the machine gets units, and is not a voter', a
       return isTried ? status : undefined
     },
   )
-  // The machine's condition that its engine does not answer ends a moment after the engine has answered.
+  // The machine's EngineReady=false condition clears shortly after the engine first responds.
   const timeline = await until(rack.clock, { what: 'the machine is ready', ...boot }, async () => {
     const text = await jangada(rack, 'n1', 'boots', blank.mac)
     return text.includes('is ready') ? text : undefined
@@ -168,7 +168,7 @@ async function search(needles: ReadonlyMap<string, Buffer>, pattern: RegExp) {
 }
 
 /**
- * The beginning of a P-256 key in PKCS#8. All bytes before the secret number are the same in all such keys.
+ * The beginning of a P-256 key in PKCS#8. The bytes before the private scalar are the same in every such key.
  */
 const keyPrefix = '308187020100301306072a8648ce3d020106082a8648ce3d030107046d306b0201010420'
 const secretOf = (token: string): string => token.trim().split('.').at(-1) ?? ''
@@ -206,7 +206,7 @@ await t.test('unencrypted traffic contains no secret except the nonce', async (t
   t.same(found, ['the boot script'])
   ;[, pin = '', nonce = ''] = match ?? []
   t.ok(nonce, 'the capture contains the nonce and the pin')
-  // n2 sent a join token. Without encryption, its beginning and its pin would be visible.
+  // n2 sent a join token. Without encryption, the token's prefix and pin would be visible.
   const tokens = await search(new Map(), /[JA]1\.[0-9a-f]{32}\.[0-9a-f]{64}\.[0-9a-f]{16}\./)
   t.equal(tokens.match, null, 'no token of any kind')
 })
@@ -238,7 +238,7 @@ await t.test(
       `address add ${address}/24 dev br0`,
       `route replace ${nodeAddress}/32 dev br0 src ${address}`,
     ])
-    // Otherwise the node sends its answers to the machine's MAC address for another half minute.
+    // Otherwise the node sends its responses to the machine's MAC address for another half minute.
     await rack.sh('n1', ['ip', 'neighbour', 'flush', 'to', address])
     t.same(await replay(address), { state: 'refused', code: 'JGD_NONCE_REUSED' })
     t.match(await waitForEvent(rack, 'n1', 'JGD_NONCE_REUSED'), {

@@ -1,4 +1,4 @@
-/** Compose projects on a rack. The commands are typed on n1, which alone has the files. */
+/** Compose projects on a rack. Commands run on n1, the only host that has the project files. */
 import path from 'node:path'
 import type { ProjectRow, ProjectsAnswer } from '../../src/node/api/projects/answers.ts'
 import { requestNode } from '../../src/tools/rack/demo/view.ts'
@@ -36,7 +36,7 @@ export function projectOn(rack: Rack, name: string) {
     containers,
     write: (file: string, text: string) =>
       shell(`mkdir -p $(dirname ${file}) && cat > ${file}`, text),
-    /** `exec` and `logs` need the report of the machine, which may come after the container's first answer. */
+    /** `exec` and `logs` need the machine's state report, which may arrive after the container has begun to respond. */
     waitUntilReported: (...services: readonly string[]) =>
       until(
         rack.clock,
@@ -62,7 +62,7 @@ interface Load {
   readonly urls: readonly string[]
   /** Requests per second. */
   readonly rate: number
-  /** The work begins when the client has received this many different answers. */
+  /** `work` starts once the client has received this many distinct responses. */
   readonly answersFirst?: number
 }
 

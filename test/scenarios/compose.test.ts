@@ -1,4 +1,4 @@
-/** Compose projects that run on one of three hosts with real engines. `stack.test.ts` has those that are spread. */
+/** Compose projects that run on one of three hosts with real engines. `stack.test.ts` covers spread projects. */
 import t from 'tap'
 import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
 import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
@@ -8,7 +8,7 @@ import { startRack } from './rack-fixture.ts'
 
 t.setTimeout(900_000)
 
-// n3 is admitted as a worker: it has no copy of the blobs, and may read only those of its units.
+// n3 is admitted as a worker: it has no copy of the blobs, and may read only the blobs that its units use.
 const rack = await startRack(t, { hosts: 3, cluster: { workers: ['n3'] } })
 const project = (name: string): Project => projectOn(rack, name)
 
@@ -19,7 +19,10 @@ const jangada = (...words: string[]): Promise<string> =>
 const page = (host: string, port: number, pattern: RegExp): Promise<string> =>
   pageAt(rack, 'n1', `http://${rack.host(host).address}:${port}/`, pattern)
 
-/** Resolves with the logs of the service once they contain `text`. A container prints some time after its start. */
+/**
+ * Resolves with the logs of the service once they contain `text`. Output may appear some time after a container
+ * starts.
+ */
 const logsWith = ({ run }: Project, service: string, text: string): Promise<string> =>
   until(rack.clock, { ...wait(`${service} prints ${text}`), pollMs: 1000 }, async () => {
     const logs = await run(`jangada compose logs ${service}`)
@@ -82,7 +85,7 @@ volumes: {log: }`,
   t.equal(
     await shop.run(piped),
     '',
-    'any bytes pass through a one-off container, in both directions',
+    'binary data passes through a one-off container, in both directions',
   )
   t.match(await shop.shell('jangada compose run --no-deps web no-such-program'), {
     code: 1,
@@ -149,7 +152,7 @@ secrets: {pin: {file: ./pin.txt}}`,
   t.notMatch(await jangada('secret', 'ls'), 'site_', 'the secrets are removed with the project')
 })
 
-// The remaining projects change no machine, and mostly wait for timers.
+// The remaining tests run in parallel: they change no machine, and mostly wait for timers.
 t.jobs = 2
 
 t.test('a service shares the network of another, and restarts with it', async (t) => {
@@ -232,7 +235,7 @@ t.test('replicas are updated one by one, and a failed update is rolled back', as
 
 t.test('"up" says what has failed', async (t) => {
   const broken = project('broken')
-  // Without a health check, "up" succeeds if the report of the exit is more than a second late.
+  // The health check is needed: without it, "up" would succeed if the exit were reported more than a second late.
   await broken.write(
     'compose.yaml',
     `services:

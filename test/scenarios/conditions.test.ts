@@ -1,7 +1,7 @@
 /**
- * The environment of a host fails while its units run, on four hosts with real engines. The container engine
- * hangs while the agent is healthy: SIGSTOP stops the engine, and then only its runtime, so that the engine
- * still answers a ping. A firewall is reloaded. A disk is not mounted.
+ * The environment of a host fails while its units run, on four hosts with real engines. The container engine hangs
+ * while the agent is healthy: SIGSTOP pauses either dockerd, or only containerd so that dockerd still answers a ping.
+ * A firewall is reloaded. A disk is not mounted.
  */
 import t from 'tap'
 import type { StatusReport } from '../../src/node/api/answers.ts'
@@ -20,9 +20,8 @@ await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).len
 const leader = await waitForLeader(rack, 'n1')
 const client = new UnitClient(rack, leader)
 /**
- * An engine hangs three times, each time on another host: on `faultyHost`, on `hostWithHungDockerd` and on
- * the leader. If the same engine hung again, it would have to answer for twice as long before it counts as
- * healthy.
+ * An engine hangs three times, each time on a different host: on `faultyHost`, on `hostWithHungDockerd` and on
+ * the leader. If the same engine hung again, it would take twice as long to count as healthy again.
  */
 const [faultyHost = '', hostWithoutRules = '', hostWithHungDockerd = ''] = hosts.filter(
   (name) => name !== leader,
@@ -61,7 +60,7 @@ await t.test('a unit publishes a port, and the firewall of its host is reloaded'
     return ports.trim() !== '' && ports
   })
   t.match(reserved, /\b40000\b/, 'no outgoing connection uses the port while the unit restarts')
-  // A test below checks how the host reports this, because the report takes a minute.
+  // The host takes a minute to report the missing rules, so a later test checks the report.
   await shell(hostWithoutRules, 'nft flush ruleset')
 })
 
@@ -90,7 +89,7 @@ await t.test(
     t.equal(
       await shell(faultyHost, 'ls -A /srv/data'),
       '',
-      'nothing is written to the directory below the mount',
+      'nothing is written to the unmounted mount point',
     )
     await shell(faultyHost, mount)
     await client.waitUntilEachRunsOnce(['db.service'])
@@ -133,14 +132,14 @@ await t.test(
   },
 )
 
-/** Both hang at the same time, because a condition needs 20 s to begin and 10 s to end. */
+/** Both services hang at once to save time: a condition takes 20 s to be raised and 10 s to clear. */
 const hangs = [
   { service: 'dockerd', host: hostWithHungDockerd },
   { service: 'containerd', host: leader },
 ] as const
 const hungHosts = hangs.map(({ host }) => host)
 
-/** Starts one unit for each of these hosts, which prefers that host. Resolves with the names of the units. */
+/** For each of `hungHosts`, starts a unit that prefers that host. Resolves with the names of the units. */
 const startForEachHungHost = (prefix: string): Promise<string[]> =>
   Promise.all(
     hungHosts.map(async (host) => {

@@ -164,7 +164,7 @@ await t.test('a member whose disk fails exits, and its containers keep running',
   const firstPid = await rack.servicePid('n3', 'jangada')
   await rack.sh('n3', ['xfs_io', '-x', '-c', 'shutdown', clusterStateDir])
   // An idle cluster writes nothing, and a failed disk is noticed only when it is written to.
-  // If n3 leads, the first attempt fails with it.
+  // If n3 is the leader, the first attempt fails when its disk does.
   await retryJangada(rack, 'n1', 'kv', 'put', 'disk', 'written')
   const wait = { what: 'the member has exited', timeoutMs: 60_000 }
   await until(rack.clock, wait, async () =>

@@ -13,8 +13,8 @@ t.setTimeout(300_000)
 const hosts = ['n1', 'n2', 'n3']
 
 /**
- * A container writes a line every 30 ms, with the time and with the time of its own start. So the lines of one
- * run belong together, however long a busy computer pauses the container.
+ * A container writes a line every 30 ms, with the current time and its own start time. The start time groups the
+ * lines of one run, however long a busy computer pauses the container.
  */
 const writeTrace = (trace: string): string =>
   `read run _ </proc/uptime; while sleep 0.03; do read now _ </proc/uptime; echo $$now $$run >>/trace/${trace}; done`
@@ -40,7 +40,7 @@ for (const [name, rules] of [
   await jangada(rack, 'n1', 'start', unit)
 }
 
-/** The life of one container. The times are in seconds since the computer started. */
+/** The lifetime of one container, in seconds since the computer booted. */
 interface Run {
   readonly host: string
   readonly from: number

@@ -1,5 +1,5 @@
 /**
- * Behaviour on which fleet's users rely, on three hosts with real engines, as users see it. docs/scenarios.md
+ * End-to-end tests of the behaviour that fleet users rely on, on three hosts with real engines. docs/scenarios.md
  * lists which test covers which scenario.
  */
 import { writeFile } from 'node:fs/promises'
@@ -48,12 +48,12 @@ async function writeUnitFile(name: string, text: string): Promise<string> {
 }
 
 /**
- * Ends the node on n3. Resolves when the next one answers, even if it does not know the cluster's state yet.
+ * Restarts the node on n3. Resolves when the new process responds, even if it does not know the cluster's state yet.
  */
 async function restartNodeOnN3(signal: 'KILL' | 'TERM'): Promise<void> {
   await restartService(rack, 'n3', 'jangada', signal)
   await waitFor(rack, 'the next node answers on n3', async () => {
-    // Without a quorum the node answers that it is unhealthy, which is an answer too.
+    // Without a quorum the node reports that it is unhealthy, which still counts as a response.
     return requestNode(rack, 'n3', 'GET', '/health').catch((error: unknown) => {
       if (/\/health: 503/.test(String(error))) return 'unhealthy'
       throw error
@@ -88,7 +88,7 @@ await t.test(
     const file = await writeUnitFile('web.service', plain)
     /**
      * Runs a `jangada` command. Resolves when web.service has the desired state `desired`, and its machine
-     * reports that it has reached this state. Empty: the unit does not exist.
+     * reports that it has reached this state. An empty `desired` means that the unit does not exist.
      */
     const runAndWaitForState = async (words: readonly string[], desired: string): Promise<void> => {
       await jangada(rack, 'n1', ...words)
@@ -153,7 +153,7 @@ await t.test(
 )
 
 await t.test(
-  'of five units that conflict with each other three run, and a one-sided conflict holds for both units',
+  'only three of five mutually conflicting units run, and a one-sided conflict applies to both units',
   async (t) => {
     const conflicting = [1, 2, 3, 4, 5].map((number) => `shy-${number}.service`)
     for (const name of conflicting) await client.start(name, unitFile('Conflicts=shy-*.service'))
@@ -183,7 +183,7 @@ await t.test(
 )
 
 await t.test(
-  'Replaces= moves the other unit, and two units that replace each other stay',
+  'Replaces= moves the other unit, and two units that replace each other do not flap',
   async (t) => {
     await client.start('old.service', unitFile('Strategy=pack'))
     const originalHost = (await client.waitUntilEachRunsOnce(['old.service']))('old.service')
@@ -207,7 +207,7 @@ await t.test(
 )
 
 await t.test(
-  'instances spread over zones, only one unit has a port, and a removed label moves a unit',
+  'instances spread over zones, only one unit per host gets a port, and a removed label moves a unit',
   async (t) => {
     await client.submit('wide@.service', unitFile('Spread=zone'))
     const spreadUnits = [1, 2, 3, 4].map((number) => `wide@${number}.service`)
@@ -376,7 +376,7 @@ await t.test(
       (unit) => !['agent.service', 'pinned.service', 'fails.service'].includes(unit),
     )
     t.ok(movableUnits.length > 0, movableUnits.join(', '))
-    // Without `fails.service`, whose containers come and go.
+    // Excludes `fails.service`, whose containers come and go.
     const onN3 = async (): Promise<Map<string, string>> =>
       new Map(
         [...(await containerStarts(rack, ['n3']))].filter(([, text]) => !text.startsWith('fails')),

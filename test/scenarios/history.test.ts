@@ -1,6 +1,6 @@
 /**
- * Five machines. Their leader is killed, cut off and paused again and again, while sixteen clients read and
- * write on all machines. The clients must get the answers that a single store would give.
+ * The leader of five machines is repeatedly killed, partitioned and paused, while sixteen clients read and
+ * write on all machines. The clients must see the same results as from a single, unreplicated store.
  */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -30,7 +30,7 @@ const check = (file: string) => {
 }
 
 await t.test(
-  'a history with every kind of fault is linearizable, and with one changed read it is not',
+  'a history with every kind of fault is linearizable, but not after one read is altered',
   async (t) => {
     const seed = process.pid
     const say = (line: string) => t.comment(line)

@@ -52,8 +52,8 @@ const others = hosts.filter((name) => name !== host)
 const [observer = ''] = others
 const client = new UnitClient(rack, observer)
 /**
- * A unit that moves whenever the job would move if it had not ended. Once it runs elsewhere, the cluster has
- * handled all units of the host.
+ * A control unit: it moves whenever an unfinished job would. Once it runs elsewhere, the cluster has handled all
+ * units of the host.
  */
 const witness = unitFile(`Prefer=hostname=${host}:100`)
 const waitForWitness = (on: readonly string[]): Promise<unknown> =>
@@ -103,7 +103,7 @@ await t.test('the job does not run again after a power cut of its host', async (
 const serverCommand = `sh -c 'trap "exit 0" TERM; date >>/jobs/servers; while :; do sleep 60 & wait $$!; done'`
 
 await t.test(
-  'containers that an engine restart stops run again, and the job does not',
+  'after an engine restart, the containers that it stopped run again, but the job does not',
   async (t) => {
     const server = { service: 'Restart=no', flags, command: serverCommand }
     await client.start('server.service', unitFile(`MachineMetadata=hostname=${host}`, server))

@@ -50,7 +50,7 @@ async function waitForRoles(host: string, voters: number, standbys: number): Pro
   return votersOf(status)
 }
 
-/** The summary of the quorum on `host`, once it matches `pattern`. */
+/** Resolves with the quorum summary on `host` once it matches `pattern`. */
 function waitForQuorumText(host: string, pattern: RegExp): Promise<string> {
   return waitFor(rack, `the quorum text on ${host} matches ${pattern}`, async () => {
     const { summary } = JSON.parse(

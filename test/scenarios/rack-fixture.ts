@@ -38,7 +38,7 @@ export interface RackTestOptions extends Pick<RackOptions, 'blanks' | 'slowdown'
 }
 
 /**
- * Creates a rack for this process and removes it at the end of `t`. Throws if anything of the rack remains. If `t`
+ * Creates a rack for this process and removes it at the end of `t`. Throws if the rack leaves anything behind. If `t`
  * has failed, the logs are saved first.
  */
 export async function startRack(t: Test, options: RackTestOptions): Promise<Rack> {
@@ -106,7 +106,7 @@ export function waitFor<T>(
   })
 }
 
-/** Resolves with the newest event of this code, once the status of `host`'s node contains one. */
+/** Resolves with the newest event that has this code, once the status of `host`'s node contains one. */
 export function waitForEvent(
   rack: Rack,
   host: string,
@@ -123,7 +123,7 @@ export const waitForLeader = (rack: Rack, host: string): Promise<string> =>
   waitFor(rack, `${host} knows a leader`, async () => leaderOf(await statusOf(rack, host)))
 
 /**
- * Resolves when the node on `host` has given up its leader. Until then it sends writes to that leader, and
+ * Resolves when the node on `host` no longer knows a leader. Until then it sends writes to that leader, and
  * their outcome is unknown.
  */
 export const waitForNoLeader = (rack: Rack, host: string): Promise<StatusReport> =>
@@ -142,7 +142,7 @@ export async function pauseService(rack: Rack, host: string, service: string): P
   )
 }
 
-/** Runs `end`, and resolves when the service has another process. */
+/** Runs `end`, and resolves when the service has a new PID. */
 async function replaceProcess(
   rack: Rack,
   host: string,
@@ -157,7 +157,7 @@ async function replaceProcess(
   })
 }
 
-/** Ends a service with `signal`, and resolves when its next process exists. */
+/** Ends a service with `signal`, and resolves when it has been restarted. */
 export const restartService = (
   rack: Rack,
   host: string,
@@ -183,7 +183,7 @@ export async function killEngine(rack: Rack, host: string): Promise<void> {
 }
 
 /**
- * The directory below the mount is emptied: a node that starts while the file system is not mounted must not
+ * The directory under the mount point is emptied: a node that starts while the file system is not mounted must not
  * find an older log. The node is paused as late as possible, because its machine is lost after four seconds.
  */
 const moveStateDirectory = `
@@ -201,8 +201,8 @@ kill -KILL $pid
 `
 
 /**
- * Moves the state directory to its own file system, which can be made to fail. Resolves when the next node
- * runs exactly the units that are placed on `host`: some have moved away if the machine was lost meanwhile.
+ * Moves the state directory to its own file system, which can be made to fail. Resolves when the restarted node runs
+ * exactly the units that are placed on `host`: some have moved away if the machine was lost meanwhile.
  */
 export async function moveToOwnDisk(rack: Rack, host: string): Promise<void> {
   await replaceProcess(rack, host, nodeService, () =>

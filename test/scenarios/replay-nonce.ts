@@ -1,6 +1,6 @@
 /**
  * An attacker on the boot link who has read a boot script. The program presents the script's nonce with its
- * own key, as if it were the machine for which the nonce was created. It prints the answer as JSON. PIN is
+ * own key, as if it were the machine for which the nonce was created. It prints the result as JSON. PIN is
  * the hash of the CA's key, also from the script.
  *
  *     node replay-nonce.ts NODE NONCE PIN MAC UUID ADDRESS

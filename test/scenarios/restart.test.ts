@@ -55,10 +55,10 @@ const waitForOutput = (container: string, text: string): Promise<unknown> =>
 
 /**
  * Connects three clients to the node on `host`: one follows output, one watches a key, and one uploads an
- * image that never ends. Resolves when all are connected, with a function that ends them.
+ * image that never ends. Once all are connected, resolves with a function that kills them.
  */
 async function connectClients(host: string, unit = ''): Promise<() => Promise<void>> {
-  // The first half of the bytes with which every image begins, so that the node waits for the rest.
+  // Sends only half of the image's magic number, so that the node waits for the rest.
   const upload = String.raw`rm -f /run/endless; mkfifo /run/endless
     (printf '\050\265'; exec sleep 600) >/run/endless 2>&1 &
     exec ${jangadaPath} image import /run/endless --sha256 ${'0'.repeat(64)}`
@@ -76,7 +76,7 @@ async function connectClients(host: string, unit = ''): Promise<() => Promise<vo
     return sockets.split('jangada.sock').length > commands.length
   })
   return async () => {
-    // Some have ended with their connection. The watch connects again.
+    // Some clients exited when their connection closed, but the watch reconnects.
     await rack.exec(host, ['sh', '-c', 'kill -KILL $(cat /run/clients)'])
     await ended
   }
@@ -97,7 +97,7 @@ await t.test('an agent restarts during a pull and a stop, and no unit moves', as
   await jangada(rack, leader, 'unload', '--no-block', 'slow')
   await client.waitForRow('slow.service', 'stops', ({ active }) => active === 'deactivating')
   await waitForOutput(slow, 'signalled')
-  // The first agent has sent its SIGTERM, so only the next agent can end the container.
+  // The first agent has sent its SIGTERM, so only the restarted agent can end the container.
   await rack.sh(follower, ['docker', 'exec', slow, 'touch', '/release'])
 
   const endClients = await connectClients(

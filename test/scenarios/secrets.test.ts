@@ -11,7 +11,7 @@ import { UnitClient, unitFile } from './unit-client.ts'
 t.setTimeout(600_000)
 
 const hosts = ['n1', 'n2']
-// With two machines there is one voter. The other machine has no key of the CA.
+// With two machines there is one voter. The other machine does not have the CA key.
 const metadata = { n2: { role: 'worker' } }
 const rack = await startRack(t, { hosts: 2, cluster: { metadata } })
 const client = new UnitClient(rack, 'n1')
@@ -66,7 +66,7 @@ await t.test('a container that prints its secret does not reveal it in its state
   t.equal(message, 'exit code 3: "…"')
 })
 
-await t.test('no answer of the API contains the secret', async (t) => {
+await t.test('no API response contains the secret', async (t) => {
   const { api } = await makeNode()
   const routes = api.groups.flatMap(({ prefix, routes: all }) =>
     all.filter(({ method }) => method === 'GET').map(({ url }) => `${prefix}${url}`),
@@ -81,10 +81,10 @@ await t.test('no answer of the API contains the secret', async (t) => {
     t.notOk(includesCanary(answer), url)
     answers.push(answer)
   }
-  t.match(answers.join('\n'), 'target=PASSWORD', 'the answers contain the file of the unit')
+  t.match(answers.join('\n'), 'target=PASSWORD', 'the responses contain the unit file')
 })
 
-await t.test('no log and no file of a state directory contains the secret', async (t) => {
+await t.test('the secret appears in no log and in no file of a state directory', async (t) => {
   await rack.sh('n1', [jangadaPath, 'snapshot', 'save', `${clusterStateDir}/saved`])
   const filesWith = async (host: string, text: string): Promise<string> =>
     (await rack.exec(host, ['grep', '-raFl', text, clusterStateDir])).stdout
@@ -95,6 +95,6 @@ await t.test('no log and no file of a state directory contains the secret', asyn
     t.match(log, 'this machine is registered as ready')
   }
   const found = await filesWith('n1', 'target=PASSWORD')
-  t.match(found, /\/wal\//, 'the search finds the file of the unit in the log of the member')
+  t.match(found, /\/wal\//, 'the search finds the unit file in the Raft log')
   t.match(found, /\/saved/, 'and in the snapshot')
 })

@@ -8,7 +8,7 @@ import { startRack } from './rack-fixture.ts'
 t.setTimeout(900_000)
 
 const hosts = ['n1', 'n2', 'n3']
-// n3 is admitted as a worker: it may read the endpoints and its own permits, and write neither.
+// n3 is admitted as a worker: it may read the endpoints and its own permits, but may write neither.
 const rack = await startRack(t, { hosts: 4, cluster: { clusterHosts: hosts, workers: ['n3'] } })
 
 const jangada = (...words: string[]): Promise<string> =>
@@ -74,7 +74,7 @@ volumes: {data: }`,
       t.not(
         code,
         0,
-        `a service on another network does not know the name ${name}, even on the same machine`,
+        `a service on another network cannot resolve the name ${name}, even on the same machine`,
       )
     }
     await Promise.all(['db', 'vault'].map(lookUp))
@@ -94,7 +94,7 @@ volumes: {data: }`,
     )
 
     await t.test(
-      'a service that has only internal networks cannot leave the cluster',
+      'a service that has only internal networks cannot reach hosts outside the cluster',
       async (t) => {
         await rack.startService('n4', 'outside', ['busybox', 'httpd', '-fp', '8000', '-h', '/etc'])
         await pageAt(rack, 'n1', urlOf('n4', 8000, 'passwd'), /root/)
@@ -104,7 +104,11 @@ volumes: {data: }`,
             `jangada compose exec ${service} sh -c 'timeout ${seconds} wget -qO- ${url}; echo code $?'`,
           )
         t.match(await request('db', 2), /code 143/, 'the request times out')
-        t.match(await request('app', 20), /root[^]*code 0/, 'a service with another network can')
+        t.match(
+          await request('app', 20),
+          /root[^]*code 0/,
+          'a service with a non-internal network gets out',
+        )
       },
     )
 
@@ -118,7 +122,11 @@ volumes: {data: }`,
             'x\n',
             'a machine can be the client',
           )
-          t.equal((await fetch('app', urlOf(host, 8070, 'n'))).stdout, 'x\n', 'so can a container')
+          t.equal(
+            (await fetch('app', urlOf(host, 8070, 'n'))).stdout,
+            'x\n',
+            'a container can be the client',
+          )
           t.equal(await pageAt(rack, host, 'http://127.0.0.1:8071/n', /x/), 'x\n')
           t.equal(
             (await rack.exec('n4', ['curl', '-s', urlOf(host, 8071, 'n')])).code,
@@ -140,13 +148,20 @@ volumes: {data: }`,
       }
     })
 
-    await t.test('ports stay open while a node is down, and lost rules come back', async (t) => {
-      await rack.stopService('n3', nodeService)
-      t.equal(await page('n3', 8070, /x/, 'n'), 'x\n')
-      await startNode(rack, 'n3')
-      await rack.sh('n2', ['sh', '-c', 'nft delete table ip jangada && ip link delete jgd-overlay'])
-      t.equal(await page('n2', 8070, /x/, 'n'), 'x\n')
-    })
+    await t.test(
+      'ports stay open while a node is down, and deleted nftables rules are restored',
+      async (t) => {
+        await rack.stopService('n3', nodeService)
+        t.equal(await page('n3', 8070, /x/, 'n'), 'x\n')
+        await startNode(rack, 'n3')
+        await rack.sh('n2', [
+          'sh',
+          '-c',
+          'nft delete table ip jangada && ip link delete jgd-overlay',
+        ])
+        t.equal(await page('n2', 8070, /x/, 'n'), 'x\n')
+      },
+    )
 
     const other = projectOn(rack, 'other')
     await other.write('compose.yaml', `services: {web: {${image}, ports: ["8070:80"]}}`)
@@ -158,7 +173,7 @@ volumes: {data: }`,
   },
 )
 
-await t.test('the other machines pass the port of a plain project on', async (t) => {
+await t.test('the other machines forward the port of a project that is not spread', async (t) => {
   const blog = projectOn(rack, 'blog')
   await blog.write('www/cgi-bin/whoami', whoami)
   await blog.run('chmod +x www/cgi-bin/whoami')
@@ -173,12 +188,12 @@ await t.test('the other machines pass the port of a plain project on', async (t)
     'mkdir -p /run/own && echo own >/run/own/index.html && exec busybox httpd -fp 8080 -h /run/own'
   const free = (await blog.host()) === 'n2' ? 'n3' : 'n2'
   await rack.startService(free, 'own-server', ['sh', '-c', own])
-  t.equal(await page(free, 8080, /own/), 'own\n', 'a program of the machine keeps its port')
+  t.equal(await page(free, 8080, /own/), 'own\n', 'a program on the host keeps its port')
   await blog.run('jangada compose down')
 })
 
 await t.test(
-  'an image spreads without a registry, and a replica that hangs is replaced',
+  'an image reaches other machines without a registry, and a replica that hangs is replaced',
   async (t) => {
     const app = projectOn(rack, 'app')
     await app.run('docker tag busybox:jangada only-on-n1')

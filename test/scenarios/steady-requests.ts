@@ -1,7 +1,7 @@
 /**
  * `node steady-requests.ts RATE STOP_FILE URL…` sends RATE requests per second, to the URLs in turn and each on a new
  * connection, until the file exists. It prints a `RequestsReport` as JSON. Meanwhile, `STOP_FILE.answers`
- * has the number of different answers.
+ * holds the number of distinct response bodies.
  */
 import { existsSync, writeFileSync } from 'node:fs'
 import { get } from 'node:http'
@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 
 export interface RequestsReport {
   readonly sent: number
-  /** The number of answers, by their text. */
+  /** The number of responses, by body. */
   readonly answers: Readonly<Record<string, number>>
   /** `sentMs` is on the wall clock. */
   readonly failures: readonly {
@@ -22,7 +22,7 @@ export interface RequestsReport {
 
 const requestsMax = 100_000
 const durationMsMax = 900_000
-/** Long, because a busy computer delays answers without losing them. */
+/** The timeout is long because a busy computer delays responses without losing them. */
 const timeoutMs = 20_000
 
 const [rate = '', stopFile = '', ...urls] = process.argv.slice(2)

@@ -14,7 +14,7 @@ import { until } from '../../src/tools/rack/until.ts'
 
 const settleTimeoutMs = 60_000
 const pollMs = 150
-/** A request can get these answers during an election. The API tells its clients to try again. */
+/** A request can get these errors during an election. The API tells its clients to try again. */
 const electionError = /JGD_(NO_QUORUM|NOT_LEADER|OUTCOME_UNKNOWN)/
 
 export interface UnitOptions {
@@ -91,7 +91,7 @@ export class UnitClient {
     return (await this.#unitRows()).find((row) => row.name === name)
   }
 
-  /** Resolves with the unit's row once `fits` accepts it. The cluster learns of a change after the engine. */
+  /** Resolves with the unit's row once `fits` accepts it. The row lags behind the engine. */
   waitForRow(name: string, what: string, fits: (row: UnitRow) => boolean): Promise<UnitRow> {
     return this.#waitFor(`${name} ${what}`, async () => {
       const row = await this.unitRow(name)
@@ -103,7 +103,7 @@ export class UnitClient {
     return this.waitForRow(name, 'is reported as active', ({ active }) => active === 'active')
   }
 
-  /** Returns a function from a unit to the names of the hosts whose engines run it, separated by commas. */
+  /** Returns a function that maps a unit to the comma-separated names of the hosts that run it. */
   async runningHosts(hosts = hostNames(this.#rack)): Promise<(unit: string) => string> {
     const all = (await containersOn(this.#rack, hosts)).filter(isRunning)
     const of = (unit: string): string[] =>
@@ -128,9 +128,13 @@ export class UnitClient {
     names: readonly string[],
     hosts?: string[],
   ): Promise<(unit: string) => string> {
-    const isOne = (hostList: string): boolean => hostList !== '' && !hostList.includes(',')
+    const isSingleHost = (hostList: string): boolean => hostList !== '' && !hostList.includes(',')
     const what = `${names.join(', ')} run once each`
-    return this.waitForHosts(what, (hostsOf) => names.every((name) => isOne(hostsOf(name))), hosts)
+    return this.waitForHosts(
+      what,
+      (hostsOf) => names.every((name) => isSingleHost(hostsOf(name))),
+      hosts,
+    )
   }
 
   async #unitRows(): Promise<UnitsAnswer['units']> {
@@ -141,17 +145,17 @@ export class UnitClient {
     return until(this.#rack.clock, { what, timeoutMs: settleTimeoutMs, pollMs }, check)
   }
 
-  /** Repeats a request that an election has interrupted. Any other error is final. */
+  /** Retries a request that an election has interrupted. Any other error is final. */
   async #request(method: 'GET' | 'PUT' | 'DELETE', path: string, body?: unknown): Promise<string> {
     const { clock } = this.#rack
     const endMs = clock.monotonicMs() + settleTimeoutMs
-    for (let isRepeated = false; ; isRepeated = true) {
+    for (let isRetry = false; ; isRetry = true) {
       try {
         return await requestNode(this.#rack, this.#host, method, path, body)
       } catch (error) {
         const text = String(error)
         // An earlier attempt has destroyed the unit.
-        if (isRepeated && method === 'DELETE' && text.includes('JGD_UNIT_UNKNOWN')) return ''
+        if (isRetry && method === 'DELETE' && text.includes('JGD_UNIT_UNKNOWN')) return ''
         if (!electionError.test(text) || clock.monotonicMs() >= endMs) throw error
         await sleep(clock, pollMs)
       }

@@ -49,7 +49,7 @@ await t.test('a token with the pin of another cluster is not sent', async (t) =>
   t.match(stderr, /JGD_PIN_MISMATCH/)
 })
 
-await t.test('a token without remaining uses is refused', async (t) => {
+await t.test('a used-up token is refused', async (t) => {
   const usedToken = (await jangada(rack, 'n1', 'token')).trim()
   t.match(await join('first', usedToken), { code: 0 })
   const { code, stderr } = await join('second', usedToken)
@@ -125,7 +125,7 @@ await t.test(
       t.ok(await connects(machine, 7380), machine)
       t.notOk(await connects(machine, 7382), machine)
     }
-    // The node adds the rule again, so one attempt may come too late.
+    // The node adds the rule again, so a single attempt may come too late.
     const what = 'the container connects without the rules'
     await until(rack.clock, { what, timeoutMs: 60_000, pollMs: 100 }, async () => {
       await rack.exec('n1', ['iptables', '-D', 'INPUT', '-j', 'JANGADA-INPUT'])

@@ -34,7 +34,7 @@ async function digestOn(host: string, file: string): Promise<string> {
 }
 const runningOn = async (host: string): Promise<string> =>
   digestOn(host, `/proc/${await rack.servicePid(host, 'jangada')}/exe`)
-/** The command follows three copies of the binary and three restarts, so it has a longer limit than others. */
+/** The command waits for three copies of the binary and three restarts, so it gets a longer timeout. */
 const upgrade = (host: string, ...words: string[]): Promise<string> =>
   rack.sh(host, [jangadaPath, 'upgrade', ...words], { timeoutMs: 300_000 })
 
@@ -48,7 +48,7 @@ await t.test(
     const before = await containerStarts(rack, hosts)
     const first = await digestOn('n1', jangadaPath)
 
-    // The end of the file belongs to no part of the program, so this is another build that does the same.
+    // Appended bytes do not affect the program, so this is a different build with the same behaviour.
     await rack.sh('n1', ['sh', '-ec', `cp ${jangadaPath} /tmp/next; echo next >>/tmp/next`])
     const second = await digestOn('n1', '/tmp/next')
     const command = ['/tmp/next', '--sha256', second, '--interval', '0s']

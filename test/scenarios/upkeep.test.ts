@@ -1,6 +1,6 @@
 /**
  * Maintenance of machines and failures of units, on three hosts with real engines: a host is drained and
- * filled again, a unit fails on every machine, a unit takes long to stop, and a unit waits for its volume.
+ * filled again, a unit fails on every machine, a unit is slow to stop, and a unit waits for its volume.
  */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -50,13 +50,13 @@ await t.test(
     await client.waitUntilEachRunsOnce(['pinned.service'])
     t.ok((await unitsOn(rack, follower)).length > 1, `${follower} runs units`)
 
-    /** How many of the six units ran at the check with the fewest. */
+    /** The lowest number of running instances that any check has seen. */
     let fewest = web.length
     const others = [leader, otherFollower]
     const drainPath = `/v1/machines/${follower}/drain`
     await requestNode(rack, leader, 'POST', drainPath, { deadlineMs: 3_600_000 })
     await waitFor(rack, 'the other units have moved', async () => {
-      // In the other order, a unit that moves between the two requests would be in neither answer.
+      // The order matters: if reversed, a unit that moves between the two requests would be in neither response.
       const remaining = await unitsOn(rack, follower)
       const hostsOf = await client.runningHosts(others)
       const running = web.filter((name) => remaining.includes(name) || hostsOf(name) !== '')
@@ -83,7 +83,7 @@ await t.test(
     t.not(
       (await client.waitUntilEachRunsOnce(['late.service']))('late.service'),
       follower,
-      'a drained host gets no units, also after its agent restarted',
+      'a drained host gets no units, even after its agent restarts',
     )
     await jangada(rack, leader, 'undrain', follower)
     await client.waitUntilEachRunsOnce(['pinned.service'])
@@ -102,7 +102,7 @@ await t.test('`jangada rebalance --apply` moves units back after `undrain`', asy
   await client.destroy(...web)
 })
 
-// The next test runs during the pauses of the crash loop.
+// The crash loop test mostly waits for backoff delays, so the test after it runs in parallel.
 t.jobs = 2
 const crashLoopTest = t.test(
   'a unit in a crash loop is tried once on every host, and runs after its file is corrected',
@@ -123,16 +123,19 @@ const crashLoopTest = t.test(
       return failures.length >= 3 ? failures.slice(0, 3) : undefined
     })
     t.equal(new Set(firstFailures.map(({ machine }) => machine)).size, 3, 'each host once')
-    // The time between two failures also includes the starts, which take any time.
+    // The time between two failures also includes the starts, whose duration varies, so compare the announced delays.
     const [first = 0, second = 0, third = 0] = firstFailures.map(
       ({ message }) => 1000 * Number(/the next start is in ([\d.]+) s/.exec(message)?.[1]),
     )
     t.ok(
       first < second && second < third,
-      `longer and longer pauses: ${first}, ${second}, ${third} ms`,
+      `the backoff delays grow: ${first}, ${second}, ${third} ms`,
     )
     const [firstAtMs = 0, secondAtMs = 0, thirdAtMs = 0] = firstFailures.map(({ atMs }) => atMs)
-    t.ok(secondAtMs - firstAtMs >= first && thirdAtMs - secondAtMs >= second, 'the pauses are kept')
+    t.ok(
+      secondAtMs - firstAtMs >= first && thirdAtMs - secondAtMs >= second,
+      'each delay is honoured',
+    )
     t.match((await client.why('bad.service')).join('\n'), /fail/)
     const file = path.join(rack.spec.stateDir, 'bad.service')
     await writeFile(file, unitFile(''))
@@ -158,7 +161,7 @@ await t.test(
     await waitFor(rack, 'the leader knows that the old unit stops', async () =>
       (await client.why('next.service')).join().includes('being stopped'),
     )
-    // The next unit gets time to start too early.
+    // Gives next.service time to start prematurely, if it were going to.
     await sleep(rack.clock, 3000)
     const hostsOf = await client.runningHosts()
     t.same(

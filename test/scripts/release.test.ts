@@ -1,4 +1,4 @@
-/** The signature and the lists of contents of a release. */
+/** The signature, checksums and SBOM of a release. */
 import { spawnSync } from 'node:child_process'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -49,10 +49,10 @@ t.test('the documented commands verify a release, and refuse a changed one', asy
   appendFileSync(path.join(release, 'jangada'), ' with an addition')
   t.match(verify(sumsCommand), { status: 1, stdout: /^jangada: FAILED$/m })
   appendFileSync(path.join(release, 'SHA256SUMS'), '\n')
-  t.not(verify(signatureCommand).status, 0, 'a changed list has no valid signature')
+  t.not(verify(signatureCommand).status, 0, 'a modified SHA256SUMS fails the signature check')
 })
 
-t.test('a missing key is an error, and none is created', (t) => {
+t.test('a missing key is an error, and is not generated automatically', (t) => {
   const key = path.join(t.testdir(), 'no-key')
   t.throws(() => checkKey(key), { message: /there is no key .*ssh-keygen -t ed25519/ })
   t.end()

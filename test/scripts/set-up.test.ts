@@ -71,7 +71,7 @@ for (const name of ['start', 'test'] as const) {
     },
   )
 
-  t.test(`npm ${name} on another system than Linux names the supported system`, async (t) => {
+  t.test(`npm ${name} on a non-Linux system names the supported system`, async (t) => {
     const { status, stdout, stderr } = runScript(t, name, { pretend: onMac })
     t.same({ status, stdout }, { status: 1, stdout: '' })
     t.match(stderr, /^Jangada runs on Linux; this is darwin\. Use a Debian 12 machine, .*\n$/)
@@ -98,7 +98,7 @@ t.test("Debian 13 has a separate package for Docker's command line", (t) => {
   t.end()
 })
 
-t.test('programs that only root runs are found after `su`, whose PATH lacks them', async (t) => {
+t.test('programs in sbin are found even when PATH lacks sbin, as after `su`', async (t) => {
   const project = pathToFileURL(path.join(repository, 'scripts/lib/project.mjs')).href
   const look = "capture('sh', ['-c', 'command -v debootstrap'])"
   const output = execFileSync(

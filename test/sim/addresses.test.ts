@@ -1,4 +1,4 @@
-/** Machines of simulated clusters get other addresses, while all invariants are checked. */
+/** Machines change their IP addresses in simulated clusters, with all invariants checked. */
 import t from 'tap'
 import {
   startCluster,
@@ -51,7 +51,7 @@ type Tap = Pick<typeof t, 'ok'>
 for (const restarts of [false, true]) {
   const circumstance = restarts ? 'and its agent restarts' : 'while its agent runs'
   t.test(
-    `a voter gets another address ${circumstance}: the others reach it there, and it can lead`,
+    `a voter gets a new address ${circumstance}: the others reach it there, and it can lead`,
     async (t) => {
       const cluster = await startCluster(4)
       const voters = votersOf(cluster)
@@ -143,7 +143,7 @@ t.test(
     t.equal(
       await writeThrough(cluster, first!, putKey('a', '1')),
       undefined,
-      'the two accept writes',
+      'the two remaining voters accept writes',
     )
     t.equal(await writeThrough(cluster, other!, putKey('b', '1')), undefined)
   },

@@ -37,7 +37,7 @@ function mountedSecret({ engine, secretFiles }: SimulatedMachine): string | unde
   return source === undefined ? undefined : secretFiles.contentAt(source)
 }
 
-t.test('machines get new certificates, also after they were off, and nothing stops', async (t) => {
+t.test('all machines get new certificates, even if they were off, and nothing stops', async (t) => {
   const shape = { machines: 5, voters: 3, workers: 1, memberSizes: {} } as const
   const cluster = new SimulatedCluster({ seed: 4, shape, invariants: clusterInvariants })
   t.ok(await cluster.start())
@@ -67,16 +67,16 @@ t.test('machines get new certificates, also after they were off, and nothing sto
   worker.restorePower()
   t.ok(
     await cluster.runUntil(runsOn(5), timeoutMs),
-    'the unit also runs on the machine that knows only the earlier CA',
+    'the unit runs even on the machine that knows only the old CA',
   )
   t.equal(mountedSecret(worker), 'hunter2')
-  const hasAll = (): boolean =>
+  const allHaveNewCa = (): boolean =>
     cluster.records.machines.values.every(({ caKeyHash }) => caKeyHash === keyHash)
-  t.ok(await cluster.runUntil(hasAll, timeoutMs))
+  t.ok(await cluster.runUntil(allHaveNewCa, timeoutMs))
 })
 
 t.test(
-  'a rotation survives the loss of leaders, and another one begins only after it',
+  'a rotation survives the loss of leaders, and must finish before the next one begins',
   async (t) => {
     const cluster = await startCluster(5)
     await request(cluster, 'PUT', '/v1/secrets/password', { value: 'hunter2' })
@@ -106,7 +106,7 @@ t.test(
   },
 )
 
-t.test('whoever has the key of an earlier CA cannot connect as a machine', async (t) => {
+t.test('an attacker with the key of a retired CA cannot connect as a machine', async (t) => {
   const cluster = await startCluster(5)
   const core = cluster.leader!.machine.process!.core!
   const { crypto, clusterKeys, clusterId } = core.enrol
@@ -145,7 +145,7 @@ t.test('whoever has the key of an earlier CA cannot connect as a machine', async
   await rotate(cluster)
   await waitUntilRotated(cluster)
   for (const machine of cluster.machines) t.equal(await connect(machine), 'refused', machine.name)
-  // A node that has just started has no list of keys yet. The signature of the current CA decides.
+  // A node that has just started has no list of keys yet, so it relies on the signature of the current CA.
   victim.crash()
   victim.start()
   const listens = (): boolean => cluster.endpoints.listeners.has(`${victim.host}:${peerPort}`)

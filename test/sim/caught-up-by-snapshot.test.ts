@@ -80,7 +80,7 @@ async function makeLaggingVoter(
  * Covers all steps of a snapshot: it is written, sent in pieces and installed, and then the member continues
  * with the log.
  */
-t.test('a member that needs removed log entries catches up by a snapshot', async (t) => {
+t.test('a member that needs compacted log entries catches up from a snapshot', async (t) => {
   const cluster = new SimulatedCluster({ seed: 6, shape, invariants: [stateMachineSafety] })
   t.ok(await cluster.start(), 'the cluster is up')
   await cluster.runFor(1000)
@@ -101,7 +101,7 @@ t.test('a member that needs removed log entries catches up by a snapshot', async
     }),
     limitMs,
   )
-  t.ok(await cluster.runUntil(isCaughtUp, limitMs), 'and it continues with the log')
+  t.ok(await cluster.runUntil(isCaughtUp, limitMs), 'it then follows the log')
 
   // The member can restart alone, because the received snapshot is on its disk.
   lagging.losePower()
@@ -161,10 +161,10 @@ t.test('a lagging member catches up while clients write without a pause', async 
     }
   })
   lagging.restorePower()
-  const isNear = (): boolean =>
+  const isAlmostCaughtUp = (): boolean =>
     leader.store.appliedIndex - (laggingMember()?.store.appliedIndex ?? 0) <
     entriesBetweenSnapshots / 2
-  t.ok(await cluster.runUntil(isNear, 15_000), 'it is almost up to date')
+  t.ok(await cluster.runUntil(isAlmostCaughtUp, 15_000), 'it is almost up to date')
   isStopped.now = true
   await cluster.time.runUntilSettled(Promise.all(writing), limitMs)
   t.ok(written > 3 * entriesBetweenSnapshots, `${written} writes at the same time`)

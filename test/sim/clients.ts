@@ -1,5 +1,5 @@
 /**
- * Clients that write and read a few keys through any node, and record the answers. If a request is not
+ * Clients that write and read a few keys through any node, and record the outcomes. If a request is not
  * answered in time, its outcome is unknown, as for a real client.
  */
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts'
@@ -59,7 +59,7 @@ export class Clients {
   #writes = 0
   #newestRevision = 0
   /**
-   * For each key, the revision of its last change, as the last reader received it. Swaps expect this
+   * For each key, the revision of its last change, as seen by the most recent read. Swaps expect this
    * revision.
    */
   readonly #lastSeen = new Map<string, number>()

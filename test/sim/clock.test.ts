@@ -5,8 +5,7 @@ import { sleep } from '../../src/ports/clock.ts'
 import { SimulatedClock, SimulatedTime } from './clock.ts'
 
 /**
- * Returns the order in which ten events that are due at the same time, and the events that they start, run
- * with `seed`.
+ * Schedules ten simultaneous events, each with a follow-up event. Returns the order in which `seed` runs them.
  */
 async function eventOrder(seed: number): Promise<string> {
   const time = new SimulatedTime(new SeededRandom(seed))

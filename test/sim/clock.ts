@@ -28,8 +28,8 @@ class Event implements Timer {
 }
 
 /**
- * The event queue of a simulated cluster. It counts the true time. Nodes do not see the true time, but only
- * the time of their `SimulatedClock`. Times are whole microseconds, so that sums are exact.
+ * The event queue of a simulated cluster. It keeps the true time. Nodes see only the time of their own
+ * `SimulatedClock`. Times are whole microseconds, so that sums are exact.
  */
 export class SimulatedTime {
   readonly #random: SeededRandom
@@ -79,8 +79,8 @@ export class SimulatedTime {
 
   /**
    * Runs the events that are due up to `endUs` until `condition` holds, and checks `condition` before each
-   * event. Resolves to true when it held. There is no promise for each event, because there are millions of
-   * events.
+   * event. Resolves to true when it held. Uses callbacks, because a promise per event would be too slow for millions
+   * of events.
    */
   #run(condition: () => boolean, endUs: number): Promise<boolean> {
     const { promise, resolve, reject } = Promise.withResolvers<boolean>()
@@ -143,8 +143,8 @@ function afterMicrotasks(call: () => void): void {
 }
 
 /**
- * After this many events, Node gets a real turn of its event loop. It reports unhandled rejections and
- * handles signals only there.
+ * After this many events, Node gets a real turn of its event loop. Only then can it report unhandled rejections and
+ * handle signals.
  */
 const eventsPerTurn = 256
 
@@ -153,7 +153,7 @@ export interface SimulatedClockOptions {
   readonly rate?: number
   /** The value of `wallMs` at true time zero. */
   readonly wallMsAtZero?: number
-  /** The largest delay of a timer, as on a busy machine. The seed determines each delay. */
+  /** The longest time by which a timer may fire late, as on a busy machine. The seed determines each delay. */
   readonly timerLatenessMsMax?: number
 }
 
@@ -238,9 +238,9 @@ export class SimulatedClock implements Clock {
   }
 
   /**
-   * The true time until this clock shows `dueMs`. It is needed when the rate fell after a timer was set,
-   * because no timer may fire early. At least one microsecond, because a product of fractions may be rounded
-   * down.
+   * The true time until this clock shows `dueMs`. A timer that was set before the clock slowed down is re-armed with
+   * this delay, so that it never fires early. The minimum is one microsecond, because floating-point products may be
+   * rounded down.
    */
   #trueMsUntil(dueMs: number): number {
     return Math.max(0.001, (dueMs - this.monotonicMs()) / this.#rate)

@@ -20,7 +20,7 @@ async function countDescriptions(cluster: SimulatedCluster): Promise<number> {
 }
 
 t.test(
-  'the socket lists the containers of machines that are alive, also after a restart',
+  'the socket lists the containers of live machines, even after its node restarts',
   async (t) => {
     const shape = { machines: 5, voters: 3, workers: 2, memberSizes: {} } as const
     const cluster = new SimulatedCluster({ seed: 3, shape, invariants: clusterInvariants })
@@ -68,7 +68,7 @@ t.test(
     worker.start()
     const seen = new Set<string | undefined>()
     t.ok(await cluster.runUntil(() => seen.add(routes()).has('b'), 4 * timeoutMs))
-    t.same([...seen], [undefined, 'b'], 'the new node never gives an incomplete list')
+    t.same([...seen], [undefined, 'b'], 'the restarted node never serves a partial list')
 
     t.ok((await countDescriptions(cluster)) > 0)
     await request(cluster, 'DELETE', '/v1/units/proxy.service')

@@ -33,23 +33,22 @@ import { Timeline } from './timeline.ts'
 
 const tokenUses = 1000
 const tokenLifetimeMs = 30 * 86_400_000
-/** The largest difference of a healthy machine's clock rate from 1. Jangada tolerates ten times as much. */
+/** The maximum clock drift of a healthy machine, as a fraction. Jangada tolerates ten times as much. */
 const clockErrorMax = 0.001
 /**
- * The number of addresses that a joining machine gets. It tries all of them, and then pauses. The pauses get
- * longer.
+ * The number of addresses that a joining machine gets. It tries all of them, and then backs off.
  */
 const joinAddressesMax = 3
 const settleLimitMs = 20_000
 /**
- * The additional time for each machine. Machines that join at the same time are admitted one after another,
+ * Added to the settle limit for each machine. Machines that join at the same time are admitted one after another,
  * and a refused machine waits before it tries again.
  */
 const settleLimitMsPerMachine = 1000
 const completeCheckMs = 50
 /**
- * A new member is noticed after at most this many events, which is long before it can lead or commit. In large
- * clusters, most machines have no member.
+ * A new member is noticed after at most this many events, which is long before it can lead or commit. Between scans,
+ * only machines with a member are checked, because most machines of a large cluster have none.
  */
 const eventsPerScan = 16
 
@@ -163,7 +162,7 @@ export class SimulatedCluster {
     return leading.toSorted((a, b) => termOf(b) - termOf(a))[0]
   }
 
-  /** Root on this machine, who needs a token only where the machine was admitted as a worker. */
+  /** The credentials of root on this machine. Root needs a token only on a restricted worker. */
   rootOn({ spec }: SimulatedMachine): Partial<ApiClient> {
     return spec.roleCeiling === 'worker' ? { bearer: this.adminToken } : {}
   }

@@ -126,7 +126,7 @@ export class CommittedRecords {
     while (from <= store.revision) {
       const answer = store.history(revision(from), '', afterAllKeys)
       if (answer.kind === 'compacted') {
-        // The store was restored from a snapshot and lacks the revisions below its floor. They were read from
+        // The store was restored from a snapshot and lacks the revisions below its floor. These were already read from
         // the stores of other members.
         assert(answer.floor > from, 'compaction removes only earlier revisions')
         from = answer.floor

@@ -1,5 +1,5 @@
 /**
- * Machines that send heartbeats and have a problem: a hanging engine, no free inodes or memory, a clock that
+ * Machines that still send heartbeats but have a problem: a hanging engine, no free inodes or memory, a clock that
  * is a year ahead. Simulated clusters.
  */
 import t from 'tap'
@@ -161,7 +161,7 @@ t.test('a machine with a read-only disk keeps its units and gets no new ones', a
   t.same(machinesRunning(cluster, 'back.service'), [machine!.name])
 })
 
-t.test('machines without firewall rules or free connections get new units last', async (t) => {
+t.test('machines without firewall rules or conntrack space get new units last', async (t) => {
   const cluster = await startCluster(3)
   const [withoutRules, withoutConnections, healthy] = cluster.machines
   withoutRules!.hasEngineRules = false
@@ -178,7 +178,7 @@ t.test('machines without firewall rules or free connections get new units last',
   t.ok(await waitForConditions(cluster, withoutConnections!, []))
 })
 
-t.test('machines without free inodes or memory get new units last, but can get them', async (t) => {
+t.test('machines out of inodes or memory get new units last, but stay eligible', async (t) => {
   const cluster = await startCluster(3)
   const [withoutInodes, lowMemory, healthy] = cluster.machines
   withoutInodes!.engine.imageStore.otherInodes = 970_000

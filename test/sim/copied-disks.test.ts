@@ -80,7 +80,7 @@ t.test('a copied disk does not start on other hardware, even if the original is 
   t.equal(copy.process?.core, undefined)
   original!.losePower()
   await cluster.runFor(5000)
-  t.equal(copy.process?.core, undefined, 'also when the original is off')
+  t.equal(copy.process?.core, undefined, 'even when the original is off')
 })
 
 t.test('a restarted machine does not count as a copy', async (t) => {
@@ -88,9 +88,9 @@ t.test('a restarted machine does not count as a copy', async (t) => {
   for (const machine of votersOf(cluster)) {
     machine.losePower()
     machine.restorePower()
-    const isBack = (): boolean =>
+    const hasRejoined = (): boolean =>
       hasAllVoters(cluster, 3) && recordOf(cluster, machine)?.status === 'ready'
-    t.ok(await cluster.runUntil(isBack, timeoutMs), `${machine.name} is back`)
+    t.ok(await cluster.runUntil(hasRejoined, timeoutMs), `${machine.name} is back`)
   }
   t.same(await eventMessages(cluster, 'access.refused'), [])
 })

@@ -1,5 +1,5 @@
 /**
- * Units that fail repeatedly. They start on other machines after increasing pauses, until they reach the
+ * Units that fail repeatedly. They start on other machines with exponential backoff, until they reach the
  * start limit.
  */
 import t from 'tap'
@@ -47,7 +47,7 @@ t.test(
       crashOf(cluster, 'bad.service')?.value.startLimitHit === true
     t.ok(await cluster.runUntil(hasHitStartLimit, hourMs), 'the start limit is hit')
     const { failures, message } = crashOf(cluster, 'bad.service')!.value
-    t.equal(message, 'exit code 3', 'the message has only the reason of the failure')
+    t.equal(message, 'exit code 3', 'the message contains only the reason for the failure')
     t.equal(failures.length, placementsUntilStartLimit)
     const first = failures.slice(0, 5).map(({ machine }) => machine)
     t.equal(new Set(first).size, 5, 'no machine is tried twice before all were tried once')
@@ -65,19 +65,19 @@ t.test(
 
     // `jangada start` does this to a unit that has hit its start limit.
     await write(cluster, { kind: 'delete', key: crashes.key('bad.service') })
-    const isBack = (): boolean => placementsOf(cluster, 'bad.service').length === 1
-    t.ok(await cluster.runUntil(isBack, timeoutMs), 'an operator can start it again')
+    const isPlacedAgain = (): boolean => placementsOf(cluster, 'bad.service').length === 1
+    t.ok(await cluster.runUntil(isPlacedAgain, timeoutMs), 'an operator can start it again')
   },
 )
 
-t.test('a failing unit that may run on one machine only is tried there again', async (t) => {
+t.test('a failing unit that is pinned to one machine is retried there', async (t) => {
   const cluster = await startCluster(5)
   const { id } = cluster.machines[0]!
   await launch(cluster, 'bad.service', 'false', `\n[X-Fleet]\nMachineID=${id}\n`)
   const hasFailed = (): boolean => (crashOf(cluster, 'bad.service')?.value.failures.length ?? 0) > 1
   t.ok(await cluster.runUntil(hasFailed, timeoutMs))
-  const isBack = (): boolean => placementsOf(cluster, 'bad.service').length === 1
-  t.ok(await cluster.runUntil(isBack, 2 * timeoutMs))
+  const isPlacedAgain = (): boolean => placementsOf(cluster, 'bad.service').length === 1
+  t.ok(await cluster.runUntil(isPlacedAgain, 2 * timeoutMs))
   t.same(placementsOf(cluster, 'bad.service'), [id])
 })
 

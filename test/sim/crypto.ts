@@ -108,7 +108,7 @@ const factsIn = (certificate: Record<string, unknown>): CertificateFacts => ({
   addresses: (certificate.alternativeNames as string[]).filter((name) => /^[\d.]+$/.test(name)),
 })
 
-/** Same as `readSimulatedCertificate`, whoever has signed the certificate. */
+/** Same as `readSimulatedCertificate`, but does not check the signature. */
 export function readUncheckedFacts(pem: string): CertificateFacts | undefined {
   const certificate = decodePem('CERTIFICATE', pem)
   const isMachine = certificate?.ca === false && certificate.userName === undefined

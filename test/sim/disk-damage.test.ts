@@ -1,6 +1,5 @@
 /**
- * A log with a damaged sector either returns all its entries or is refused. It never returns only a part of
- * them.
+ * A log with a damaged sector either returns all its entries or is refused. It never returns a subset.
  */
 import t from 'tap'
 import { isJangadaError } from '../../src/base/errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Damage to sectors after they were durable. Either a sector contains random bytes, or a write went to the
+ * Damages sectors that are already durable. Either a sector contains random bytes, or a write went to the
  * wrong sector, and the intended sector contains zeros.
  *
  * In the log, only sectors before the last valid frame are damaged. If the last frame is lost, a reader

@@ -26,7 +26,7 @@ export class FileNode {
     return this.#view.length
   }
 
-  /** Copies the content that processes see. All of the copy is durable. */
+  /** Copies the content that processes see. The whole copy is durable. */
   copy(): FileNode {
     const copy = new FileNode()
     copy.overwrite(0, this.read(0, this.length))
@@ -59,8 +59,8 @@ export class FileNode {
   }
 
   /**
-   * Decides for each unsynced change whether the medium gets all of it, a part of it or nothing. Then `#view`
-   * is what the medium has. With `keepView`, processes still see what they wrote, as after a failed sync.
+   * Decides for each unsynced change whether the medium gets all of it, a part of it or nothing. Then resets `#view`
+   * to the content of the medium. With `keepView`, processes still see what they wrote, as after a failed sync.
    */
   resolveUnsynced(
     random: SeededRandom,
@@ -78,7 +78,7 @@ export class FileNode {
     this.#durable.flipBit(offset, bit)
   }
 
-  /** Changes what processes see and what the medium has, without a sync. */
+  /** Changes both the visible and the durable content, without a sync. */
   overwrite(offset: number, bytes: Uint8Array): void {
     const change = { kind: 'write', offset, bytes } as const
     this.#view.apply(change)

@@ -35,7 +35,7 @@ export class DirectoryNode {
     throw new DiskError('ENOTDIR', `${path}: a file is in the way`)
   }
 
-  /** Copies the directory as processes see it. All of the copy is durable. */
+  /** Copies the directory as processes see it. The whole copy is durable. */
   copy(): DirectoryNode {
     const copy = new DirectoryNode()
     for (const [name, node] of this.entries) {
@@ -90,7 +90,7 @@ export class NameJournal {
     this.#records.push(changes)
   }
 
-  /** Makes the records that change `directory` durable, and the earlier records on which they depend. */
+  /** Persists the records that change `directory`, and the earlier records on which they depend. */
   sync(directory: DirectoryNode): void {
     const chosen = new Set<readonly NameChange[]>()
     const needed = new Names()

@@ -8,7 +8,7 @@ import { SimulatedDisk } from './disk.ts'
 
 const seeds = Array.from({ length: 60 }, (_, seed) => seed)
 
-/** Runs `prepare`, a power loss and `read` with each seed. Returns the different results of `read`. */
+/** Runs `prepare`, a power loss and `read` with each seed. Returns the distinct results of `read`. */
 async function collectOutcomes(
   prepare: (disk: Disk) => Promise<void>,
   read: (disk: Disk) => Promise<string>,
@@ -134,7 +134,7 @@ t.test('a sync after a failed sync succeeds, although the data may be lost', asy
 })
 
 t.test(
-  'a full disk stores the part of a write that fits, and more after a file was removed',
+  'a full disk stores the part of a write that fits, and accepts more once a file is removed',
   async (t) => {
     const medium = new SimulatedDisk(new SeededRandom(1), { capacityBytes: 1000 })
     const disk = medium.mount()

@@ -28,7 +28,7 @@ export interface DiskFaults {
   stalledSync: number
 }
 
-/** The number of faults of each kind, to check that a simulation included all of them. */
+/** The number of faults of each kind, used to check that a simulation included all of them. */
 export interface DiskFaultCounts {
   powerLosses: number
   keptWrites: number
@@ -79,7 +79,7 @@ export class SimulatedDisk {
     this.capacityInodes = options.capacityInodes ?? Infinity
   }
 
-  /** Mounts the disk for a new process. The calls of the previous process never return from now on. */
+  /** Mounts the disk for a new process. From now on, calls of the previous process hang forever. */
   mount(): Disk {
     this.killProcess()
     this.#mounted = new Mount(this)

@@ -1,4 +1,4 @@
-/** WireGuard keys on their way from the device of one machine to the tables of the others, and failures on that way. */
+/** How the WireGuard key of a machine reaches the tables of its peers, and how failures affect this. */
 import t from 'tap'
 import { parseSubnet } from '../../src/base/ipv4.ts'
 import type { MachinesAnswer } from '../../src/node/api/answers.ts'
@@ -8,7 +8,7 @@ import { request } from './unit-helpers.ts'
 
 const keyOf = (byte: number) => ({ publicKey: Buffer.alloc(32, byte).toString('base64') })
 
-t.test('machines learn new keys, and a copied key stays with its first machine', async (t) => {
+t.test('machines learn new keys, and a copied key stays with its original owner', async (t) => {
   const { cluster } = await Stack.start(6)
   const [first, second, third] = cluster.machines.map(({ overlay }) => overlay)
   if (first === undefined || second === undefined || third === undefined)
@@ -43,7 +43,11 @@ t.test('machines learn new keys, and a copied key stays with its first machine',
   t.equal(third.tables?.publicKey, keyOf(3).publicKey)
   t.strictSame(first.tables, before)
   const rows = await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')
-  t.match(rows.machines[2]?.overlay, { isEncrypted: false }, 'the status shows what the peers do')
+  t.match(
+    rows.machines[2]?.overlay,
+    { isEncrypted: false },
+    'the status matches the view of the peers',
+  )
 
   third.spareKey = keyOf(4).publicKey
   const bothKeys = [3, 4].map((byte) => keyOf(byte).publicKey).join()
@@ -56,7 +60,7 @@ t.test('machines learn new keys, and a copied key stays with its first machine',
   )
 })
 
-t.test('a failure of the setup does not turn encryption off', async (t) => {
+t.test('a failed WireGuard setup does not turn encryption off', async (t) => {
   const { cluster } = await Stack.start(6)
   const overlays = cluster.machines.map(({ overlay }) => overlay)
   const isEncrypted = (): boolean =>
@@ -75,7 +79,7 @@ t.test('a failure of the setup does not turn encryption off', async (t) => {
 })
 
 t.test(
-  'a machine whose network overlaps one subnet avoids it, and guards the others',
+  'a machine skips an overlay subnet that overlaps its own network, and keeps its rules for the others',
   async (t) => {
     const { cluster } = await Stack.start(6)
     const { overlay } = cluster.machines[0]!

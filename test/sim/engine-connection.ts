@@ -1,11 +1,11 @@
 /**
  * The connection of an agent's process to the engine of its machine. The engine executes each request even if
- * the process ends. A paused process receives the answer when it continues.
+ * the process ends. A paused process receives the response when it resumes.
  */
 import type { ContainerFacts, Containers } from '../../src/ports/containers.ts'
 import type { SimulatedEngine } from './engine.ts'
 
-/** A request of an agent to its engine that ends a running container. */
+/** An agent's request to stop, signal or remove a running container. */
 export interface ContainerStop {
   readonly container: ContainerFacts
   /** The other containers that ran at that moment, of all units. */

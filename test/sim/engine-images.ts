@@ -7,7 +7,7 @@ import { type Clock, sleep } from '../../src/ports/clock.ts'
 import type { DiskSpace, ImageFacts } from '../../src/ports/images.ts'
 
 const mebibyte = 2 ** 20
-/** The size of an image for which a test sets no size. */
+/** The image size, unless a test sets one. */
 const defaultBytes = 4 * mebibyte
 /** Large enough that the disk is never full unless a test sets its size. */
 const diskBytes = 100_000 * mebibyte
@@ -27,7 +27,7 @@ export class SimulatedImages {
   /** The registry: for each name, the image that a pull returns. An image gets its id at its first pull. */
   readonly #registry = new Map<string, { id: string | undefined; readonly sizeBytes: number }>()
   totalBytes = diskBytes
-  /** Bytes on the disk that are not images. */
+  /** Disk space used by anything other than images. */
   otherBytes = 0
   /** Each image takes `inodesPerImage` inodes. */
   totalInodes = 1_000_000
@@ -37,7 +37,7 @@ export class SimulatedImages {
   /** True after a disk error: nothing can be created, but the engine still answers. */
   isReadOnly = false
   /**
-   * How long a pull takes until its first progress, and in total. By default, the first progress is immediate
+   * The time until a pull first reports progress, and its total time. By default, the first report is immediate
    * and the whole pull takes 0.2 to 3 s.
    */
   registryTimes: { readonly firstProgressMs: number; readonly totalMs: number } | undefined
@@ -45,7 +45,7 @@ export class SimulatedImages {
   /** Images whose pulls begin and never finish. */
   readonly stalled = new Set<string>()
 
-  /** How long `docker save` takes until its first byte. */
+  /** The time to first byte of `docker save`. */
   saveMs = 300
 
   /** The time of the last successful pull of each name. */
@@ -137,8 +137,8 @@ export class SimulatedImages {
   remove(id: string, names: readonly string[], used: ReadonlySet<string>): void {
     const image = this.#images.get(id)
     if (image === undefined) return
-    const hasOther = [...image.names].some((name) => !names.includes(name))
-    if (hasOther || used.has(id) || this.refusesRemoval) {
+    const hasOtherNames = [...image.names].some((name) => !names.includes(name))
+    if (hasOtherNames || used.has(id) || this.refusesRemoval) {
       throw new JangadaError('JGD_CONFLICT', `the image ${id} is in use`)
     }
     this.#images.delete(id)

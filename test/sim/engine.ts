@@ -61,9 +61,9 @@ interface Subscriber {
 const wallMsAtZero = 1_767_225_600_000
 const sigkillExitCode = 137
 const signalNumbers: Readonly<Record<string, number>> = { SIGHUP: 1, SIGINT: 2, SIGKILL: 9 }
-/** The time after which a real client stops waiting for an answer. */
+/** The time after which a real client stops waiting for a response. */
 const answerTimeoutMs = 5000
-/** The exit code that Docker reports for a container that ran when its machine lost power. */
+/** The exit code that Docker reports for a container that was running when its machine lost power. */
 const lostExitCode = 255
 /** Same as Docker's `max-concurrent-downloads`. */
 const downloadsMax = 3
@@ -76,7 +76,7 @@ export class SimulatedEngine implements Containers {
   /** The images of the engine, and the disk that holds them. */
   readonly imageStore: SimulatedImages
   readonly #containers = new Map<string, SimulatedContainer>()
-  /** Containers that run but that the engine does not list, because they belong to another storage driver. */
+  /** Running containers that the engine does not list, because they belong to another storage driver. */
   readonly #hiddenContainers = new Map<string, SimulatedContainer>()
   readonly #subscribers = new Set<Subscriber>()
   readonly #waiters = new Set<() => void>()
@@ -90,9 +90,9 @@ export class SimulatedEngine implements Containers {
   #instance = 1
   /** Containers whose removal fails. Docker gives them the state `dead`. */
   readonly unremovable = new Set<string>()
-  /** The named volumes, by the disk on which they are. */
+  /** The named volumes on each disk. */
   readonly #volumes = new Map<string, Set<string>>()
-  /** The disk on which the engine's data directory is now. */
+  /** The disk that currently holds the engine's data directory. */
   #volumesDisk = 'first'
   /** The number of container starts so far, for tests. */
   starts = 0
@@ -166,7 +166,7 @@ export class SimulatedEngine implements Containers {
   }
 
   /**
-   * Restarts the engine with its data directory on `disk`. Another disk has other volumes and no containers.
+   * Restarts the engine with its data directory on `disk`. A different disk has its own volumes and no containers.
    */
   restartOnDisk(disk: string): void {
     if (disk !== this.#volumesDisk) this.#containers.clear()
@@ -375,7 +375,7 @@ export class SimulatedEngine implements Containers {
     })
   }
 
-  /** Only a check of the form `sleep SECONDS; true` or `sleep SECONDS; false` runs, and only once. */
+  /** Runs the health check once. Only `sleep SECONDS; true` and `sleep SECONDS; false` are supported. */
   #startHealthCheck(container: SimulatedContainer): void {
     const [pause, end] =
       readProgram(['sh', '-c', container.spec.Healthcheck?.Test?.[1] ?? '']) ?? []
@@ -616,8 +616,8 @@ export class SimulatedEngine implements Containers {
   }
 
   /**
-   * A program is process 1 of its container. As such, it ignores signals without a handler, except SIGKILL.
-   * With `docker run --init`, it is another process.
+   * A program is PID 1 of its container, so it ignores unhandled signals, except SIGKILL. With `docker run --init` it
+   * is not PID 1, so any signal kills it.
    */
   #diesFrom(container: SimulatedContainer, signal: string): boolean {
     return signal === 'SIGKILL' || container.spec.HostConfig?.Init === true

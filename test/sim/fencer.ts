@@ -20,7 +20,7 @@ export class SimulatedFencer {
   readonly #clock: SimulatedClock
   #state = new FencerState()
   #timer: Timer | undefined
-  /** Increases each time that the fencer crashes. */
+  /** Increases whenever the fencer crashes. */
   #epoch = 0
   /** From the fencer's last response: ids of the containers that it kills because its deadline has passed. */
   fenced: ReadonlySet<string> = new Set()

@@ -1,6 +1,6 @@
 /**
- * `Fencing=stop` in simulated clusters. During all faults, no second copy of the unit starts while the first
- * one runs, and in the end one copy runs. The invariant `never twice` checks the first part. A unit without
+ * `Fencing=stop` in simulated clusters. Whatever the fault, a second copy of the unit never starts while the first
+ * one runs; the invariant `never twice` checks this. In the end, exactly one copy runs. A unit without
  * `Fencing=stop` is never stopped.
  */
 import t from 'tap'
@@ -14,7 +14,7 @@ import type { SimulatedCluster } from './cluster.ts'
 
 const fencedUnit = 'alone.service'
 const unfencedUnit = 'report.service'
-/** Longer than every deadline of fencing. */
+/** Longer than every fencing deadline. */
 const longMs = 6000
 
 const machinesWith = (cluster: SimulatedCluster, unit: string): SimulatedMachine[] =>
@@ -148,7 +148,7 @@ t.test(
     cluster.network.healAll()
     t.ok(await cluster.runUntil(() => !isOverdue(), 1000), 'a heartbeat is acknowledged')
     // The exit of another container wakes the agent, which then stops the unit before its fencer answers. The agent
-    // does so because of the gap between acknowledged heartbeats. That gap is over by now. The invariant
+    // does so because of the gap between acknowledged heartbeats, although that gap is over by now. The invariant
     // `healthy containers` must remember the gap, or it would report a stop without a reason.
     const other = original.engine.running.find(({ id }) => id !== originalContainer?.id)
     original.engine.killContainer(other!.id)
@@ -271,7 +271,7 @@ t.test('restarting all agents while a voter is off does not stop the unit', asyn
   t.ok(isTheSame, 'the same container')
 })
 
-t.test('if agent and fencer crash together, the next agent stops the unit', async (t) => {
+t.test('if agent and fencer crash together, the restarted agent stops the unit', async (t) => {
   const { cluster, original } = await startWithUnits()
   const [originalContainer] = original.engine.running.filter(
     ({ labels }) => readLabels(labels)?.unit === fencedUnit,
@@ -307,22 +307,19 @@ t.test('the fencer stops the unit while the engine is down', async (t) => {
   t.ok(hasOneCopy(cluster)())
 })
 
-t.test(
-  'a new leader waits for the whole fencing time again before it starts a replacement',
-  async (t) => {
-    const { cluster, original } = await startWithUnits(false, 5)
-    cluster.network.partition([original.host], otherHosts(cluster, original))
-    // Without a new leader, the replacement would start 2.85 s after the last heartbeat.
-    await cluster.runFor(2600)
-    const { leader } = cluster
-    leader?.machine.crash()
-    t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs))
-    leader?.machine.startIfStopped()
-    cluster.network.healAll()
-    await cluster.runFor(longMs)
-    t.ok(hasOneCopy(cluster)())
-  },
-)
+t.test('a new leader restarts the full fencing wait before it starts a replacement', async (t) => {
+  const { cluster, original } = await startWithUnits(false, 5)
+  cluster.network.partition([original.host], otherHosts(cluster, original))
+  // Without a new leader, the replacement would start 2.85 s after the last heartbeat.
+  await cluster.runFor(2600)
+  const { leader } = cluster
+  leader?.machine.crash()
+  t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs))
+  leader?.machine.startIfStopped()
+  cluster.network.healAll()
+  await cluster.runFor(longMs)
+  t.ok(hasOneCopy(cluster)())
+})
 
 t.test('when its machine drains, the unit stops before its replacement starts', async (t) => {
   const { cluster, original } = await startWithUnits()

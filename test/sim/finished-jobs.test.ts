@@ -131,19 +131,22 @@ t.test(
   },
 )
 
-t.test('a user can start a finished unit again, also with two requests in a row', async (t) => {
-  const cluster = await startCluster(5)
-  await runUntilFinished(cluster, { name: 'job.service' })
-  await cluster.runFor(1000)
-  await setDesired(cluster, 'job.service', 'loaded')
-  await setDesired(cluster, 'job.service', 'launched')
-  t.ok(await cluster.runUntil(() => startCount(cluster) === 2, timeoutMs))
-  t.ok(await cluster.runUntil(() => hasEnded(cluster, 'job.service'), timeoutMs), 'it ends again')
-  await setDesired(cluster, 'job.service', 'inactive')
-  t.ok(await cluster.runUntil(() => machinesWith(cluster, 'job.service').length === 0, timeoutMs))
-  await setDesired(cluster, 'job.service', 'launched')
-  t.ok(await cluster.runUntil(() => startCount(cluster) === 3, timeoutMs))
-})
+t.test(
+  'a user can start a finished unit again, even with back-to-back stop and start requests',
+  async (t) => {
+    const cluster = await startCluster(5)
+    await runUntilFinished(cluster, { name: 'job.service' })
+    await cluster.runFor(1000)
+    await setDesired(cluster, 'job.service', 'loaded')
+    await setDesired(cluster, 'job.service', 'launched')
+    t.ok(await cluster.runUntil(() => startCount(cluster) === 2, timeoutMs))
+    t.ok(await cluster.runUntil(() => hasEnded(cluster, 'job.service'), timeoutMs), 'it ends again')
+    await setDesired(cluster, 'job.service', 'inactive')
+    t.ok(await cluster.runUntil(() => machinesWith(cluster, 'job.service').length === 0, timeoutMs))
+    await setDesired(cluster, 'job.service', 'launched')
+    t.ok(await cluster.runUntil(() => startCount(cluster) === 3, timeoutMs))
+  },
+)
 
 t.test('a user can start a finished unit again when its machine is lost', async (t) => {
   const cluster = await startCluster(5)
@@ -163,7 +166,7 @@ t.test('a unit that was still running when its machine was lost runs again', asy
   machinesWith(cluster, 'job.service')[0]!.losePower()
   t.ok(
     await cluster.runUntil(() => startCount(cluster) === 2, timeoutMs),
-    'the cluster does not know whether it has ended',
+    'it starts again, because the cluster cannot know whether it had ended',
   )
   t.ok(await cluster.runUntil(() => hasEnded(cluster, 'job.service'), timeoutMs))
 })
@@ -187,7 +190,7 @@ t.test('units that ended because their machine shut down start again after the b
   t.notOk(hasEnded(cluster, 'web.service'))
 })
 
-t.test('units can follow a finished unit, and it does not start again for them', async (t) => {
+t.test('MachineOf= can name a finished unit without starting it again', async (t) => {
   const cluster = await startCluster(5)
   const machine = await runUntilFinished(cluster, { name: 'prepare.service' })
   await launch(cluster, {
@@ -235,7 +238,7 @@ t.test('a finished unit reserves no resources', async (t) => {
   await setDesired(cluster, 'job.service', 'launched')
   t.ok(
     await cluster.runUntil(() => machinesWith(cluster, 'job.service').length === 0, timeoutMs),
-    'it does not fit any more',
+    'the restarted job no longer fits',
   )
   t.equal(machine.engine.running.length, 1, 'the other unit keeps running')
 })
@@ -272,7 +275,7 @@ t.test(
     t.equal(startCount(cluster), 1)
     t.notOk(
       hasEnded(cluster, 'job.service'),
-      'a user may start the unit through the older machine, which does not know the field "ended"',
+      'the end is not recorded, because a user may start the unit through the older machine, which does not know "ended"',
     )
     await restartWith(features.ended)
     t.ok(await cluster.runUntil(() => hasEnded(cluster, 'job.service'), timeoutMs))

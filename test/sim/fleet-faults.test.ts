@@ -70,37 +70,40 @@ t.test(
   },
 )
 
-t.test('an agent can stop without a leader, while a unit waits for its restart', async (t) => {
-  const cluster = await startCluster(3)
-  const [machine] = nonLeaders(cluster)
-  const slowRestart = {
-    service: 'Restart=always\nRestartSec=10',
-    command: 'sh -c "sleep 1;exit 1"',
-  }
-  await startUnit(cluster, 'fails.service', unitFile(`MachineID=${machine!.id}`, slowRestart))
-  await startUnit(cluster, 'stays.service', unitFile(`MachineID=${machine!.id}`))
-  await waitUntilEachRunsOnce(cluster, 'stays.service')
-  const hasFailed = (): boolean => machine!.engine.all.some(({ state }) => state === 'exited')
-  t.ok(await cluster.runUntil(hasFailed, timeoutMs))
-  const others = cluster.machines.filter((each) => each !== machine).map(({ host }) => host)
-  cluster.network.partition([machine!.host], others)
-  await cluster.runFor(5000)
-  const before = runningContainers([machine!])
-  let isStopped = false
-  void machine!.stop().then(() => (isStopped = true))
-  t.ok(await cluster.runUntil(() => isStopped, 10_000), 'it stops without a leader')
-  const { starts } = machine!.engine
-  await cluster.runFor(15_000)
-  t.equal(machine!.engine.starts, starts, 'it starts no container afterwards')
-  t.same(runningContainers([machine!]), before, 'running containers are not stopped')
-  cluster.network.healAll()
-  machine!.startIfStopped()
-  t.ok(
-    await cluster.runUntil(() => machine!.engine.starts > starts, timeoutMs),
-    'the next agent starts the unit',
-  )
-  t.ok(before.every((each) => runningContainers([machine!]).includes(each)))
-})
+t.test(
+  'an agent shuts down even when it has no leader and a unit is waiting to restart',
+  async (t) => {
+    const cluster = await startCluster(3)
+    const [machine] = nonLeaders(cluster)
+    const slowRestart = {
+      service: 'Restart=always\nRestartSec=10',
+      command: 'sh -c "sleep 1;exit 1"',
+    }
+    await startUnit(cluster, 'fails.service', unitFile(`MachineID=${machine!.id}`, slowRestart))
+    await startUnit(cluster, 'stays.service', unitFile(`MachineID=${machine!.id}`))
+    await waitUntilEachRunsOnce(cluster, 'stays.service')
+    const hasFailed = (): boolean => machine!.engine.all.some(({ state }) => state === 'exited')
+    t.ok(await cluster.runUntil(hasFailed, timeoutMs))
+    const others = cluster.machines.filter((each) => each !== machine).map(({ host }) => host)
+    cluster.network.partition([machine!.host], others)
+    await cluster.runFor(5000)
+    const before = runningContainers([machine!])
+    let isStopped = false
+    void machine!.stop().then(() => (isStopped = true))
+    t.ok(await cluster.runUntil(() => isStopped, 10_000), 'it stops without a leader')
+    const { starts } = machine!.engine
+    await cluster.runFor(15_000)
+    t.equal(machine!.engine.starts, starts, 'it starts no container afterwards')
+    t.same(runningContainers([machine!]), before, 'running containers are not stopped')
+    cluster.network.healAll()
+    machine!.startIfStopped()
+    t.ok(
+      await cluster.runUntil(() => machine!.engine.starts > starts, timeoutMs),
+      'the restarted agent starts the unit',
+    )
+    t.ok(before.every((each) => runningContainers([machine!]).includes(each)))
+  },
+)
 
 t.test(
   'Spread distributes instances, and instances with a conflict or the same port run on different machines',
@@ -134,40 +137,35 @@ t.test(
   },
 )
 
-t.test(
-  'units whose required metadata is removed move or stop, and other units do not',
-  async (t) => {
-    const cluster = await startCluster(3)
-    const [first, second] = cluster.machines
-    await setMetadata(cluster, first!, { disk: 'nvme' })
-    await startUnit(cluster, 'fast.service', unitFile('MachineMetadata=disk=nvme'))
-    await startUnit(cluster, 'aide.service', unitFile('MachineOf=fast.service'))
-    const others = unitNames('job', 3)
-    for (const name of others) await startUnit(cluster, name, plainUnit)
-    await waitUntilEachRunsOnce(cluster, 'fast.service', 'aide.service', ...others)
-    t.same(machinesRunning(cluster, 'fast.service'), ['m1'])
-    const before = runningContainers(cluster.machines).filter((each) => each.startsWith('job'))
-    await setMetadata(cluster, second!, { disk: 'nvme' })
-    await setMetadata(cluster, first!, { disk: 'hdd' })
-    const isMoved = (): boolean =>
-      ['fast.service', 'aide.service'].every(
-        (name) => machinesRunning(cluster, name).join() === 'm2',
-      )
-    t.ok(await cluster.runUntil(isMoved, timeoutMs), 'the unit moves together with its follower')
-    await setMetadata(cluster, second!, { disk: null })
-    const isGone = (): boolean => machinesRunning(cluster, 'fast.service').length === 0
-    t.ok(await cluster.runUntil(isGone, timeoutMs), 'it stops when no machine has the metadata')
-    await setMetadata(cluster, first!, { disk: 'nvme' })
-    await waitUntilEachRunsOnce(cluster, 'fast.service', 'aide.service')
-    t.same(
-      runningContainers(cluster.machines).filter((each) => each.startsWith('job')),
-      before,
-    )
-  },
-)
+t.test('removing metadata moves or stops only the units that require it', async (t) => {
+  const cluster = await startCluster(3)
+  const [first, second] = cluster.machines
+  await setMetadata(cluster, first!, { disk: 'nvme' })
+  await startUnit(cluster, 'fast.service', unitFile('MachineMetadata=disk=nvme'))
+  await startUnit(cluster, 'aide.service', unitFile('MachineOf=fast.service'))
+  const others = unitNames('job', 3)
+  for (const name of others) await startUnit(cluster, name, plainUnit)
+  await waitUntilEachRunsOnce(cluster, 'fast.service', 'aide.service', ...others)
+  t.same(machinesRunning(cluster, 'fast.service'), ['m1'])
+  const before = runningContainers(cluster.machines).filter((each) => each.startsWith('job'))
+  await setMetadata(cluster, second!, { disk: 'nvme' })
+  await setMetadata(cluster, first!, { disk: 'hdd' })
+  const isMoved = (): boolean =>
+    ['fast.service', 'aide.service'].every((name) => machinesRunning(cluster, name).join() === 'm2')
+  t.ok(await cluster.runUntil(isMoved, timeoutMs), 'the unit moves together with its follower')
+  await setMetadata(cluster, second!, { disk: null })
+  const isGone = (): boolean => machinesRunning(cluster, 'fast.service').length === 0
+  t.ok(await cluster.runUntil(isGone, timeoutMs), 'it stops when no machine has the metadata')
+  await setMetadata(cluster, first!, { disk: 'nvme' })
+  await waitUntilEachRunsOnce(cluster, 'fast.service', 'aide.service')
+  t.same(
+    runningContainers(cluster.machines).filter((each) => each.startsWith('job')),
+    before,
+  )
+})
 
 t.test(
-  'units of a partitioned machine are replaced, and their older copies stop after the partition',
+  'units of a partitioned machine are replaced, and their old copies stop when the partition heals',
   async (t) => {
     const cluster = await startCluster(5)
     const names = unitNames('job', 10)
@@ -275,11 +273,11 @@ t.test(
     t.ok(hasEnded(), 'the process has ended and restarted')
     t.same(runningContainers([machine!]), ownContainers, 'its containers keep running')
     machine!.disk.capacityBytes = Infinity
-    const isBack = (): boolean => {
+    const hasRecovered = (): boolean => {
       const record = cluster.records.machines.values.find(({ id }) => id === machine!.id)
       return record?.status === 'ready' && machine!.process?.server !== undefined
     }
-    t.ok(await cluster.runUntil(isBack, timeoutMs))
+    t.ok(await cluster.runUntil(hasRecovered, timeoutMs))
     await waitUntilEachRunsOnce(cluster, ...names)
   },
 )

@@ -141,7 +141,7 @@ t.test(
   },
 )
 
-t.test('a conflict that only one of two units names applies to both', async (t) => {
+t.test('a conflict applies to both units, even if only one declares it', async (t) => {
   const cluster = await startCluster(3)
   const onMachine = 'MachineMetadata=chosen=yes'
   await setMetadata(cluster, cluster.machines[0]!, { chosen: 'yes' })
@@ -219,7 +219,7 @@ t.test('a global unit runs on every machine, and a conflicting global unit on no
 })
 
 t.test(
-  'a template sets the machine of each instance, and an impossible instance shows the reason',
+  'a template sets the machine of each instance, and an unplaceable instance shows the reason',
   async (t) => {
     const cluster = await startCluster(3)
     for (const machine of cluster.machines)

@@ -65,7 +65,7 @@ function groupRules(cluster: SimulatedCluster): Invariant {
           isBlogRunning ||= blog.includes(unit)
         }
       }
-      assertHolds(shopMachines.size <= 1, name, 'the shop runs away from its volume')
+      assertHolds(shopMachines.size <= 1, name, 'the shop runs on a machine without its volume')
       assertHolds(jobContainers.size <= 1, name, 'the job runs again')
       const isJobDone = jobContainers.size > 0 && !isJobRunning
       assertHolds(isJobDone || !isBlogRunning, name, 'the blog starts before its job has completed')
@@ -131,7 +131,7 @@ t.test('a drain moves a whole group, and an unloaded unit keeps its group in pla
     return ![undefined, blogHome].includes(homeOf(cluster, blog))
   }
   t.ok(await cluster.runUntil(hasMoved, timeoutMs), 'the blog has moved')
-  t.notOk(wasAppDown, 'the unit without fencing has run all the time')
+  t.notOk(wasAppDown, 'the unit without fencing never stopped running')
   await cluster.runFor(2000)
   t.same(machinesRunning(cluster, 'shop-web.service'), [shopHome.name])
 })

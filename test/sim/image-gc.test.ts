@@ -7,9 +7,9 @@ import { destroyUnit, machinesRunning, startUnit, request, unitFile } from './un
 import type { SimulatedCluster } from './cluster.ts'
 
 const mebibyte = 2 ** 20
-/** The time for which each version runs. */
+/** How long each version runs. */
 const versionMs = 15_000
-/** The time after which unused images have been removed. */
+/** Long enough for unused images to be removed. */
 const collectionMs = 200_000
 
 t.setTimeout(120_000)
@@ -62,7 +62,7 @@ t.test('old images are removed while a machine runs many versions of a unit', as
   const cluster = await startCluster(3)
   const [machine] = cluster.machines
   machine!.engine.imageStore.totalBytes = 1500 * mebibyte
-  // A user has created a container, but not started it, from an image that the agent has pulled.
+  // A user creates a container from an image that the agent has pulled, but does not start it.
   await runVersions(cluster, machine!, 1, 1)
   const image = 'registry:5000/app:1'
   const otherContainer = await cluster.time.runUntilSettled(
@@ -111,7 +111,7 @@ t.test('image removal can be switched off, and its limits apply to all machines'
   machine!.crash()
   machine!.startIfStopped()
   await cluster.runFor(collectionMs)
-  t.equal(versionsOn(machine!).length, 9, 'all images are kept, also after a restart of the agent')
+  t.equal(versionsOn(machine!).length, 9, 'all images are kept, even after an agent restart')
   await changeSettings(cluster, {
     'image-gc-ceiling-percent': '60',
     'image-gc-floor-percent': '45',

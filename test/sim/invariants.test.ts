@@ -171,7 +171,7 @@ t.test('`placement rules` allows old placements of moved units to end one by one
       desired: 'launched',
     },
   ]
-  /** Checks the deletion of the placement of cache.service, while that of web.service remains. */
+  /** Checks the deletion of the placement of cache.service, while web.service stays placed. */
   const deleteCache = (remaining: object) => (): void => {
     const web = { unit: 'web.service', machine: machine.id, desired: 'launched', hash: 'h' }
     const records = {

@@ -13,13 +13,13 @@ const holderCount = 2
 const prefix = 'lease/'
 const ttlMs = { min: 1500, max: 5000 }
 const pauseMsMax = 3000
-/** A client without an answer sends its next request after this time. The first answer may still arrive. */
+/** A client gives up on a request after this time and sends the next. The response may still arrive later. */
 const answerTimeoutMs = 8000
 const keepAlivesMax = 12
 
 export interface HeldLease {
   readonly ttlMs: number
-  /** The true time at which the last acknowledged keep-alive was sent. At first, the time of the grant. */
+  /** The true time at which the last acknowledged keep-alive was sent. Initially, when the grant was sent. */
   lastKeepAliveMs: number
 }
 
@@ -104,8 +104,7 @@ export class LeaseHolders {
   }
 
   /**
-   * Sends a request through any node that is up. Resolves to undefined after an error or without an answer in
-   * time.
+   * Sends a request through any node that is up. Resolves to undefined after an error or a timeout.
    */
   #request<T>(request: (store: StoreAccess) => Promise<T>): Promise<T | undefined> {
     const { machines, time } = this.#cluster

@@ -91,7 +91,7 @@ for (const role of ['a follower', 'the leader'] as const) {
     await cluster.runFor(1000)
     machine.startIfStopped()
     await cluster.runFor(30_000)
-    t.same(unitsOn(machine), [], 'also not after a restart of its agent')
+    t.same(unitsOn(machine), [], 'it runs no units, even after its agent restarts')
     await waitUntilEachRunsOnce(cluster, ...names)
   })
 }
@@ -121,7 +121,7 @@ const stateOn = (cluster: SimulatedCluster, { id }: SimulatedMachine, unit: stri
   cluster.records.get(states.key(id, unit))
 
 /**
- * Starts `slow.service`, which takes long to stop, on a machine that is not the leader. Returns this machine.
+ * Starts `slow.service`, which is slow to stop, on a machine that is not the leader. Returns this machine.
  */
 async function startSlowToStopUnit(cluster: SimulatedCluster): Promise<SimulatedMachine> {
   await setMetadata(cluster, nonLeaders(cluster)[0]!, { chosen: 'yes' })

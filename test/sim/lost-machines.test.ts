@@ -47,7 +47,7 @@ t.test('a machine whose agent hangs is declared lost after four seconds', async 
 })
 
 t.test(
-  'a machine whose agent hangs for five seconds again and again is declared lost once',
+  'a machine whose agent hangs for five seconds repeatedly is declared lost only once',
   async (t) => {
     const { cluster, target, lostEvents } = await startSettledCluster()
     for (const _ of [1, 2, 3]) {

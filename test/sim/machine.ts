@@ -1,6 +1,6 @@
 /**
- * One simulated machine: a disk, a container engine, and at most one Jangada process. The disk and the engine
- * continue when the process ends.
+ * One simulated machine: a disk, a container engine, and at most one Jangada process. The disk and the engine outlive
+ * the process.
  */
 import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
@@ -91,7 +91,7 @@ export class SimulatedMachine {
   configuredAddress: string | undefined
   /** The feature level of the next process's binary. */
   featureLevel = binaryFeatureLevel
-  /** The `jangada` binary of the next process, if the machine boots others. */
+  /** The `jangada` binary of the next process, if the machine is a boot node. */
   bootBinary: Uint8Array | undefined
   /** Only in tests of upgrades. */
   program: SimulatedProgram | undefined
@@ -109,8 +109,7 @@ export class SimulatedMachine {
   /** Whether the firewall has the rules of the container engine. */
   hasEngineRules = true
   /**
-   * The event loop delay that the machine's processes measure. The longer it is, the longer their timeouts
-   * for other machines are.
+   * The event loop delay that the machine's processes measure. Their timeouts for other machines grow with it.
    */
   loopDelayMs = 0
   readonly #environment: MachineEnvironment
@@ -349,7 +348,7 @@ export class SimulatedMachine {
     for (const wake of waiting) this.#environment.network.time.after(0, wake)
   }
 
-  /** Calls `fire` now, or when the paused process continues. */
+  /** Calls `fire` now, or when the paused process resumes. */
   #whenRunning(fire: () => void): void {
     if (this.isPaused) this.#waitingForResume.push(fire)
     else fire()
@@ -380,7 +379,7 @@ export class SimulatedMachine {
     this.#process?.clock.stepWall(byMs)
   }
 
-  /** Corrects a clock that is more than a day off, as a time server does. Smaller errors stay. */
+  /** Corrects a clock that is more than a day off, as a time server does. Smaller errors remain. */
   correctDate(): void {
     if (Math.abs(this.#wallStepMs) > dayMs) this.stepWall(-this.#wallStepMs)
   }

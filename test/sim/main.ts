@@ -47,7 +47,7 @@ function parseCount(text: string | undefined, fallback: number): number {
 
 const first = parseCount(values.seed, 1)
 
-/** The seeds from `first` on. Without `--seed` and `--campaign`, those of `seeds.txt` come before them. */
+/** The seeds from `first` on. Without `--seed` and `--campaign`, the seeds in `seeds.txt` run first. */
 function chooseSeeds(): number[] {
   const count = parseCount(values.seeds, values.seed === undefined ? defaultSeeds : 1)
   const selected = Array.from({ length: count }, (_, at) => first + at)

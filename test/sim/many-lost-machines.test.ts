@@ -25,7 +25,7 @@ ${rules}`
 const placeOf = (cluster: SimulatedCluster, unit: string): string | undefined =>
   cluster.records.placements.values.find((each) => each.unit === unit)?.machine
 
-/** Returns two machines without a voter, and one follower. */
+/** Returns two non-voters and one follower. */
 function machinesToLose(cluster: SimulatedCluster): SimulatedMachine[] {
   const voters = votersOf(cluster)
   const others = cluster.machines.filter((machine) => !voters.includes(machine))

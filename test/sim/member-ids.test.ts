@@ -6,7 +6,7 @@ const limitMs = 20_000
 
 /**
  * A new member with an empty log receives all earlier membership changes. If it had the id of a former
- * member, it would believe that it is one of the voters of that time, perhaps the only one.
+ * member, it would replay those changes and take itself for a voter, perhaps the only one.
  */
 t.test('a machine gets a new member id each time that it loses its disk', async (t) => {
   // The seed also decides how many machines the cluster has.

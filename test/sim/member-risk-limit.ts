@@ -9,7 +9,7 @@ import type { SimulatedCluster } from './cluster.ts'
 export class MemberRiskLimit {
   readonly #cluster: SimulatedCluster
   readonly #lost = new Set<MemberId>()
-  /** The member that each machine ran last. */
+  /** The most recent member id of each machine. */
   readonly #lastMembers = new Map<SimulatedMachine, MemberId>()
 
   constructor(cluster: SimulatedCluster) {
@@ -46,8 +46,9 @@ export class MemberRiskLimit {
     for (const id of this.#lost) {
       // The member counts as recovered only when it runs. While it reads its log, the log may still turn out
       // to be damaged.
-      const isBack = this.#cluster.machineOfMember(id)?.process?.core?.memberStore !== undefined
-      if (isBack && !this.#isDiskFailing) this.#lost.delete(id)
+      const isRunningAgain =
+        this.#cluster.machineOfMember(id)?.process?.core?.memberStore !== undefined
+      if (isRunningAgain && !this.#isDiskFailing) this.#lost.delete(id)
     }
   }
 

@@ -1,5 +1,5 @@
 /**
- * Changes of the members, in simulated clusters with all invariants checked. `startCluster(5, 3, 1)` starts
+ * Membership changes in simulated clusters with all invariants checked. `startCluster(5, 3, 1)` starts
  * five machines with three voters, and with binaries of feature level 1.
  */
 import t from 'tap'
@@ -110,13 +110,13 @@ t.test(
     await write(cluster, putVotingRecord(failedVoter, 'worker'))
     t.ok(
       await cluster.runUntil(() => hasAllVoters(cluster, 3), 5000),
-      'it does not wait for ten minutes',
+      'the replacement does not wait the usual ten minutes',
     )
     failedVoter.restorePower()
     const isWorker = (): boolean => failedVoter.process?.core?.memberId === 0
     t.ok(
       await cluster.runUntil(isWorker, timeoutMs),
-      'the demoted machine is no member when it restarts',
+      'the demoted machine is not a member after it restarts',
     )
   },
 )
@@ -180,8 +180,9 @@ t.test(
     wiped.replaceDisk()
     await cluster.runFor(3000)
     wiped.restorePower()
-    const isBack = (): boolean => hasAllVoters(cluster, 3) && votersOf(cluster).includes(wiped)
-    t.ok(await cluster.runUntil(isBack, 60_000))
+    const isVoterAgain = (): boolean =>
+      hasAllVoters(cluster, 3) && votersOf(cluster).includes(wiped)
+    t.ok(await cluster.runUntil(isVoterAgain, 60_000))
     t.ok(memberIdOf(wiped) > before, 'its member id is new')
     await cluster.runFor(500)
     t.match(await eventMessages(cluster, 'voters.changed'), [
@@ -206,7 +207,7 @@ t.test(
     }
     t.equal(await quorumText(), '3 voters, can lose 1')
     slowFollower.disk.faults.stalledSync = 1
-    // Each sync stalls for a random time, so the follower falls behind and catches up in turns.
+    // Each sync stalls for a random time, so the follower alternately falls behind and catches up.
     let text = ''
     for (let at = 0; at < 200 && !text.includes('behind'); at += 1) {
       await write(cluster, putKey('key', `${at}`))
@@ -284,7 +285,7 @@ t.test('no write fails while a demoted leader waits for a slow successor', async
   first.disk.faults.stalledSync = 0
   other.disk.faults.stalledSync = 0
   cluster.network.healAll()
-  const isOut = (): boolean =>
+  const isDemoted = (): boolean =>
     cluster.leader !== undefined && !votersOf(cluster).includes(oldLeader)
-  t.ok(await cluster.runUntil(isOut, 60_000), 'after the faults, the leader is demoted')
+  t.ok(await cluster.runUntil(isDemoted, 60_000), 'after the faults, the leader is demoted')
 })

@@ -188,7 +188,7 @@ export class SimulatedNetwork {
   }
 }
 
-/** Values for some directions of some paths. Every packet reads it several times. */
+/** A sparse map from directed paths to values. It is read several times per packet. */
 class PathTable<T> {
   readonly #byFrom = new Map<string, Map<string, T>>()
 

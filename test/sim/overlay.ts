@@ -1,4 +1,4 @@
-/** A simulated overlay device. It remembers the last tables, and lets a test ask the name server. */
+/** A simulated overlay device. It remembers the last tables, and lets a test query the name server. */
 import type { Subnet } from '../../src/base/ipv4.ts'
 import type { OverlayTables } from '../../src/base/overlay.ts'
 import type { EncryptionSetup, OverlayDevice, ResolveName } from '../../src/ports/overlay.ts'
@@ -8,20 +8,20 @@ export class SimulatedOverlay implements OverlayDevice {
   resolve: ResolveName = () => undefined
   #encryption: EncryptionSetup = { reason: 'no-kernel-support', cause: 'Unknown device type' }
   #isIntact = true
-  /** The setup of the WireGuard device fails with this error. */
+  /** If set, the setup of the WireGuard device fails with this error. */
   setupError: Error | undefined
-  /** The device gets this key if another machine has its present one. Without it, the device keeps its key. */
+  /** The device switches to this key if another machine has its current key. If unset, the key never changes. */
   spareKey: string | undefined
   /** The networks to which the machine has routes of its own. */
   routes: readonly Subnet[] = []
 
-  /** Another program removes the WireGuard device. The next one has this key. */
+  /** Acts as if another program had removed the WireGuard device. The re-created device gets this key. */
   replaceDevice(encryption: EncryptionSetup): void {
     this.#encryption = encryption
     this.#isIntact = false
   }
 
-  /** Another program removes the firewall rules. */
+  /** Acts as if another program had removed the firewall rules. */
   flush(): void {
     this.tables = undefined
     this.#isIntact = false

@@ -9,10 +9,10 @@ import type { SimulatedMachine } from './machine.ts'
 import { machinesRunning, setMetadata, startUnit, unitFile } from './unit-helpers.ts'
 
 const image = 'team/app:1'
-/** The time limit is shorter than some of the copies, which do not count against it. */
+/** Some copies take longer than this timeout, but copying does not count against it. */
 const service = 'TimeoutStartSec=4'
 
-/** Every engine's registry has the image. Each of them gives it another id. */
+/** Every engine's registry has the image. Each registry gives it a different id. */
 async function start() {
   const shape = { machines: 5, voters: 3, workers: 2, memberSizes: {} } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
@@ -56,12 +56,15 @@ t.test('a unit with --pull=always asks the registry', async (t) => {
   t.equal(await runOn(voters[1], '--pull=always'), 'pulled')
 })
 
-t.test('an image that no container runs is not sent under the name of another one', async (t) => {
-  const { voters, runOn } = await start()
-  await runOn(voters[0])
-  voters[0].engine.imageStore.add(image)
-  t.equal(await runOn(voters[1]), 'pulled')
-})
+t.test(
+  'an image is not copied once its name points to an image that no container runs',
+  async (t) => {
+    const { voters, runOn } = await start()
+    await runOn(voters[0])
+    voters[0].engine.imageStore.add(image)
+    t.equal(await runOn(voters[1]), 'pulled')
+  },
+)
 
 t.test('no machine takes an image from a restricted worker', async (t) => {
   const { voters, workers, runOn } = await start()
@@ -70,16 +73,19 @@ t.test('no machine takes an image from a restricted worker', async (t) => {
   t.equal(await runOn(voters[0]), 'pulled')
 })
 
-t.test('the image of a machine with a restricted label stays among such machines', async (t) => {
-  const { cluster, voters, workers, runOn } = await start()
-  for (const machine of [voters[0], workers[0]])
-    await setMetadata(cluster, machine, { 'restricted.team': 'a' })
-  await runOn(voters[0])
-  t.equal(await runOn(workers[0]), 'copied')
-  t.equal(await runOn(workers[1]), 'pulled')
-})
+t.test(
+  'the image of a machine with a restricted label is copied only to other such machines',
+  async (t) => {
+    const { cluster, voters, workers, runOn } = await start()
+    for (const machine of [voters[0], workers[0]])
+      await setMetadata(cluster, machine, { 'restricted.team': 'a' })
+    await runOn(voters[0])
+    t.equal(await runOn(workers[0]), 'copied')
+    t.equal(await runOn(workers[1]), 'pulled')
+  },
+)
 
-t.test('a restricted worker cannot read an image that none of its units names', async (t) => {
+t.test('a restricted worker cannot read an image that none of its units uses', async (t) => {
   const { cluster, voters, workers, runOn } = await start()
   await runOn(voters[0])
   const read = async (): Promise<unknown> => {

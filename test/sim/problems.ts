@@ -46,7 +46,7 @@ function memberProblems(cluster: SimulatedCluster): string[] {
   for (const { name, process } of machines) {
     const id = process?.core?.memberStore?.member.id
     // This may last for a while: a removed member learns of its removal only by asking the others, and it
-    // asks only after a time without messages.
+    // asks only after a period without messages.
     if (id !== undefined && !knownIds.has(id))
       problems.push(`${name} runs member ${id}, which is not in the configuration`)
   }

@@ -1,6 +1,6 @@
 /**
  * One process of `jangada up` on a simulated machine: the cluster core, the agent and the API, connected as
- * in the daemon. After `kill`, no part of it continues.
+ * in the daemon. After `kill`, none of its code runs.
  */
 import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
@@ -82,7 +82,7 @@ export interface ProcessOptions {
   readonly containersWithProcesses: (ids: readonly string[]) => ReadonlySet<string>
   /** The feature level of this process's binary. An older binary has a lower level. */
   readonly featureLevel: number
-  /** Present on a machine that boots others. */
+  /** Present on a boot node. */
   readonly bootBinary: Uint8Array | undefined
   /** Present on a machine that can be upgraded. */
   readonly program: Program | undefined
@@ -451,7 +451,7 @@ export class SimulatedProcess {
     })
   }
 
-  /** Only on machines that boot others. No machine boots over the network in the simulation. */
+  /** Does nothing except on a boot node. No machine actually boots over the network in the simulation. */
   async #startImageCopies(core: ClusterCore, { machineId }: IdentityFiles): Promise<void> {
     const { bootBinary, disk, entropy } = this.#options
     if (bootBinary === undefined) return

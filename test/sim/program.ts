@@ -1,4 +1,4 @@
-/** The `jangada` binary of a simulated machine. Its bytes mean nothing, except for those that tests call broken. */
+/** The `jangada` binary of a simulated machine. Any bytes work, unless a test marks their digest as broken. */
 import { concat, fromUtf8 } from '../../src/base/bytes.ts'
 import { JangadaError } from '../../src/base/errors.ts'
 import { binaryFeatureLevel } from '../../src/core/records/features.ts'
@@ -9,11 +9,11 @@ import type { SimulatedTime } from './clock.ts'
 import type { SimulatedMachine } from './machine.ts'
 import { sha256Of } from './system-images.ts'
 
-/** The time after which the service starts the next node. */
+/** The delay before the service restarts the node. */
 const restartAfterMs = 500
 
 export class SimulatedProgram implements Program {
-  /** The digest of a binary whose nodes end at once. */
+  /** The digest of a binary that exits immediately after it starts. */
   brokenSha256: string | undefined
   /** `stage` fails with this error. */
   stageError: JangadaError | undefined
@@ -32,12 +32,12 @@ export class SimulatedProgram implements Program {
     this.#running = this.#current
   }
 
-  /** Of the binary that runs. */
+  /** The digest of the running binary. */
   get sha256(): string {
     return this.#running.sha256
   }
 
-  /** Called when a process starts. Returns false if it ends at once. */
+  /** Called when a process starts. Returns false if it exits immediately. */
   startProcess(): boolean {
     this.#running = this.#current
     return this.sha256 !== this.brokenSha256
@@ -77,7 +77,7 @@ export class SimulatedProgram implements Program {
     })
   }
 
-  /** The service starts the node again and again. */
+  /** The service always restarts the node. */
   #startLater(): void {
     this.#time.after(restartAfterMs, () => this.#machine.startIfStopped())
   }

@@ -13,7 +13,7 @@ function portsOf({ HostConfig }: ContainerSpec): { ip: string; port: string }[] 
   )
 }
 
-/** Throws Docker's error for a start whose port is in use by one of the `running` containers. */
+/** Throws the same error as Docker if one of the `running` containers already uses a port of `spec`. */
 export function requirePorts(spec: ContainerSpec, running: readonly ContainerSpec[]): void {
   const usedPorts = running.flatMap(portsOf)
   for (const { ip, port } of portsOf(spec)) {

@@ -22,9 +22,9 @@ t.test('units move back to a restarted machine, and keep running while they move
   victim!.losePower()
   await waitUntilEachRunsOnce(cluster, ...names)
   victim!.restorePower()
-  const isBack = (): boolean =>
+  const areAllReady = (): boolean =>
     cluster.records.machines.values.every(({ status }) => status === 'ready')
-  t.ok(await cluster.runUntil(isBack, timeoutMs))
+  t.ok(await cluster.runUntil(areAllReady, timeoutMs))
   await cluster.runFor(20_000)
   t.same(unitsOn(victim!), [], 'no unit moves back by itself')
 
@@ -41,14 +41,14 @@ t.test('units move back to a restarted machine, and keep running while they move
       /409/,
       'a unit that is already moving cannot be moved again',
     )
-    const isThere = (): boolean => {
+    const hasMovedBack = (): boolean => {
       const places = machinesRunning(cluster, unit)
       if (places.length === 0) unitsWithGaps.add(unit)
       return places.join() === victim!.name
     }
-    t.ok(await cluster.runUntil(isThere, timeoutMs), unit)
+    t.ok(await cluster.runUntil(hasMovedBack, timeoutMs), unit)
   }
-  t.same([...unitsWithGaps], [], 'each unit ran at every moment')
+  t.same([...unitsWithGaps], [], 'no unit had any downtime')
   await waitUntilEachRunsOnce(cluster, ...names)
   t.equal(unitsOn(victim!).length, 2)
   t.same((await request<RebalanceAnswer>(cluster, 'GET', '/v1/rebalance')).moves, [])

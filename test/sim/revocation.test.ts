@@ -38,7 +38,7 @@ async function revoke(cluster: SimulatedCluster, bearer: string): Promise<void> 
   await cluster.time.runUntilSettled(deleteToken(enrol, id), timeoutMs)
 }
 
-t.test('watches with a revoked token end within a second, also on a worker', async (t) => {
+t.test('watches with a revoked token end within a second, even on a worker', async (t) => {
   const { cluster, bearer } = await start(3)
   const ended = new Set<string>()
   for (const machine of cluster.machines) {
@@ -58,27 +58,35 @@ t.test('watches with a revoked token end within a second, also on a worker', asy
   t.same([...ended].toSorted(), cluster.machines.map(({ name }) => name).toSorted())
 })
 
-t.test('a revoked token is refused a second later, except without a quorum', async (t) => {
-  const { cluster, bearer } = await start(4)
-  const codeFrom = async (machine: SimulatedMachine): Promise<unknown> => {
-    const { status, value } = await ask(cluster, machine, '/v1/units', bearer)
-    return status === 200 ? 'accepted' : (value as { error: { code: string } }).error.code
-  }
-  for (const machine of cluster.machines) t.equal(await codeFrom(machine), 'accepted')
-  const leader = cluster.leader!.machine
-  const cutOff = cluster.machines.find(
-    (machine) => machine !== leader && machine.spec.roleCeiling !== 'worker',
-  )!
-  const others = cluster.machines.filter((machine) => machine !== cutOff)
-  cluster.network.partition(
-    [cutOff.host],
-    others.map(({ host }) => host),
-  )
-  await revoke(cluster, bearer)
-  await cluster.runFor(1000)
-  for (const machine of others) t.equal(await codeFrom(machine), 'JGD_TOKEN_INVALID', machine.name)
-  t.equal(await codeFrom(cutOff), 'accepted', 'its copy still has the token')
-  cluster.network.healAll()
-  await cluster.runFor(5000)
-  t.equal(await codeFrom(cutOff), 'JGD_TOKEN_INVALID')
-})
+t.test(
+  'a revoked token is refused a second later, except by a node without a quorum',
+  async (t) => {
+    const { cluster, bearer } = await start(4)
+    const codeFrom = async (machine: SimulatedMachine): Promise<unknown> => {
+      const { status, value } = await ask(cluster, machine, '/v1/units', bearer)
+      return status === 200 ? 'accepted' : (value as { error: { code: string } }).error.code
+    }
+    for (const machine of cluster.machines) t.equal(await codeFrom(machine), 'accepted')
+    const leader = cluster.leader!.machine
+    const cutOff = cluster.machines.find(
+      (machine) => machine !== leader && machine.spec.roleCeiling !== 'worker',
+    )!
+    const others = cluster.machines.filter((machine) => machine !== cutOff)
+    cluster.network.partition(
+      [cutOff.host],
+      others.map(({ host }) => host),
+    )
+    await revoke(cluster, bearer)
+    await cluster.runFor(1000)
+    for (const machine of others)
+      t.equal(await codeFrom(machine), 'JGD_TOKEN_INVALID', machine.name)
+    t.equal(
+      await codeFrom(cutOff),
+      'accepted',
+      'the local replica of the partitioned node still has the token',
+    )
+    cluster.network.healAll()
+    await cluster.runFor(5000)
+    t.equal(await codeFrom(cutOff), 'JGD_TOKEN_INVALID')
+  },
+)

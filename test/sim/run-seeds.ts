@@ -25,7 +25,7 @@ export const runnerInThisProcess = (options: SeedOptions = {}): SeedRunner => ({
 })
 
 /**
- * Starts a process. Its first seeds take twice the time of later ones, because V8 first has to compile the
+ * Starts a process. Its first seeds take twice as long as later ones, because V8 first has to compile the
  * code. So use it for many seeds.
  */
 export function startRunner({ untilMs }: SeedOptions = {}): SeedRunner {

@@ -1,30 +1,30 @@
-/** The system of a simulated machine that behaves like a netbooted one: each boot may bring another image. */
+/** The operating system of a simulated netbooted machine. Each boot may start a different image. */
 import type { JangadaError } from '../../src/base/errors.ts'
 import type { RunningSystem } from '../../src/ports/running-system.ts'
 import type { SimulatedTime } from './clock.ts'
 import type { SimulatedMachine } from './machine.ts'
 
-/** The time from the request until the node stops. The node still answers requests meanwhile. */
+/** The time from the reboot request until the node stops. The node still answers requests meanwhile. */
 const shutdownMs = 1500
-/** The time for which the machine is off. */
+/** How long the machine stays off during a reboot. */
 const bootMs = 3000
 
 export class SimulatedSystem implements RunningSystem {
-  /** The digest of the root image that runs. */
+  /** The digest of the running root image. */
   rootImage: string
   /** The root image that the machine starts from its disk. */
   bootSlot: string
-  /** The machine keeps its state in the simulation, but reports that it has no disk. */
+  /** If false, the machine reports that it has no disk, although the simulation still keeps its state. */
   hasDisk = true
   /** The number of requests to reboot. */
   reboots = 0
-  /** The machine stays off after a reboot. */
+  /** If true, the machine does not come back from a reboot. */
   staysOff = false
   /** `storeBootSlot` fails with this error. */
   storeError: JangadaError | undefined
   /** `reboot` fails with this error. */
   rebootError: Error | undefined
-  /** The number of containers that ran at the last request to reboot. */
+  /** The number of running containers at the last reboot request. */
   containersAtReboot = 0
   /** The root image of the next boot. By default, the machine starts from its disk. */
   chooseImage = (): string => this.bootSlot

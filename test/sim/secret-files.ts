@@ -1,4 +1,4 @@
-/** The secret files of a simulated machine. They are kept in memory, so a restart erases them. */
+/** The secret files of a simulated machine. They are kept in memory, so a reboot erases them. */
 import type { SecretFile, SecretFiles } from '../../src/ports/secret-files.ts'
 
 export class SimulatedSecretFiles implements SecretFiles {
@@ -22,7 +22,7 @@ export class SimulatedSecretFiles implements SecretFiles {
     this.#files.delete(unit)
   }
 
-  /** The machine restarts. */
+  /** Called when the machine loses power. */
   clear(): void {
     this.#files = new Map()
   }

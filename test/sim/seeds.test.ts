@@ -14,10 +14,10 @@ const seedsMax = 120
 const seedsMin = isLong ? Infinity : 20
 /** How many seeds of each process run again in the other process. */
 const repeatedSeeds = isLong ? 10 : 1
-/** Two, because the smallest computer on which this test should run well has two cores. */
+/** Two runners, because this test should run well on a computer with only two cores. */
 const runners = [runnerInThisProcess(), startRunner()] as const
 t.teardown(() => runners[1].stop())
-/** For slow computers, on which a seed takes ten seconds. */
+/** Allows for slow computers, on which a seed takes ten seconds. */
 t.setTimeout(1_800_000)
 
 const totals = new Totals()

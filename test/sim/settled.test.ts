@@ -117,7 +117,7 @@ t.test('after a change of one unit, only the agent of its machine acts', async (
 })
 
 t.test(
-  'after a change of a fenced unit or a following unit, only the agent of its machine acts',
+  'after a change of a unit with Fencing=stop or MachineOf=, only the agent of its machine acts',
   async (t) => {
     const cluster = await startIdleCluster()
     for (const unit of [fencedUnit, followingUnit]) {

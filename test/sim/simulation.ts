@@ -25,7 +25,7 @@ const faultPhaseMs = { min: 57_000, max: 65_000 }
  * s, and units restart after a few seconds.
  */
 const recoveryMsMax = 60_000
-/** After it has recovered, the cluster must stay without problems for this time. */
+/** After it has recovered, the cluster must stay healthy for this long. */
 const stableMs = 3_000
 /** The last committed changes must reach every member within this time. */
 const catchUpMs = 2_000

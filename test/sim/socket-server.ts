@@ -1,4 +1,4 @@
-/** A simulated socket for the last unit that has asked for one. A test sends it requests. */
+/** A simulated cluster socket. It serves only the most recent unit to listen. Tests send requests with `get`. */
 import type { DockerAnswer } from '../../src/base/docker-api.ts'
 import type { SocketHandler, SocketServer } from '../../src/ports/cluster-socket.ts'
 
@@ -12,7 +12,7 @@ export class SimulatedSocketServer implements SocketServer {
     this.#listening = { handler, signal }
   }
 
-  /** The process that listens has crashed. */
+  /** Called when the listening process crashes. */
   close(): void {
     this.#listening = undefined
   }

@@ -1,4 +1,4 @@
-/** A project with one spread service in a simulated cluster, and a story of updates under faults. */
+/** A project with one spread service in a simulated cluster, and a scripted series of updates under faults. */
 import { readLabels } from '../../src/core/reconcile/labels.ts'
 import type { ProjectRow, ProjectsAnswer } from '../../src/node/api/projects/answers.ts'
 import { SimulatedCluster } from './cluster.ts'
@@ -23,11 +23,17 @@ const fileOf = (version: string, order: Order): string =>
 
 export class Stack {
   readonly cluster: SimulatedCluster
-  /** Each address in the tables of each machine must belong to a healthy container. This holds only without faults. */
+  /**
+   * If true, every address in each machine's tables must belong to a healthy container. This holds only without
+   * faults.
+   */
   checksTables = false
   readonly #order: Order
   #replicas = 3
-  /** At least this many containers must be healthy at all times. 0 until they have started, and after a power cut. */
+  /**
+   * At least this many containers must be healthy at all times. It is 0 until they have started, and after a power
+   * cut.
+   */
   #healthyMin = 0
 
   private constructor(seed: number, order: Order) {
@@ -81,7 +87,10 @@ export class Stack {
       .toSorted()
   }
 
-  /** Waits until only these versions run, or one version on all instances, and until every machine knows them. */
+  /**
+   * Waits until exactly these versions run, and every machine has their addresses. A single version stands for all
+   * instances.
+   */
   async waitUntilRuns(...versions: readonly string[]): Promise<void> {
     const { cluster } = this
     const wanted = versions.length > 1 ? versions : Array(this.#replicas).fill(versions[0])
@@ -94,7 +103,7 @@ export class Stack {
         cluster.machines.every((each) => !each.hasPower || this.#isKnownOn(each, addresses))
       )
     }
-    // A rollback follows an update that has not changed a container yet.
+    // Checks twice: before a rollback, the first check may pass because the update has not changed a container yet.
     for (let round = 0; round < 2; round += 1) {
       await cluster.runFor(2500)
       if (await cluster.runUntil(isSettled, 4 * timeoutMs)) continue

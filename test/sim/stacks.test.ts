@@ -16,7 +16,7 @@ for (const seed of [1, 2]) {
 }
 
 t.test(
-  'no table leads to a container that stops during an update, a drain or a scale-down',
+  'no machine routes to a stopping container during an update, a drain or a scale-down',
   async (t) => {
     const stack = await Stack.start(3)
     stack.checksTables = true
@@ -28,22 +28,25 @@ t.test(
   },
 )
 
-t.test('a stop-first update takes one instance at a time, and pauses at a failure', async (t) => {
-  const stack = await Stack.start(4, 'stop-first')
-  await stack.deploy('v2')
-  await stack.waitUntilRuns('v2')
-  await stack.deploy('unhealthy', { rollsBack: false })
-  await stack.cluster.runFor(15_000)
-  t.same(stack.healthyVersions(), ['v2', 'v2'])
-  const [row] = await unitRows(stack.cluster, 'shop-web@3.service')
-  t.match(row?.message, /keeps running until shop-web@1.service is ready/)
-})
+t.test(
+  'a stop-first update replaces one instance at a time, and pauses at a failure',
+  async (t) => {
+    const stack = await Stack.start(4, 'stop-first')
+    await stack.deploy('v2')
+    await stack.waitUntilRuns('v2')
+    await stack.deploy('unhealthy', { rollsBack: false })
+    await stack.cluster.runFor(15_000)
+    t.same(stack.healthyVersions(), ['v2', 'v2'])
+    const [row] = await unitRows(stack.cluster, 'shop-web@3.service')
+    t.match(row?.message, /keeps running until shop-web@1.service is ready/)
+  },
+)
 
-t.test('an update that follows another at once still takes one instance at a time', async (t) => {
+t.test('back-to-back updates still replace one instance at a time', async (t) => {
   const stack = await Stack.start(3)
   const firstHash = stack.cluster.records.units.values[0]?.hash
   await stack.deploy('v2')
-  // The last instance has switched, and its agent is still removing the earlier container.
+  // The last instance has switched, and its agent is still removing the old container.
   const hasSwitched = (): boolean =>
     stack.cluster.machines
       .flatMap(({ process }) => process?.agent?.unitStates() ?? [])
@@ -64,10 +67,13 @@ t.test('an update whose image cannot be pulled is rolled back', async (t) => {
   })
 })
 
-t.test('canaries run the new file, and the others keep theirs on a new machine too', async (t) => {
-  const stack = await Stack.start(5)
-  await stack.deploy('v2', { canaryOf: 'v1' })
-  await stack.waitUntilRuns('v1', 'v1', 'v2')
-  stack.losePower(stack.machineOf('shop-web@3.service'))
-  await t.resolves(stack.waitUntilRuns('v1', 'v1', 'v2'))
-})
+t.test(
+  'canaries run the new file, and the other instances keep the old file even when they move',
+  async (t) => {
+    const stack = await Stack.start(5)
+    await stack.deploy('v2', { canaryOf: 'v1' })
+    await stack.waitUntilRuns('v1', 'v1', 'v2')
+    stack.losePower(stack.machineOf('shop-web@3.service'))
+    await t.resolves(stack.waitUntilRuns('v1', 'v1', 'v2'))
+  },
+)

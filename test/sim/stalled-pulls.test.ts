@@ -1,4 +1,4 @@
-/** A registry that stops in the middle of a layer. Simulated clusters. */
+/** A registry that stalls in the middle of a layer. Simulated clusters. */
 import t from 'tap'
 import { startCluster, timeoutMs } from './cluster-helpers.ts'
 import {

@@ -1,7 +1,7 @@
 /**
  * A worker on which an attacker has become root. Its agent continues to work, so that nobody notices.
- * Meanwhile, the attacker sends calls with the certificate of the worker: it writes records of others,
- * reports the units and heartbeats of others, and tries to join with the nonce or the token that another
+ * Meanwhile, the attacker sends calls with the certificate of the worker: it writes records that are not its own,
+ * reports the units and heartbeats of other machines, and tries to join with the nonce or the token that another
  * machine has used. The cluster must refuse all of this.
  */
 import { assertNever } from '../../src/base/assert.ts'
@@ -26,7 +26,7 @@ import type { SimulatedCluster } from './cluster.ts'
 import { Violation } from './invariants/invariant.ts'
 import type { SimulatedMachine } from './machine.ts'
 
-/** The share of the clusters with workers in which one of them is stolen. */
+/** The probability that a cluster with workers has a stolen worker. */
 const stolenShare = 0.7
 const startMsMax = 20_000
 const pauseMsMax = 400
@@ -35,8 +35,8 @@ const callTimeoutMs = 1000
 export const inventedMessage = 'invented by a stolen worker'
 
 /**
- * The codes with which the cluster refuses an attacker. After another error, such as a lost connection,
- * nobody knows whether the cluster would have refused the attacker.
+ * The codes with which the cluster refuses an attacker. Any other error, such as a lost connection, does not show
+ * whether the cluster would have refused the call.
  */
 const refusals: ReadonlySet<string> = new Set([
   'JGD_FORBIDDEN',
@@ -66,7 +66,7 @@ export const forgeryKinds = [
 ] as const
 export type ForgeryKind = (typeof forgeryKinds)[number]
 
-/** The process of this worker has ended, or nobody has answered in time. */
+/** The process of this worker has ended, or the call has timed out. */
 class Unanswered extends Error {}
 
 const accepted = (what: string): Violation =>
@@ -75,8 +75,8 @@ const accepted = (what: string): Violation =>
 export class StolenWorker {
   readonly machine: SimulatedMachine
   /**
-   * The number of refused forgeries. The answer to an invented unit state does not show whether it was refused, so
-   * each one that is sent counts.
+   * The number of refused forgeries. The response to an invented unit state does not show whether it was refused, so
+   * every state that is sent counts.
    */
   readonly counts = Object.fromEntries(forgeryKinds.map((kind) => [kind, 0])) as Record<
     ForgeryKind,
@@ -93,10 +93,10 @@ export class StolenWorker {
     this.#random = random
   }
 
-  /** Chooses a worker at random. Undefined in a cluster without workers, and in a part of the other clusters. */
+  /** Chooses a worker at random. Undefined in a cluster without workers, and in some others (see `stolenShare`). */
   static choose(cluster: SimulatedCluster): StolenWorker | undefined {
     const workers = cluster.machines.filter(({ spec }) => spec.roleCeiling === 'worker')
-    // Not from `cluster.random`: this choice must not change the history of clusters without a stolen worker.
+    // Avoids `cluster.random`, because this choice must not change the history of clusters without a stolen worker.
     const random = new SeededRandom(cluster.seed + 1_000_000_007)
     if (workers.length === 0 || !random.chance(stolenShare)) return undefined
     return new StolenWorker(cluster, random.pick(workers), random)
@@ -169,7 +169,7 @@ export class StolenWorker {
     }
   }
 
-  /** Deletes a record that is not the worker's own, or writes a value that this record has had. */
+  /** Deletes a record that is not the worker's own, or rewrites it with one of its past values. */
   async #changeRecord(): Promise<void> {
     const { records } = this.#cluster
     const keys = [...records.items.keys()].filter((key) => !key.includes(this.machine.id))
@@ -300,7 +300,7 @@ export class StolenWorker {
     throw accepted(`call ${method}`)
   }
 
-  /** Forwards a request as if a user had sent it, without a token, or with an invented one. */
+  /** Forwards a request as if a user had sent it. The token is missing or invented. */
   async #forwardRequest(): Promise<void> {
     const [unit] = this.#random.shuffle([...this.#cluster.records.units.values])
     const [method, route, body] = this.#random.pick([
@@ -342,7 +342,7 @@ export class StolenWorker {
   }
 
   /**
-   * Joins with another key, but with the proof and the hardware addresses of a machine that has joined
+   * Tries to join with a new key, but with the proof and the hardware addresses of a machine that has joined
    * before.
    */
   async #repeatAdmission(): Promise<void> {
@@ -384,7 +384,7 @@ export class StolenWorker {
     return { facts, proofs }
   }
 
-  /** The code of the error; undefined when the machine was admitted or may wait. */
+  /** Returns the error code; undefined when the machine was admitted or is pending. */
   async #enrolWith(
     key: KeyPair,
     proof: EnrolRequest['proof'],
@@ -435,8 +435,7 @@ export class StolenWorker {
   }
 
   /**
-   * Rejects when there is no answer in time. If the process of this worker ends, its calls never settle by
-   * themselves.
+   * Rejects after a timeout, because calls never settle by themselves once this worker's process has ended.
    */
   #untilTimeout<T>(answer: Promise<T>): Promise<T> {
     const timeout = new Promise<never>((_, reject) => {

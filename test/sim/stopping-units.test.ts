@@ -76,7 +76,7 @@ for (const action of ['stopped', 'destroyed'] as const) {
 }
 
 t.test(
-  'a unit that is started again while it stops gets its place before a waiting unit',
+  'a unit that is started again while it is stopping is placed ahead of a waiting unit',
   async (t) => {
     const cluster = await startCluster(3)
     const machine = nonLeaders(cluster)[0]!
@@ -126,14 +126,14 @@ for (const action of ['unloaded', 'destroyed'] as const) {
       const others = cluster.machines.flatMap(({ host }) => (host === machine.host ? [] : [host]))
       cluster.network.partition([machine.host], others)
       await cluster.runFor(5_000)
-      const requestedMachine = cluster.machines.find((other) => other !== machine)!
+      const reachableMachine = cluster.machines.find((other) => other !== machine)!
       const path = '/v1/units/old.service'
       await (action === 'unloaded'
-        ? requestFrom(cluster, requestedMachine, 'POST', `${path}/state`, { desired: 'inactive' })
-        : requestFrom(cluster, requestedMachine, 'DELETE', path))
+        ? requestFrom(cluster, reachableMachine, 'POST', `${path}/state`, { desired: 'inactive' })
+        : requestFrom(cluster, reachableMachine, 'DELETE', path))
       await cluster.runFor(5_000)
       const readRows = async (): Promise<unknown[]> => {
-        const { value } = await requestFrom(cluster, requestedMachine, 'GET', '/v1/units')
+        const { value } = await requestFrom(cluster, reachableMachine, 'GET', '/v1/units')
         return (value as UnitsAnswer).units.map(({ machineName, sub }) => [machineName, sub])
       }
       t.same(machinesRunning(cluster, 'old.service'), [machine.name], 'it still runs')

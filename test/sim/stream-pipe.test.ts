@@ -1,5 +1,5 @@
 /**
- * In the simulation, Raft messages may arrive twice or in another order. All other data arrives once and in
+ * In the simulation, Raft messages may arrive twice or out of order. All other data arrives once and in
  * order.
  */
 import t from 'tap'
@@ -61,7 +61,7 @@ t.test('a repeated Raft message arrives twice', async (t) => {
   t.equal(counts.repeated, frameCount)
 })
 
-t.test('overtaken Raft messages arrive in another order', async (t) => {
+t.test('overtaken Raft messages arrive out of order', async (t) => {
   const { arrived, counts } = await arrivals(frameKind.raft, { overtakeProbability: 0.3 })
   t.not(arrived.join(), expectedOrder.join())
   t.same(
@@ -71,7 +71,7 @@ t.test('overtaken Raft messages arrive in another order', async (t) => {
   t.ok(counts.overtaken > 0)
 })
 
-t.test('requests and answers always arrive once and in order', async (t) => {
+t.test('requests and responses always arrive once and in order', async (t) => {
   const quality = { repeatProbability: 0.5, overtakeProbability: 0.5 }
   const { arrived, counts } = await arrivals(frameKind.request, quality)
   t.same(arrived, expectedOrder)

@@ -5,7 +5,7 @@
  *
  * One thing differs from TCP: a Raft frame may arrive twice, or after frames that were written later, with
  * the probabilities of the path. This is possible in reality because two members have several connections.
- * The order in which these are read varies, and a frame that was sent again after a connection broke may
+ * They are read in varying order, and a frame that is resent after a connection broke may
  * arrive twice.
  */
 import { frameKind } from '../../src/node/wire/kinds.ts'
@@ -38,8 +38,7 @@ const lossesInARowMax = 5
 const giveUpMs = 924_000
 
 /**
- * The longest delay of a message that other messages overtake. Two Raft heartbeats can overtake it, because
- * one is sent every 30 ms.
+ * The longest delay of an overtaken message. Raft heartbeats are sent every 30 ms, so two of them can overtake it.
  */
 const overtakenDelayMsMax = 80
 
@@ -55,7 +54,7 @@ export class StreamPipe {
   #blockedSinceMs: number | undefined
   /** Bytes that were written and not acknowledged. */
   #unacknowledgedBytes = 0
-  /** Bytes that have arrived, but are not acknowledged yet because the path back is cut. */
+  /** Bytes that have arrived, but are not acknowledged yet because the return path is cut. */
   #arrivedBytes = 0
 
   constructor(network: SimulatedNetwork, options: PipeOptions) {

@@ -98,7 +98,7 @@ t.test('`bufferedBytes` grows while either direction is cut', async (t) => {
 })
 
 t.test(
-  'a connection attempt during a partition times out, or succeeds after the partition',
+  'a connection attempt during a partition times out, or succeeds once the partition heals',
   async (t) => {
     const { time, network, connect } = await twoHosts()
     network.partition(['a'], ['b'])
@@ -144,7 +144,7 @@ t.test('data on one stream does not wait for delayed data on another', async (t)
 })
 
 t.test(
-  'peers of a killed process get a reset, and those of a machine without power do not',
+  'peers get a reset when a process is killed, but not when its machine loses power',
   async (t) => {
     const silent = await twoHosts()
     silent.network.powerOff('b')
@@ -168,7 +168,7 @@ t.test(
   },
 )
 
-t.test('a paused process receives its data when it continues', async (t) => {
+t.test('a paused process receives its data when it resumes', async (t) => {
   const { time, network, handlersB, streamA } = await twoHosts()
   network.pauseHost('b')
   streamA.write(utf8('during the pause'))

@@ -55,8 +55,8 @@ export class SimulatedEndpoints {
   /** Hosts whose firewalls block incoming connections and allow outgoing ones. */
   readonly firewalled = new Set<string>()
   /**
-   * Hosts whose network interfaces are gone, with the number of attempts to connect since then. Each attempt
-   * fails immediately. In a partition, an attempt fails when its time is over.
+   * Hosts whose network interfaces are gone, with the number of connection attempts since then. Each attempt fails
+   * immediately, whereas in a partition it times out.
    */
   readonly withoutInterface = new Map<string, number>()
   /** Hosts whose address differs from their name. */
@@ -200,7 +200,7 @@ export class SimulatedStreams implements PeerStreams {
     const host = this.#endpoints.hostAt(to.host)
     const { host: localHost } = this
     const isOpen = (): boolean => host !== undefined && this.#hasPathTo(host)
-    // A probe sends three packets. It succeeds if at least one packet and its answer are not lost. There is
+    // A probe sends three packets. It succeeds if at least one packet and its reply are not lost. There is
     // no time for a retransmission.
     const isDelivered =
       host !== undefined &&
@@ -446,7 +446,7 @@ class StreamEnd implements Stream {
     }
   }
 
-  /** Sends a reset. A lost reset is not sent again. A paused host receives it when it continues. */
+  /** Sends a reset. A lost reset is not sent again. A paused host receives it when it resumes. */
   sendReset(): void {
     if (this.#isLost) return
     const remote = this.#remote

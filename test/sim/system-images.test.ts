@@ -25,7 +25,7 @@ const imageWith = (byte: number, rootBytes = 200_000): PlainImage =>
 
 type BootNodes = readonly [SimulatedMachine, SimulatedMachine, SimulatedMachine]
 
-/** The machines m1, m2 and m3 boot others. The last machine is a worker. */
+/** The machines m1, m2 and m3 are boot nodes. The last machine is a worker. */
 async function startWithBootNodes(seed: number): Promise<{
   readonly cluster: SimulatedCluster
   readonly nodes: BootNodes
@@ -66,37 +66,40 @@ async function listOn(
   return (value as { images: readonly ImageRow[] }).images
 }
 
-t.test('an image is on all boot nodes, also when the node that imported it is gone', async (t) => {
-  const { cluster, nodes } = await startWithBootNodes(11)
-  const [first, second, third] = nodes
-  const other = cluster.machines[3]!
-  const image = imageWith(7)
-  t.equal(await importOn(cluster, first, image), 201)
-  const isCopied = (): boolean => nodes.every((node) => hasFiles(node, digestsOf(image)))
-  t.ok(await cluster.runUntil(isCopied, 20_000))
-  t.notOk(hasFiles(other, digestsOf(image)), 'a machine that boots no others needs no copy')
-  await cluster.runFor(1000)
+t.test(
+  'an image reaches all boot nodes, even when the node that imported it is gone',
+  async (t) => {
+    const { cluster, nodes } = await startWithBootNodes(11)
+    const [first, second, third] = nodes
+    const other = cluster.machines[3]!
+    const image = imageWith(7)
+    t.equal(await importOn(cluster, first, image), 201)
+    const isCopied = (): boolean => nodes.every((node) => hasFiles(node, digestsOf(image)))
+    t.ok(await cluster.runUntil(isCopied, 20_000))
+    t.notOk(hasFiles(other, digestsOf(image)), 'a machine that is not a boot node needs no copy')
+    await cluster.runFor(1000)
 
-  first.losePower()
-  await cluster.runFor(5000)
-  // A node that begins to boot machines now gets the image from the others.
-  other.crash()
-  other.bootBinary = binaries[0]
-  other.start()
-  t.ok(await cluster.runUntil(() => hasFiles(other, digestsOf(image)), 30_000))
-  await cluster.runFor(1000)
-  for (const machine of [second, cluster.machines[4]!]) {
-    const [row] = await listOn(cluster, machine)
-    const expected = [first, second, third, other].map(({ name }) => ({
-      name,
-      status: name === first.name ? 'lost' : 'ready',
-      bytes: row?.bytes,
-    }))
-    t.match(row, { name: 'jangada', sha256: image.sha256, nodes: expected }, machine.name)
-  }
-})
+    first.losePower()
+    await cluster.runFor(5000)
+    // A machine that becomes a boot node now gets the image from the remaining boot nodes.
+    other.crash()
+    other.bootBinary = binaries[0]
+    other.start()
+    t.ok(await cluster.runUntil(() => hasFiles(other, digestsOf(image)), 30_000))
+    await cluster.runFor(1000)
+    for (const machine of [second, cluster.machines[4]!]) {
+      const [row] = await listOn(cluster, machine)
+      const expected = [first, second, third, other].map(({ name }) => ({
+        name,
+        status: name === first.name ? 'lost' : 'ready',
+        bytes: row?.bytes,
+      }))
+      t.match(row, { name: 'jangada', sha256: image.sha256, nodes: expected }, machine.name)
+    }
+  },
+)
 
-t.test('a copy continues after the power loss of the sender and of the receiver', async (t) => {
+t.test('a copy resumes after both the sender and the receiver lose power', async (t) => {
   const { cluster, nodes } = await startWithBootNodes(12)
   const [first, second, third] = nodes
   third.losePower()
@@ -139,7 +142,7 @@ t.test('a deleted or replaced image stays until no machine can still download it
   t.same(await listOn(cluster, first), [])
   for (const node of nodes)
     t.same(node.disk.names('assets/images'), [], `${node.name} has no image`)
-  t.ok(areOnAllNodes(next)(), 'machines that boot it can finish')
+  t.ok(areOnAllNodes(next)(), 'machines that boot the deleted image can finish')
 })
 
 t.test('during an upgrade, each boot node has the binaries of both versions', async (t) => {
@@ -154,51 +157,48 @@ t.test('during an upgrade, each boot node has the binaries of both versions', as
   t.ok(await cluster.runUntil(isCopied, 30_000))
 })
 
-t.test(
-  'a netbooted worker reads the image of its profile for its disk, and no other',
-  async (t) => {
-    const { cluster, nodes } = await startWithBootNodes(15)
-    const own = imageWith(7, 5_000_000)
-    const otherFiles = {
-      vmlinuz: filled(8, 10),
-      'initrd.img': filled(8, 10),
-      'root.squashfs': filled(8, 10),
-    }
-    const other = plainImage(otherFiles, 'other')
-    for (const image of [own, other]) t.equal(await importOn(cluster, nodes[0], image), 201)
-    await cluster.runFor(2000)
-    const worker = cluster.machines.at(-1)!
-    const core = worker.process!.core!
-    const images = workerImages({
-      connectToMember: () => core.connectToMember(),
-      connect: (machine) => core.connections.openTransferTo(machine),
-      clock: worker.process!.clock,
-      entropy: worker.process!.entropy,
-      signal: new AbortController().signal,
-    })
-    const run = <T>(work: Promise<T>): Promise<T> => cluster.time.runUntilSettled(work, timeoutMs)
-    t.equal(
-      await run(images.nextRootImage()),
-      undefined,
-      'a worker that has joined with a token reads none',
-    )
+t.test('a netbooted worker can download only the image of its profile for its disk', async (t) => {
+  const { cluster, nodes } = await startWithBootNodes(15)
+  const own = imageWith(7, 5_000_000)
+  const otherFiles = {
+    vmlinuz: filled(8, 10),
+    'initrd.img': filled(8, 10),
+    'root.squashfs': filled(8, 10),
+  }
+  const other = plainImage(otherFiles, 'other')
+  for (const image of [own, other]) t.equal(await importOn(cluster, nodes[0], image), 201)
+  await cluster.runFor(2000)
+  const worker = cluster.machines.at(-1)!
+  const core = worker.process!.core!
+  const images = workerImages({
+    connectToMember: () => core.connectToMember(),
+    connect: (machine) => core.connections.openTransferTo(machine),
+    clock: worker.process!.clock,
+    entropy: worker.process!.entropy,
+    signal: new AbortController().signal,
+  })
+  const run = <T>(work: Promise<T>): Promise<T> => cluster.time.runUntilSettled(work, timeoutMs)
+  t.equal(
+    await run(images.nextRootImage()),
+    undefined,
+    'a worker that has joined with a token gets no image',
+  )
 
-    const admission = admissions.read(cluster.records.get(admissions.key(worker.id))!)!.value
-    await write(cluster, admissions.put({ ...admission, by: 'nonce' }, worker.id))
-    await cluster.runFor(500)
-    t.equal(await run(images.nextRootImage()), rootImageOf(own.manifest))
-    t.equal(await run(images.find(rootImageOf(other.manifest)!)), undefined)
-    const found = await run(images.find(rootImageOf(own.manifest)!))
-    const read = async (file: ImageFile): Promise<string> => {
-      const parts: Uint8Array[] = []
-      for await (const part of (await found!.open(file)).chunks) {
-        // The transfer of the root image is interrupted once.
-        if (parts.push(part) === 2)
-          for (const { host } of nodes) worker.process!.breakStreamsWith(host)
-      }
-      return sha256Of(concat(parts))
+  const admission = admissions.read(cluster.records.get(admissions.key(worker.id))!)!.value
+  await write(cluster, admissions.put({ ...admission, by: 'nonce' }, worker.id))
+  await cluster.runFor(500)
+  t.equal(await run(images.nextRootImage()), rootImageOf(own.manifest))
+  t.equal(await run(images.find(rootImageOf(other.manifest)!)), undefined)
+  const found = await run(images.find(rootImageOf(own.manifest)!))
+  const read = async (file: ImageFile): Promise<string> => {
+    const parts: Uint8Array[] = []
+    for await (const part of (await found!.open(file)).chunks) {
+      // The transfer of the root image is interrupted once.
+      if (parts.push(part) === 2)
+        for (const { host } of nodes) worker.process!.breakStreamsWith(host)
     }
-    for (const file of own.manifest.files) t.equal(await run(read(file)), file.sha256)
-    t.match(await run(read(other.manifest.files[0]!).catch(String)), /JGD_FORBIDDEN/)
-  },
-)
+    return sha256Of(concat(parts))
+  }
+  for (const file of own.manifest.files) t.equal(await run(read(file)), file.sha256)
+  t.match(await run(read(other.manifest.files[0]!).catch(String)), /JGD_FORBIDDEN/)
+})

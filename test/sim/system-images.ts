@@ -1,4 +1,4 @@
-/** System images in a format that needs no decompression, because that would not be deterministic. */
+/** System images in a format that needs no decompression, because decompression would not be deterministic. */
 import { createHash } from 'node:crypto'
 import { concat, fromUtf8, utf8 } from '../../src/base/bytes.ts'
 import type { ImageManifest } from '../../src/base/image-manifest.ts'
@@ -15,7 +15,7 @@ export interface PlainImage {
   readonly sha256: string
 }
 
-/** An archive is the manifest in one line, and then the files. */
+/** An archive consists of the manifest on one line, followed by the files. */
 export function plainImage(
   files: Readonly<Record<string, Uint8Array>>,
   name = 'jangada',

@@ -49,7 +49,7 @@ export function unitFiles(pinnedTo: MachineId): readonly UnitFile[] {
   ]
 }
 
-/** Returns the unit with a changed file. Each `edit` gives other content. */
+/** Returns the unit with a changed file. Each `edit` gives different content. */
 export const editedFile = ({ name, file }: UnitFile, edit: number): UnitFile => ({
   name,
   file: file.replace('[Service]\n', `[Service]\nEnvironment=EDIT=${edit}\n`),

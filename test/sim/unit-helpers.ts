@@ -13,7 +13,7 @@ export interface Answer {
   readonly value: unknown
 }
 
-/** Sends a request to the API of `machine`, and runs the simulation until the answer arrives. */
+/** Sends a request to the API of `machine`, and runs the simulation until the response arrives. */
 export async function requestFrom(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,

@@ -10,7 +10,7 @@ import { requestFrom } from './unit-helpers.ts'
 
 const shape = { machines: 5, voters: 3, workers: 1, memberSizes: {} } as const
 
-t.test('a user is added through any machine, and has access on all but workers', async (t) => {
+t.test('a user is added through any machine, and has access except on workers', async (t) => {
   const cluster = new SimulatedCluster({ seed: 5, shape, invariants: clusterInvariants })
   t.ok(await cluster.start())
   const { crypto } = cluster.leader!.machine.process!.core!.enrol

@@ -1,4 +1,4 @@
-/** One client on each node that lists a key range, watches it, and reports what it receives. */
+/** Runs one client on each node. Each client lists a key range, watches it, and reports what it receives. */
 import type { KeyValue } from '../../src/core/store/types.ts'
 import type { EventBatch } from '../../src/core/store/types.ts'
 import { prefixEnd } from '../../src/core/records/record.ts'

@@ -197,7 +197,7 @@ t.test('a stolen worker does not get the units that require a restricted label',
     })
     return callLeader(cluster, stolen!, 'store.propose', { command })
   }
-  t.equal(await claim({ zone: 'secure' }), 'accepted', 'it chooses its other labels')
+  t.equal(await claim({ zone: 'secure' }), 'accepted', 'it may set unrestricted labels')
   t.equal(await claim(label), 'JGD_FORBIDDEN')
   await setMetadata(cluster, secure!, label)
   await waitUntilEachRunsOnce(cluster, 'bank.service')

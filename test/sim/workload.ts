@@ -11,7 +11,8 @@ const changeIntervalMsMax = 1500
 /**
  * `share`: the probability that the next command rotates the CA instead of changing a unit. `max`: the
  * largest number of rotations in one simulation. A token still works after four rotations, but not after
- * five. All machines join with tokens from the start of the simulation, even when they get a new disk later.
+ * five. This matters because machines always join with the tokens that were created at the start, even after they get
+ * a new disk.
  */
 const rotations = { share: 0.03, max: 3 }
 

@@ -1,6 +1,6 @@
 /**
  * Calls the routes of the API without a web server. The simulation needs this because it has no real sockets
- * or timers. Other tests use it to read streamed answers piece by piece.
+ * or timers. Other tests use it to read streamed responses chunk by chunk.
  */
 import type { Api } from '../../src/node/api/api.ts'
 import { callRoute, RecordedReply, type RouteAnswer } from '../../src/node/api/call-route.ts'
@@ -41,7 +41,7 @@ export async function callApi(api: Api, call: ApiCall): Promise<RouteAnswer> {
   return readForwardedJson(answer)
 }
 
-/** A worker passes on the answer of a voter as a stream, also when it is JSON. */
+/** A worker forwards a voter's response as a stream, even when it is JSON. */
 async function readForwardedJson(answer: RouteAnswer): Promise<RouteAnswer> {
   const { chunks, type = '' } = answer
   if (chunks === undefined || !type.startsWith('application/json')) return answer

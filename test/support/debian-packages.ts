@@ -1,4 +1,4 @@
-/** Programs from Debian packages that are not installed, because they would start a service or change the network. */
+/** Unpacks Debian packages without installing them, because installing would start a service or change the network. */
 import { mkdirSync, readdirSync } from 'node:fs'
 import { execFileSync } from 'node:child_process'
 

@@ -1,4 +1,4 @@
-/** Disks for tests: files in memory that the kernel shows as block devices. They use space only for their data. */
+/** Disks for tests: loop devices backed by sparse files in memory. */
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -15,10 +15,10 @@ export interface EmptyDisk {
   readonly file: string
 }
 
-/** An empty disk, until the end of the test. */
+/** Creates an empty disk, which is removed when the test ends. */
 export const makeEmptyDisk = (t: Test): EmptyDisk => makeDisk(t)
 
-/** An exact copy, until the end of the test. */
+/** Creates an exact copy, which is removed when the test ends. */
 export const copyDisk = (t: Test, { file }: EmptyDisk): EmptyDisk => makeDisk(t, file)
 
 function makeDisk(t: Test, source?: string): EmptyDisk {

@@ -83,7 +83,7 @@ export class LoopDisk {
     run('xfs_io', '-x', '-c', 'shutdown', this.directory)
   }
 
-  /** Puts the file system into the state after an internal error of ext4. */
+  /** Puts the file system into the state that follows an internal ext4 error. */
   abort(): void {
     run('mount', '-o', 'remount,abort', this.directory)
   }

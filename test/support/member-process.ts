@@ -28,8 +28,8 @@ export class MemberProcess {
     })
     this.exited = once(this.#child, 'close')
     this.#child.stdin.on('error', () => undefined)
-    // The test runner loads code into every process. This code opens files too, and prints errors when no
-    // more files can be opened.
+    // The test runner loads code into every process. That code opens files too, and prints errors once the open file
+    // limit is reached.
     this.#child.stderr.on('data', (text: Uint8Array) => {
       if (!this.#isLimited) process.stderr.write(text)
     })

@@ -2,7 +2,7 @@
  * A small image registry for real engines: `node registry.ts PORT`, started on a host of a rack. Engines use
  * plain HTTP for a registry at 127.0.0.1.
  *
- * It has an image with busybox for every name. The prefix of the name sets how the layers are sent: `whole/…`
+ * It serves a busybox image under any name. The prefix of the name sets how the layers are sent: `whole/…`
  * normally; `stalled/…` stops in the middle of each layer and keeps the connection open.
  */
 import { createHash } from 'node:crypto'
@@ -12,7 +12,7 @@ import { gzipSync } from 'node:zlib'
 import { pack } from 'tar-stream'
 
 const manifestType = 'application/vnd.docker.distribution.manifest.v2+json'
-/** More than the three parallel downloads of an engine, so one pull of such an image occupies all of them. */
+/** Exceeds an engine's three download slots, so one pull of a stalled image occupies all of them. */
 const stalledLayerCount = 4
 
 interface Blob {

@@ -28,7 +28,7 @@ const timeoutMsDefault = 60_000
 
 /**
  * The script that starts systemd in the new namespaces. $1 is the directory of this run, and $2 the
- * repository or empty. The other arguments are the cgroup hierarchies of version 1 to mount: a directory and
+ * repository or empty. The other arguments are the cgroup v1 hierarchies to mount: a directory and
  * the mount options for each. The root is a tmpfs, so that systemd neither finds the machine's units nor can
  * change its files.
  */
@@ -79,7 +79,8 @@ exec env -i container=other SYSTEMD_UNIT_PATH=/units LANG=C.UTF-8 \
 
 const mainTarget = '[Unit]\nDefaultDependencies=no\nWants=main.service\n'
 /**
- * The unit of the test's script. At its end, systemd powers off, which ends all processes of the namespaces.
+ * The unit that runs the test's script. When the script ends, systemd powers off, which ends all processes of the
+ * namespaces.
  */
 const mainService = `[Unit]
 DefaultDependencies=no

@@ -174,7 +174,7 @@ const otherUnits = (text: string | undefined): readonly string[] =>
     .filter((name) => name.startsWith('other-'))
     .toSorted()
 
-/** Null without a limit: both 0 and infinity mean that there is none. */
+/** Returns null for no limit, which both 0 and infinity stand for. */
 const limitOf = (text: string | undefined): number | null => {
   const ms = parseTimeSpan(text ?? '') ?? -1
   return ms === 0 || ms === Infinity ? null : ms

@@ -87,7 +87,7 @@ function assignment(random: SeededRandom): string {
   if (kind < 0.6) return `"${name}=${withoutQuote(spaced, '"')}"`
   if (kind < 0.75) return `'${name}=${spaced}'`
   if (kind < 0.85) return `${name}="${withoutQuote(spaced, '"')}"`
-  // The value itself contains quotes. systemd obeys them when it splits an unquoted `$NAME` into words.
+  // The value itself contains quotes. systemd honours them when it splits an unquoted `$NAME` into words.
   if (kind < 0.95)
     return `'${name}="${withoutQuote(spaced, '"')}" ${joinRandomPieces(random, letters, 2)}'`
   return `${name}=${joinRandomPieces(random, [...letters, ...escapes, ...traps], 4)}`

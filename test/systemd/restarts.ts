@@ -1,4 +1,4 @@
-/** Compares after which exits systemd and our agent restart a unit, and which exits count as failures. */
+/** Compares systemd with our agent: which exits cause a restart, and which count as failures. */
 import { isFailedRun, shouldRestart } from '../../src/core/reconcile/restart.ts'
 import type { RunResult } from '../../src/core/reconcile/types.ts'
 import type { RestartPolicy } from '../../src/core/units/types.ts'
@@ -13,9 +13,9 @@ const policies: readonly RestartPolicy[] = [
 const exitCodes = [0, 1, 125, 127, 129, 130, 137, 139, 141, 143, 255]
 
 interface ExitCase {
-  /** A part of the name of the unit: letters and digits. */
+  /** Becomes part of the unit name. Letters and digits only. */
   readonly name: string
-  /** Lines of `[Service]`. Their `docker` is the script below. */
+  /** Lines of `[Service]`. In them, `docker` is the stub script below. */
   readonly lines: readonly string[]
   readonly result: RunResult
   readonly ignoreFailure?: boolean

@@ -1,6 +1,6 @@
 /**
  * The node works as a service with the hardening of `jangada.service`: real systemd starts it beside a real
- * engine. A second service has the same settings and tries single operations.
+ * engine. A second service has the same settings and tries individual operations.
  */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -11,7 +11,7 @@ import { cannotRunSystemd, runSystemd } from '../support/systemd.ts'
 const repository = path.resolve(import.meta.dirname, '../..')
 const nodeJs = path.join('/jangada', path.relative(repository, process.execPath))
 const service = await readFile(path.join(repository, 'systemd/jangada.service'), 'utf8')
-/** The engine and the node start within seconds, but later when the computer is busy. */
+/** The engine and the node start within seconds, but take longer on a busy computer. */
 const timeoutMs = 240_000
 t.setTimeout(2 * timeoutMs)
 
@@ -117,7 +117,7 @@ const [{ status, conditions, units }] = JSON.parse(readFileSync('/out/machines',
 process.exit(status === 'ready' && conditions.length === 0 && units === 2 ? 0 : 1)
 `
 
-/** The container runs as a user other than root, who owns the file with the secret. */
+/** The container runs as a non-root user, and that user owns the secret file. */
 const secretFlags = '--user 1001 --secret key,uid=1001,mode=0400'
 const web = `[Service]
 ExecStart=/usr/bin/docker run --pull never -p ${publishedPort}:80 ${secretFlags} busybox:jangada sleep 1000
@@ -171,7 +171,7 @@ t.test('the node works as a hardened service', { skip: cannotRunSystemd }, async
   t.match(machines, [{ status: 'ready', conditions: [], units: 2 }])
   t.match(results.get('sockets'), /:67 .*:69 /s, 'the node answers DHCP and TFTP')
   t.match(results.get('reserved-ports'), String(publishedPort))
-  t.equal(results.get('secret'), 'hunter2', 'a container reads its secret as another user')
+  t.equal(results.get('secret'), 'hunter2', 'a non-root container reads its secret')
   t.match(results.get('priority'), /^\s*-14$/m, 'the node has a higher priority than containers')
   const [container = ''] = linesOf('container')
   t.not(container, '', 'a unit runs')

@@ -12,8 +12,7 @@ export interface SourceFile {
   readonly path: string
   readonly text: string
   /**
-   * `text` in which comments, strings and regular expressions are replaced by spaces. Line breaks
-   * stay.
+   * `text` with comments, strings and regular expressions replaced by spaces. Line breaks are kept.
    */
   readonly code: string
   readonly imports: readonly Import[]
@@ -50,8 +49,8 @@ export function importsOf(text: string): Import[] {
 }
 
 /**
- * One token that is not code: a comment, a string, a regular expression (which can only stand
- * where a value may begin), or a template, whose expressions stay code.
+ * One token that is not code: a comment, a string, a regular expression (which can only appear where a value may
+ * begin), or a template, whose expressions stay code.
  */
 const token =
   /\/\/[^\n]*|\/\*[\s\S]*?\*\/|'(?:[^'\\\n]|\\.)*'|"(?:[^"\\\n]|\\.)*"|(?<=(?:^|[(,=:[!&|?{};\n]|=>|\breturn)\s*)\/(?![/*])(?:[^/\\[\n]|\\.|\[(?:[^\]\\\n]|\\.)*\])+\/[a-z]*|`(?:[^`\\$]|\\[\s\S]|\$(?!\{))*(?:`|\$\{)/g

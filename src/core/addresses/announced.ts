@@ -4,15 +4,15 @@ import type { LocalAddress } from '../../base/local-address.ts'
 
 export interface AddressInput {
   /**
-   * The address that the operator set: with `jangada up --address`, even if the machine does not have it, or
-   * else with `jangada join --address`, as long as the machine has it. Undefined otherwise.
+   * The address that the operator set, if any. `jangada up --address` applies even if the machine does not have that
+   * address. Otherwise `jangada join --address` applies, for as long as the machine has the address.
    */
   readonly configured: string | undefined
   /** The address that the machine announces now. */
   readonly current: string | undefined
   /** All addresses of this machine now, in the kernel's order. */
   readonly local: readonly LocalAddress[]
-  /** The machine's own addresses on its connections to other machines, the most used first. */
+  /** The local addresses of the machine's connections to other machines, the most used first. */
   readonly inUse: readonly string[]
 }
 

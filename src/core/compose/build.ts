@@ -7,7 +7,7 @@ import { type Field, Report } from './values.ts'
 import { interpolate } from './variables.ts'
 
 const cacheAdvice = 'the engine that builds has its own cache'
-/** By key: why it has no effect. */
+/** Maps each ignored key to the reason why it has no effect. */
 const keysWithoutEffect: Readonly<Record<string, string>> = {
   cache_from: cacheAdvice,
   cache_to: cacheAdvice,
@@ -28,7 +28,7 @@ export function readImage(context: ServiceContext): void {
   const { root, service, plan } = context
   const image = service.get('image')
   const name = image.text() ?? ''
-  // A service may use the image that another one builds.
+  // A service may use the image that another service builds.
   const [builder, builderKeys] = service.get('build').isSet
     ? [plan.name, service]
     : (root

@@ -1,4 +1,4 @@
-/** The keys of a service that say where, how often and how long it runs: `deploy`, `restart`, `scale`, `depends_on`. */
+/** The keys that control a service's placement, replicas and lifecycle: `deploy`, `restart`, `scale`, `depends_on`. */
 import { parseNanoCpus } from '../units/docker-values.ts'
 import { hasFixedPort } from './networks.ts'
 import { addFlag, type ServiceContext, type ServicePlan } from './plan.ts'
@@ -24,7 +24,7 @@ export function readDeploy(context: ServiceContext): void {
   readResources(context, deploy.get('resources'))
   readPlacement(context, deploy.get('placement'))
   readRestart(context, deploy.get('restart_policy'))
-  // The name of a service always has the addresses of its containers, as with `dnsrr`.
+  // A service name always resolves to the addresses of its containers, as with `dnsrr`.
   deploy.get('endpoint_mode').choice(['vip', 'dnsrr'])
   readUpdate(context, deploy.get('update_config'))
   deploy
@@ -149,7 +149,10 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
     field.error(`${key} is not supported: use node.labels.NAME, and set it with "jangada metadata"`)
 }
 
-/** Refuses a constraint with `!=` if the service itself, or another one on its machine, has the opposite constraint. */
+/**
+ * Refuses a constraint with `!=` if the service itself, or another service on its machine, has the opposite
+ * constraint.
+ */
 export function checkExclusions(
   services: readonly ServicePlan[],
   fieldOf: (service: ServicePlan) => Field,

@@ -33,9 +33,9 @@ const overrideNames = ['compose', 'docker-compose'].flatMap((name) => [
   `${name}.override.yml`,
   `${name}.override.yaml`,
 ])
-/** A deeper chain of `include` or `extends` is a cycle. */
+/** A deeper chain of `include` or `extends` is treated as a cycle. */
 const depthMax = 32
-/** A few files that each include the next one twice would be read millions of times. */
+/** Without this limit, a short chain of files that each include the next one twice would cause millions of reads. */
 const readsMax = 2000
 
 interface Context {
@@ -119,7 +119,7 @@ function findFiles(computer: LocalComputer, directory: string): readonly string[
   return directory === '/' ? [] : findFiles(computer, directoryOf(directory))
 }
 
-/** The place of a whole file. */
+/** The source location that refers to a file as a whole. */
 export const placeOfFile = (
   { workingDirectory }: LocalComputer,
   path: string,
@@ -226,7 +226,7 @@ function extendService(service: Value, root: Mapping, context: Context): Value {
   const [baseRoot] = path === undefined ? [root] : readDocuments(path, deeper)
   const services = baseRoot?.entries.get('services')
   const base = services?.kind === 'mapping' ? services.entries.get(name) : undefined
-  // `readDocuments` has reported a file that it cannot read.
+  // `readDocuments` has already reported that it cannot read the file.
   if (baseRoot === undefined && context.report.errors.length > 0) return without(service, 'extends')
   if (baseRoot === undefined || base === undefined || deeper.depth > depthMax) {
     field.error(

@@ -1,13 +1,15 @@
 /**
- * Merges Compose files, and a service with the one that it extends. Source: "Merge and override" in the Compose
- * specification. `normalize` first converts each key that has several forms to one form. The other files of this folder
+ * Merges Compose files, and merges a service with the service that it extends. Source: "Merge and override" in the
+ * Compose
+ * specification. `normalize` first converts each key that has several syntaxes to one canonical form. The other files
+ * of this folder
  * read only that form.
  */
 import { type Mapping, mappingOf, type Value } from './values.ts'
 
 type Normalizer = (value: Value) => Value
 
-/** Applies each normalizer to the entry with its key, and `*` to all entries. */
+/** Applies each normalizer to the entry with its key, and `*` to all other entries. */
 const forKeys =
   (normalizers: Readonly<Record<string, Normalizer>>): Normalizer =>
   (value) => {

@@ -1,5 +1,5 @@
 /**
- * The keys of a service that give it files: `volumes`, `volumes_from`, `configs` and `secrets`.
+ * The keys that mount files into a service: `volumes`, `volumes_from`, `configs` and `secrets`.
  *
  * A relative path never means a path of the machine that runs the container. If the path contains files, the client
  * uploads them. Otherwise the path becomes a volume for the container's data.
@@ -34,7 +34,7 @@ const systemPath =
   /^\/(?:$|(?:dev|proc|run|sys|tmp|lib|etc\/(?:localtime|timezone)|var\/(?:run|log|lib\/docker))(?:\/|$))/
 /** Every machine has these too, but a service may write its data there, as in `/etc/letsencrypt`. */
 const readableSystemPath = /^\/(?:etc|usr)(?:\/|$)/
-/** A deeper tree of empty directories counts as not empty. The limit also ends a cycle of symbolic links. */
+/** A directory tree deeper than this counts as not empty. The limit also breaks symlink cycles. */
 const emptyDepthMax = 4
 
 export function readMounts(context: ServiceContext): void {
@@ -100,7 +100,7 @@ function mountsOf(
   return [...inherited, ...own.map(withName)]
 }
 
-/** No declared volume has a name that begins with this. */
+/** Marks an anonymous volume. The name of a declared volume cannot begin with this character. */
 const anonymousMark = ':'
 
 function shortMount(field: Field): Mount | undefined {
@@ -113,7 +113,7 @@ function shortMount(field: Field): Mount | undefined {
   }
   const written = optionText.split(',')
   const options = written.filter((each) => /^(?:z|Z|nocopy|r?shared|r?slave|r?private)$/.test(each))
-  // The last three have a meaning only on macOS.
+  // `cached`, `delegated` and `consistent` have a meaning only on macOS.
   const unknown = written.find(
     (each) => !options.includes(each) && !/^(?:|ro|rw|cached|delegated|consistent)$/.test(each),
   )
@@ -212,7 +212,7 @@ function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
   }
 }
 
-/** The path on the user's computer. Undefined for a path of the machine that runs the container. */
+/** The path on the user's computer. Undefined for a host path on the machine that runs the container. */
 function localPath(
   { directory, computer }: LoadedProject,
   base: string,
@@ -284,12 +284,13 @@ function containsFiles(computer: LocalComputer, path: string, depth: number): bo
           !placeholderFile.test(name) && containsFiles(computer, `${path}/${name}`, depth + 1),
       )
   } catch {
-    // A database often leaves a directory that only its own user can read. The upload fails, and offers --volume.
+    // A database often leaves a directory that only its own user can read. The upload then fails, and its error
+    // suggests --volume.
     return true
   }
 }
 
-/** A part of a volume's name, for a path. The hash keeps `./a/b` and `./a-b` apart. */
+/** Turns a path into part of a volume name. The hash keeps `./a/b` and `./a-b` apart. */
 function slugOf(path: string): string {
   const readable = path
     .replaceAll(/[^a-zA-Z0-9]+/g, '-')

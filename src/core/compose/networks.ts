@@ -1,4 +1,4 @@
-/** The keys of a service that connect it: networks, names, ports, and the namespaces of other services. */
+/** The networking keys of a service: networks, names, ports, and the namespaces of other services. */
 import { isUserDefinedNetwork } from '../units/docker-setters.ts'
 import { parsePublish } from '../units/docker-values.ts'
 import { isNetworkName, parseNetworkCreate } from '../units/network-create.ts'
@@ -124,7 +124,7 @@ function joinOverlay(
   { name, use, declared }: { readonly name: string; readonly use: Field; readonly declared: Field },
   aliases: readonly string[],
 ): void {
-  // Docker resolves the name and the host name of a container too.
+  // Docker also resolves a container's name and host name, so both become aliases.
   const hostname = service
     .get('hostname')
     .texts()
@@ -149,7 +149,7 @@ function joinOverlay(
   declared.rejectOtherKeys()
 }
 
-/** The name of a network that other projects can use: it is external, or has a name of its own. */
+/** Returns the network's name if other projects can use it, because it is external or has an explicit `name`. */
 export function sharedNameOf(project: string, key: string, declared: Field): string | undefined {
   const { name } = declaredName(project, key, declared)
   return name === `${project}_${key}` || builtInNetworks.includes(name) ? undefined : name

@@ -1,6 +1,6 @@
 /** POSIX paths. The core may not import `node:path`. */
 
-/** The absolute path without `.` and `..`. `directory` is absolute, and is not used if `path` is. */
+/** The absolute path without `.` and `..`. `directory` must be absolute. It is ignored if `path` is absolute. */
 export function resolvePath(directory: string, path: string): string {
   const parts: string[] = []
   for (const part of `${path.startsWith('/') ? '' : directory}/${path}`.split('/')) {

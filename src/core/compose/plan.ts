@@ -115,7 +115,7 @@ export interface SecretPlan {
 export interface NetworkPlan {
   /** The words after `docker network create`. */
   readonly words: readonly string[]
-  /** Other projects may use the network, so it is not created anew when its settings differ. */
+  /** Other projects may use the network, so it is not recreated when its settings differ. */
   readonly isShared: boolean
   readonly name: string
 }
@@ -135,7 +135,7 @@ export interface PlanOptions {
   readonly volumePaths: readonly string[]
   /** The volumes that the cluster has. A path that has become a volume remains a volume. */
   readonly existingVolumes: ReadonlySet<string>
-  /** The networks of the cluster's other projects, and whether such a project is spread. Undefined: there are none. */
+  /** The networks of the cluster's other projects, each with whether its project is spread. Undefined: there are none. */
   readonly otherNetworks?: readonly { readonly name: string; readonly isSpread: boolean }[]
   /** Whether to spread the project over machines. Undefined: the file decides. */
   readonly spread?: boolean | undefined
@@ -191,7 +191,7 @@ export function addFlag(
     plan.flags.push({ name, value })
 }
 
-/** The fields of `--mount`, `--network` and similar flags. */
+/** Joins the fields of `--mount`, `--network` and similar flags as CSV. */
 export const joinFields = (fields: readonly string[]): string =>
   fields.map((field) => (/[",]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field)).join(',')
 

@@ -8,7 +8,7 @@ import { addFlag, joinFields, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
 import { type Lookup, parseVariables } from './variables.ts'
 
-/** By key: the flag that gets the key's value, or each value of its list. */
+/** Maps a Compose key to the flag that takes its value. For a list, the flag is repeated. */
 const valueFlags: Readonly<Record<string, string>> = {
   cap_add: 'cap-add',
   cap_drop: 'cap-drop',
@@ -56,7 +56,7 @@ const booleanFlags: Readonly<Record<string, string>> = {
   tty: 'tty',
 }
 
-/** By key: the flag that gets each entry as `key=value`. */
+/** Maps a Compose key to the flag that takes each of its entries as `key=value`. */
 const mappingFlags: Readonly<Record<string, string>> = {
   labels: 'label',
   storage_opt: 'storage-opt',
@@ -64,7 +64,7 @@ const mappingFlags: Readonly<Record<string, string>> = {
 }
 
 const onlyWindows = 'only Windows has it'
-/** By key: why it has no effect. */
+/** Maps each ignored key to the reason why it has no effect. */
 const keysWithoutEffect: Readonly<Record<string, string>> = {
   annotations: 'use labels',
   attach: '"up" attaches to no container. To see the output: jangada compose logs',
@@ -75,7 +75,7 @@ const keysWithoutEffect: Readonly<Record<string, string>> = {
   isolation: onlyWindows,
 }
 
-/** By key: what to do instead. */
+/** Maps each unsupported key to advice on what to do instead. */
 const unsupportedKeys: Readonly<Record<string, string>> = {
   label_file: 'write the labels under "labels"',
   models: 'run the model as a service',
@@ -126,7 +126,7 @@ export function durationMs(field: Field): number | undefined {
     : ns / 1e6
 }
 
-/** `docker run` takes only the first word of an entry point, so the others come before the command. */
+/** `docker run` takes only the first word of an entry point, so the remaining words are prepended to the command. */
 function readCommand(context: ServiceContext): void {
   const { service, plan } = context
   const entrypoint = service.get('entrypoint')
@@ -182,7 +182,7 @@ function unquote(
 const unescape = (letter: string): string =>
   letter === 'n' ? '\n' : letter === 't' ? '\t' : letter
 
-/** The variables of `env_file` often are passwords, so they become a secret and do not appear in the unit file. */
+/** The variables of `env_file` are often passwords, so they become a secret and do not appear in the unit file. */
 function readEnvironment(context: ServiceContext): void {
   const { service, project, plan } = context
   const environment = service.get('environment')
@@ -323,7 +323,7 @@ export function addGpus(context: ServiceContext, request: Field): void {
   )
 }
 
-/** The drivers from which every engine can read the output back. */
+/** The log drivers that support `docker logs` on every engine. */
 const readableLogDrivers = ['json-file', 'local', 'journald']
 
 function readLogging(context: ServiceContext): void {

@@ -1,8 +1,8 @@
 /**
  * Plans a Compose project: chooses its services, reads each of them, and checks that they can run together.
  *
- * The services of a plain file run on one machine, as one group, on Docker networks of their own. Those of a stack are
- * spread over the machines (`spread.ts`). `docs/compose.md` describes what each key means.
+ * The services of a plain file run on one machine, as one group, on Docker networks of their own. The services of a
+ * stack are spread over the machines (`spread.ts`). `docs/compose.md` describes what each key means.
  */
 import { unitsOfService } from '../../base/projects.ts'
 import { parseUnit } from '../units/unit.ts'
@@ -267,7 +267,10 @@ function checkPorts(
   }
 }
 
-/** Each path becomes a volume of its own, so the volume for `./data` does not contain the one for `./data/db`. */
+/**
+ * Warns about nested paths. Each path becomes a separate volume, so the volume for `./data` does not contain
+ * `./data/db`.
+ */
 function checkNestedPaths(
   services: readonly ServicePlan[],
   fieldOf: (service: ServicePlan) => Field,

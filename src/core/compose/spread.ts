@@ -14,8 +14,8 @@ interface Obstacle {
 
 /**
  * `options.spread` is the user's choice, or else the mode of the running project. If it is undefined, a stack file is
- * spread, and so is a file that shares a network with a spread project. They stay on one machine if they use a feature
- * that works only there.
+ * spread, and so is a file that shares a network with a spread project. Either kind of file stays on one machine if
+ * it uses a feature that cannot work across machines.
  */
 export function decideSpread(project: string, root: Field, options: PlanOptions): boolean {
   const withSpread = sharedNetworks(project, root, options, true)
@@ -25,7 +25,7 @@ export function decideSpread(project: string, root: Field, options: PlanOptions)
     effect: `a project on ${name} is not spread, and cannot reach this one. Deploy it with --spread too`,
   }))
   const isWanted = options.spread ?? (withSpread.length > 0 || isStack(root))
-  const isSpread = isWanted && overcomeObstacles(root, obstacles, options.spread)
+  const isSpread = isWanted && spreadsDespiteObstacles(root, obstacles, options.spread)
   for (const { field, name } of isSpread ? [] : withSpread)
     field.warn(
       `a project on ${name} is spread, and cannot reach this one, which runs on one machine`,
@@ -33,7 +33,10 @@ export function decideSpread(project: string, root: Field, options: PlanOptions)
   return isSpread
 }
 
-/** The networks of this file that other projects use, either spread ones or those on one machine. */
+/**
+ * The networks of this file that other projects also use. `isSpread` selects spread projects or single-machine
+ * projects.
+ */
 function sharedNetworks(
   project: string,
   root: Field,
@@ -49,8 +52,8 @@ function sharedNetworks(
     )
 }
 
-/** Whether the project is spread in spite of its obstacles. Reports them. */
-function overcomeObstacles(
+/** Reports the obstacles to spreading, and returns whether the project is spread anyway. */
+function spreadsDespiteObstacles(
   root: Field,
   more: readonly Obstacle[],
   wanted: boolean | undefined,

@@ -55,7 +55,10 @@ export function unitFileOf(project: ProjectPlan, service: ServicePlan, resolved:
     .join('\n')
 }
 
-/** Whether `after` creates a network of `before` with other settings. All containers must leave that network first. */
+/**
+ * Whether the unit file `after` changes the settings of a network in `before`. If so, all containers must leave that
+ * network first.
+ */
 export function changesNetwork(before: string, after: string): boolean {
   const networksOf = (file: string) =>
     file.matchAll(/^ExecStartPre=\/\S+ network create.* (\S+)$/gm)
@@ -139,7 +142,7 @@ function placementSection(
     ...(reservedCpus === undefined ? [] : [`Cpus=${reservedCpus}`]),
     ...new Set(conditions),
     ...(service.forwardsPorts ? ['ForwardPorts=true'] : []),
-    // Docker Compose gives the anonymous volumes of a container to its replacement.
+    // Docker Compose passes a container's anonymous volumes on to its replacement.
     ...(service.update?.startsFirst === true ? [] : ['KeepAnonymousVolumes=true']),
     ...(service.waitsForAttach ? ['WaitForAttach=true'] : []),
     ...updateLines(service),

@@ -4,7 +4,7 @@ import { nearestWord } from '../../base/nearest.ts'
 export interface Place {
   /** The path as messages show it. */
   readonly file: string
-  /** From 1. 0: the whole file. */
+  /** 1-based. 0 refers to the whole file. */
   readonly line: number
   /** The absolute directory against which a relative path in the value is resolved. */
   readonly directory: string
@@ -18,7 +18,7 @@ interface Common {
 
 export interface Scalar extends Common {
   readonly kind: 'scalar'
-  /** Numbers and booleans are texts too, because a variable may stand in their place. */
+  /** Numbers and booleans are kept as strings too, because they may come from a variable. */
   readonly text: string | null
   /** The YAML value was a number. `text` contains it in decimal. */
   readonly isNumber?: true

@@ -6,7 +6,10 @@ import { type Place, Report } from './values.ts'
 
 export type Lookup = (name: string) => string | undefined
 
-/** Each line such as `A=$A$A` doubles a value. No unit file holds a text of this length. */
+/**
+ * Bounds exponential growth: each line such as `A=$A$A` doubles a value. A longer value would not fit into a unit
+ * file anyway.
+ */
 const charactersMax = 2 ** 20
 /** The maximum nesting depth of braces. Each nested default needs a recursive call. */
 const depthMax = 32

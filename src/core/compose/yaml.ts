@@ -10,7 +10,7 @@ import {
 } from './values.ts'
 import { interpolate, type Lookup } from './variables.ts'
 
-/** A few aliases that refer to each other can stand for billions of values. */
+/** Guards against a "billion laughs" file, in which a few nested aliases expand to billions of values. */
 const valuesMax = 200_000
 const depthMax = 100
 /** Long strings count towards `valuesMax`: this many characters count as one value. */
@@ -34,7 +34,7 @@ export function parseYaml(
 ): readonly Mapping[] {
   const lineCounter = new yaml.LineCounter()
   const lineAt = (offset: number): number => lineCounter.linePos(offset).line
-  // With this schema every value is a text. `toScalar` reads numbers as Docker Compose does.
+  // With the failsafe schema, every scalar is a string. `toScalar` reads numbers as Docker Compose does.
   const options = { lineCounter, schema: 'failsafe', prettyErrors: false, uniqueKeys: false }
   const documents = [...yaml.parseAllDocuments(text, options)]
   const [error] = documents.flatMap(({ errors }) => errors)
@@ -62,7 +62,7 @@ export function parseYaml(
   })
 }
 
-/** `Alias.resolve` would search the whole document at each use of an alias. */
+/** Resolves all aliases in one pass, because `Alias.resolve` would search the whole document at each use of an alias. */
 function resolveAliases(documents: readonly yaml.Document[]): Context['anchored'] {
   const anchors = new Map<string, yaml.Node>()
   const anchored = new Map<yaml.Alias, yaml.Node | undefined>()
@@ -77,7 +77,7 @@ function resolveAliases(documents: readonly yaml.Document[]): Context['anchored'
   return anchored
 }
 
-/** `at` is the place of the value's key, which is where people look for a value of several lines. */
+/** `at` is the location of the value's key, because that is where people look for a multi-line value. */
 function toValue(written: unknown, at: Place, context: Context, depth: number): Value {
   const node = yaml.isAlias(written) ? context.anchored.get(written) : written
   context.valueCount +=
@@ -151,13 +151,13 @@ function toScalar(
   return { text: interpolate(text, lookup, at, report) }
 }
 
-/** As in YAML 1.1, a leading zero means octal. A number that would lose digits stays a text. */
+/** As in YAML 1.1, a leading zero means octal. A number that would lose digits stays a string. */
 function numberOf(text: string): number | undefined {
   const digits = text.replace(/^0([0-7]+)$/, '0o$1')
   if (!/^(?:0o[0-7]+|0x[0-9a-fA-F]+|[-+]?(?:0|[1-9]\d*)(?:\.\d+)?)$/.test(digits)) return undefined
   return digits.length <= 15 ? Number(digits) : undefined
 }
 
-/** Writes each dollar sign twice, so that the text is a Compose file with the same values. */
+/** Escapes `$` as `$$`, so that reading the output as a Compose file gives the same values. */
 export const toYaml = (data: unknown): string =>
   yaml.stringify(data, { lineWidth: 0, version: '1.1' }).replaceAll('$', '$$$$')

@@ -10,8 +10,8 @@ import type { Finding } from './finding.ts'
  */
 export const clockErrorMsMax = 10_000
 /**
- * An error that ends sooner is ignored: its cause may be a clock that is being set, or a process that stood
- * still.
+ * A clock error that lasts less than this is ignored: the clock may be in the middle of being set, or a process may
+ * have stalled.
  */
 export const clockErrorDelayMs = 30_000
 

@@ -14,7 +14,7 @@ export const engineRetryProbeMs = 2_000
 /** An engine that does not answer for this long is not ready. A restart by hand takes less time. */
 export const engineSilentMs = 10_000
 /**
- * An engine that answers again must do so for this long before it is ready. Each further failure doubles the
+ * A recovered engine must keep answering for this long before it counts as ready. Each further failure doubles the
  * time.
  */
 export const engineSteadyMs = 10_000
@@ -34,7 +34,7 @@ export interface EngineState {
   readonly isReady: boolean
   /** Since when every probe has contradicted `isReady`; undefined when the last probe agreed with it. */
   readonly changingSinceMs: number | undefined
-  /** How often the engine was not ready, each time within `engineRelapseMs` after the previous recovery. */
+  /** The number of consecutive outages, each of which began within `engineRelapseMs` of the previous recovery. */
   readonly failures: number
   readonly readySinceMs: number
   readonly finding: Finding | undefined

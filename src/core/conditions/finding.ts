@@ -6,8 +6,8 @@ export interface Finding {
   readonly type: ConditionType
   readonly reason: string
   /**
-   * Describes the finding and the next step. While the condition lasts, the text changes only with the next
-   * step: a new measurement alone causes no write to the store.
+   * Describes the finding and the next step. While the condition lasts, the text changes only if the next step
+   * changes, so that a new measurement alone causes no write to the store.
    */
   readonly message: string
   readonly clockAheadMs?: number

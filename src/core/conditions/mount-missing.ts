@@ -22,8 +22,8 @@ export function mountPointOf(path: string, points: Iterable<string>): string | u
 const systemDirectories = /^\/(dev|proc|run|sys)\//
 
 /**
- * The mount points in `points` that a container sees below `path`. The result for `/` is empty: a container
- * that mounts the whole machine monitors it, and does not have data on each of its disks.
+ * The mount points in `points` that a container sees below `path`. The result for `/` is empty: a container that
+ * mounts the host's root is a monitoring tool, and does not keep data on every disk.
  */
 export function mountPointsBelow(path: string, points: Iterable<string>): string[] {
   const directory = path.replace(/\/+$/, '')

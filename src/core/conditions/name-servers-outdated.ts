@@ -7,7 +7,8 @@ import { listedNamesMax, listNames } from '../../base/text.ts'
 import type { Finding } from './finding.ts'
 
 /**
- * Time between two checks. A check reads one file for each container, and users notice failed lookups only
+ * Time between two checks. It is long because a check reads one file for each container, and users notice failed
+ * lookups only
  * after minutes.
  */
 export const nameServersCheckEveryMs = 60_000

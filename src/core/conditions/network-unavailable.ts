@@ -12,7 +12,7 @@ import {
   type Threshold,
 } from './finding.ts'
 
-/** Time between two checks while the rules exist. Each check starts a program. */
+/** Time between two checks while the rules exist. It is long because each check spawns a process. */
 export const rulesCheckEveryMs = 60_000
 
 /** The measured level is 1 while the rules are missing, and otherwise 0. */

@@ -6,8 +6,8 @@
 import type { Finding } from './finding.ts'
 
 /**
- * Time between two test writes. A test write costs a disk write and keeps a sleeping disk awake. The agent
- * finds a file system that the kernel has marked read-only earlier, without a test write.
+ * Time between two test writes. A test write costs a disk write and keeps a sleeping disk awake. If the kernel marks
+ * a file system read-only, the agent notices sooner, without a test write.
  */
 export const testWriteEveryMs = 60_000
 /** A disk that does not answer within this time counts as hanging. */

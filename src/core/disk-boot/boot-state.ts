@@ -1,6 +1,6 @@
 /**
  * The file `grubenv`, in which GRUB and the node share the state of the two boot slots. Its format is GRUB's
- * environment block: 1024 bytes with lines `NAME=VALUE`, filled up with `#`.
+ * environment block: 1024 bytes with lines `NAME=VALUE`, padded with `#`.
  *
  * Both sides overwrite the file in place. All variables are in its first 512 bytes, because a disk writes a
  * sector completely or not at all. So a power cut leaves the old state or the new one.
@@ -15,7 +15,7 @@ export interface BootState {
   readonly slot: SlotName
   /** The other slot, if it is complete. GRUB starts it when `slot` fails three times. */
   readonly other: SlotName | undefined
-  /** Starts from the disk since the node last ran: 0 to 3. */
+  /** The number of boot attempts from the disk since the node last ran: 0 to 3. */
   readonly tries: number
   /** Kernel arguments that only this machine has, such as its last address. */
   readonly machineArguments: readonly string[]

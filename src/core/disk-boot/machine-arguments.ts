@@ -13,7 +13,7 @@ export interface MachineAtStart {
   readonly nowSeconds: number
 }
 
-/** The C library does not use more. */
+/** The C library's resolver uses at most three name servers. */
 const nameServersMax = 3
 
 /** `systemd/image/initramfs-disk` reads these arguments. */

@@ -48,8 +48,8 @@ fi
 }
 
 /**
- * The arguments of the running kernel that a start from the disk repeats, such as the console. All arguments of
- * Jangada describe one start only.
+ * The arguments of the running kernel that are reused when booting from the disk, such as the console. The `jangada.`
+ * arguments are dropped, because they apply to one boot only.
  */
 export const repeatedArguments = (commandLine: string): string[] =>
   commandLine
@@ -82,7 +82,10 @@ const directoryMode = 0o040755
 const fileMode = 0o100644
 const programMode = 0o100755
 
-/** The header of one entry with its name. Both end at a multiple of four bytes, as file contents do. */
+/**
+ * The header of one entry, followed by its name. The result is padded to a multiple of four bytes, as file contents
+ * are.
+ */
 function entryHeader(name: string, mode: number, size: number): Uint8Array {
   // inode, mode, user, group, links, time, size, four device numbers, length of the name, checksum
   const fields = [0, mode, 0, 0, 1, 0, size, 0, 0, 0, 0, name.length + 1, 0]

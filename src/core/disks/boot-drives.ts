@@ -1,7 +1,7 @@
 /** Decides from which disks a machine may start when it cannot boot over the network. */
 import type { MachineRecord } from '../records/schemas.ts'
 
-/** `ipxe/disk.ipxe` appends one decimal digit to the number of a drive. */
+/** Limited to ten because `ipxe/disk.ipxe` builds a drive number by appending one decimal digit. */
 const drivesMax = 10
 
 /**
@@ -15,7 +15,7 @@ export function bootDrivesOf(
 ): number {
   if (!machine.durable) return 0
   if (machine.roleCeiling !== 'voter' && machine.hasBootSlot !== true) return 0
-  // Management controllers offer disks without a medium, which BIOS does not count.
+  // Management controllers present virtual drives with no medium, which the BIOS does not count.
   const disks = (machine.disks ?? []).filter(({ bytes }) => bytes > 0)
   const areOthersEmpty = disks.every(({ status }) => status === 'used' || status === 'empty')
   return areOthersEmpty ? Math.min(Math.max(disks.length, 1), drivesMax) : 1

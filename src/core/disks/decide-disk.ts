@@ -1,5 +1,5 @@
 /**
- * Decides which disk of a machine that boots over the network holds the state of its node. A disk is written
+ * Decides which disk of a netbooted machine holds the node's state. A disk is written
  * only in these cases:
  * - It carries the label of this cluster and the id of this machine.
  * - The admission of the machine allows a disk, and the disk is empty, or its preparation was interrupted.
@@ -11,9 +11,9 @@ import type { DiskPermission, DiskRecord } from '../records/schemas.ts'
 
 /** The smallest disk that has room for boot files, a few container images and the state of a node. */
 export const diskBytesMin = 4_000_000_000
-/** More than a server has, except for storage servers. Limits the size of the machine's record. */
+/** Limits the size of the machine's record. Only storage servers have more disks. */
 export const disksMax = 16
-/** A failed program can print much. The record of a disk has room for 1024 characters. */
+/** Truncates the output of a failed program, because a disk's record has room for only 1024 characters. */
 const reasonCharactersMax = 700
 
 export interface DiskInput {
@@ -24,7 +24,10 @@ export interface DiskInput {
   readonly clusterId: string | undefined
   /** Undefined when the machine may not use a new disk. */
   readonly permission: DiskPermission | undefined
-  /** By disk name: why a chosen disk could not be used. These disks are not chosen again. */
+  /**
+   * Maps the name of each previously chosen disk to the reason why it could not be used. These disks are not chosen
+   * again.
+   */
   readonly failures: ReadonlyMap<string, string>
 }
 
@@ -54,7 +57,8 @@ export function decideDisk(input: DiskInput): DiskDecision {
 
 /**
  * Returns the name of the disk with this machine's state, if that disk became ready after the machine's last report.
- * `known` is that report. A disk that it lists with its label was already ready, and is unused for another reason.
+ * `known` is that report. If the report already lists the disk with its label, the disk was not late, and is unused
+ * for another reason.
  */
 export function findLateDisk(input: DiskInput, known: readonly DiskRecord[]): string | undefined {
   const ownDisk = findOwnDisk(input)

@@ -1,6 +1,6 @@
 /**
  * Writes containers, services and machines as objects of the Docker Engine API 1.44. They have the fields that proxies
- * read. A container is also a task of Swarm, and both have all labels: those of `labels:` and of `deploy.labels:`.
+ * read. Each container also appears as a Swarm task, and both carry the labels from `labels:` and `deploy.labels:`.
  */
 import { toHex, utf8 } from '../../base/bytes.ts'
 import { parseIpv4 } from '../../base/ipv4.ts'
@@ -64,7 +64,7 @@ export function containerSummary(container: ClusterContainer) {
   }
 }
 
-/** `GET /containers/ID/json`. It has no variables, because they may contain passwords. */
+/** `GET /containers/ID/json`. Omits environment variables, because they may contain passwords. */
 export function containerDetails(container: ClusterContainer) {
   const { name, image, labels, ports } = container.description
   const byPort = (value: unknown) => Object.fromEntries(ports.map((port) => [`${port}/tcp`, value]))
@@ -87,7 +87,10 @@ export const networkObject = (name: string) => ({
   Labels: {},
 })
 
-/** `containers`: those of one service, at least one. During an update, the newest one gives the labels. */
+/**
+ * `containers` are the containers of one service, and must not be empty. During an update, the labels come from the
+ * newest container.
+ */
 export function serviceObject(containers: readonly ClusterContainer[]) {
   const newest = containers.reduce((a, b) => (a.revision > b.revision ? a : b))
   const { image, labels } = newest.description
@@ -116,7 +119,8 @@ export function taskObject(container: ClusterContainer) {
     Version: { Index: revision },
     ServiceID: container.serviceId,
     NodeID: machine,
-    // Clients name a task after its slot. The instance number is not unique: a unit may have two containers.
+    // Clients name a task after its slot. The address is used because the instance number is not unique: a unit may
+    // have two containers.
     Slot: parseIpv4(address),
     Spec: { ContainerSpec: { Image: description.image, Labels: description.labels } },
     DesiredState: 'running',

@@ -12,10 +12,10 @@ import {
 } from './objects.ts'
 import type { ClusterContainer, ClusterView } from './types.ts'
 
-/** Each value is compared with each container. */
+/** Limited because each filter value is compared with each container. */
 const filterValuesMax = 16
 
-/** By name. Several values of one name are alternatives, except those of `label`. */
+/** Filter values by filter name. The values of one filter are ORed, except for `label`, whose values are ANDed. */
 type Filters = ReadonlyMap<string, readonly string[]>
 
 const refusal = (status: number, message: string): DockerAnswer => ({ status, body: { message } })
@@ -27,7 +27,10 @@ const withoutVersion = (path: string): string => path.replace(/^\/v\d+\.\d+(?=\/
 export const isEventsRequest = ({ method, path }: DockerRequest): boolean =>
   method === 'GET' && withoutVersion(path) === '/events'
 
-/** `view` is undefined while the records are not known. An empty list would make a proxy drop all its routes. */
+/**
+ * `view` is undefined while the records are not known. Requests then get 503, because an empty list would make a
+ * proxy drop all its routes.
+ */
 export function answerRequest(request: DockerRequest, view: ClusterView | undefined): DockerAnswer {
   const path = withoutVersion(request.path)
   if (request.method !== 'GET' && request.method !== 'HEAD')
@@ -106,7 +109,7 @@ function itemOf(kind: string, id: string, view: ClusterView): unknown {
 const isOfService = (container: ClusterContainer, idOrName: string): boolean =>
   container.serviceId === idOrName || serviceNameOf(container) === idOrName
 
-/** Other filters are ignored. */
+/** Unsupported filters are ignored. */
 function matches(container: ClusterContainer, filters: Filters): boolean {
   const { labels } = container.description
   const allows = (name: string, isMatch: (value: string) => boolean): boolean =>

@@ -1,14 +1,14 @@
 /**
  * Chooses the images that a machine removes when its disk fills up. Below the ceiling
- * (`image-gc-ceiling-percent`) it removes none. Above the ceiling it removes the images that were unused for
- * longest, until the disk is at the floor (`image-gc-floor-percent`). Only images that were pulled for units
+ * (`image-gc-ceiling-percent`) it removes none. Above the ceiling it removes the least recently used images, until
+ * the disk is at the floor (`image-gc-floor-percent`). Only images that were pulled for units
  * of the machine are removed. These can be pulled again. An image that a user loaded by hand may exist
  * nowhere else.
  */
 import type { PulledImage } from './pulled-images.ts'
 
 /**
- * An image is kept for this long after its last use, as by the kubelet, because a container may soon be
+ * An image is kept for this long after its last use, as in the kubelet, because a container may soon be
  * created from it: after a pull, or when a unit that has failed starts again.
  */
 export const unusedMsMin = 120_000
@@ -103,7 +103,7 @@ export function chooseImagesToRemove(input: ImageGcInput): ImageGcDecision {
   return { kind: 'remove', images }
 }
 
-/** The images that may be removed, the longest unused first. */
+/** The images that may be removed, least recently used first. */
 function removableImages({
   engineImages,
   pulledImages,
@@ -117,8 +117,7 @@ function removableImages({
       const pulledImage = pulledById.get(image.id)
       if (pulledImage === undefined || image.isInUse) return []
       if (neededIds.has(image.id) || refusedIds.has(image.id)) return []
-      // The image has a name under which the agent did not pull it. A user gave it that name, and may need
-      // the image.
+      // The image has a name that the agent did not pull, so a user has tagged it and may still need it.
       if (image.names.some((name) => !pulledImage.names.includes(name))) return []
       return [{ image, unusedMs: nowMs - pulledImage.lastUsedMs }]
     })

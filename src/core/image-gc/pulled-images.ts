@@ -1,6 +1,6 @@
 /**
- * The images that a machine has pulled for its units: since when nothing has used them, and by which names
- * units know them. An image that is not listed was not pulled for a unit.
+ * The images that a machine has pulled for its units, each with the time of its last use and the names that units use
+ * for it. An image that is not listed was not pulled for a unit.
  */
 
 export interface PulledImage {
@@ -13,8 +13,7 @@ export interface PulledImage {
 }
 
 /**
- * A pull that has begun. If the agent does not see its end, a new image under the name counts as the result
- * of this pull.
+ * A pull in progress. If the agent never sees it finish, any new image under this name is attributed to the pull.
  */
 export interface OngoingPull {
   readonly name: string
@@ -34,14 +33,14 @@ export interface PulledImages {
 export const noPulledImages: PulledImages = { images: [], pulls: [] }
 
 /**
- * More images than a machine's disk holds, unless they are very small. Beyond this the longest unused are
+ * A disk holds this many images only if they are very small. Beyond this limit, the least recently used images are
  * forgotten, and stay on the disk.
  */
 export const imagesMax = 4096
-/** More than the pulls that run at the same time and those whose end no agent has seen. */
+/** Leaves room for all concurrent pulls, plus abandoned pulls that no agent saw finish. */
 export const pullsMax = 64
 /**
- * The most names of one image. Beyond this the oldest are forgotten, and the image is not removed while the
+ * The maximum number of names per image. Beyond this the oldest are forgotten, and the image is not removed while the
  * engine still has them.
  */
 export const namesMax = 16
@@ -66,7 +65,8 @@ export function recordPullStart(
 }
 
 /**
- * Records the end of a pull that no agent waits for, if the pull has ended. `idNow` is the id of the image
+ * Records the end of an abandoned pull (no agent is waiting for it), provided that it has ended. `idNow` is the id of
+ * the image
  * that has the name now. If this image is not new, the engine may still be pulling, so the pull stays in the
  * list.
  */
@@ -85,7 +85,7 @@ export function recordAbandonedPull(
 
 /**
  * Records the end of a pull, successful or not. `idAfter` is the id of the image that has the name now. If
- * the same image had the name before the pull, the pull did not bring it. The image is then not added to the
+ * the same image had the name before the pull, the pull did not download it. The image is then not added to the
  * list, and so never removed.
  */
 export function recordPullEnd(
@@ -112,7 +112,7 @@ const limitCount = (images: readonly PulledImage[]): readonly PulledImage[] =>
     ? images
     : images.toSorted((a, b) => b.lastUsedMs - a.lastUsedMs).slice(0, imagesMax)
 
-/** Containers of units use these images now. Returns the same object if none of the images is known. */
+/** Records that unit containers are using these images now. Returns the same object if none of the images is known. */
 export function recordImageUse(
   known: PulledImages,
   ids: ReadonlySet<string>,

@@ -1,8 +1,8 @@
 /**
  * Finds two machines that use one identity: a machine and a copy of its disk. Each kernel has its own boot
- * id. When two kernels send heartbeats with one identity at the same time, the leader acknowledges only those
- * of the first kernel, so that units with `Fencing=stop` run once. The second kernel is accepted when the
- * first one announces that its agent stops, or when the fencer of the first one must have stopped its units.
+ * id. When two kernels send heartbeats with one identity at the same time, the leader acknowledges only the first
+ * kernel's heartbeats, so that units with `Fencing=stop` run once. The second kernel is accepted once the first
+ * kernel's agent announces a shutdown, or once its fencer must have stopped its units.
  */
 import type { MachineId } from '../../base/ids.ts'
 import { trackedMachinesMax } from './heartbeat-table.ts'
@@ -14,9 +14,9 @@ export interface BootIdentity {
   /** The kernel's boot id. It differs after each restart of the machine, and on each copy. */
   readonly bootId: string
   readonly receivedMs: number
-  /** The heartbeat announced that the agent stops. */
+  /** The heartbeat announced that the agent is stopping. */
   readonly announcedStop: boolean
-  /** The address that the heartbeat came from; undefined for the machine of this process. */
+  /** The address that the heartbeat came from; undefined for the local machine. */
   readonly address: string | undefined
 }
 
@@ -32,7 +32,7 @@ export class BootIdentities {
   readonly #pending = new Map<MachineId, { readonly bootId: string; readonly sinceMs: number }>()
   readonly #fencedAfterMs: () => number
 
-  /** `fencedAfterMs`: the time after a machine's last heartbeat by which its fencer has stopped its units. */
+  /** `fencedAfterMs`: how long after a machine's last heartbeat its fencer is guaranteed to have stopped its units. */
   constructor(fencedAfterMs: () => number) {
     this.#fencedAfterMs = fencedAfterMs
   }

@@ -3,8 +3,7 @@
  *
  * A `Fencing=stop` unit never runs twice. The fencer of its machine stops it at most F + K after the agent
  * *sent* its last acknowledged heartbeat, by the agent's clock. Its replacement starts R after a voter
- * received that heartbeat, by the leader's clock. R is longer than F + K by the drift that both clocks may
- * have.
+ * received that heartbeat, by the leader's clock. R exceeds F + K by enough to cover the maximum drift of both clocks.
  */
 import { assert } from '../../base/assert.ts'
 

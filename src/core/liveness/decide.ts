@@ -24,7 +24,7 @@ export interface MachineLiveness {
   readonly agentSilenceMs: number
 }
 
-/** A machine that had pauses or silences is lost after this many times its longest one. */
+/** A machine with a history of pauses or silences is lost after this multiple of the longest of them. */
 const silenceFactor = 3
 /** The longest time until a machine is lost, in multiples of `hungMs`. */
 const silenceLimitMax = 15
@@ -56,13 +56,14 @@ export const massLossThreshold = (machines: number): number => Math.max(2, Math.
 /**
  * A machine that answers no probe is lost `lostMs` after a voter last heard from it, or later if it had
  * pauses (`silenceFactor`). A machine that answers, or that has not been probed yet, is lost after `hungMs`,
- * which is four times as long. If its agent was silent before and then continued, the machine is only slow, and is lost
- * later. Otherwise the reconnections and the moved units would slow it down even more, and it would be lost again and
+ * which is four times as long. If its agent has recovered from an earlier silence, the machine is merely slow, and
+ * gets a longer limit. Otherwise the reconnections and the moved units would slow it down even more, and it would be
+ * lost again and
  * again.
  *
  * The time counts from the leader's election in two cases:
  * - No voter has heard from the machine.
- * - By the collected heartbeat tables, the machine had been silent for more than twice `lostMs` at the
+ * - According to the collected heartbeat tables, the machine had been silent for more than twice `lostMs` at the
  *   election. The previous leader would have declared it lost, so a voter whose table is missing must have
  *   heard from it.
  *

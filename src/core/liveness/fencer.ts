@@ -10,7 +10,8 @@
  */
 
 /**
- * The most containers that the fencer guards; no machine is expected to run as many. A unit beyond this limit
+ * The maximum number of containers that the fencer guards; no machine is expected to run that many. A unit beyond
+ * this limit
  * is not guarded, and therefore not started.
  */
 export const guardedMax = 4096
@@ -45,7 +46,7 @@ export interface FencedContainer {
 export interface FencerResponse {
   /** How many containers the fencer guards. */
   readonly guarded: number
-  /** Includes, for the last time, the fenced containers that the request drops. */
+  /** Fenced containers that the request drops are reported here one last time. */
   readonly fenced: readonly FencedContainer[]
 }
 

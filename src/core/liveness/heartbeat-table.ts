@@ -1,14 +1,13 @@
 /**
  * The table of the last heartbeat of each machine. Every voter keeps one. A new leader merges the tables of
- * all voters that it can reach. So an election makes no machine look lost. A planned silence, which an agent
+ * all voters that it can reach. So an election never makes a machine look lost. A planned silence, which an agent
  * announces before it restarts, is not forgotten either.
  */
 import { assert } from '../../base/assert.ts'
 import type { MachineId } from '../../base/ids.ts'
 
 /**
- * More machines than Jangada supports. Beyond this limit, the entry that has not changed for longest is
- * deleted.
+ * Exceeds the largest supported cluster. Beyond this limit, the least recently updated entry is deleted.
  */
 export const trackedMachinesMax = 20_000
 
@@ -53,7 +52,7 @@ export const isEarlier = (
 ): boolean =>
   position !== undefined && position.run === other?.run && position.sequence < other.sequence
 
-/** Invariant: the time of a machine only grows. The map is in the order of the last change. */
+/** Invariant: a machine's timestamp never decreases. The map is ordered by last update. */
 export class HeartbeatTable {
   readonly #entries = new Map<MachineId, Entry>()
 
@@ -81,7 +80,7 @@ export class HeartbeatTable {
     return this.#entries.get(machine)?.atMs
   }
 
-  /** When the silence that the machine's last heartbeat announced ends; 0 when it announced none. */
+  /** The end of the planned silence announced in the machine's last heartbeat; 0 when there is none. */
   silentUntilMs(machine: MachineId): number {
     return this.#entries.get(machine)?.status?.silentUntilMs ?? 0
   }
@@ -103,7 +102,7 @@ export class HeartbeatTable {
   }
 
   /**
-   * Merges the table of another voter. The time that the message travels makes a heartbeat look newer, never
+   * Merges the table of another voter. Network latency makes a heartbeat look newer, never
    * older.
    */
   merge(ages: readonly HeartbeatAge[], nowMs: number): void {

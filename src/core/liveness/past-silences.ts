@@ -1,5 +1,5 @@
 /**
- * Remembers times in which a machine sent no heartbeats, and after which it continued without a restart. A machine that
+ * Remembers heartbeat gaps from which a machine recovered without a restart. A machine that
  * had such silences is declared lost later than others.
  */
 import type { MachineId } from '../../base/ids.ts'

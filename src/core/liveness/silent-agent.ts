@@ -1,5 +1,5 @@
 /**
- * Decides whether the agent of a machine that has left the cluster still sends heartbeats. While it does, it
+ * After a machine has left the cluster, decides whether its agent is still sending heartbeats. While it does, it
  * may still be stopping units.
  */
 

@@ -10,7 +10,7 @@
  * | less than 4 leases ago | is answered | |
  * | less than 5 leases ago | is answered, and the use is recorded soon | |
  * | less than 6 leases ago | is answered after the use is recorded | |
- * | earlier | the same, unless another machine has got the address | may get the address |
+ * | earlier | the same, unless another machine has taken the address | may get the address |
  *
  * After an operator has shortened the lease time, the longer lease counts until the client has renewed it.
  *

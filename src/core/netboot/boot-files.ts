@@ -4,8 +4,8 @@ import type { BootFilesRecord } from '../records/schemas.ts'
 import { nonceLifetimeSeconds } from './nonce.ts'
 
 /**
- * During an upgrade, the boot nodes run two versions. A node does not copy more binaries than this, because
- * each has more than 100 MB.
+ * During an upgrade, the boot nodes run two versions. A node does not copy more binaries than this, because each is
+ * over 100 MB.
  */
 export const otherBinariesMax = 3
 
@@ -58,8 +58,8 @@ export interface UnusedFile {
 }
 
 /**
- * Decides which of the stored files that are not in `used` can be deleted (`expired`). `earlier` is `kept` of the
- * previous call.
+ * Decides which of the stored files that are not in `used` can be deleted (`expired`). `earlier` is the `kept` list
+ * that the previous call returned.
  */
 export function sortUnusedFiles(
   stored: readonly string[],

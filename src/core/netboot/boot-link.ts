@@ -17,8 +17,8 @@ export interface BootOrigin {
 }
 
 /**
- * The link on which the boot node is. It may be a VLAN or a bond, so the card that booted is only the second
- * choice. Without either, there is no boot link: this machine must not serve DHCP in a network by chance.
+ * Returns the link whose subnet contains the boot node. That link may be a VLAN or a bond, so the card that booted is
+ * only the fallback. Without either, there is no boot link: this machine must not serve DHCP on an arbitrary network.
  */
 export function findBootLink<L extends LinkWithAddress>(
   links: readonly L[],

@@ -110,11 +110,11 @@ export function readNonce(nonce: string): NonceClaims | undefined {
   return { mac, uuid, address, expirySeconds: Number(expiry) }
 }
 
-/** The nonce in the kernel arguments of a boot script. Undefined for a script that only waits. */
+/** The nonce in the kernel arguments of a boot script. Undefined for a script that only tells the machine to wait. */
 export function nonceInScript(script: string): string | undefined {
   const nonce = /\sjangada\.nonce=(\S+)/.exec(script)?.[1]
   return nonce !== undefined && noncePattern.test(nonce) ? nonce : undefined
 }
 
-/** The first line makes sure that this HMAC is never valid for any other purpose of the key. */
+/** The first line provides domain separation: this HMAC is never valid for any other use of the key. */
 const signedBytes = (claims: string): Uint8Array => utf8(`jangada boot nonce\n${claims}`)

@@ -35,7 +35,7 @@ export function defaultPool(subnet: Subnet): Pool {
   return { first: (network + Math.ceil((last - network + 1) / 2)) as Ipv4, last }
 }
 
-/** The number of addresses in a pool that clients without admission hold. */
+/** The number of pool addresses held by unadmitted clients. */
 export interface UnadmittedClients {
   readonly all: number
   /** Those that did not boot over the network: management controllers, phones and laptops. */
@@ -43,7 +43,8 @@ export interface UnadmittedClients {
 }
 
 /**
- * Clients without admission get no more addresses in a larger pool than in one of this size. Each binding takes memory
+ * The share of unadmitted clients is computed from at most this many addresses, however large the pool is. Each
+ * binding takes memory
  * in the store of every member, and anybody on the link can invent machines.
  */
 const sharedPoolMax = 4096
@@ -64,8 +65,8 @@ export function mayAddUnadmitted(pool: Pool, clients: UnadmittedClients, boots: 
 /**
  * Returns a free address for `mac`: the first one for which `isTaken` returns false. The search
  * starts at a position that depends only on the MAC. A machine whose binding was deleted therefore
- * usually gets its old address again, even if new machines have joined the link. After a DECLINE the
- * search starts behind the `declined` address. So a machine that finds several addresses in use tries
+ * usually gets its old address again, even if new machines have joined the link. After a DECLINE the search starts
+ * just after the `declined` address. So a machine that finds several addresses in use tries
  * one after the other. Returns undefined when all addresses are taken.
  */
 export function chooseAddress(

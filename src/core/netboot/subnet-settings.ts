@@ -1,5 +1,5 @@
 /**
- * The DHCP settings of a subnet. An operator sets them for the whole cluster. Defaults for the others come from
+ * The DHCP settings of a subnet. An operator sets them for the whole cluster. Defaults for unset values come from
  * the network of the node that serves DHCP, so that machines reach the same hosts as the node does.
  */
 import type { SubnetRecord } from '../records/schemas.ts'
@@ -21,15 +21,15 @@ export interface SubnetSettings extends NetworkSettings {
   /** The addresses of the DHCP relays that forward the packets of the subnet's machines. */
   readonly relays: readonly Ipv4[]
   /**
-   * `auto`: `proxy` while another DHCP server answers on the link, otherwise `full`. Only nodes on the link can find
-   * out, so a subnet with a relay never has this mode.
+   * `auto`: `proxy` while another DHCP server answers on the link, otherwise `full`. Only nodes on the link can
+   * detect another server, so a subnet with a relay never has this mode.
    */
   readonly dhcp: DhcpSetting
 }
 
 export type DhcpSetting = DhcpMode | 'auto'
 
-/** The network of a node, as far as the machines on one of its links can use it too. */
+/** The parts of a node's network configuration that machines on one of its links can use too. */
 export interface NodeNetwork {
   /** The node's default gateway, if the node reaches it over this link. */
   readonly router: Ipv4 | undefined
@@ -38,7 +38,7 @@ export interface NodeNetwork {
 }
 
 export const defaultLeaseSeconds = 3600
-/** Clients renew after half of the lease. A shorter lease would cause more packets than it frees addresses. */
+/** Clients renew after half of the lease. A shorter lease would add traffic and free few addresses. */
 const leaseSecondsMin = 60
 const leaseSecondsMax = 30 * 86_400
 const serversMax = 8

@@ -10,7 +10,7 @@ export function magicPacket(mac: Mac): Uint8Array {
   return concat([new Uint8Array(6).fill(0xff), ...Array.from({ length: 16 }, () => address)])
 }
 
-/** A node's record contains its address for other machines, and those on its boot links. */
+/** A node's record contains its announced address and its addresses on boot links. */
 type NodeAddresses = Pick<MachineRecord, 'address' | 'bootAddresses'>
 
 /**

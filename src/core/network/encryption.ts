@@ -1,8 +1,8 @@
 /**
  * Decides which WireGuard key belongs to which machine, and how two machines reach each other.
  *
- * WireGuard identifies a peer by its public key, and every machine can read all keys. A machine that reported the key
- * of another one would replace that peer everywhere. So machines use only the keys that the leader has accepted.
+ * WireGuard identifies a peer by its public key, and every machine can read all keys. A machine that reported another
+ * machine's key would replace that peer everywhere. So machines use only the keys that the leader has accepted.
  */
 import type { Transport } from '../../base/overlay.ts'
 import type { Stored } from '../records/record.ts'

@@ -10,7 +10,7 @@ import { isContainerAddress, overlayAddressOf } from './subnets.ts'
 export interface PlacedOverlayUnit {
   readonly unit: string
   readonly service: string
-  /** Undefined if the unit's file has left the overlay, while an earlier container may still be in it. */
+  /** Undefined if the unit's file no longer uses the overlay. An earlier container may still be attached to it. */
   readonly settings: OverlaySettings | undefined
   readonly forwardedPorts: readonly ServicePort[]
   readonly machine: Pick<MachineRecord, 'id' | 'status' | 'silent' | 'bootId'>
@@ -94,7 +94,7 @@ function containerEndpoints(
   subnet: string,
   current: (address: string) => EndpointRecord | undefined,
 ): readonly EndpointRecord[] {
-  // After a reboot, the store still has the states from before it.
+  // After a reboot, the store still has the unit states of the previous boot.
   if (state?.addresses === undefined || state.bootId !== machine.bootId) return []
   return state.addresses.flatMap(({ address, isReady }) => {
     if (!isContainerAddress(subnet, address)) return []

@@ -1,6 +1,6 @@
 /**
- * The addresses of the overlay. The leader gives each machine a subnet, and the machine's agent gives each container an
- * address of it.
+ * The addresses of the overlay. The leader gives each machine a subnet, and the machine's agent gives each container
+ * an address from that subnet.
  *
  * | addresses of a subnet | use |
  * |---|---|
@@ -10,7 +10,8 @@
  *
  * A container that sets its host name gets a private bridge, because Docker answers queries for that name on the whole
  * bridge. On the shared bridge, `hostname: db` in one project would hide the service `db` of every other project.
- * A container with `OverlayInternal=true` gets one too, because the firewall recognizes it by the name of its bridge.
+ * A container with `OverlayInternal=true` also gets a private bridge, because the firewall recognizes it by the name
+ * of its bridge.
  */
 import { assert } from '../../base/assert.ts'
 import type { NetworkSpec } from '../../base/container-spec.ts'
@@ -37,7 +38,7 @@ const subnetSize = 2 ** (32 - prefixLength)
 const sharedOffset = subnetSize / 2
 const privateSize = 4
 
-/** The names of the engine's networks for the overlay begin with this. */
+/** The name prefix of the engine networks that belong to the overlay. */
 const networkPrefix = 'jangada-overlay-'
 const internalSuffix = '-internal'
 
@@ -61,16 +62,16 @@ export function assignSubnets(input: SubnetsInput): ReadonlyMap<string, string> 
   const range = subnetOf(input.range)
   const machines = input.machines.filter(({ status, silent }) => status !== 'left' || !silent)
   // A subnet that contains the address of a machine would hide that machine from all others.
-  const ofMachines = subnetsAround(machines.map(({ address }) => address))
+  const subnetsWithMachines = subnetsAround(machines.map(({ address }) => address))
   const assigned = new Map<string, string>()
   for (const { id, status } of machines) {
     const subnet = input.current.get(id)
     if (subnet === undefined) continue
     const mayBeInUse = input.inUse.has(id) || status === 'lost'
-    const isUsable = isIn(range, subnetOf(subnet).address) && !ofMachines.has(subnet)
+    const isUsable = isIn(range, subnetOf(subnet).address) && !subnetsWithMachines.has(subnet)
     if (mayBeInUse || isUsable) assigned.set(id, subnet)
   }
-  const taken = new Set([...assigned.values(), ...ofMachines])
+  const taken = new Set([...assigned.values(), ...subnetsWithMachines])
   const free = subnetsIn(range).filter((subnet) => !taken.has(subnet))
   for (const { id } of machines.filter((each) => !assigned.has(each.id))) {
     const { value } = free.next()
@@ -160,13 +161,13 @@ function bridgeAt(address: string, size: number, isInternal: boolean): NetworkSp
   return {
     Name: `${networkPrefix}${address}${isInternal ? internalSuffix : ''}`,
     Driver: 'bridge',
-    // The engine would also cut an internal bridge off from the rest of the overlay.
+    // Always false: with `Internal`, the engine would also cut the bridge off from the rest of the overlay.
     Internal: false,
     EnableIPv6: false,
     Options: {
       'com.docker.network.bridge.name': deviceAt(address, isInternal),
       'com.docker.network.driver.mtu': String(overlayMtu),
-      // Docker would also masquerade packets to other machines of the overlay.
+      // Otherwise Docker would also masquerade packets to other machines of the overlay.
       'com.docker.network.bridge.enable_ip_masquerade': 'false',
       // Without this, Docker 28 drops packets that other machines send to a container. Earlier engines ignore it.
       'com.docker.network.bridge.trusted_host_interfaces': vxlanDevice,

@@ -18,7 +18,7 @@ export interface TablesInput {
   /** The address of a machine in its own network; undefined for an unknown machine. */
   readonly addressOf: (machine: string) => string | undefined
   readonly endpoints: readonly EndpointRecord[]
-  /** The ports that programs of this machine use, as `portKey` writes them. They are not passed on to services. */
+  /** The ports that local programs listen on, in `portKey` format. They are not forwarded to services. */
   readonly listeningPorts: ReadonlySet<string>
 }
 

@@ -1,6 +1,6 @@
 /**
- * The texts of `jangada why` and `jangada plan`: why each machine may or may not run a unit, and why a unit
- * leaves its machine or has none.
+ * The texts of `jangada why` and `jangada plan`: why each machine may or may not run a unit, and why a unit leaves
+ * its machine or is not placed.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
@@ -59,7 +59,10 @@ export class Explainer {
     return reasonsFor(this.#cluster, this.#oldCopyObstacle(unit), unit, nameOf)
   }
 
-  /** A unit waits for its own earlier container. A group without a home waits for those of all its units. */
+  /**
+   * A unit waits for its own earlier container. A group without a home waits for the earlier containers of all its
+   * units.
+   */
   #oldCopyObstacle(unit: SchedulerUnit): Obstacle | undefined {
     const obstacleFor = (each: SchedulerUnit): Obstacle | undefined => {
       const where = machineOfOldCopy(each, this.#snapshot)
@@ -79,7 +82,7 @@ export class Explainer {
 
 /**
  * The cluster as it would be without crash loops, drains, and broken engines or disks. An explanation names only the
- * first obstacle of each machine, so these faults can hide one that lasts, such as a volume.
+ * first obstacle of each machine, so these faults can hide a permanent obstacle, such as a volume.
  */
 export const withoutFaults = (snapshot: Snapshot): Snapshot => ({
   ...snapshot,
@@ -105,7 +108,7 @@ function reasonsFor(
 ): MachineReason[] {
   const describe = (obstacle: Obstacle): string =>
     describeObstacle(obstacle, nameOf, { unit, cluster })
-  const waits = temporaryObstacles(cluster)
+  const clearsSoon = temporaryObstacles(cluster)
   const lost = [...cluster.machines.values()].filter(({ machine }) => machine.status === 'lost')
   const ordered = [...cluster.candidates.toSorted(rankingFor(unit, cluster)), ...lost]
   const best = ordered.find((each) => obstacleOf(unit, each, cluster) === undefined)
@@ -134,7 +137,7 @@ function reasonsFor(
         verdict: 'refused',
         obstacle,
         text: describe(obstacle),
-        ...(waits(obstacle) ? { isTemporary: true } : remedy !== undefined && { remedy }),
+        ...(clearsSoon(obstacle) ? { isTemporary: true } : remedy !== undefined && { remedy }),
         units,
       }
     }
@@ -170,16 +173,16 @@ function temporaryObstacles(cluster: SchedulerState): (obstacle: Obstacle) => bo
       unit?.wanted === true &&
       cluster.machines.values().some((state) => {
         const obstacle = obstacleOf(unit, state, cluster)
-        return obstacle === undefined || waits(obstacle)
+        return obstacle === undefined || clearsSoon(obstacle)
       })
     soonPlaced.set(name, isPlacedSoon)
     return isPlacedSoon
   }
-  const waits = (obstacle: Obstacle): boolean =>
+  const clearsSoon = (obstacle: Obstacle): boolean =>
     obstacle.kind === 'peerElsewhere' && obstacle.where === undefined
       ? willBePlaced(obstacle.peer)
       : isTemporary(obstacle)
-  return waits
+  return clearsSoon
 }
 
 /** `nameOf` returns the display name of a machine. */

@@ -1,6 +1,6 @@
 /**
- * The order in which units are placed: the highest priority first. Among units of one priority, those that
- * are losing their machine come before those that have none, and ties are broken by name.
+ * The order in which units are placed: the highest priority first. At equal priority, units that are losing their
+ * machine come before units that have no machine, and ties are broken by name.
  */
 import { filterInParts, inParts, mergeInParts, sortInParts } from '../../base/parts.ts'
 import { templateOf } from './templates.ts'
@@ -79,8 +79,8 @@ export class WaitingUnits {
   }
 
   /**
-   * Most units that the last queue has returned are placed now. The others are moved to the start of the
-   * remaining entries.
+   * Drops the entries that the last queue returned, most of which are placed by now. Entries that are still waiting
+   * move to the front of the remaining entries.
    */
   *#dropPassed(): Generator<undefined> {
     const passedCount = Math.min(this.#queue?.position ?? 0, this.#sorted.length)
@@ -140,7 +140,7 @@ export class PlacementQueue {
     this.#added = added
   }
 
-  /** The position in `entries` up to which they were returned. */
+  /** The index of the first item of `entries` that has not been returned yet. */
   get position(): number {
     return this.#at
   }

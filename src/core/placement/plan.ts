@@ -6,7 +6,7 @@
  * Differences from fleet:
  * - A unit on a lost machine keeps its placement until another machine can run it. A machine that comes back
  *   therefore still has its units.
- * - A unit that `Replaces` removes is placed only where it may run, or waits.
+ * - A unit evicted by `Replaces=` is placed only where it may run. Otherwise it waits.
  */
 import { assert } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
@@ -32,14 +32,15 @@ import type { Decision, ObstacleCounts, Plan, UnplaceReason } from './decisions.
 import type { SchedulerUnit, Snapshot } from './types.ts'
 
 /**
- * The maximum number of rounds in one plan. Peers and replacing units that need more rounds wait for the next
+ * The maximum number of rounds in one plan. Units with `MachineOf=` or `Replaces=` that need more rounds wait for the
+ * next
  * plan.
  */
 const maxRounds = 64
 /** After this many machines have refused a unit, the scheduler checks whether all machines refuse it. */
 const refusalsBeforeFullCheck = 16
 /**
- * The share of `Snapshot.decisionsMax` for the removal of placements that are not wanted. The units of a lost
+ * The share of `Snapshot.decisionsMax` that may be spent on removing unwanted placements. The units of a lost
  * machine are handled after these removals, and without this cap they could have to wait until 100,000 units
  * had been told to stop.
  */
@@ -112,7 +113,7 @@ class PlanBuilder {
   readonly #decisions: Decision[] = []
   readonly #unplaced: Map<UnitName, ObstacleCounts>
   /**
-   * Whether a unit runs on a machine, by `machine/unit`, without the placements that this plan has removed.
+   * Whether a unit runs on a machine, by `machine/unit`. Excludes the placements that this plan has removed.
    */
   readonly #runStates: Map<string, boolean>
   readonly #availability: Availability
@@ -138,14 +139,13 @@ class PlanBuilder {
   }
 
   /**
-   * Whether the plan has reached `decisionsMax`. It ends between two units, so that its decisions are
-   * complete.
+   * Whether the plan has reached `decisionsMax`. A plan ends only between two units, so no unit is left half planned.
    */
   get #isFull(): boolean {
     return this.#decisions.length >= this.#decisionsMax
   }
 
-  /** Removes placements that may not stay: of unwanted or unknown units, or against a rule. */
+  /** Removes invalid placements: those of unwanted or unknown units, and those that break a rule. */
   *removeInvalid(): Generator<undefined> {
     const removalsMax = Math.ceil(this.#decisionsMax * unwantedShare)
     const unwanted = yield* unwantedPlacements(this.#cluster, removalsMax + 1)
@@ -242,7 +242,7 @@ class PlanBuilder {
   }
 
   /**
-   * When a peer leaves, its followers leave too, and then the followers of those. Each round removes at least
+   * When a peer leaves, its followers leave too, transitively. Each round removes at least
    * one unit.
    */
   *#removeAllBroken(): Generator<undefined> {
@@ -261,8 +261,8 @@ class PlanBuilder {
     }
     this.#cluster.machinesToCheck.clear()
     const placedUnits = yield* placedUnitsLowestFirst(brokenMachines)
-    // Units whose obstacle has nothing to do with other units are removed first. They are then no obstacle to
-    // the others.
+    // Units whose obstacle is not caused by another unit are removed first, which may clear the obstacles of the
+    // remaining units.
     for (const isCausedByOthers of [false, true]) {
       yield* inParts(placedUnits, ({ unit, state }) => {
         const obstacle = state.units.has(unit.name) ? this.#obstacle(unit, state) : undefined
@@ -281,7 +281,7 @@ class PlanBuilder {
     return false
   }
 
-  /** Both passes are repeated, because a unit that is replaced frees capacity, for global units too. */
+  /** Both passes are repeated, because a replaced unit frees capacity that global units can use too. */
   *place(): Generator<undefined> {
     for (let round = 0; round < maxRounds; round += 1) {
       const hasPlacedGlobals = yield* this.#placeGlobals()
@@ -339,7 +339,7 @@ class PlanBuilder {
     return hasPlaced
   }
 
-  /** Like `#placeOne`, within the limit for the units of lost machines. */
+  /** Like `#placeOne`, but respects the rate limit on moving units off lost machines. */
   *#placeAtRate(unit: SchedulerUnit): Generator<undefined, boolean> {
     if (this.#movesLeft < 1 && lostMachineOf(unit, this.#cluster) !== undefined) {
       this.#unplaced.set(unit.name, { rateLimited: 1 })
@@ -373,7 +373,7 @@ class PlanBuilder {
   }
 
   /**
-   * Whether a unit of a group without a home must wait for another unit with `Fencing=stop`. The fenced units stop
+   * Whether a unit whose group has no home must wait for another member with `Fencing=stop`. The fenced units stop
    * first, and only if all of them may. Then one plan places the group. A unit that has left its machine does not wait
    * for those that are still there, because `MinAvailable=` may keep them there until it runs again.
    */
@@ -482,8 +482,8 @@ class PlanBuilder {
   }
 
   *#preemption(unit: SchedulerUnit): Generator<undefined, Preemption | undefined> {
-    // No unit is preempted for a unit that can stay where it is, or for one that has failed recently and may
-    // fail again. If unwanted units are left, their capacity may be enough.
+    // A unit preempts nothing if it can stay where it is, or if it has failed recently and may fail again. Preemption
+    // also waits until all unwanted units are removed, because that may free enough capacity.
     if (this.#cluster.isMoving(unit) || unit.crashes !== undefined || this.#hasUnwantedLeft)
       return undefined
     if (!lacksCapacity(yield* this.#obstacleCache.countsFor(unit))) return undefined

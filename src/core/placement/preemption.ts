@@ -44,7 +44,7 @@ export function* preemptionFor(
     yield undefined
     if (state.units.has(unit.name)) continue
     if (obstacleBesidesCapacity(unit, state, cluster) !== undefined) continue
-    // Units already leave this machine and free enough capacity. The unit waits for that, and no other unit
+    // Units that are already leaving this machine will free enough capacity. The unit waits for that, and no other unit
     // is preempted.
     if (willHaveCapacity(unit, state)) return 'waits'
     const victims = victimsOn(unit, state, cluster, available)
@@ -112,7 +112,7 @@ function peersOf(unit: SchedulerUnit, state: MachineState): ReadonlySet<string> 
 }
 
 /**
- * The highest priority among a unit that may be preempted, the units that would have to leave with it
+ * The highest priority among a potential victim, the units that would have to leave with it
  * (`MachineOf=`), and the units that it keeps away (`Replaces=`). After the preemption, all of these may need
  * a machine. If one of them outranked the preempting unit, it would preempt that unit in turn, in an endless
  * loop.

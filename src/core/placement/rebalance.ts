@@ -22,8 +22,7 @@ export interface Move {
 }
 
 /**
- * The maximum number of machine checks, across all units. A caller that wants more moves calls again once
- * these are done.
+ * The maximum number of machine checks, across all units. To get more moves, call again once the returned moves are done.
  */
 const machineChecksMax = 2_000_000
 
@@ -104,7 +103,7 @@ function findBetterMachine(unit: SchedulerUnit, cluster: SchedulerState): Move |
 /**
  * The share of the machine that units with `Strategy=pack` reserve; if they reserve nothing, a value that
  * grows with their number. A unit with `Strategy=pack` moves only to a machine where such units reserve more.
- * Otherwise it would follow units with `Strategy=spread`, and these would move away from it, forever.
+ * Otherwise it would chase units with `Strategy=spread` forever, because they would keep moving away from it.
  */
 function packedOn({ units, machine: { capacity } }: MachineState): number {
   const packed = [...units.values()].filter(({ rules }) => rules.strategy === 'pack')

@@ -8,7 +8,7 @@ export class Retention {
   readonly #cluster: SchedulerState
   /** Whether the unit runs on the machine, by `machine/unit`. */
   readonly #runStates: ReadonlyMap<string, boolean>
-  /** The placements, as `machine/unit`, whose unit has no image there or fails there again and again. */
+  /** The placements, as `machine/unit`, whose unit lacks its image or keeps failing on that machine. */
   readonly #downPlacements: ReadonlySet<string>
 
   constructor(
@@ -51,7 +51,7 @@ export class Retention {
     return this.#awaitsReplacementOn(unit, machineIds)
   }
 
-  /** False while a unit of the group waits on a machine that it leaves, and does not run on `target`. */
+  /** False while any unit of the group is waiting on its old machine and is not yet running on `target`. */
   #hasGroupArrived({ rules: { group } }: SchedulerUnit, target: MachineId): boolean {
     if (group === undefined) return true
     return this.#cluster.groups

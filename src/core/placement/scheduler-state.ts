@@ -44,7 +44,7 @@ export class SchedulerState implements SchedulerView {
   readonly drains = new Drains()
   /** By `machine/unit`: placements whose unit or machine is unknown. */
   readonly unresolvedPlacements = new Map<string, SchedulerPlacement>()
-  /** By `machine/unit`: units that the agent must stop there for good. They no longer count as placed. */
+  /** By `machine/unit`: placements whose unit the agent must stop permanently. They no longer count as placed. */
   readonly stopping = new Map<string, SchedulerPlacement>()
   readonly leavingUnits = new LeavingUnits()
   readonly oldCopies = new OldCopies((id) => this.machines.get(id)?.machine.status === 'ready')
@@ -74,8 +74,8 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Like `replacements`, but yields where the caller can do other work: a change to a unit that replaces
-   * others makes this slow.
+   * Like `replacements`, but yields where the caller can do other work: recomputing is slow after a unit with
+   * `Replaces=` has changed.
    */
   *replacementsInParts(): Generator<undefined, Replacements> {
     this.#replacements ??= yield* Replacements.inParts(
@@ -118,7 +118,7 @@ export class SchedulerState implements SchedulerView {
     return this.#instances.instancesOf(name)
   }
 
-  /** Whether a machine drains or a unit moves. */
+  /** Whether any machine is draining or any unit is moving. */
   get isAnyMoving(): boolean {
     return this.drains.hasAny || this.movingPlacements.size > 0
   }
@@ -244,8 +244,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Call this when a unit changes. Whether a unit that has ended stays where it is depends on its followers and on
-   * its group.
+   * Call this when a unit changes. The followers and the group of an ended unit determine whether it stays where it is.
    */
   #updateSetsOfEnded({ rules: { machineOf, group } }: SchedulerUnit): void {
     const names = group === undefined ? machineOf : this.groups.endedMembersOf(group)
@@ -564,7 +563,7 @@ class UnitState {
   }
 }
 
-/** Machines that drain. */
+/** Draining machines. */
 class Drains {
   readonly #all = new Set<MachineState>()
   /** Ready machines whose drain deadline has passed. */

@@ -30,8 +30,8 @@ export interface SchedulerView {
   unit(name: UnitName): SchedulerUnit | undefined
   machinesOf(unit: string): ReadonlySet<MachineId>
   /**
-   * The number of other instances of the unit's template on ready machines whose label `key` has the same
-   * value as on the machine of `state`; 0 for a unit that is not an instance.
+   * The number of other instances of the unit's template on ready machines that have the same value for the label
+   * `key` as `state.machine`; 0 for a unit that is not an instance.
    */
   countSameTemplate(unit: UnitName, key: string, state: MachineState): number
   /** Like `countSameTemplate`, for each value of the label; values without such units are left out. */

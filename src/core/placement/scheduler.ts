@@ -20,7 +20,7 @@ import type {
 
 type PlacementRef = Pick<SchedulerPlacement, 'unit' | 'machine'>
 
-/** New and changed items. The fields whose names end in `Gone` have the items that were removed. */
+/** New and changed items. The `*Gone` fields list the removed items. */
 export interface Changes {
   readonly machines?: Iterable<SchedulerMachine>
   readonly machinesGone?: Iterable<MachineId>
@@ -55,14 +55,14 @@ export class Scheduler {
 
   /**
    * Assumes that the whole plan is carried out. Before the next plan the caller must report the state of all
-   * placements that this plan decides on, and which of those units are leaving. The next plan changes
-   * the map `unplaced` of the returned plan.
+   * placements that this plan decides on, and which of those units are leaving. The next plan mutates the `unplaced`
+   * map of the returned plan.
    */
   plan(input: PlanInput): Plan {
     return runWithoutPause(this.planInParts(input))
   }
 
-  /** Like `plan`, but yields where the caller can do other work. Use nothing else of the scheduler meanwhile. */
+  /** Like `plan`, but yields where the caller can do other work. Do not use the scheduler while it is paused. */
   planInParts(input: PlanInput): Generator<undefined, Plan> {
     return planFrom(
       { cluster: this.#cluster, obstacleCache: this.#obstacleCache, unplaced: this.#unplaced },

@@ -72,7 +72,7 @@ function homesOfGroup(
 }
 
 /**
- * The machine to which a group moves, because a unit that waits has a volume there and not at the group's home.
+ * The machine to which a group moves because a waiting member's volume is there rather than at the group's home.
  * Undefined if no such machine may run the whole group.
  */
 export function newHomeAtVolume(group: string, cluster: SchedulerState): MachineId | undefined {

@@ -39,7 +39,7 @@ export class TemplateInstances {
 }
 
 /**
- * The numbers of instances by template and label. A label is counted from the first request for it.
+ * Instance counts by template and label. Counting for a label starts when it is first requested.
  *
  * Invariants: only ready machines are counted; a count is never zero.
  */

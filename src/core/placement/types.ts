@@ -16,7 +16,7 @@ export interface SchedulerMachine {
   readonly drain: 'none' | 'replacing' | 'now'
   readonly capacity: Capacity
   /**
-   * The Jangada release on the machine has no fencer, so no unit that must never run twice is placed there.
+   * The Jangada release on the machine has no fencer, so units with `Fencing=stop` are not placed there.
    */
   readonly cannotFence?: true
   /** The container engine does not answer; see `constraints/engine-ready.ts`. */
@@ -54,7 +54,7 @@ export interface SchedulerUnit {
   readonly endedOn?: MachineId
 }
 
-/** A placement of a unit whose file has changed since. */
+/** A placement whose unit file has changed since the unit was placed. */
 export interface ChangedPlacement {
   readonly unit: UnitName
   readonly machine: MachineId
@@ -78,8 +78,8 @@ export interface SchedulerPlacement {
    */
   readonly isMoving?: boolean
   /**
-   * The needs with which the unit was placed, if its file has changed since. Needs of the new file beyond
-   * these are checked as for a new unit. Undefined: the file is the same.
+   * The needs with which the unit was placed, if its file has changed since. Any additional needs of the new file are
+   * checked as for a new unit. Undefined: the file is the same.
    */
   readonly needsBeforeChange?: Needs
   /** Only for a unit that must never run twice; see `constraints/fencing.ts`. */
@@ -115,14 +115,14 @@ export interface Snapshot {
   readonly machines: readonly SchedulerMachine[]
   readonly units: readonly SchedulerUnit[]
   readonly placements: readonly SchedulerPlacement[]
-  /** The number of units of lost machines that may move now; undefined: all. Higher priorities come first. */
+  /** How many units may move off lost machines now; undefined: all. Higher priorities come first. */
   readonly movesMax?: number
   /**
    * The plan ends after this many decisions, or a few more. The next plan makes the remaining decisions.
    * Undefined: there is no limit.
    */
   readonly decisionsMax?: number
-  /** Units that were taken off a machine and are not placed there again. */
+  /** Units that were taken off a machine and have not been placed there again. */
   readonly leaving?: readonly SchedulerLeavingUnit[]
   readonly volumes?: readonly SchedulerVolume[]
 }

@@ -103,7 +103,7 @@ function* placementViolations(
   const placedUnits = new Set<UnitName>()
   yield* inParts(withoutStoppingUnits(snapshot).placements, ({ unit, machine: id, isMoving }) => {
     const machine = machines.get(id)
-    // A unit that leaves a machine may stay there until its replacement runs.
+    // A unit that has to leave a machine may stay there until its replacement runs.
     const stays = machine?.status === 'ready' && machine.drain === 'none' && isMoving !== true
     if (!stays || units.get(unit)?.rules.global !== false) return
     if (placedUnits.has(unit)) {
@@ -287,14 +287,14 @@ class LeavingReservations {
     if (holder !== undefined && !freesCapacity) this.add(machine, holder)
   }
 
-  /** The units that leave the machine, except the unit itself: it is placed there again. */
+  /** The units that are leaving the machine, except the given unit, which is being placed there again. */
   othersOn({ name }: SchedulerUnit, machine: MachineId): ReservingUnit[] {
     this.#byMachine.get(machine)?.delete(name)
     return [...(this.#byMachine.get(machine)?.values() ?? [])]
   }
 }
 
-/** Returns all that is on the machine afterwards. */
+/** Adds `item` to the machine, and returns all of the machine's items. */
 function put<T extends ReservingUnit>(
   byMachine: Map<MachineId, Map<UnitName, T>>,
   machine: MachineId,
@@ -345,7 +345,7 @@ class GroupLocations {
   readonly #members = new Map<string, SchedulerUnit[]>()
   /** Lists the units that give their group a home: those that are wanted and have not ended. */
   readonly #staysOn = new Map<UnitName, Set<MachineId>>()
-  /** A partial snapshot has all machines of a volume only if it has a record of the volume. */
+  /** A partial snapshot includes all machines that hold a volume only if it includes a record of that volume. */
   readonly recordedVolumes = new Set<string>()
 
   add(unit: SchedulerUnit): void {

@@ -46,7 +46,7 @@ export const isVoter = (config: ConfState, id: MemberId): boolean =>
 export const isLearner = (config: ConfState, id: MemberId): boolean => config.learners.includes(id)
 
 /**
- * The new configuration, or the reason why the change does not fit. Operators and test scripts read
+ * The new configuration, or the reason why the change is invalid. Operators and test scripts read
  * the reason.
  */
 export type ChangeResult =
@@ -178,8 +178,8 @@ export function assertConfig(config: ConfState): void {
 }
 
 /**
- * Returns the broken invariant of `ConfState`, or undefined if all hold. It checks configurations
- * that come from another member.
+ * Returns the broken invariant of `ConfState`, or undefined if all hold. Used to validate configurations received
+ * from another member.
  */
 export function brokenInvariantOf(config: ConfState): string | undefined {
   const { voters, outgoing, learners, learnersNext, autoLeave } = config

@@ -170,7 +170,7 @@ function describeLogPosition(message: Message): string {
 }
 
 /**
- * Shows the index of each voter with a bar. The bar is longer the more voters have a lower index.
+ * Shows the index of each voter with a bar. The bar's length is the number of voters with a lower index.
  */
 export function describeVoterIndexes(
   config: JointConfig,

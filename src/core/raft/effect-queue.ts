@@ -16,10 +16,10 @@ export class EffectQueue {
   #lastToken = 0 as AppendToken
   /** The newest token reported durable. Invariant: <= `#lastToken`. */
   #durableToken = 0 as AppendToken
-  /** This member's messages to itself that wait until their token is durable, oldest first. */
+  /** This member's messages to itself, oldest first. Each waits until its token is durable. */
   #ownMessages: { readonly token: AppendToken; readonly messages: readonly Message[] }[] = []
 
-  /** `hardState` is what is on disk. */
+  /** `hardState` is the hard state on disk. */
   constructor(state: RaftState, hardState: HardState) {
     this.#state = state
     this.#hardState = hardState
@@ -52,8 +52,8 @@ export class EffectQueue {
   }
 
   /**
-   * Marks `token` and all earlier tokens as durable. Returns this member's messages to itself that
-   * waited for them.
+   * Marks `token` and all earlier tokens as durable. Returns the self-addressed messages that were waiting for these
+   * tokens.
    */
   markDurable(token: AppendToken): readonly Message[] {
     assert(token > this.#durableToken, 'durability is reported in order and once')

@@ -112,14 +112,14 @@ function sendVoteRequest(state: RaftState, to: MemberId, term: Term, campaign: C
 
 /**
  * Whether this member ignores a vote request for a later term because it has just heard from a
- * leader. So a member that is cut off from the leader cannot depose it.
+ * leader. This prevents a member that is cut off from the leader from deposing it.
  */
 export function ignoresVoteRequest(
   state: RaftState,
   message: VoteRequest | PreVoteRequest,
 ): boolean {
   if (message.kind === 'voteRequest' && message.transfer) return false
-  // A leader ignores candidates from one check of its quorum to the next.
+  // On a leader, the lease lasts from one quorum check to the next.
   const leaseMs = state.role === 'leader' ? state.electionTimeoutMs : state.voteRefusalMs
   const inLease =
     state.options.checkQuorum && state.leader !== noMember && state.electionElapsedMs < leaseMs

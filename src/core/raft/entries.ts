@@ -9,7 +9,7 @@ import type { Entry } from './types.ts'
 const entryOverheadBytes = 24
 const memberStepBytes = 12
 
-/** The size of an entry in bytes. All bounds of the core count entries in this way. */
+/** The size of an entry in bytes. All size limits of the Raft core use this measure. */
 export function entryBytes(entry: Entry): number {
   return entryOverheadBytes + payloadBytes(entry)
 }

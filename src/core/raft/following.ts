@@ -8,7 +8,7 @@ import { restoreConfig } from './membership.ts'
 import type { RaftState } from './state.ts'
 import type { AppendMessage, HeartbeatMessage, Session, SnapshotMessage } from './types.ts'
 
-/** `message` is of this term, so its sender is the leader. */
+/** `message` belongs to the current term, so its sender is the leader. */
 export function receiveFromLeader(
   state: RaftState,
   message: AppendMessage | HeartbeatMessage | SnapshotMessage,

@@ -9,7 +9,7 @@ import type { Index } from '../../base/ids.ts'
 export class Inflights {
   readonly #maxMessages: number
   readonly #maxBytes: number
-  /** Invariant: `last` does not descend. */
+  /** Invariant: `last` never decreases along the list. */
   #messages: { readonly last: Index; readonly bytes: number }[] = []
   /** Invariant: the sum of `bytes` over `#messages`. */
   #bytes = 0

@@ -5,8 +5,8 @@
  *   durable <= handedOut <= last
  *
  * This class does no I/O. A driver (`node/replica/member.ts`) takes entries from it, applies them or writes
- * them to disk, and reports back when that is done. It has taken the entries up to `applying` to apply them,
- * and those up to `handedOut` to write them. `boundary` is the last index that is no longer in memory.
+ * them to disk, and reports back when that is done. The driver has taken the entries up to `applying` for applying,
+ * and up to `handedOut` for writing. `boundary` is the last index that is no longer in memory.
  *
  * This class remembers each batch that it hands out until the driver reports the batch durable. If entries
  * are truncated in the meantime, the batch's last index (`upto`) is lowered. A late report therefore never
@@ -128,7 +128,7 @@ export class RaftLog {
   }
 
   /**
-   * Whether a log that ends with this index and term contains at least as much as this log (thesis,
+   * Whether a log that ends with the given index and term is at least as up to date as this log (thesis,
    * 3.6.1).
    */
   isUpToDate(lastIndex: Index, lastTerm: Term): boolean {
@@ -299,7 +299,7 @@ export class RaftLog {
    */
   takeCommitted(): readonly Entry[] {
     const bytesLeft = this.#options.maxApplyingBytes - this.#applyingBytes
-    // An incoming snapshot replaces the entries to apply, and they may have left memory already.
+    // An incoming snapshot replaces the entries to apply, which may no longer be in memory.
     if (this.restoring || (bytesLeft <= 0 && this.#applies.length > 0)) return []
     const bound = this.#options.applyBeforeDurable ? this.lastIndex : this.#durable
     const to = Math.min(this.#committed, bound) as Index

@@ -56,7 +56,7 @@ export function applyChanges(state: RaftState, entries: readonly Entry[]): void 
     if (entry.kind !== 'config') continue
     const result = changeConfig(state.config, entry.change)
     if (!result.ok) {
-      // A change that does not fit can be committed only when validation is off. All members then
+      // An invalid change can be committed only when validation is off. All members then
       // get the same result and skip the change.
       assert(
         state.options.disableMemberChangeValidation,
@@ -106,7 +106,7 @@ function replicateToNewConfig(state: RaftState): void {
   for (const id of state.others) maybeSendAppend(state, state.progressOf(id), false)
 }
 
-/** Tracks the progress of exactly the current members. Members that stay keep theirs. */
+/** Tracks the progress of exactly the current members. Existing members keep their progress. */
 function trackMembers(state: RaftState): void {
   const previousProgress = state.progress
   state.progress = new Map()
@@ -122,8 +122,7 @@ function progressOfNewMember(state: RaftState, id: MemberId): Progress {
   // Probing starts at the end of the log. If the new member does not have that entry, it rejects
   // the append and reports what its log contains.
   const progress = state.newProgress(id, Math.max(state.log.lastIndex, 1) as Index)
-  // Otherwise the leader might step down at the next check of the quorum, before it has asked the
-  // new member.
+  // Otherwise the leader might step down at the next quorum check, before it has contacted the new member.
   progress.recentlyActive = true
   return progress
 }

@@ -21,7 +21,7 @@ export class Progress {
   readonly session: Session
   readonly inflights: Inflights
   learner: boolean
-  /** Whether the leader has heard from the member since the last check of the quorum. */
+  /** Whether the leader has heard from the member since the last quorum check. */
   recentlyActive = false
   /**
    * When the leader last sent an append, last sent a heartbeat, and last received a response to either.
@@ -167,8 +167,7 @@ export class Progress {
 
   /**
    * Handles the rejection of an append whose `prevIndex` was `rejected`. The last common entry of
-   * the logs is at `hint` or before it. Returns false when the rejection is of an older append and
-   * tells nothing new.
+   * the logs is at `hint` or before it. Returns false for a stale rejection of an older append.
    */
   maybeDecrease(rejected: Index, hint: Index): boolean {
     if (this.#state === 'replicate') {
@@ -190,7 +189,7 @@ export class Progress {
   }
 
   /**
-   * Unpauses appends after a heartbeat response: the connection works, so the leader may try one more.
+   * Unpauses appends after a heartbeat response: the connection works, so the leader may try another append.
    */
   resume(): void {
     this.#paused = false

@@ -131,7 +131,8 @@ export class Raft {
   }
 
   /**
-   * The driver may skip ticks until this time: they would only expire reads that the leader has not answered.
+   * The driver may skip ticks until this time: their only effect would be to expire reads that the leader has not
+   * answered.
    * A role change may move this time earlier.
    */
   get needsNoTickUntilMs(): number {
@@ -163,7 +164,7 @@ export class Raft {
   }
 
   /**
-   * The reference that a snapshot of the state machine would have if the driver took it now: the applied
+   * The `SnapshotRef` for a snapshot taken now: the applied
    * index and the configuration in force there. Undefined while a snapshot from another member is
    * being installed.
    */

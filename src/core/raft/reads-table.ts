@@ -1,6 +1,6 @@
 /**
  * Pending linearizable reads. A leader serves a read once a quorum has acknowledged a heartbeat
- * that was sent after the read arrived. Each such heartbeat has the number of a round. One round serves all
+ * that was sent after the read arrived. Each such heartbeat carries a round number. One round serves all
  * reads that arrived before it began. A round number is never used twice, so a late response never confirms a
  * newer read.
  *
@@ -27,7 +27,7 @@ export class Reads {
   readonly #capacity: number
   /** The nonce of this `Raft` object; see `ReadRequest.nonce`. */
   readonly nonce: number
-  /** The newest round. Invariant: never descends. */
+  /** The newest round. Invariant: never decreases. */
   #round = 0
   /** Reads that this leader has to answer and that are not in a round yet. */
   #waiting: Read[] = []

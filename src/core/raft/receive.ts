@@ -39,7 +39,7 @@ export function receive(state: RaftState, message: Message): void {
   if (message.term > state.term) {
     if (isVoteRequest(message) && ignoresVoteRequest(state, message)) return
     // A pre-vote is about a term that its candidate has not entered yet, so this member does not enter it
-    // either. Only a refusal contains the term that its sender is in.
+    // either. Only a refusal carries the sender's actual term.
     const preVote =
       message.kind === 'preVoteRequest' || (message.kind === 'preVoteResponse' && message.granted)
     if (!preVote) enterTerm(state, message)
@@ -94,7 +94,7 @@ function receiveFromOlderTerm(state: RaftState, message: Message): void {
   }
 }
 
-/** `message` is of this member's term, or is about a pre-vote. */
+/** `message` belongs to this member's term, or is a pre-vote message. */
 function dispatch(state: RaftState, message: Message): void {
   if (isFromLeader(message)) {
     assert(state.role !== 'leader', 'one term has one leader')

@@ -54,8 +54,8 @@ export function sendAppend(state: RaftState, progress: Progress): void {
 }
 
 /**
- * Returns false when nothing was sent, for instance because the member is paused, or because it was
- * sent all entries and `evenIfEmpty` is false.
+ * Returns false when nothing was sent, for instance because the member is paused, or because all entries have already
+ * been sent and `evenIfEmpty` is false.
  */
 export function maybeSendAppend(
   state: RaftState,
@@ -116,7 +116,7 @@ export function broadcastHeartbeat(state: RaftState): void {
   for (const to of state.others) sendHeartbeat(state, state.progressOf(to))
 }
 
-/** Sends the heartbeats that are due, with the option `skipHeartbeatsWhileAppending`. */
+/** Sends the heartbeats that are due. Used only with `skipHeartbeatsWhileAppending`. */
 export function sendDueHeartbeats(state: RaftState): void {
   for (const to of state.others) {
     const progress = state.progressOf(to)
@@ -124,7 +124,7 @@ export function sendDueHeartbeats(state: RaftState): void {
   }
 }
 
-/** When the next heartbeat is due, with the option `skipHeartbeatsWhileAppending`. */
+/** When the next heartbeat is due. Used only with `skipHeartbeatsWhileAppending`. */
 export const nextHeartbeatMs = (state: RaftState): number =>
   Math.min(...state.others.map((id) => heartbeatDueMs(state, state.progressOf(id))))
 
@@ -281,7 +281,7 @@ export function handleSnapshotSent(state: RaftState, id: MemberId, ok: boolean):
   )
 }
 
-/** The messages that were on their way to the member are presumed lost. */
+/** The messages in flight to the member are presumed lost. */
 export function handleUnreachable(state: RaftState, id: MemberId): void {
   const progress = state.role === 'leader' ? state.progress.get(id) : undefined
   if (progress === undefined || id === state.id) return

@@ -170,7 +170,7 @@ export class RaftState {
     return this.#lastSession as Session
   }
 
-  /** Creates the progress of a member about whose log nothing is known. */
+  /** Creates the progress of a member whose log is still unknown. */
   newProgress(id: MemberId, next: Index): Progress {
     const self = id === this.id
     // Entries that are written but not durable do not count, for this member as for any other.

@@ -20,8 +20,8 @@ export function tick(state: RaftState, nowMs: number): void {
 }
 
 /**
- * Returns the time until which this member needs no ticks: the election timeout of a follower, or the next
- * heartbeat or check of the quorum of a leader. Candidates need every tick, because any tick may resend their
+ * Returns the time until which this member needs no ticks: the election timeout of a follower, or a leader's next
+ * heartbeat or quorum check. Candidates need every tick, because any tick may resend their
  * requests.
  */
 export function needsNoTickUntilMs(state: RaftState): number {

@@ -11,8 +11,7 @@ declare const brand: unique symbol
 type Branded<T, B extends string> = T & { readonly [brand]: B }
 
 /**
- * Chosen by the caller of `propose` and `changeMembers`. The effect that reports the outcome
- * contains it.
+ * Chosen by the caller of `propose` and `changeMembers`. The effect that reports the outcome carries the same id.
  */
 export type ProposalId = Branded<number, 'ProposalId'>
 /** Chosen by the caller of `readIndex`; never used twice in the life of one `Raft` object. */
@@ -90,8 +89,7 @@ export interface HardState {
   /** The member that this member voted for in `term`; `noMember` when it has not voted. */
   readonly vote: MemberId
   /**
-   * The commit index. Invariant: the entry or snapshot that it names is written before it or
-   * together with it.
+   * The commit index. Invariant: it is never written before the entry or snapshot that it refers to.
    */
   readonly commit: Index
 }
@@ -194,7 +192,7 @@ export interface SnapshotMessage extends Envelope {
 /**
  * The sender's commit index and the term of that entry. Vote messages contain them, because without
  * a leader no other message spreads the commit index. If only some members know that a change of
- * membership is in force, all members may wait for each other's votes.
+ * membership is in force, the election may deadlock, with all members waiting for each other's votes.
  */
 interface Committed {
   readonly commit: Index
@@ -252,7 +250,7 @@ export interface ReadRequest extends Envelope {
   readonly kind: 'readRequest'
   readonly readId: ReadId
   /**
-   * A random number that each `Raft` object chooses. With it, a restarted member never accepts a response to
+   * A random number that each `Raft` object chooses. It ensures that a restarted member never accepts a response to
    * a request from before its restart.
    */
   readonly nonce: number
@@ -338,7 +336,7 @@ export type Input =
    * message arrived.
    */
   | { readonly kind: 'snapshotSent'; readonly to: MemberId; readonly ok: boolean }
-  /** A message to `id` was lost, for instance with its connection. */
+  /** A message to `id` was lost, for instance because its connection broke. */
   | { readonly kind: 'unreachable'; readonly id: MemberId }
   /**
    * Makes the timers slower or faster, according to the measured event loop delay and round-trip
@@ -368,7 +366,7 @@ export type DropReason =
   | 'removed'
   /** An earlier member change has not been applied yet. */
   | 'memberChangePending'
-  /** The change does not fit the current configuration. */
+  /** The change is invalid for the current configuration. */
   | 'memberChangeInvalid'
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'
@@ -376,7 +374,7 @@ export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'
 export interface AppendEffect {
   readonly kind: 'append'
   readonly token: AppendToken
-  /** Present when it differs from the last one handed out. Write it after `entries`. */
+  /** Present when the hard state has changed since the previous append. Write it after `entries`. */
   readonly hardState?: HardState
   /** Present when earlier appends contained entries at or after this index. Those entries are void. */
   readonly truncateFrom?: Index
@@ -452,15 +450,15 @@ export type TraceSink = (level: 'debug' | 'info' | 'warn' | 'error', line: strin
 export interface RaftConfig {
   readonly id: MemberId
   /**
-   * Each wait gets a new random timeout, uniformly from [this, 2 x this - 1]. Must exceed
+   * Each wait draws a new random timeout, uniformly from [T, 2 x T - 1], where T is this value. Must exceed
    * `heartbeatMs`.
    */
   readonly electionTimeoutMs: number
   /**
-   * With `checkQuorum`, a voter refuses candidates for this time after it heard from a leader. At
-   * most `electionTimeoutMs`, which is the value that etcd's test scripts expect. A shorter time is
-   * enough: the candidate has not heard from the leader for a whole election timeout. If this voter
-   * has not heard from the leader for the shorter time either, the leader has probably failed.
+   * With `checkQuorum`, a voter refuses candidates for this time after it heard from a leader. At most
+   * `electionTimeoutMs`; etcd's test scripts expect the two to be equal. A shorter time is enough, because the
+   * candidate has already gone a whole election timeout without hearing from the leader. If this voter has not heard
+   * from the leader recently either, the leader has probably failed.
    */
   readonly voteRefusalMs: number
   readonly heartbeatMs: number
@@ -493,7 +491,7 @@ export interface RaftConfig {
   readonly applyBeforeDurable: boolean
   /**
    * The leader sends a new commit index with the next append or heartbeat, or on `sendCommitIndex`,
-   * instead of in an append of its own. Under load, such appends are half of all messages. The
+   * instead of in a separate append. Under load, separate appends would be half of all messages. The
    * leader still sends committed changes of membership immediately. External test scripts expect an
    * append for every new commit index.
    */
@@ -508,10 +506,10 @@ export interface RaftConfig {
   readonly maxEntryBytes: number
   /** The limit for the entries in one append message, in bytes; one entry always fits. */
   readonly maxAppendBytes: number
-  /** The limit for the number of append messages on their way to one follower. */
+  /** The limit for the number of append messages in flight to one follower. */
   readonly maxInflightMessages: number
   /**
-   * The limit for the entries on their way to one follower, in bytes. The message that exceeds the limit is
+   * The limit for the entries in flight to one follower, in bytes. The message that exceeds the limit is
    * still sent.
    */
   readonly maxInflightBytes: number

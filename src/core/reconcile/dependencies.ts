@@ -14,7 +14,7 @@ export type DependencyState =
   /** The unit is meant to run, but has not started yet, or has not started again yet. */
   | 'starting'
   | 'active'
-  /** The unit has run or has failed to start, and does not start now. */
+  /** The unit has run or has failed to start, and is not about to start again. */
   | 'ended'
 
 export interface LocalUnits {

@@ -6,7 +6,7 @@ import type { Generation, UnitName } from '../../base/ids.ts'
 import { parseIpv4 } from '../../base/ipv4.ts'
 import type { StopRule } from './types.ts'
 
-/** The label that the container of every unit has, in every cluster. */
+/** Every unit's container carries this label, in every cluster. */
 export const unitContainerLabel = { name: 'jangada.kind', value: 'unit' } as const
 
 export interface Ownership {
@@ -17,16 +17,15 @@ export interface Ownership {
   /** The boot id of the machine when the container was created. */
   readonly bootId: string
   /**
-   * The run of the engine that created the container. Absent when containers survive a restart of the engine,
-   * or when the run is not known.
+   * The run of the engine that created the container. Absent with live-restore, or when the run is not known.
    */
   readonly engineInstance?: string
-  /** How often the unit was started before, under the same placement. */
+  /** The number of previous starts under the same placement. */
   readonly restarts: number
-  /** How to stop the container. The agent needs it here when the unit itself no longer exists. */
+  /** How to stop the container. Kept in the labels because the unit may no longer exist when the agent needs it. */
   readonly stop: StopRule
   /**
-   * The time that the container has to stop when it is fenced. Present when the unit must never run twice.
+   * The grace period for stopping the container when it is fenced. Present when the unit must never run twice.
    */
   readonly fenceGraceMs?: number
   /** The container's address in the overlay, and the networks on which it may look up names. */
@@ -38,8 +37,8 @@ const forEver = 'infinity'
 export const engineInstanceLabel = 'jangada.engine-instance'
 
 /**
- * Writes all labels, also the empty ones. A container would inherit an absent label from an image that was
- * made with `docker commit`.
+ * Writes all labels, even empty ones. Otherwise a container could inherit the omitted label from an image made with
+ * `docker commit`.
  */
 export function writeLabels(owner: Ownership): Record<string, string> {
   return {
@@ -129,7 +128,7 @@ function readCount(text: string | undefined): number | undefined {
  */
 export const leftoverName = (name: string, id: string): string => `${name}-left-${id.slice(0, 12)}`
 
-/** The name of a container that may start beside the container of an earlier file of its unit. */
+/** The name of a container that may start while the container of the previous unit file is still running. */
 export const nameWithHash = (name: string, hash: string): string => `${name}.h${hash.slice(0, 8)}`
 
 /**

@@ -4,7 +4,7 @@
  *
  * A healthy container is stopped only for one of these reasons:
  * - Its unit is not placed on this machine.
- * - The desired state of its unit is `loaded`. The agent also passes this state before a reboot for an upgrade.
+ * - The desired state of its unit is `loaded`. The agent also passes in this state before it reboots for an upgrade.
  * - Its unit file has changed.
  * - Its unit is bound to a unit that has ended.
  * - It is a duplicate: another running container of the same unit is the current one.
@@ -283,7 +283,7 @@ function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): De
   return reconcileAtMs === undefined ? { unitState } : { unitState, reconcileAtMs }
 }
 
-/** Keeps the earlier container of a start-first update, and decides about the new one as if it were alone. */
+/** In a start-first update, keeps the old container running and handles the new one as if it were the only one. */
 function startBesideEarlier(
   view: UnitView,
   desired: DesiredUnit,
@@ -345,7 +345,10 @@ function decideDuringWork(view: UnitView, rules: UnitRules | undefined): Decisio
   return isStillWanted ? { unitState } : { unitState, action: { kind: 'cancel', unit: name } }
 }
 
-/** The state must show an earlier container that keeps running. Otherwise the leader gives the unit a turn at once. */
+/**
+ * If an old container is still running, the state must show it. Otherwise the leader would immediately give the unit
+ * its turn in the update.
+ */
 function stateDuringWork(view: UnitView, rules: UnitRules | undefined): UnitState {
   const { work, desired, current } = view
   if (work?.kind === 'start' && work.hash === desired?.hash) return unitStates.duringWork(view)
@@ -455,8 +458,8 @@ function removeContainers(
 }
 
 /**
- * A container that has never run is not marked as stopped on purpose. An engine that hangs may start such a
- * container late, when the agent no longer tries to remove it. The container is then the unit's current one.
+ * A container that has never run is not marked as stopped on purpose. A hung engine may start it late, after the
+ * agent has given up removing it. It then becomes the unit's current container.
  */
 function historyAfterAction(
   { containers }: UnitView,

@@ -3,8 +3,8 @@
  * `Restart=` in systemd.service(5).
  *
  * systemd gives up after five starts in ten seconds. The agent does not: the delay doubles with each run that
- * ends soon after its start. If the unit keeps failing, the leader moves it to other machines, and in the end
- * stops it (`core/placement/constraints/crash-loop.ts`).
+ * ends soon after its start. If the unit keeps failing, the leader moves it to other machines, and eventually stops
+ * it (`core/placement/constraints/crash-loop.ts`).
  */
 import { assertNever } from '../../base/assert.ts'
 import type { RestartPolicy, RunResult, UnitRules } from './types.ts'
@@ -26,7 +26,7 @@ const signalOf = (exitCode: number): number | undefined =>
   exitCode > 128 && exitCode <= 128 + signalMax ? exitCode - 128 : undefined
 
 /**
- * Classifies the result of a run as systemd would classify that of `docker run`. The docker client exits with
+ * Classifies the result of a run as systemd would if it ran `docker run`. The docker client exits with
  * the container's exit code and is never killed itself. So systemd sees 143 as an ordinary exit code, not as
  * SIGTERM. `ignoreFailure`: `ExecStart=` has a `-` before its command.
  */
@@ -37,7 +37,7 @@ function classOf(result: RunResult, ignoreFailure: boolean): ResultClass {
     // When `docker rm -f` removes a container, its docker client exits with 137.
     case 'vanished':
       return ignoreFailure ? 'clean' : 'exit-code'
-    // As after a missed watchdog deadline.
+    // Treated like a watchdog timeout in systemd.
     case 'unhealthy':
       return 'timeout'
     // `ignoreFailure` does not cover a container that was never created.
@@ -59,8 +59,8 @@ const restartsAfter: Readonly<Record<RestartPolicy, readonly ResultClass[]>> = {
 }
 
 /**
- * Whether the start failed because the image could not be pulled. The agent pulls images, so this is no
- * failure of the unit, unless the pull exceeded the unit's own time limit.
+ * Whether the start failed because the image could not be pulled. Pulling is the agent's job, so this does not count
+ * as a failure of the unit, unless the pull exceeded the unit's own time limit.
  */
 export const isFailedPull = (result: RunResult): boolean =>
   result.kind === 'start-failed' && result.isImageFailure && !result.timedOut
@@ -144,7 +144,7 @@ export function describeRunResult(result: RunResult): string {
   }
 }
 
-/** The most characters of a health check's output that a message quotes. */
+/** A message quotes at most this many characters of a health check's output. */
 const healthTextMax = 200
 
 /** Quotes the last line of the check's output. */

@@ -1,6 +1,6 @@
 /**
  * `UpdateParallelism=`: the changed instances of a template on this machine are replaced a few at a time. An instance
- * keeps its earlier container while too many others are unavailable. So an update pauses by itself when the new
+ * keeps its old container while too many others are unavailable. So an update pauses by itself when the new
  * containers fail, and it needs no state of its own. Source: `maxUnavailable` of a Deployment in Kubernetes.
  */
 import type { UpdateRule } from '../../base/placement-rules.ts'
@@ -14,7 +14,7 @@ export interface UpdateWait {
   readonly reconcileAtMs: number | undefined
 }
 
-/** For a unit that `awaitsTurn`. Undefined when its update may begin now. */
+/** Call only if `awaitsTurn` is true for the unit. Returns undefined when its update may begin now. */
 export function waitForTurn(
   view: UnitView,
   { parallelism, delayMs }: UpdateRule,
@@ -34,7 +34,8 @@ export function waitForTurn(
 }
 
 /**
- * Whether the unit runs an earlier file, and its update has not begun. An unhealthy container serves no traffic, so its
+ * Whether the unit still runs an old version of its file, and its update has not begun. An unhealthy container serves
+ * no traffic, so its
  * replacement need not wait.
  */
 export const awaitsTurn = ({ current, containers, history, work }: UnitView): boolean =>

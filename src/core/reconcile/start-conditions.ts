@@ -3,7 +3,7 @@
  * completed. Source: `depends_on` in the Compose specification. As in Compose, a restart does not wait again, and a
  * unit keeps running when its dependency ends. Units that depend on each other start together.
  *
- * After a reboot the units start in their order again. But a unit that has run on this machine does not wait for a
+ * After a reboot the units start in dependency order again. But a unit that has run on this machine does not wait for a
  * dependency that is not launched or has ended, because only an operator can start that dependency.
  */
 import { assertNever } from '../../base/assert.ts'

@@ -1,6 +1,6 @@
 /**
- * `UpdateOrder=start-first`: the container of an earlier file keeps running, and keeps its traffic, until the new one is
- * healthy and has run for `UpdateDelay=`. If that never happens, the earlier container never stops.
+ * `UpdateOrder=start-first`: the old container keeps running, and keeps its traffic, until the new one is
+ * healthy and has run for `UpdateDelay=`. If that never happens, the old container never stops.
  */
 import { exposedPortsMax } from '../../base/docker-api.ts'
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'

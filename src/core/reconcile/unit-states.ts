@@ -27,7 +27,7 @@ const commonFields = (view: UnitView): Pick<UnitState, 'load' | 'restarts' | 'ou
   ...(view.history?.isOutOfMemory === true && { outOfMemory: true }),
 })
 
-/** The state of a unit that ran when the container engine last answered. */
+/** The state of a unit that was running when the container engine last responded. */
 export const unknown = (history: UnitHistory): UnitState => ({
   load: 'loaded',
   active: 'unknown',

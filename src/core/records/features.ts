@@ -34,28 +34,31 @@ export const features = {
   moving: 4,
   /** `/jangada/volumes/NAME/MACHINE`. */
   volumes: 4,
-  /** Commands in unit files with a dollar sign or a semicolon for the shell in the container. */
+  /** Commands in unit files that pass a dollar sign or a semicolon to the container's shell. */
   shellText: 5,
   /** `/jangada/trust/registries/REGISTRY`, and `registry.open` between machines. */
   registries: 5,
-  /** Unit files that earlier releases would refuse: see `needs` in `core/units/diagnostics.ts`. */
+  /** Unit files that earlier releases would refuse: see `requireFeature` in `core/units/diagnostics.ts`. */
   fleetUnits: 5,
   /** `/jangada/trust/secrets/NAME`, `--secret` in unit files, and `secret.open` between machines. */
   secrets: 5,
   /**
-   * Rotation of the CA. Earlier releases accept only certificates of the first CA. So it also needs the level
-   * on every machine, including machines without a member.
+   * Rotation of the CA. Earlier releases accept only certificates of the first CA. So every machine must support this
+   * level, including workers.
    */
   caRotation: 5,
   /** `/jangada/users/NAME`, and the certificates of users. */
   users: 5,
-  /** `/jangada/subnets/SUBNET`. Earlier releases would serve DHCP with other settings. */
+  /** `/jangada/subnets/SUBNET`. Earlier releases would ignore these settings when serving DHCP. */
   subnets: 5,
   /** `/jangada/profiles/NAME`. Earlier releases would boot all machines in the same way. */
   profiles: 5,
-  /** The field `image` of an upgrade. Earlier releases would take the image for a binary. */
+  /** The field `image` of an upgrade. Earlier releases would mistake the image for a binary. */
   imageUpgrades: 5,
-  /** `/jangada/projects/NAME`, blobs, and what unit files have for them: groups, networks, the overlay and start conditions. */
+  /**
+   * `/jangada/projects/NAME`, blobs, and the related unit file settings: groups, networks, the overlay and start
+   * conditions.
+   */
   projects: 5,
   /** `ExcludeMachineID=` and `ExcludeMetadata=` in unit files. */
   exclusions: 5,
@@ -65,8 +68,8 @@ export const features = {
   volumeDisks: 5,
   /**
    * The field `ended` of units and placements: the unit has ended for good. An older node would not delete it
-   * when an operator starts the unit again. So the field is written only while every ready machine knows this
-   * level, including machines without a member.
+   * when an operator starts the unit again. So the field is written only while every ready machine knows this level,
+   * including workers.
    */
   ended: 5,
 } as const

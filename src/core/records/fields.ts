@@ -1,4 +1,4 @@
-/** The types of fields that many records have. */
+/** Field types shared by many records. */
 import * as Type from 'typebox'
 
 export const version = Type.Literal(1)

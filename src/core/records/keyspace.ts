@@ -82,7 +82,7 @@ export const bindingsByAddress = defineRecords<typeof schemas.bindingSchema, [ad
   'bindings/by-address',
   schemas.bindingSchema,
 )
-/** `10.77.0.0/24` as a part of a key, which has no slash. */
+/** Converts a subnet such as `10.77.0.0/24` to a key part, which must not contain a slash. */
 export const subnetKeyPart = (subnet: string): string => subnet.replace('/', '-')
 export const subnets = defineRecords<typeof schemas.subnetSchema, [subnet: string]>(
   'subnets',

@@ -25,7 +25,7 @@ export const serviceSchema = Type.Object({
   ),
   /** The published ports as the client shows them, such as `8080->80/tcp`. */
   ports: Type.Array(text, { maxItems: 256 }),
-  /** Only for an image that the cluster has built. The same `inputs` need no new build. */
+  /** Only for an image that the cluster has built. The image is not rebuilt while `inputs` is unchanged. */
   build: Type.Optional(Type.Object({ inputs: text, image: text })),
 })
 export type ServiceRecord = Type.Static<typeof serviceSchema>
@@ -55,7 +55,7 @@ export const projectSchema = Type.Object({
     }),
     { minItems: 1 },
   ),
-  /** The leader deploys the revision before the current one if one of these units fails during its update. */
+  /** The leader rolls back to the previous revision if one of these units fails during its update. */
   update: Type.Optional(
     Type.Object({
       units: Type.Array(text, { maxItems: projectUnitsMax }),

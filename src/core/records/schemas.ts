@@ -28,9 +28,9 @@ const reportedConditionFields = {
   type: text,
   /** False for `EngineReady` and `ClockInSync`, true for all other types. */
   status: Type.Boolean(),
-  /** A word for programs, such as `EngineSilent` or `ClockAhead`. */
+  /** A machine-readable reason, such as `EngineSilent` or `ClockAhead`. */
   reason: text,
-  /** The measurement when the condition began, and the next step. Contains no text of the engine. */
+  /** The measurement when the condition began, and the next step. Never quotes the engine's output. */
   message: text,
   /**
    * Only for `ClockInSync`: how far the machine's clock was ahead when the condition began; negative if
@@ -38,7 +38,7 @@ const reportedConditionFields = {
    */
   clockAheadMs: Type.Optional(Type.Number()),
 }
-/** More than the number of types (12). Limits how much an agent can make the leader write. */
+/** Exceeds the number of condition types (12). Limits how much an agent can make the leader write. */
 export const conditionsMax = 16
 const conditionSchema = Type.Object({ ...reportedConditionFields, sinceMs: timeMs })
 export type ConditionRecord = Type.Static<typeof conditionSchema>
@@ -51,15 +51,15 @@ export type ReportedCondition = Type.Static<typeof reportedConditionSchema>
 export const healthyStatus = {
   /** The container engine can run containers. */
   EngineReady: true,
-  /** The file system of the images has almost no free bytes. */
+  /** The image file system is almost out of space. */
   DiskPressure: false,
-  /** The file system of the images has almost no free inodes. */
+  /** The image file system is almost out of inodes. */
   InodePressure: false,
   /** Almost no memory is available, or processes wait for memory. */
   MemoryPressure: false,
-  /** The file system of the images accepts no writes. */
+  /** The image file system rejects writes. */
   ReadonlyFilesystem: false,
-  /** A file system with data of units is not mounted. */
+  /** A file system that holds unit data is not mounted. */
   MountMissing: false,
   /** The kernel's table of processes is nearly full. */
   PIDPressure: false,
@@ -98,24 +98,24 @@ export const diskSchema = Type.Object({
     Type.Literal('used'),
     /** The machine can use the disk when an operator allows it. */
     Type.Literal('empty'),
-    /** The disk has data of Jangada that this machine does not use. An operator can have it erased. */
+    /** The disk holds Jangada data that this machine does not use. An operator can have it erased. */
     Type.Literal('labelled'),
     Type.Literal('unusable'),
   ]),
-  /** Why the disk is not used; empty for `used` and `empty`. Continues a sentence that begins with its name. */
+  /** Why the disk is not used; empty for `used` and `empty`. Worded to follow the disk's name in a sentence. */
   reason: text,
   /** Only for `labelled`: identifies what is on the disk. */
   diskId: Type.Optional(text),
-  /** Only for `labelled`: the disk has the state of this machine, so no advice may be to erase it. */
+  /** Only for `labelled`: the disk holds this machine's state, so never suggest erasing it. */
   isOwn: Type.Optional(Type.Literal(true)),
 })
 export type DiskRecord = Type.Static<typeof diskSchema>
 export const disksSchema = Type.Array(diskSchema, { maxItems: 16 })
 
-/** The machine may keep its state on a disk: on an empty one, or on the one with this id, which is erased. */
+/** The machine may keep its state on a disk: either an empty disk, or the disk `eraseDiskId`, which is erased first. */
 export const diskPermissionSchema = Type.Object({
   eraseDiskId: Type.Optional(text),
-  /** Only on the disk that already has the state of this machine. */
+  /** Restricts the permission to the disk that already holds this machine's state. */
   ownDiskOnly: Type.Optional(Type.Literal(true)),
 })
 export type DiskPermission = Type.Static<typeof diskPermissionSchema>
@@ -264,7 +264,7 @@ export const placementSchema = Type.Object({
   /** Present when the unit must never run twice. */
   fence: Type.Optional(
     Type.Object({
-      /** The time that the unit has to stop when the fencer stops it. */
+      /** The grace period that the fencer gives the unit to stop. */
       graceMs: count,
       /**
        * The unit must stop on this machine for good. The placement is deleted when the agent reports the
@@ -272,15 +272,15 @@ export const placementSchema = Type.Object({
        */
       leaving: Type.Optional(Type.Literal(true)),
       /**
-       * While the unit was placed here, its file was changed to `Fencing=stop` or to a shorter `graceMs`. The
-       * fencer follows the change only after the agent has reported the new content of the unit.
+       * While the unit was placed here, its file was changed to `Fencing=stop` or to a shorter `graceMs`. The fencer
+       * applies the change only after the agent has reported on the new unit file.
        */
       changed: Type.Optional(Type.Literal(true)),
     }),
   ),
   /**
    * The resources that the unit still holds on the machine after this placement ends, until its container is
-   * gone. Absent: none.
+   * gone. Absent if it holds none.
    */
   needs: Type.Optional(needs),
   /**
@@ -353,7 +353,7 @@ export const unitStateSchema = Type.Object({
   health: Type.Optional(
     Type.Union([Type.Literal('starting'), Type.Literal('healthy'), Type.Literal('unhealthy')]),
   ),
-  /** The last run ran out of memory. The field stays while the unit runs again. */
+  /** The last run ran out of memory. Stays set after the unit has restarted. */
   outOfMemory: Type.Optional(Type.Literal(true)),
   /**
    * The unit has failed so often in a row that another machine should try it. `run`: its container failed.
@@ -365,11 +365,14 @@ export const unitStateSchema = Type.Object({
    * start.
    */
   released: Type.Optional(Type.Literal(true)),
-  /** The earlier container runs, and the machine has failed several times to get the image or files for the new one. */
+  /**
+   * The old container is still running, and the machine has repeatedly failed to fetch the image or files for the new
+   * one.
+   */
   isUpdateBlocked: Type.Optional(Type.Literal(true)),
   /** Absent unless a container of the unit runs in the overlay. */
   addresses: Type.Optional(containerAddressesSchema),
-  /** The boot of the machine in which the unit has its `addresses`, or has become `active (exited)`. */
+  /** The id of the boot during which the unit got its `addresses`, or became `active (exited)`. */
   bootId: Type.Optional(text),
   /** The container has ended, and `Restart=` does not start it again. The leader must record that. */
   final: Type.Optional(Type.Literal(true)),
@@ -413,7 +416,7 @@ export const subnetSchema = Type.Object({
   ntpServers: Type.Optional(Type.Array(text, { maxItems: 8 })),
   searchDomain: Type.Optional(text),
   leaseSeconds: Type.Optional(Type.Integer({ minimum: 60 })),
-  /** The addresses of the DHCP relays of this subnet. Boot nodes accept no packets of other relays. */
+  /** The addresses of the DHCP relays of this subnet. Boot nodes ignore packets from other relays. */
   relays: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 8 })),
   /** Whether boot nodes give addresses on this subnet. See `SubnetSettings`. */
   dhcp: Type.Optional(
@@ -425,8 +428,8 @@ export type SubnetRecord = Type.Static<typeof subnetSchema>
 const profileList = Type.Array(text, { minItems: 1, maxItems: 256 })
 
 /**
- * `/jangada/profiles/NAME`: how machines boot over the network (`core/netboot/profiles`). A machine must match every
- * list that is present, by one value of the list.
+ * `/jangada/profiles/NAME`: how machines boot over the network (`core/netboot/profiles`). A machine must match at
+ * least one value in every list that is present.
  */
 export const profileSchema = Type.Object({
   v: version,
@@ -444,11 +447,11 @@ export const profileSchema = Type.Object({
   kernelArguments: Type.Optional(Type.Array(text, { maxItems: 64 })),
   /** Values of the kernel's argument `console=`. Init writes to the last one. */
   consoles: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 8 })),
-  /** From where a machine starts that has Jangada's system on its disk. */
+  /** Where a machine boots from if it has Jangada's system on its disk. */
   bootFrom: Type.Optional(Type.Union([Type.Literal('network'), Type.Literal('disk')])),
   /** Whether the machines may use an empty disk. */
   disk: Type.Optional(Type.Boolean()),
-  /** Whether the machines with a disk may vote, if an operator admits them. */
+  /** Whether machines that have a disk may vote once an operator admits them. */
   voter: Type.Optional(Type.Boolean()),
   /** Labels that the machines get when they join. */
   labels: Type.Optional(labels),
@@ -485,13 +488,13 @@ export const bindingSchema = Type.Object({
   boundMs: timeMs,
   /** The last recorded use of the address; see `core/netboot/binding-state.ts`. 0: never used. */
   seenMs: timeMs,
-  /** The length of the lease that the client had then. Absent in reservations that nobody has used. */
+  /** The client's lease time at `seenMs`. Absent in reservations that nobody has used. */
   leaseSeconds: Type.Optional(Type.Integer({ minimum: 60 })),
   /** The client got the address while it booted over the network. */
   boots: Type.Optional(Type.Literal(true)),
   /** An operator has reserved the address for this card. */
   reserved: Type.Optional(Type.Literal(true)),
-  /** When the client declined the address, because another host uses it. Then there is no key by machine. */
+  /** When the client declined the address, because another host uses it. A declined binding has no `by-machine` key. */
   declinedMs: Type.Optional(timeMs),
 })
 export type BindingRecord = Type.Static<typeof bindingSchema>
@@ -507,7 +510,7 @@ export const systemImageSchema = Type.Object({
 })
 export type SystemImageRecord = Type.Static<typeof systemImageSchema>
 
-/** More than a node stores: 16 images with 16 files each, and some that nothing needs any more. */
+/** Exceeds what a node stores: 16 images with 16 files each, plus some files that are no longer used. */
 const bootFilesMax = 1024
 
 /** `/jangada/boot-files/MACHINE`: the boot files that the other nodes can copy from this machine. */
@@ -518,7 +521,7 @@ export const bootFilesSchema = Type.Object({
   files: Type.Array(digest, { maxItems: bootFilesMax }),
   /** The `jangada` binary that the node runs; absent while it boots no machines. */
   binary: Type.Optional(Type.Object({ sha256: digest, size: count })),
-  /** The file that the node copies now. `bytes` is the size of the part that it has. */
+  /** The file that the node is currently copying. `bytes` is the amount copied so far. */
   copying: Type.Optional(Type.Object({ sha256: digest, bytes: count })),
 })
 export type BootFilesRecord = Type.Static<typeof bootFilesSchema>
@@ -573,8 +576,8 @@ export const admissionSchema = Type.Object({
   /** The labels of the machine's profile when it last booted over the network. */
   profileLabels: Type.Optional(labels),
   /**
-   * The hardware by which the cluster chooses the machine's profile when it joins: as it was when an operator admitted
-   * the machine. So a stolen machine cannot get the cloud-config of another one.
+   * The machine's hardware at the time an operator admitted it. The cluster uses it to choose the profile when the
+   * machine joins, so a stolen machine cannot get another machine's cloud-config.
    */
   admittedHardware: Type.Optional(
     Type.Object({
@@ -588,7 +591,7 @@ export const admissionSchema = Type.Object({
 })
 export type AdmissionRecord = Type.Static<typeof admissionSchema>
 
-/** The most patterns, labels, and values of one label that limit a token. */
+/** The maximum number of patterns, of labels, and of values per label in a limited token. */
 export const tokenLimitsMax = 64
 
 const apiScopes = [
@@ -598,15 +601,15 @@ const apiScopes = [
   Type.Literal('admin'),
 ] as const
 
-/** What a token or a user may do, beside the scope. */
+/** The rights of a token or a user, in addition to the scope. */
 const rightsFields = {
   /** With the scope `deploy`: units with privileged settings may be submitted. */
   privileged: Type.Optional(Type.Literal(true)),
-  /** Patterns of unit names. With this field, there is no access to other units. */
+  /** Patterns of unit names. If set, access is limited to matching units. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: tokenLimitsMax })),
   /**
-   * By label, the values that a machine may have. With this field, there is access only to these machines,
-   * and to units that can run only there.
+   * The allowed values of each machine label. If set, access is limited to matching machines, and to units that can
+   * run only on them.
    */
   machines: Type.Optional(
     Type.Record(
@@ -623,7 +626,7 @@ export const tokenSchema = Type.Object({
   id: text,
   /** SHA-256 of the secret, hex. */
   secretHash: keyHash,
-  /** The hash of the key of the CA that the token's text names. Earlier releases do not record it. */
+  /** The hash of the CA key that is pinned in the token's text. Earlier releases do not record it. */
   pin: Type.Optional(keyHash),
   /** `machine`: a join token. */
   scope: Type.Union([Type.Literal('machine'), ...apiScopes]),
@@ -741,19 +744,19 @@ export const registrySchema = Type.Object({
 })
 export type RegistryRecord = Type.Static<typeof registrySchema>
 
-/** The most bytes of a secret, such as a private key with its chain of certificates. */
+/** The maximum size in bytes of a secret, such as a private key with its chain of certificates. */
 export const secretBytesMax = 65_536
 
-/** `/jangada/trust/secrets/NAME`: a secret of units, encrypted for the CA's key, in base64. */
+/** `/jangada/trust/secrets/NAME`: a secret for units, encrypted for the CA's key, in base64. */
 export const secretSchema = Type.Object({
   v: version,
   name: text,
   changedMs: timeMs,
   /** Patterns of the units that may use the secret, as in `tokenSchema`. Absent: every unit may use it. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),
-  /** The project that has stored the secret. It is deleted when no revision of the project uses it. */
+  /** The project that has stored the secret. The secret is deleted when no revision of the project uses it. */
   project: Type.Optional(text),
-  /** Contains the secret, its name and the header of the encryption. Base64 makes them a third longer. */
+  /** Contains the secret, its name and the encryption header. Base64 makes them a third longer. */
   sealed: Type.String({ maxLength: 90_000 }),
 })
 export type SecretRecord = Type.Static<typeof secretSchema>
@@ -813,7 +816,7 @@ export const clusterSettingsSchema = Type.Object({
   overlayRange: Type.Optional(text),
   /** The part of `/status` that is shown without a credential. */
   status: Type.Union([Type.Literal('full'), Type.Literal('counts'), Type.Literal('off')]),
-  /** When many machines are lost within a minute: the number of units that start elsewhere in each second. */
+  /** How many units per second are started elsewhere when many machines are lost within a minute. */
   replacementsPerSecond: Type.Optional(Type.Number({ minimum: 0.1, maximum: 10_000 })),
   /**
    * When more than this percentage of a machine's disk is in use, images that no unit needs are removed until

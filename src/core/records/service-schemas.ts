@@ -1,4 +1,4 @@
-/** The records with which the leader coordinates units on different machines: their addresses, and their order. */
+/** The records with which the leader coordinates units on different machines: their addresses, and their start order. */
 import * as Type from 'typebox'
 import { exposedPortsMax } from '../../base/docker-api.ts'
 import { publicKeyPattern } from '../../base/overlay.ts'
@@ -7,7 +7,10 @@ import { hexId, text, version } from './fields.ts'
 const ipv4Address = Type.String({ pattern: '^(?:\\d{1,3}\\.){3}\\d{1,3}$' })
 const port = Type.Integer({ minimum: 1, maximum: 65_535 })
 
-/** In the state of a unit: its running containers in the overlay. A unit has two during a start-first update. */
+/**
+ * The maximum number of running overlay containers that a unit state lists. A unit has two during a start-first
+ * update.
+ */
 export const containerAddressesMax = 4
 const exposedPorts = Type.Array(port, { maxItems: exposedPortsMax })
 export const containerAddressesSchema = Type.Array(
@@ -33,7 +36,7 @@ export const overlaySubnetSchema = Type.Object({
   machine: hexId,
   /** For example `10.192.4.0/22`. */
   subnet: text,
-  /** The machine's report, once the leader has accepted it. No two of these records have the same key. */
+  /** The machine's report, once the leader has accepted it. No two of these records have the same public key. */
   encryption: Type.Optional(encryptionSchema),
   /** A unit with `ClusterSocket=` is placed on the machine, so it may read descriptions even if it is a worker. */
   readsDescriptions: Type.Optional(Type.Literal(true)),
@@ -71,7 +74,8 @@ export type EndpointRecord = Type.Static<typeof endpointSchema>
 
 /**
  * `/jangada/descriptions/ADDRESS/UNIT`: what `ClusterSocket=` shows of the container with this endpoint. These records
- * exist only for containers that share a network with such a unit. They are apart from the endpoints, because labels may contain password hashes.
+ * exist only for containers that share a network with such a unit. They are stored separately from the endpoints,
+ * because labels may contain password hashes.
  */
 export const descriptionSchema = Type.Object({
   v: version,
@@ -82,12 +86,18 @@ export const descriptionSchema = Type.Object({
   image: text,
   labels: Type.Record(Type.String(), Type.String()),
   ports: exposedPorts,
-  /** The leader does not know the labels. The container is not listed, because a label may forbid to publish it. */
+  /**
+   * The leader does not know the labels. The container is not listed, because one of its labels may forbid publishing
+   * it.
+   */
   isUnknown: Type.Optional(Type.Literal(true)),
 })
 export type DescriptionRecord = Type.Static<typeof descriptionSchema>
 
-/** `/jangada/permits/MACHINE/UNIT`: whether a unit with `OrderScope=cluster` may start its file on this machine. */
+/**
+ * `/jangada/permits/MACHINE/UNIT`: whether a unit with `OrderScope=cluster` may start with a given unit file on this
+ * machine.
+ */
 export const permitSchema = Type.Object({
   v: version,
   unit: text,
@@ -97,7 +107,7 @@ export const permitSchema = Type.Object({
   /** Absent: the unit may start. A granted permit is never withdrawn for the same `hash`. */
   wait: Type.Optional(
     Type.Object({
-      /** `dependency`: for `DependsOn=`. `turn`: for other instances in a rolling update. */
+      /** `dependency`: waits because of `DependsOn=`. `turn`: waits for other instances in a rolling update. */
       kind: Type.Union([Type.Literal('dependency'), Type.Literal('turn')]),
       /** For example `waits until db@1.service is healthy`. */
       message: text,

@@ -8,11 +8,11 @@ import type { ClusterSettingsRecord } from './schemas.ts'
 export const defaults = {
   /** When many machines are lost, this many of their units start elsewhere each second. */
   replacementsPerSecond: 25,
-  /** The same as kubelet's default. The remaining 15 % of a disk have room for several large images. */
+  /** The same as kubelet's default. The remaining 15 % of a disk leaves room for several large images. */
   imageGcCeilingPercent: 85,
   /** Far enough below the ceiling that a machine near the ceiling does not remove images after every pull. */
   imageGcFloorPercent: 75,
-  /** It has subnets for 4,096 machines. The lowest are used first. */
+  /** Large enough for the subnets of 4,096 machines. The lowest subnets are used first. */
   overlayRange: '10.192.0.0/10',
 } as const
 
@@ -38,7 +38,7 @@ export interface Setting {
 }
 
 /**
- * The lowest ceiling that an operator may set. While less of a disk is in use, the agent removes no images.
+ * The lowest ceiling that an operator may set. Below this disk usage, the agent never removes images.
  */
 export const ceilingPercentMin = 10
 const ceilingPercentMax = 99
@@ -46,7 +46,7 @@ const ceilingPercentMax = 99
 const oneOf = <const Word extends string>(words: readonly Word[], text: string): Word | undefined =>
   words.find((word) => word === text)
 
-/** `docs/boot.md` explains them. `sticky`: an operator admits each machine once. */
+/** See `docs/boot.md` for these policies. `sticky`: an operator admits each machine once. */
 const admissions = ['sticky', 'approve', 'auto'] as const
 const statuses = ['full', 'counts', 'off'] as const
 const bootNodeChoices = ['all', 'linked'] as const

@@ -12,10 +12,10 @@ const releaseSchema = Type.Object({
 })
 export type Release = Type.Static<typeof releaseSchema>
 
-/** The most units for which an upgrade waits after the reboot of one machine. */
+/** The maximum number of units that an upgrade waits for after rebooting a machine. */
 export const awaitedUnitsMax = 256
 
-/** The progress of the machine that gets a system image (`core/upgrade/image-turn.ts`). */
+/** The progress of the machine that is being upgraded to a new system image (`core/upgrade/image-turn.ts`). */
 const turnSchema = Type.Union([
   /** The machine prepares its disk, and its units move away. */
   Type.Object({ stage: Type.Literal('drain') }),
@@ -23,28 +23,28 @@ const turnSchema = Type.Union([
     stage: Type.Literal('reboot'),
     /** The boot id before the reboot. The machine reboots only while it has this id, so it reboots only once. */
     bootId: text,
-    /** The units that were active on the machine, and could not move. They must be active again. */
+    /** The units that were active on the machine, and could not move. The upgrade waits until they are active again. */
     units: Type.Array(text, { maxItems: awaitedUnitsMax }),
-    /** An operator has chosen another image during the reboot, so the machine may come back without it. */
+    /** An operator has chosen another image during the reboot, so the machine may come back without that image. */
     hasNewTarget: Type.Optional(Type.Literal(true)),
   }),
 ])
 export type ImageTurn = Type.Static<typeof turnSchema>
 
-/** `/jangada/upgrade/current`: the last upgrade. The leader carries it on. */
+/** `/jangada/upgrade/current`: the most recent upgrade. The leader drives it. */
 export const upgradeSchema = Type.Object({
   v: version,
   /** The name of the system image that the upgrade replaces. Absent when it replaces the binary. */
   image: Type.Optional(text),
   /** The release that all machines get. */
   to: releaseSchema,
-  /** The release from before. `jangada upgrade back` exchanges the two. */
+  /** The previous release. `jangada upgrade back` swaps `from` and `to`. */
   from: releaseSchema,
-  /** The upgrade returns to the earlier release. */
+  /** The upgrade is a rollback to the previous release. */
   isBack: Type.Optional(Type.Literal(true)),
   state: Type.Union([
     Type.Literal('running'),
-    /** By an operator. */
+    /** Paused by an operator. */
     Type.Literal('paused'),
     /** A machine could not be upgraded. No other machine is touched until an operator continues. */
     Type.Literal('failed'),
@@ -54,27 +54,27 @@ export const upgradeSchema = Type.Object({
   reason: text,
   /** The machine whose turn it is. */
   machine: Type.Optional(hexId),
-  /** Only with `image`, until `machine` works with the new image. */
+  /** Set only for image upgrades, until `machine` works with the new image. */
   turn: Type.Optional(turnSchema),
-  /** Rises when an operator continues. A machine that has failed tries again only with a higher number. */
+  /** Incremented when an operator continues the upgrade. A failed machine retries only when it sees a higher number. */
   attempt: count,
   /** Machines that were lost when an operator last continued. They get the release when they come back. */
   absent: Type.Array(hexId, { maxItems: 4096 }),
   /** The machine that got the file from the operator. */
   source: hexId,
-  /** The time between two machines, in which problems of the new release can show. */
+  /** The pause between two machines, which gives problems with the new release time to appear. */
   intervalMs: count,
   /**
-   * Until then, the feature level does not rise after the upgrade, so that the machines can return to the earlier
-   * release. Absent while the upgrade is not complete. An upgrade of a system image keeps the time of the upgrade
-   * before it.
+   * The end of the rollback window. Until then the feature level is not raised, so that the machines can return to
+   * the previous release. Absent until the upgrade is complete. An image upgrade inherits this time from the previous
+   * upgrade.
    */
   backUntilMs: Type.Optional(timeMs),
   startedMs: timeMs,
 })
 export type UpgradeRecord = Type.Static<typeof upgradeSchema>
 
-/** `/jangada/upgraded/MACHINE`: the release that an upgrade has brought to the machine. */
+/** `/jangada/upgraded/MACHINE`: the release that an upgrade has installed on the machine. */
 export const upgradedSchema = Type.Object({
   v: version,
   machine: hexId,

@@ -18,7 +18,7 @@ export interface CurrentRecords {
   get(key: string): KeyValue | undefined
 }
 
-/** A read of one key, or of all keys from `key` to before `rangeEnd`. */
+/** A read of one key, or of the range [`key`, `rangeEnd`). */
 interface KeyRange {
   readonly key: string
   readonly rangeEnd?: string
@@ -41,7 +41,7 @@ const readableByAll = [
   keyspace.endpoints,
 ] as const
 
-/** More operations than a registration has. */
+/** Exceeds the number of operations in a machine registration. */
 const operationsMax = 8
 const recordBytesMax = 65_536
 
@@ -229,7 +229,7 @@ function mayRegister(
 }
 
 /**
- * The calls of the peer port that a worker may send to a voter. Each handler checks the arguments against the
+ * The peer port calls that a worker may make to a voter. Each handler checks the arguments against the
  * sender. All other calls are for machines that may vote.
  */
 export const workerCalls: ReadonlySet<string> = new Set([

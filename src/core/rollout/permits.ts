@@ -1,5 +1,5 @@
 /**
- * `OrderScope=cluster`: decides which units may start, by the states of units on all machines. A unit waits for its
+ * `OrderScope=cluster`: decides which units may start, based on the states of units on all machines. A unit waits for its
  * `DependsOn=`, and then for its turn in a rolling update. `core/reconcile` has the same rules for units on one machine.
  */
 import { assertNever } from '../../base/assert.ts'
@@ -37,11 +37,11 @@ export type FindUnits = (name: string) => readonly LaunchedUnit[]
 
 type Wait = PermitRecord['wait']
 
-/** Whether the container of the unit file with this hash runs, and has passed its health check or has none. */
+/** Whether a container with this unit file hash is running, and has passed its health check or has none. */
 export const isReady = (state: UnitStateRecord | undefined, hash: string): boolean =>
   state?.hash === hash && state.active === 'active' && (state.health ?? 'healthy') === 'healthy'
 
-/** Whether the container of an earlier file still runs, and has not failed its health check. */
+/** Whether a container from an older unit file is still running, and has not failed its health check. */
 function runsEarlierFile(state: UnitStateRecord | undefined, hash: string): boolean {
   if (state === undefined || state.containerId === '' || state.health === 'unhealthy') return false
   if (state.sub === 'waiting' || state.sub === 'pulling' || state.active === 'unknown') return true
@@ -75,7 +75,7 @@ export function decidePermits(
         return { unit, instance, wait, needsTurn }
       })
     })
-  // Canaries have another file than the other instances, and do not wait for them.
+  // Canaries use a different unit file from the other instances, and do not wait for them.
   for (const sameFile of Map.groupBy(candidates, ({ unit }) => unit.hash).values()) {
     const unavailable = sameFile
       .filter(({ unit, instance, needsTurn }) => !needsTurn && !isAvailable(unit, instance))
@@ -115,7 +115,7 @@ export class Dependencies {
   }
 
   /**
-   * `isServing`: the waiting unit still runs an earlier container. If it does not, an earlier container of a dependency
+   * `isServing`: the waiting unit still runs its old container. If it does not, even a dependency's old container
    * satisfies `started` and `healthy`. So the unit can recover while the update of the dependency is paused.
    */
   waitFor(conditions: readonly StartCondition[], isServing: boolean): Wait {

@@ -1,7 +1,6 @@
 /**
  * The rules that a command must meet before it may enter the log. The API checks them, so that callers learn
- * of their mistakes before anything is proposed. `apply` checks them again, and does not rely on the check by
- * the API.
+ * of their mistakes before anything is proposed. `apply` checks them again instead of trusting the API.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { Command, Compare, LeaseId, Operation, RangeRequest, Transaction } from './types.ts'

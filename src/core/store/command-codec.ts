@@ -13,7 +13,7 @@ import { maxOperationsPerTransaction, maxTransactionBytes } from './types.ts'
 
 export const commandFormat = 1
 
-/** The commands of the log and their numbers. A number never gets another meaning. */
+/** The commands of the log and their numbers. Numbers are never reused. */
 export const commandKinds = {
   transaction: 1,
   leaseGrant: 2,
@@ -27,8 +27,8 @@ const operationKinds = { put: 1, putOnLease: 2, delete: 3, deleteRange: 4, range
 const rangeFlags = { end: 1, limit: 2, revision: 4, keysOnly: 8 } as const
 
 /**
- * Larger than `maxValueBytes` in `types.ts`, so that a command with too long a value can be
- * decoded. Every member then refuses the command (`faultOfCommand`). An entry that cannot be
+ * Larger than `maxValueBytes` in `types.ts`, so that a command with an oversized value can still be decoded. Every
+ * member then refuses the command (`faultOfCommand`). An entry that cannot be
  * decoded would stop every member, and entries of a log cannot be corrected.
  */
 const maxValueBytesRead = maxTransactionBytes

@@ -1,7 +1,7 @@
 /**
  * Finds the keys that the range deletions of one transaction cover, in one pass over all ranges. Without
- * this, up to 512 ranges could each scan the same hundred thousand keys. A scan also passes over keys that
- * were deleted earlier, until compaction removes them.
+ * this, up to 512 ranges could each scan the same hundred thousand keys. A scan also has to step over tombstones
+ * until compaction removes them.
  */
 import type { Operation } from './types.ts'
 import { maxKeysDeletedTogether } from './types.ts'

@@ -42,7 +42,7 @@ export class RangeReading {
   readonly #items: KeyValue[] = []
   #bytes = 0
   #more = false
-  /** The store's revision at the first part. */
+  /** The store's revision when the first part was read. */
   #readRevision: Revision | undefined
   /** The key to continue from; undefined when there is nothing more to read. */
   #from: string | undefined

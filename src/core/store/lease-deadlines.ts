@@ -47,7 +47,7 @@ export class LeaseDeadlines {
     return true
   }
 
-  /** Lets a lease expire now, even one that is unknown here. It can no longer be kept alive. */
+  /** Expires a lease immediately, even one that is unknown here. It can no longer be kept alive. */
   expireNow(id: LeaseId, nowMs: number): void {
     const lease = this.#leases.get(id)
     if (lease === undefined) this.#leases.set(id, { ttlMs: 1, deadlineMs: nowMs })
@@ -81,7 +81,7 @@ export class LeaseDeadlines {
         toRequeue.push({ id: top.id, wakeAtMs: lease.deadlineMs })
         continue
       }
-      // A lease that `expireNow` let expire early is in the heap twice. Return it once.
+      // After `expireNow`, a lease may be in the heap twice. Return it once.
       if (ids.includes(top.id)) continue
       ids.push(top.id)
       toRequeue.push({ id: top.id, wakeAtMs: lease.deadlineMs })

@@ -6,12 +6,12 @@
  * whose arrays V8 keeps compact.
  *
  * Invariants: no chunk is empty; keys ascend strictly within a chunk and from chunk to chunk;
- * `keys` and `values` of a chunk have one length.
+ * a chunk's `keys` and `values` have the same length.
  */
 import { assert } from '../../base/assert.ts'
 
 const chunkLength = 256
-/** Neighbouring chunks with at most this many keys together become one chunk. */
+/** Neighbouring chunks are merged when they hold at most this many keys in total. */
 const mergeLength = chunkLength / 2
 
 interface Chunk<V> {
@@ -68,7 +68,7 @@ export class OrderedMap<V> {
   }
 
   /**
-   * Visits, in order, the keys from `from` on that are below `end` (all, when it is undefined),
+   * Visits the keys in [`from`, `end`) in order (to the last key if `end` is undefined),
    * until `visit` returns false. The map must not change meanwhile.
    */
   scan(from: string, end: string | undefined, visit: (key: string, value: V) => boolean): void {

@@ -14,7 +14,7 @@ import type { Command, Operation } from './types.ts'
 export const defaultQuotaBytes = 1_073_741_824
 /** A smaller quota would leave no room for the system's own records. */
 export const quotaBytesMin = 1_048_576
-/** The approximate memory of a key, without its own characters and its value. */
+/** The approximate memory overhead per key, excluding the key's characters and its value. */
 export const keyOverheadBytes = 256
 export const leaseOverheadBytes = 512
 /** Bounded because a new leader reads all leases before it revokes the first expired one. */
@@ -45,8 +45,8 @@ export interface QuotaInput {
 }
 
 /**
- * Returns whether a command may be proposed. Always admitted are commands that do not grow the store, small
- * writes of the system (`smallGrowthBytes`), and the leader's own decisions, which carry its term.
+ * Returns whether a command may be proposed. These are always admitted: commands that do not grow the store, small
+ * system writes (`smallGrowthBytes`), and the leader's own decisions, which carry its term.
  */
 export function isAdmitted({ store, command, quotaBytes, systemPrefix }: QuotaInput): boolean {
   const used = usedBytes(store)
@@ -58,7 +58,7 @@ export function isAdmitted({ store, command, quotaBytes, systemPrefix }: QuotaIn
     branch.some((operation) => operation.kind === 'put' && !operation.key.startsWith(systemPrefix)),
   )
   const limit = writesUserKeys ? userQuotaBytes : quotaBytes
-  // Most writes are far from the quota, so the items that they replace need not be read.
+  // Usually the store is far below the quota, so there is no need to read the items that a write replaces.
   if (used + Math.max(...branches.map(bytesPut)) <= limit) return true
   const growth = Math.max(...branches.map((branch) => growthOf(store, branch)))
   if (growth <= (writesUserKeys ? 0 : smallGrowthBytes)) return true

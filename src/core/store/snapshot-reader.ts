@@ -116,7 +116,7 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
     if (!this.#writeOlder()) return true
     let isFull = false
     this.#versions.scanHeads(this.#nextKey, (key, head) => {
-      // The smallest string above `key`: the map may have changed by the time of the next chunk.
+      // Resume at the smallest string above `key`, because the map may change before the next chunk is read.
       this.#nextKey = `${key}\0`
       const version = versionAt(head, this.revision)
       if (version !== undefined && this.#isKept(version)) {

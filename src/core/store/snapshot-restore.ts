@@ -78,7 +78,7 @@ export class SnapshotRestore {
     } catch (error) {
       return this.#fail(error)
     }
-    // Copied, so that the rest neither keeps the caller's buffer in memory nor changes with it.
+    // Copied, so that the remainder neither keeps the caller's buffer in memory nor changes with it.
     this.#rest = bytes.slice(at)
     return undefined
   }

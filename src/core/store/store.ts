@@ -134,9 +134,8 @@ export class Store {
 
   /**
    * Starts the revisions of a recovered cluster after `revision`: no revision up to this one is used again,
-   * and no earlier one can be read. A snapshot cannot be restored if it contains a revision without changes,
-   * such as this one. So before the next snapshot, apply a transaction that writes, and a compaction at its
-   * revision.
+   * and no earlier one can be read. `revision` itself has no changes, and a snapshot that contains such a revision
+   * cannot be restored. So before the next snapshot, apply a write transaction and compact at its revision.
    */
   skipTo(revision: Revision): void {
     this.#versions.skipTo(revision)
@@ -181,8 +180,8 @@ export class Store {
   }
 
   /**
-   * Returns at most `count` leases with ids after `after`, in order. Leases whose revocation has
-   * only begun are included, so that the leader continues it.
+   * Returns at most `count` leases with ids after `after`, in order. Partly revoked leases are included, so that the
+   * leader finishes revoking them.
    */
   leasesAfter(after: LeaseId, count: number): Lease[] {
     const leases: Lease[] = []
@@ -208,8 +207,8 @@ export class Store {
 
   /**
    * Reads the current state in pieces of about `chunkBytes`, which the caller takes one by one while later
-   * commands are applied. Read it to the end or call `return()`: until then, `sweep` keeps the versions that
-   * it needs.
+   * commands are applied. Read it to the end or call `return()`: until then, `sweep` keeps the versions that the
+   * reader needs.
    */
   snapshotChunks(chunkBytes?: number): SnapshotReader {
     return new SnapshotReader(this.#versions, this.#leases, this.#applied, chunkBytes)

@@ -7,7 +7,7 @@
 import { bytesEqual, fromLatin1, toLatin1 } from '../../base/bytes.ts'
 import type { KeyValue } from './types.ts'
 
-/** Longer values are few, and their cost is mainly their bytes. */
+/** Longer values stay byte arrays: they are rare, and their size outweighs the per-object overhead. */
 const textBytesMax = 4096
 
 /** `length` is the number of bytes in both forms. */

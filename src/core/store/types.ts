@@ -21,7 +21,7 @@ export const maxLeaseTtlMs = 10 * 366 * 86_400_000
  */
 export const maxRangeBytes = 4 * 1_048_576
 /**
- * The bytes that a row counts in addition to its key and value: enough for its revisions, lease and field names in
+ * The overhead charged for each row on top of its key and value: enough for its revisions, lease and field names in
  * every encoding except JSON, which takes more.
  */
 export const rowOverheadBytes = 128

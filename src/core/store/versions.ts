@@ -7,7 +7,7 @@
  * Later, `sweep` deletes the versions that no reader needs, a few at a time.
  *
  * A reader may need these versions of a key: those from the floor on, and the newest one below the floor,
- * unless it is a deletion. They depend on the log alone, so every member returns the same results.
+ * unless it is a deletion. This set depends only on the log, so every member returns the same results.
  */
 import { assert } from '../../base/assert.ts'
 import { type Revision, revision as toRevision } from '../../base/ids.ts'
@@ -60,12 +60,12 @@ export const defaultHistoryLimits: HistoryLimits = {
   maxBytes: 32 * 1_048_576,
 }
 
-/** The approximate memory of a change in the history, without its key and value. */
+/** The approximate memory overhead per change in the history, excluding its key and value. */
 const changeOverheadBytes = 128
 /** Sweeping goes faster than writing, so that it catches up. */
 const sweptPerChange = 2
 const sweptPerCommit = 64
-/** A few milliseconds' work. */
+/** Sweeping this many keys takes a few milliseconds. */
 const sweptPerScan = 10_000
 /** One read of the history examines no more than about this many changes. */
 const maxChangesRead = 1024
@@ -79,11 +79,11 @@ export class Versions {
   #revision: Revision
   /** The oldest readable revision; 0 until something is compacted. Invariant: at most `#revision`. */
   #floor: Revision
-  /** `#history[#historyStart]` belongs to this revision. Invariant: from 1 to max(`#floor`, 1). */
+  /** The revision of `#history[#historyStart]`. Invariant: from 1 to max(`#floor`, 1). */
   #sweptTo: Revision
   #history: RevisionChanges[]
   #historyStart = 0
-  /** Changes of the first revision in the history that are already swept. */
+  /** How many changes of the history's first revision have already been swept. */
   #sweptInFirst = 0
   #liveKeys = 0
   #liveBytes = 0
@@ -327,7 +327,7 @@ export class Versions {
   #dropFirst(): void {
     this.#sweptInFirst = 0
     this.#sweptTo = toRevision(this.#sweptTo + 1)
-    // The slot is emptied immediately and the array is cut now and then, so that neither costs much.
+    // The slot is emptied immediately and the array is trimmed only occasionally, which keeps both operations cheap.
     this.#history[this.#historyStart] = { changes: [], bytesUpTo: 0 }
     this.#historyStart += 1
     if (this.#historyStart > 1024 && this.#historyStart * 2 > this.#history.length) {
@@ -364,8 +364,8 @@ export interface RestoredVersions {
 }
 
 /**
- * Returns the item at `revision`. This uses 1 of the budget, or 1 for each version that is newer than
- * `revision`. No member has deleted any of the newer versions, so the cost is the same on every member.
+ * Returns the item at `revision`. Charges the budget 1 for each version newer than `revision`, and at least 1. No
+ * member has deleted any of the newer versions, so the cost is the same on every member.
  */
 function itemAt(
   head: Version | undefined,

@@ -44,7 +44,7 @@ export type AdmissionDecision =
    */
   | { readonly kind: 'admit'; readonly roleCeiling: RoleCeiling; readonly sticky: boolean }
   /**
-   * The key is already admitted, but the answer was lost. The machine gets its certificate again; nothing
+   * The key is already admitted, but the response was lost. The machine gets its certificate again; nothing
    * changes.
    */
   | { readonly kind: 'already-joined' }
@@ -79,10 +79,11 @@ export function decideAdmission(request: AdmissionRequest): AdmissionDecision {
 }
 
 /**
- * Decides by the admission policy whether an operator must approve a new key. A machine with its key on a disk
- * keeps this key. So with `sticky`, another key needs an approval: its machine is a stranger, or has lost its
- * disk. With every policy, an operator must approve the new key of a machine that may vote: a voter reads all
- * secrets, and a stranger on the link can imitate a machine that is off.
+ * Decides by the admission policy whether an operator must approve a new key. A machine that stores its key on disk
+ * keeps that key across reboots. So even with `sticky`, a different key needs approval: it comes from an impostor, or
+ * the machine has lost its disk. With every policy, an operator must approve the new key of a machine that may vote:
+ * a voter reads all
+ * secrets, and an attacker on the link can impersonate a machine that is powered off.
  */
 function decideNewKeyByNonce(
   admission: AdmissionRecord | undefined,
@@ -92,7 +93,7 @@ function decideNewKeyByNonce(
   // A ceiling that an operator has set stays. Without one the ceiling is `worker`.
   const roleCeiling = admission?.roleCeiling ?? 'worker'
   if (roleCeiling === 'voter') return { kind: 'wait' }
-  // A machine that works as a worker does not stop because its profile has changed.
+  // An already approved worker is not held up just because its profile now allows voting.
   if (mayVote && (admission === undefined || !isApproved(admission))) return { kind: 'wait' }
   switch (policy) {
     case 'auto':
@@ -108,7 +109,10 @@ function decideNewKeyByNonce(
   }
 }
 
-/** Whether a netbooted machine would wait for an operator after a reboot. Without a disk, it has a new key then. */
+/**
+ * Whether a netbooted machine would wait for an operator after a reboot. A diskless machine has a new key after each
+ * reboot.
+ */
 export function needsApprovalAfterReboot(
   admission: AdmissionRecord | undefined,
   machine: MachineRecord,
@@ -157,7 +161,7 @@ const isLive = (machine: MachineRecord, keyHash: string): boolean =>
 /**
  * Whether the id belongs to another machine. This happens because some manufacturers give one UUID to a whole
  * batch. The check compares the MAC addresses. So a machine whose network cards were all replaced counts as
- * another machine, which is the safe error.
+ * another machine, which errs on the safe side.
  */
 const hasOtherNetworkCards = (
   remembered: readonly string[],
@@ -165,7 +169,7 @@ const hasOtherNetworkCards = (
 ): boolean =>
   remembered.length > 0 && reported.length > 0 && !remembered.some((mac) => reported.includes(mac))
 
-/** The machine that asks for admission, as in its record. */
+/** The machine that asks for admission. The fields match those of its admission record. */
 export interface Applicant {
   readonly machineId: MachineId
   readonly keyHash: string
@@ -238,8 +242,8 @@ export interface DiskSettings {
 
 /**
  * Whether a machine that boots over the network may use a disk: when an operator has allowed it, or when it has
- * an empty disk and the settings allow that. They give no right to vote, because the machine itself says which disks
- * it has.
+ * an empty disk and the settings allow that. The settings never grant the right to vote, because the list of disks is
+ * self-reported.
  */
 export function grantDisk(
   admission: AdmissionRecord | undefined,
@@ -258,7 +262,8 @@ export function grantDisk(
 
 /**
  * Narrows an earlier permission to use a disk, for a machine that joins again with a new key. If the machine had its
- * state on a disk, that disk may only be late or need a repair. Once the machine has prepared another disk, it would
+ * state on a disk, that disk may merely be slow to appear, or need repair. Once the machine has prepared another
+ * disk, it would
  * never use the earlier one again. So only an operator can allow another disk.
  *
  * `byProfile` is the setting `disk` of the machine's profile. `false` withdraws the permission to prepare a disk.

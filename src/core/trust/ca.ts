@@ -40,9 +40,9 @@ export const rotatedRecord = (
 })
 
 /**
- * Whether a rotation still goes on: secrets are still being encrypted for the new CA's key, or a machine that
- * runs has no certificate of the new CA yet. `keyHash` is the hash of the new CA's key. Machines that are off
- * get their certificates when they are back, so nobody waits for them.
+ * Whether a rotation is still in progress: secrets are still being encrypted for the new CA's key, or a ready machine
+ * has no certificate from the new CA yet. `keyHash` is the hash of the new CA's key. Machines that are off
+ * get their certificates when they return, so the rotation does not wait for them.
  */
 export const isRotating = (
   { previous, secretsOutdated }: CaCertificateRecord,

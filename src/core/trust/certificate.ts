@@ -19,13 +19,13 @@ export const caLifetime: Lifetime = {
 }
 export const certificateLifetimeMs = 90 * dayMs
 /**
- * Certificates are valid from this long before their creation, for clocks that are behind the issuer's clock.
+ * Certificates are backdated by this much, to tolerate clocks that are behind the issuer's.
  */
 export const backdateMs = 3_600_000
 /** A DNS name in the certificate of every machine. */
 export const commonDnsName = 'jangada'
 
-/** The most names in one certificate. */
+/** The maximum number of names in one certificate. */
 export const alternativeNamesMax = 32
 
 interface Lifetime {

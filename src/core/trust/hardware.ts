@@ -14,12 +14,12 @@ export const hardwareOf = (id: MachineId): HardwareFacts => ({
   macs: [],
 })
 
-/** The only proof that a machine with another id is the same: it has kept a network card. */
+/** A shared network card is the only proof that a machine whose id has changed is still the same machine. */
 export const hasCommonNetworkCard = (a: HardwareFacts, b: HardwareFacts): boolean =>
   a.macs.some((mac) => b.macs.includes(mac))
 
 /**
- * Whether the hardware is another machine:
+ * Whether the current hardware is a different machine:
  * - If one network card is the same, the machine is the same. Its UUID may change with a new board or
  *   firmware.
  * - Otherwise the UUIDs decide, if both are usable.

@@ -24,7 +24,7 @@ const vendorDefaults: ReadonlySet<string> = new Set([
   // American Megatrends' sample, in both byte orders.
   '03000200040005000006000700080009',
   '00020003000400050006000700080009',
-  // Counting and typed-in samples.
+  // Sequential and hand-typed placeholders.
   '000102030405060708090a0b0c0d0e0f',
   '12345678123456781234567812345678',
   '123456781234567890abcddeefaabbcc',
@@ -51,8 +51,8 @@ export function lowestMac(macs: readonly string[]): string | undefined {
 }
 
 /**
- * Whether this is a unicast address other than zero. Virtual machines have locally administered ones, so
- * these count.
+ * Whether this is a unicast address other than zero. Locally administered addresses count, because virtual machines
+ * use them.
  */
 function isOwnMac(mac: string): boolean {
   if (!/^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(mac)) return false

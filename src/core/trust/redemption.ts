@@ -1,6 +1,6 @@
 /**
  * Decides whether a key may redeem a boot nonce. The caller has already verified the nonce's HMAC. The first
- * key that redeems a nonce may do so again, because an answer can be lost. Any other key is refused: the
+ * key that redeems a nonce may do so again, because the response can be lost. Any other key is refused: the
  * nonce was copied on the network.
  */
 import type { NonceRecord } from '../records/schemas.ts'

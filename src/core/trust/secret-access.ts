@@ -51,8 +51,8 @@ export function secretRequestRefusal({
 }: SecretRequestFacts): JangadaError | undefined {
   if (!isPlaced) return new JangadaError('JGD_FORBIDDEN', `${unit} is not placed on this machine`)
   // A voter cannot read the environment files of the machine. If `$FLAGS` comes from such a file, the voter
-  // does not find the secret in `docker run $FLAGS --secret=key app`, because `$FLAGS` may already name the
-  // image.
+  // does not find the secret in `docker run $FLAGS --secret=key app`, because `$FLAGS` might contain the image name,
+  // which ends the options.
   if (!unitSecrets.includes(name)) {
     return new JangadaError(
       'JGD_FORBIDDEN',

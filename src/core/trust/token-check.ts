@@ -57,7 +57,7 @@ export const isGenuine = (facts: TokenFacts): boolean =>
 const newToken = 'create a new one on any machine of the cluster: jangada token create'
 
 function checkSecretAndDate({ record, secretMatches, nowMs }: TokenFacts): TokenCheck {
-  // An unknown id and a wrong secret get the same answer, so that it does not reveal which ids exist.
+  // An unknown id and a wrong secret get the same error, so as not to reveal which ids exist.
   if (record === undefined || !secretMatches) {
     return refuse('JGD_TOKEN_INVALID', 'the token does not exist, or its secret is wrong', newToken)
   }

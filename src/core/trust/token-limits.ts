@@ -18,7 +18,7 @@ export const limitsOf = ({ units, machines }: TokenLimits): TokenLimits | undefi
     : { ...(units && { units }), ...(machines && { machines }) }
 
 /**
- * Returns the pattern as the record of a token has it: `web` means `web.service`. Undefined when it is not
+ * Returns the pattern in the form that token records store: `web` means `web.service`. Undefined when it is not
  * valid. `*` is the only wildcard, because `namesOwnUnits` relies on that.
  */
 export function parseUnitPattern(text: string): string | undefined {
@@ -47,7 +47,7 @@ export const staysOnMachines = (
     return required.length > 0 && required.every((value) => values.includes(value))
   })
 
-/** What a unit file says about other units. */
+/** The parts of a unit file that can affect other units. */
 export interface SubmittedUnit {
   readonly name: string
   readonly rules: PlacementRules
@@ -164,7 +164,7 @@ export function limitsText({ units, machines }: TokenLimits): string {
   ].join(' and ')
 }
 
-/** What a token may do beside its scope, for lists and events. */
+/** Describes a token's rights other than its scope, for lists and events. */
 export function rightsText(token: TokenLimits & Pick<TokenRecord, 'privileged'>): string {
   const limits = limitsText(token)
   return [...(token.privileged ? ['privileged'] : []), ...(limits === '' ? [] : [limits])].join(

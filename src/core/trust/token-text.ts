@@ -17,7 +17,7 @@ export interface TokenText {
   readonly secret: string
 }
 
-/** The next step after an error of a token on the socket of the machine. */
+/** The hint for a token error on the machine's local socket. */
 export const rootNeedsNoToken =
   'root on a machine that may vote needs no token: omit --token-file, or unset JANGADA_TOKEN and JANGADA_TOKEN_FILE'
 

@@ -13,12 +13,12 @@ export interface UserFacts {
   readonly nowMs: number
 }
 
-/** Ignores the dates in the certificate. The record has the date that counts. */
+/** Ignores the dates in the certificate. Only the expiry date in the record counts. */
 export function checkUser(
   { name, keyHash, record, nowMs }: UserFacts,
   needed: ApiScope,
 ): { readonly kind: 'accepted'; readonly record: UserRecord } | Refusal {
-  // An unknown name and a replaced key get the same answer, so that it does not reveal which names exist.
+  // An unknown name and a replaced key get the same error, so as not to reveal which names exist.
   if (record === undefined || record.keyHash !== keyHash) {
     const message = `this certificate of ${name} is not valid: it was removed or replaced, or is from another cluster`
     return refuse('JGD_KEY_UNKNOWN', message, `create a new one: jangada user add ${name}`)
@@ -39,8 +39,8 @@ export function checkUser(
 export const userNameLengthMax = 64
 
 /**
- * Names also appear in certificates, files, keys of records and the audit log. There they stand beside the
- * ids of tokens and machines, so a name must not look like such an id.
+ * Names also appear in certificates, files, record keys and the audit log, next to token ids and machine ids, so a
+ * name must not look like such an id.
  */
 export const isUserName = (text: string): boolean =>
   text.length <= userNameLengthMax &&

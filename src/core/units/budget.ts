@@ -1,6 +1,6 @@
 /**
- * Limits the size of a unit file after its variables and specifiers are expanded. Without a limit, a file of
- * 100 kB that names a variable of 50 kB two thousand times would become 100 MB, on the main thread of every
+ * Limits the size of a unit file after its variables and specifiers are expanded. Without a limit, a 100 kB file that
+ * references a 50 kB variable two thousand times would expand to 100 MB, on the main thread of every
  * member that reads it.
  */
 

@@ -152,8 +152,8 @@ const adviceForSubcommand: Readonly<Record<string, string>> = {
 }
 
 /**
- * Docker commands that also have a longer name, such as `docker container run`. The key is the first word of
- * that name.
+ * Docker commands that also exist under a management command, such as `docker container run`. Keyed by the management
+ * command.
  */
 const managementCommands: Readonly<Record<string, readonly string[]>> = {
   container: ['exec', 'kill', 'logs', 'rm', 'run', 'start', 'stop', 'wait'],
@@ -183,7 +183,7 @@ export const phaseOfKey: Readonly<Record<string, Step['phase']>> = {
   ExecStopPost: 'stop-post',
 }
 
-/** The name of the unit's own container, as far as the `docker run` line could be read. */
+/** The name of the unit's own container, if the `docker run` line could be parsed. */
 export interface OwnContainer {
   /** The `docker run` line could be read. */
   readonly isKnown: boolean
@@ -263,7 +263,7 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
     return typeof action === 'string' ? refuseCommand(action) : { kind: 'step', action }
   }
   if (subcommand === 'network' && words[0] === 'create') {
-    // The agent does not expand these words again, so they must not get the values of a sample machine.
+    // The agent does not expand these words again, so `%m` and `%H` must not expand to the placeholder machine's values.
     const specifier: typeof context.resolver.specifier = (letter) =>
       /[mH]/.test(letter) ? unknownValue : context.resolver.specifier(letter)
     const resolver = { ...context.resolver, specifier }

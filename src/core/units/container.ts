@@ -1,6 +1,6 @@
 /**
  * Creates the container specification of a unit for one machine. The same steps run when a unit is submitted,
- * with the machine's values left open. A line that can never start is therefore refused at submission.
+ * with placeholders for the machine's values. A line that can never start is therefore refused at submission.
  */
 import { assert } from '../../base/assert.ts'
 import type { Needs } from '../../base/resources.ts'
@@ -33,15 +33,14 @@ export type PlannedUnit = Pick<
 >
 
 /**
- * The file in which CoreOS kept `machineVariables`. On a machine without this file, the variables are set all
- * the same.
+ * The file in which CoreOS kept `machineVariables`. On a machine without this file, the variables are still set.
  */
 const coreosEnvironment = '/etc/environment'
 
 type Specifiers = Resolver['specifier']
 
 /**
- * Makes the body of the engine's create request for `unit` on the machine of `facts`. Expands `%m`, `%H`,
+ * Builds the body of the engine's create request for `unit` on the machine that `facts` describes. Expands `%m`, `%H`,
  * variables and environment files. The agent adds its labels and the container's name. Not for templates.
  */
 export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerResult {
@@ -86,7 +85,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerR
     return { kind: 'problem', problems: problemsOf(unit, unsafeEmptyVariables) }
   }
   if (container === undefined) {
-    // All values are known now, so a file itself contains the character that stands for unknown values.
+    // All values are known by now, so the placeholder character for unknown values must have come from a file.
     return { kind: 'problem', problems: problemsOf(unit, [placeholderReason]) }
   }
   const stopSeconds = container.StopTimeout

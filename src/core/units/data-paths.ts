@@ -1,8 +1,8 @@
-/** The paths of a container's data on its machine, and the ports of the machine that it uses. */
+/** The host paths and host ports that a container uses. */
 import type { HostConfig } from '../../base/container-spec.ts'
 
 /**
- * The paths of the machine that are mounted in the container. Volumes are managed by the engine: see
+ * The host paths that are bind-mounted into the container. Volumes are managed by the engine: see
  * `localVolumesOf`.
  */
 export function dataPathsOf({ Binds = [], Mounts = [] }: HostConfig): readonly string[] {

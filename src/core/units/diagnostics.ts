@@ -70,7 +70,7 @@ export class Diagnostics {
 }
 
 /**
- * Replaces placeholders of values that only the machine or the instance determines, and limits the length.
+ * Replaces the placeholders for machine-specific and instance-specific values with `…`, and limits the length.
  */
 const shortened = (text: string): string => {
   const reason = text.replaceAll(unknownValue, '…')

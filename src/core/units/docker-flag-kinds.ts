@@ -119,7 +119,7 @@ export const list =
   }
 
 /**
- * A flag that takes one of a few modes, and with `mayNameContainer` also `container:NAME`.
+ * A flag that takes one of a few modes. With `mayNameContainer`, it also accepts `container:NAME`.
  */
 export const mode =
   (

@@ -32,7 +32,7 @@ import {
 import type { DockerFlag } from './docker-flag-kinds.ts'
 
 /** For `mode`: the flag also accepts `container:NAME`. */
-const dockerTakesContainer = true
+const acceptsContainerMode = true
 
 const processFlags: readonly DockerFlag[] = [
   valueFlag(
@@ -125,12 +125,12 @@ const securityFlags: readonly DockerFlag[] = [
     mode(
       ['none', 'private', 'shareable', 'host'],
       (draft, value) => (draft.host.IpcMode = value),
-      dockerTakesContainer,
+      acceptsContainerMode,
     ),
   ),
   valueFlag(
     'pid',
-    mode(['host'], (draft, value) => (draft.host.PidMode = value), dockerTakesContainer),
+    mode(['host'], (draft, value) => (draft.host.PidMode = value), acceptsContainerMode),
   ),
   valueFlag(
     'uts',

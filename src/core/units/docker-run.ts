@@ -28,8 +28,8 @@ export interface RunLine {
   /** Covers only the values that are known. A value that depends on the machine reserves nothing. */
   readonly needs: Needs
   /**
-   * Reasons why the line means something else than its author intended. A newly submitted unit is refused for
-   * them. A unit that an earlier release accepted still starts.
+   * Ways in which the line does not mean what its author intended. They cause a newly submitted unit to be refused. A
+   * unit that an earlier release accepted still starts.
    */
   readonly errorsIfNew: readonly string[]
   /**
@@ -55,8 +55,8 @@ export type RunResult =
 
 /**
  * Reads `words`. A word that contains `unknownValue` depends on the machine, and only the rest of the word is
- * checked. Checking ends at the first such word that may be either a flag or the image. Where a variable is
- * empty, `words` contain a mark (`empty-variables.ts`).
+ * checked. Checking stops at the first such word that could be either a flag or the image. Empty variables appear in
+ * `words` as marks (`empty-variables.ts`).
  */
 export function parseDockerRun(words: readonly string[], context: RunContext): RunResult {
   const reader = new FlagReader(words, context)
@@ -123,8 +123,8 @@ class FlagReader {
   readonly unsafeEmptyVariables: string[] = []
   readonly warnings: string[] = []
   /**
-   * The values of flags, and the text by which messages name each of them. Excludes values that a shell in
-   * the container reads.
+   * The flag values, each with the text that represents it in messages. Excludes values that are interpreted by a
+   * shell in the container.
    */
   readonly values: { readonly value: string; readonly text: string }[] = []
   /** A value depends on the machine, so the draft is incomplete. */
@@ -142,7 +142,7 @@ class FlagReader {
     this.#context = context
   }
 
-  /** Returns the words from the image on. Undefined when the image cannot be distinguished from flags yet. */
+  /** Returns the image and the words after it. Undefined when the image cannot be distinguished from flags yet. */
   readFlags(): readonly string[] | undefined {
     for (; this.#at < this.#words.length; this.#at += 1) {
       const word = this.#words[this.#at] as string
@@ -261,8 +261,8 @@ class FlagReader {
 /**
  * Flags that restrict what a container can reach or who can reach it, and that allow more when a part of
  * their value is missing. `--pid` and `--userns` are not here because their only value is `host`.
- * `--cpuset-cpus` is not here because it gives no access. A check of these three would only keep stored units
- * from starting.
+ * `--cpuset-cpus` is not here because it gives no access. Checking these three would gain nothing, and could keep
+ * stored units from starting.
  */
 const restrictingFlags: ReadonlySet<string> = new Set([
   ...['publish', 'volume', 'mount', 'device', 'network'],
@@ -280,7 +280,7 @@ function firstWithValue(letters: readonly (DockerFlag | undefined)[]): number {
 const isHalfQuoted = (word: string): boolean => word.split('`').length % 2 === 0
 
 /**
- * Whether the word contains a command substitution. Backquotes within parentheses are not one: programs use
+ * Whether the word contains a command substitution. Backquotes within parentheses do not count: programs use
  * them as quotes, as in Traefik's labels: "Host(`example.com`)".
  */
 function runsCommand(word: string): boolean {
@@ -405,7 +405,7 @@ function toContainerSpec(draft: Draft, image: string, command: readonly string[]
   }
 }
 
-/** Makes a record with `field` only when there are entries. For a repeated key, the last value counts. */
+/** Returns `{ [field]: … }`, or an empty object if there are no entries. For a repeated key, the last value wins. */
 const recordOf = <K extends string, V>(
   field: K,
   entries: readonly (readonly [string, V])[],

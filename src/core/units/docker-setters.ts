@@ -17,8 +17,9 @@ import { parseKeyValueFile } from './environment.ts'
 import { parseSecretUse } from './secret-uses.ts'
 
 /**
- * The most ports that one container can publish and expose. Its machine reserves each of them. One
- * transaction contains two records with all ports of a unit: its placement, and what it still holds on its
+ * The maximum number of ports that one container can publish and expose. Its machine reserves each of them. A single
+ * transaction may contain two records that each list all of a unit's ports: its placement, and what it still holds on
+ * its
  * previous machine. With this limit, both records fit into the transaction, however long the addresses are.
  */
 export const portsMax = 10_240
@@ -42,7 +43,7 @@ export function addFile(
 ): Refusal {
   if (!isAbsolute(path)) return `${path}: expected the absolute path of the file`
   const file = context.read(path)
-  // The machine of the container reads the file later. Then it parses all flags again.
+  // The container's machine reads the file later, and then parses all flags again.
   if (file.kind === 'later') return undefined
   if (file.kind === 'absent') return `${path}: the file does not exist on this machine`
   const parsed = parseKeyValueFile(file.text, lookup)
@@ -247,7 +248,7 @@ export function setSecurityOption(draft: Draft, value: string, context: RunConte
   return undefined
 }
 
-/** More than anybody needs. The agent connects the container to each network with a request of its own. */
+/** Far more than any unit needs. Limited because the agent makes a separate request to connect each network. */
 const networksMax = 32
 
 /** The flag may be repeated, and has the fields `ip` and `ip6`, as in Docker 25 and later. */

@@ -1,6 +1,6 @@
 /**
- * The named volumes of a `docker run` line whose data is on one machine only. Excluded are paths of the
- * machine, anonymous volumes, volumes of drivers other than `local`, and `local` volumes that mount a network
+ * Finds the named volumes in a `docker run` line that keep their data on a single machine. Excludes host paths,
+ * anonymous volumes, volumes of drivers other than `local`, and `local` volumes that mount a network
  * file system (`volume-opt=type=nfs`).
  */
 import type { HostConfig } from '../../base/container-spec.ts'

@@ -7,7 +7,7 @@ import type { TextTemplate } from './types.ts'
 import { expandWords } from './words.ts'
 import type { Resolver } from './words.ts'
 
-/** A private-use character, like `unknownValue`. The name of the variable stands between two marks. */
+/** A private-use character, like `unknownValue`. The variable's name is enclosed in two marks. */
 const mark = '\uE001'
 /**
  * Marks a word that consists of one empty, unbraced variable: the `docker` command would not get such a word.
@@ -37,8 +37,8 @@ export const withoutMarks = (word: string): string =>
   word.includes(mark) ? word.replaceAll(new RegExp(`${mark}\\w*${mark}`, 'g'), '') : word
 
 /**
- * Finds an empty variable that is a whole part of `value` between separators: an address, a port or a
- * directory is missing there. A variable at the end of a name (`web${SUFFIX}`) may be empty.
+ * Finds an empty variable that makes up a whole field of `value` between separators, which means that an address, a
+ * port or a directory is missing. A variable at the end of a name (`web${SUFFIX}`) may be empty.
  */
 export function missingPart(value: string): string | undefined {
   if (value.startsWith(omittedWord)) return value.slice(omittedWord.length)

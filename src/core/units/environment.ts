@@ -7,7 +7,7 @@
 /** The limit for one environment file. The code that reads the file refuses longer ones. */
 export const environmentFileBytesMax = 1024 * 1024
 
-/** Variables that every machine provides, with its own address. Values in a unit or a file override them. */
+/** Variables that every machine sets to its own address. Values in a unit or a file override them. */
 export const machineVariables: readonly string[] = ['COREOS_PRIVATE_IPV4', 'COREOS_PUBLIC_IPV4']
 
 const nameExpression = /^[A-Za-z_][A-Za-z0-9_]*$/
@@ -69,7 +69,7 @@ function readValue(text: string, from: number): Value {
   }
 }
 
-/** An unclosed quoted text extends to the end of the file. */
+/** An unterminated quoted string extends to the end of the file. */
 function readQuoted(text: string, at: number, quote: '"' | "'"): Value {
   const end = skip(text, at, quote === "'" ? /[^']*/y : /[^"\\]*(?:\\[^][^"\\]*)*/y)
   const quotedText = text.slice(at, end)
@@ -117,7 +117,7 @@ export function parseKeyValueFile(
     if (line === '' || line.startsWith('#')) continue
     const equals = line.indexOf('=')
     const name = equals < 0 ? line : line.slice(0, equals)
-    // The reason does not quote the file, because more users can read the reason than the file.
+    // The error does not quote the file, because users without access to the file can read the error.
     if (name === '') return { ok: false, reason: `line ${at + 1} has no name before the =` }
     if (/[ \t]/.test(equals < 0 ? name.trimEnd() : name)) {
       return { ok: false, reason: `line ${at + 1} has spaces in the name before the =` }

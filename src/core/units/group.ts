@@ -24,7 +24,7 @@ export const groupKeys: readonly string[] = [
   'WaitForAttach',
 ]
 
-/** The agent checks each of them at every reconciliation while the unit waits. */
+/** Limited because the agent checks every condition at every reconciliation while the unit waits. */
 const conditionsMax = 256
 const updateDelayMsMax = 3_600_000
 
@@ -94,7 +94,7 @@ export function readUpdateRule(
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>
   readChoice(options, 'OrderScope', ['machine', 'cluster'], report) ?? 'machine'
 
-/** A key whose default is `false`. */
+/** Reads a boolean key that defaults to `false`. */
 export const readSwitch = (
   options: readonly LocatedOption[],
   key: string,

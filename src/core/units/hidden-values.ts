@@ -4,8 +4,8 @@
  */
 
 /**
- * Splits text into runs of letters and digits. A flag's value may be cut into parts for a message, but never
- * within such a run.
+ * Splits text into runs of letters and digits. A message may quote only part of a flag's value, but it never splits
+ * such a run.
  */
 const piecesOf = (text: string): readonly string[] =>
   text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? []
@@ -14,8 +14,8 @@ const piecesOf = (text: string): readonly string[] =>
 const hiddenLineMin = 4
 
 /**
- * Replaces secrets by `…` in the output of a container, because messages quote that output. Each line of a
- * secret is hidden, because programs print lines.
+ * Replaces secrets by `…` in the output of a container, because messages quote that output. Each line of a secret is
+ * matched separately, because programs print line by line.
  */
 export function hideSecrets(text: string, secrets: readonly string[]): string {
   const lines = secrets.flatMap((secret) => secret.split(/[\r\n]+/)).map((line) => line.trim())
@@ -25,7 +25,7 @@ export function hideSecrets(text: string, secrets: readonly string[]): string {
     .reduce((shown, line) => shown.replaceAll(line, '…'), text)
 }
 
-/** Limits the search. There are more pieces only by mistake, such as a wrong file in `EnvironmentFile=`. */
+/** Limits the search. Only a mistake produces more pieces, such as a wrong file in `EnvironmentFile=`. */
 const piecesMax = 1000
 /** Pieces up to this length must match a whole word, because they occur within many words of any message. */
 const shortPieceMax = 2

@@ -8,7 +8,7 @@ import type { LocatedOption } from './types.ts'
 
 /**
  * A name with one of these characters is not checked: `*`, `?`, `[` and `\` belong to patterns, which may
- * match a full name; `%` begins a specifier, which is expanded later; `"` stands around values.
+ * match a full name; `%` begins a specifier, which is expanded later; `"` quotes values.
  */
 const uncheckedCharacters = /[*?[\\%"]/
 

@@ -67,7 +67,7 @@ const failureKeys: ReadonlySet<string> = new Set([
  * cluster has a member of an earlier release.
  */
 const shellText = /["'][^"']*[^"'$]\$[A-Za-z_]|(["']);\1/
-/** Keys that units written for fleet contain, and that earlier releases refuse. */
+/** Keys that appear in units written for fleet, but that earlier Jangada releases refuse. */
 const fleetUnitKeys: ReadonlySet<string> = new Set([
   ...['Unit.Before', 'Service.Type', 'Service.RemainAfterExit'],
 ])

@@ -7,7 +7,7 @@ import { unitName } from '../../base/ids.ts'
 import type { ParsedUnitName } from './types.ts'
 
 const unitNameBytesMax = 256
-/** The most names that one `{a..b}` may expand to. */
+/** The maximum number of names that one `{a..b}` may expand to. */
 const expandedNamesMax = 1000
 const suffix = '.service'
 

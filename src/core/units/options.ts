@@ -1,6 +1,6 @@
 /**
- * Converts the text of a unit file to its options and back. An option is one `name=value` line. The word is
- * fleet's. Messages and the documentation call the line a setting, as systemd does, and its name a key.
+ * Converts the text of a unit file to its options and back. An option is one `name=value` line. The term comes from
+ * fleet. Messages and the documentation follow systemd: the line is a "setting" and its name is a "key".
  * Source: systemd.syntax(7). Unit hashes cover the same bytes that fleet writes (go-systemd `unit.Serialize`
  * in the version of fleet 1.0).
  */
@@ -10,14 +10,14 @@ import type { LocatedOption, UnitOption } from './types.ts'
 
 type WrittenOption = UnitOption & Pick<LocatedOption, 'written'>
 
-/** Real unit files are far shorter. fleet's limit was 1.5 MiB, the longest request of etcd. */
+/** Real unit files are far shorter. fleet's limit was 1.5 MiB, etcd's maximum request size. */
 export const unitTextBytesMax = 256 * 1024
 const optionsMax = 2048
-/** Enough problems to correct a file. Limits the output for a file that is not a unit file at all. */
+/** The maximum number of reported problems. Limits the output for a file that is not a unit file at all. */
 export const problemsMax = 50
 
 export interface SyntaxProblem {
-  /** Counted from 1. It is 0 for a problem of the whole file. */
+  /** Counted from 1. 0 means that the problem concerns the whole file. */
   readonly line: number
   readonly reason: string
 }
@@ -86,7 +86,7 @@ function controlCharacter(text: string): string | undefined {
 }
 
 /**
- * Returns a value that spans several lines as fleet keeps it, with its backslashes and newlines. If the last
+ * Returns a multi-line value in the form that fleet stores, with its backslashes and newlines. If the last
  * line is empty, its newline is kept too (go-systemd `lexOptionValueFunc`).
  */
 function valueOf(written: string): string {
@@ -103,8 +103,8 @@ interface LogicalLine {
 }
 
 /**
- * Joins lines that end in a backslash. A comment line between continued lines is dropped and does not end
- * them.
+ * Joins lines that end in a backslash. A comment line between continued lines is dropped and does not end the
+ * continuation.
  */
 function* logicalLines(text: string): Generator<LogicalLine> {
   let continued: { line: number; parts: string[] } | undefined

@@ -23,7 +23,7 @@ export const overlayKeys: readonly string[] = [
   'OverlayInternal',
 ]
 
-/** Every machine has a copy of the names and ports of every container. */
+/** Limited because every machine keeps a copy of the names and ports of every container. */
 const namesMax = 256
 export const servicePortsMax = 256
 

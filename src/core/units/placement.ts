@@ -12,7 +12,7 @@ import type { LocatedOption, ParsedUnitName } from './types.ts'
 import type { PlacementRules } from '../../base/placement-rules.ts'
 import { describeTemplate, toTemplate } from './words.ts'
 
-/** By spelling: the key that it means. fleet still accepts the old spellings. */
+/** Maps each spelling to its canonical key. fleet still accepts the old spellings. */
 export const fleetKeys: Readonly<Record<string, string>> = {
   MachineID: 'MachineID',
   'X-ConditionMachineID': 'MachineID',
@@ -83,7 +83,7 @@ function clearEarlierValues(collected: Collected, key: string): void {
 
 /**
  * Returns the values of a line as fleet reads them (`unit/unit.go`), without expanding specifiers, or the
- * reason why the line is invalid. Several values each stand between double quotes. No other systemd syntax
+ * reason why the line is invalid. If there are several values, each is enclosed in double quotes. No other systemd syntax
  * applies: backslashes, as in `my\x2dapp.service`, and apostrophes are ordinary characters.
  */
 function writtenValues({ name, value: line }: LocatedOption): readonly string[] | string {

@@ -7,8 +7,8 @@
  * cover Docker options that have no equivalent in Kubernetes.
  *
  * The rules apply to the request that the engine would get, so it does not matter how a file writes a
- * setting: as a flag, as a key of `[Container]`, or with variables. The `Exec…=` lines other than `ExecStart=`
- * need no rule, because they only pull images or stop the unit's own container, except `docker network create`.
+ * setting: as a flag, as a key of `[Container]`, or with variables. In the other `Exec…=` lines, only `docker network
+ * create` needs a rule. The remaining commands only pull images or stop the unit's own container.
  */
 import type { ContainerSpec, HostConfig } from '../../base/container-spec.ts'
 import { machineId } from '../../base/ids.ts'
@@ -121,7 +121,7 @@ const anyMachine = {
   address: '192.0.2.254',
 } as const
 const anyFile = '{}'
-/** Stands for a `--security-opt` that contains a whole profile. */
+/** The display text for a `--security-opt` value that contains a whole profile. */
 const seccompProfile = 'seccomp=…'
 
 const dependsOnMachine = (value: string): boolean =>
@@ -318,7 +318,10 @@ export function namedNetworks({ spec, options }: ParsedFile): readonly string[] 
   ].filter(isUserDefinedNetwork)
 }
 
-/** A chosen subnet can hide other machines from this one. Drivers and their options reach its interfaces. */
+/**
+ * A custom subnet can shadow the routes to other machines. Network drivers and their options can change the host's
+ * interfaces.
+ */
 const privilegedNetworks = (spec: UnitSpec): readonly PrivilegedSetting[] =>
   createdNetworks(spec).flatMap(({ network: { Name, Driver, Options, IPAM } }) => {
     const flags = [
@@ -382,7 +385,7 @@ function fileFlags(
   // The text of the line proves nothing by itself, because any value can contain `seccomp=`.
   const hasProfile = uses.some(({ value }) => value === seccompProfile)
   return [...paths].flatMap((path) => {
-    // `environmentFiles` reports the files of `EnvironmentFile=`, and `usesOf` reports profiles of seccomp.
+    // `environmentFiles` reports the files of `EnvironmentFile=`, and `usesOf` reports seccomp profiles.
     if (known.has(path) || (hasProfile && line.includes(`seccomp=${path}`))) return []
     const flag = [`--label-file=${path}`, `--label-file ${path}`].some((text) =>
       line.includes(text),

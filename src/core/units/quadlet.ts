@@ -113,8 +113,8 @@ export const containerKeyAdvice: Readonly<Record<string, string>> = {
 
 /**
  * The keys whose value may name another Quadlet file, recognized by its suffix. Podman creates the object
- * that the file describes and names it `systemd-NAME`. Jangada creates no such object and would take the
- * file's name for the object's name.
+ * that the file describes and names it `systemd-NAME`. Jangada creates no such object and would mistake the file's
+ * name for the object's name.
  */
 const quadletFiles: Readonly<Record<string, { readonly what: string; readonly name: RegExp }>> = {
   Image: { what: 'image', name: /^([^/:]+)\.(?:image|build)$/ },
@@ -331,7 +331,7 @@ class SectionReader {
   }
 
   /**
-   * Keeps an unset variable as it is written. Earlier releases left every dollar to the container, and in
+   * Keeps an unset variable as it is written. Earlier releases passed every dollar sign through to the container, and in
    * their units `rm -rf ${CACHE}/*` must not become `rm -rf /*`. A newly submitted unit with an unset
    * variable is refused.
    */
@@ -376,7 +376,7 @@ class SectionReader {
   }
 }
 
-/** Changes a reason of `docker-run.ts` to name the key that the flag comes from. */
+/** Rewrites an error from `docker-run.ts` so that it names the `[Container]` key instead of the flag. */
 export function nameKeyOfFlag(
   reason: string,
   { keys = [], line }: ContainerPlan,

@@ -105,7 +105,7 @@ function toFile(
   return { kind: 'file', name, path, uid, gid, mode }
 }
 
-/** Conflicts between the uses of one container. */
+/** Finds conflicts between the `--secret` flags of one container. */
 export function secretConflicts(uses: readonly SecretUse[]): string[] {
   if (uses.length > secretsPerUnitMax) {
     return [`--secret: a unit can have at most ${secretsPerUnitMax} secrets`]

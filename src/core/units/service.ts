@@ -242,14 +242,14 @@ function readChoice<T extends string>(
 }
 
 /**
- * Services that every machine has, or that have started before its agent runs. They have no effect as
- * dependencies, like all targets.
+ * Services that every machine has, or that have started before its agent runs. A dependency on one of them has no
+ * effect, just like a dependency on a target.
  */
 const servicesOnEveryMachine = new Set(['docker.service', 'docker.socket', 'containerd.service'])
 
 /**
- * Other services that CoreOS ran on every host. If a unit of the cluster has such a name, it is an ordinary
- * dependency.
+ * Other services that CoreOS ran on every host. A dependency on one of them counts only if the cluster has a unit
+ * with that name.
  */
 const hostServices: ReadonlySet<string> = new Set([
   ...['etcd.service', 'etcd2.service', 'etcd-member.service', 'flanneld.service', 'fleet.service'],
@@ -321,7 +321,7 @@ const hostServiceWarning = (name: string): string =>
     ? 'the machines do not run etcd; the unit waits only for a unit of the cluster with this name'
     : 'the unit does not wait for a service of the machine, only for a unit of the cluster with this name'
 
-/** Returns no name, one name, or the reason for refusing the word. */
+/** Returns the dependency's name in a list (empty if the dependency is ignored), or the reason for refusing the word. */
 function readDependency(word: string, name: ParsedUnitName): readonly string[] | string {
   const template = toTemplate(word, name, { variables: false })
   if (!template.ok) return template.reason

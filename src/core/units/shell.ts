@@ -18,7 +18,7 @@ export type ScriptResult =
   /** Why the script needs a shell. */
   | { readonly ok: false; readonly reason: string }
 
-/** More commands than any wrapper around a container has. */
+/** Exceeds the number of commands in any real wrapper script. */
 const commandsMax = 64
 
 class NeedsShell extends Error {}
@@ -153,20 +153,20 @@ class ScriptReader {
 
   /** systemd expands `${NAME}`. The shell expands `$NAME` and `$$NAME`, which systemd changes to `$NAME`. */
   #readDollar(isQuoted: boolean): void {
-    const ofSystemd = systemdVariable.exec(this.#rest)
-    if (ofSystemd !== null) {
-      this.#addVariable(ofSystemd[1] as string, isQuoted, ofSystemd[0])
+    const systemdMatch = systemdVariable.exec(this.#rest)
+    if (systemdMatch !== null) {
+      this.#addVariable(systemdMatch[1] as string, isQuoted, systemdMatch[0])
       return
     }
     const dollars = this.#rest.startsWith('$$') ? 2 : 1
     const afterDollars = this.#rest.slice(dollars)
-    const ofShell = /^(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})/.exec(afterDollars)
-    if (ofShell !== null) {
-      const name = ofShell[1] ?? ofShell[2] ?? ''
+    const shellMatch = /^(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})/.exec(afterDollars)
+    if (shellMatch !== null) {
+      const name = shellMatch[1] ?? shellMatch[2] ?? ''
       // The shell itself sets HOSTNAME.
       if (name === 'HOSTNAME') this.#addPart({ kind: 'specifier', letter: 'H' })
       else this.#addPart({ kind: 'variable', name, braced: isQuoted })
-      this.#at += dollars + ofShell[0].length
+      this.#at += dollars + shellMatch[0].length
     } else if (/^\((?:\/bin\/|\/usr\/bin\/)?hostname\)/.test(afterDollars)) {
       this.#addPart({ kind: 'specifier', letter: 'H' })
       this.#at += dollars + afterDollars.indexOf(')') + 1

@@ -202,7 +202,7 @@ export interface UnitSpec extends ParsedUnitName {
   /** `UpdateParallelism=`, `UpdateDelay=` and `UpdateOrder=`. Undefined when the file has none of them. */
   readonly update: UpdateRule | undefined
   readonly orderScope: OrderScope
-  /** `KeepAnonymousVolumes=`: the next container of the unit on the same machine gets them. */
+  /** `KeepAnonymousVolumes=`: the unit's next container on the same machine inherits the anonymous volumes. */
   readonly keepsAnonymousVolumes: boolean
   /** `RestartUnhealthy=`: a container that has been healthy is replaced when it becomes unhealthy. */
   readonly restartsUnhealthy: boolean
@@ -212,7 +212,7 @@ export interface UnitSpec extends ParsedUnitName {
   readonly overlay: OverlaySettings | undefined
   /** `ClusterSocket=`: the path at which the container gets the read-only Docker API of the cluster. */
   readonly clusterSocket: string | undefined
-  /** `ForwardPorts=`: the ports of the unit's machine that answer on the other machines too. */
+  /** `ForwardPorts=`: the unit's host ports that the other machines forward to its machine. */
   readonly forwardedPorts: readonly ServicePort[]
   /** In order. For a repeated name the later value wins. Environment files override all of these. */
   readonly environment: readonly { readonly name: string; readonly value: TextTemplate }[]
@@ -223,7 +223,7 @@ export interface UnitSpec extends ParsedUnitName {
   readonly hasMachineVolume?: true
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]
-  /** The digests of the blobs that the unit mounts, and of the blob with its image. */
+  /** The digests of the blobs that the unit mounts, and of the blob that holds its image. */
   readonly blobs: readonly string[]
   /**
    * Set when an earlier release accepted the file. The unit may then start even if an empty variable makes a

@@ -46,7 +46,7 @@ import { describeTemplate, placeholderReason, placeholders, unknownValue } from 
 import type { Resolver } from './words.ts'
 
 export interface ParseOptions {
-  /** The name of the file in problems. Default: the unit's name. */
+  /** The file name to use in error messages. Default: the unit's name. */
   readonly file?: string
   /** The unit is being submitted. The checks are stricter than for a unit that is already stored. */
   readonly isNew?: boolean
@@ -118,8 +118,8 @@ function parseWith(
 }
 
 /**
- * Finds the option with which the file becomes longer than `wordBudget` allows, once its specifiers are
- * expanded. `%n` has two characters and expands to the unit's name, of up to 256. This check comes first,
+ * Finds the first option at which the file exceeds `wordBudget`, once its specifiers are
+ * expanded. `%n` has two characters and expands to the unit's name, which may have 256. This check comes first,
  * because reading a value already expands the specifiers for the unit's name.
  */
 function firstTooLong(name: string, options: readonly LocatedOption[]): LocatedOption | undefined {

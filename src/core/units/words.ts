@@ -2,14 +2,14 @@
  * Splits a command line or a list of values into words, and words into parts. Sources: systemd.service(5)
  * "Command lines", systemd.syntax(7) "Quoting", systemd.unit(5) "Specifiers".
  *
- * A `Template` is a word or value whose specifiers and variables are not all expanded yet. A template unit is
+ * A `TextTemplate` is a word or value whose specifiers and variables are not all expanded yet. A template unit is
  * something else: a unit such as `web@.service`.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { Budget } from './budget.ts'
 import type { ParsedUnitName, Part, TextTemplate } from './types.ts'
 
-/** More words than real lines have. Limits the cost of one line. */
+/** Exceeds the number of words in any real line. Limits the cost of one line. */
 const wordsMax = 4096
 
 export type WordsResult =
@@ -190,11 +190,11 @@ export function toTemplate(
   name: ParsedUnitName,
   options: { readonly variables: boolean },
 ): TemplateResult {
-  // Without an instance, `%i` is empty. It is removed first, because the text after it then begins the word,
-  // such as the variable in `%i$A`.
+  // Without an instance, `%i` is empty. It is removed first, so that the text after it counts as the start of the
+  // word, like the variable in `%i$A`.
   const hasNoInstance = name.kind === 'plain'
   const word = hasNoInstance
-    ? written.replace(/%[%i]/g, (two) => (two === '%i' ? '' : two))
+    ? written.replace(/%[%i]/g, (match) => (match === '%i' ? '' : match))
     : written
   const hasBlank = /\s/.test(word)
   const parts: Part[] = []
@@ -360,7 +360,7 @@ export function expandWords(words: readonly TextTemplate[], resolver: Resolver):
 }
 
 /**
- * Splits a variable's value as systemd does. Unlike in a line, every backslash is removed and the character
+ * Splits a variable's value as systemd does. Unlike in a command line, every backslash is removed and the character
  * after it stays, and an unclosed quote extends to the end.
  */
 function splitValue(value: string): string[] {

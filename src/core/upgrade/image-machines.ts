@@ -1,4 +1,4 @@
-/** Decides which machines an upgrade of a system image reboots, and what must be true before a reboot. */
+/** Decides which machines are rebooted during a system image upgrade, and what must be true before a reboot. */
 import type { ImageManifest } from '../../base/image-manifest.ts'
 import type { BootFilesRecord, MachineRecord } from '../records/schemas.ts'
 
@@ -34,7 +34,7 @@ export function findBootObstacle(
   machines: readonly BootingMachine[],
   bootFiles: readonly BootFilesRecord[],
 ): string | undefined {
-  // A worker writes its own record, and may not boot other machines whatever the record says.
+  // A restricted worker is never a boot node, even if its record says so: the worker writes that record itself.
   const bootNodes = machines.filter(
     (each) =>
       each.id !== id &&
@@ -58,7 +58,10 @@ interface OtherMachine {
   readonly isTemporary?: true
 }
 
-/** An operator can add capacity, so a lack of it is no reason to stop a unit. */
+/**
+ * The reboot waits for these obstacles to clear instead of stopping the unit. An operator can add capacity, for
+ * example.
+ */
 const obstaclesToWaitFor = new Set(['memoryBytes', 'nanoCpus', 'oldCopy'])
 
 /**

@@ -3,16 +3,19 @@
  *
  * 1. The boot nodes copy the image, and a machine with boot slots stores it on its disk.
  * 2. The leader drains the machine, and waits until the units that can move run elsewhere.
- * 3. The leader records the machine's boot id, and then asks the machine to end this boot.
+ * 3. The leader records the machine's boot id, and then asks the machine to reboot if it still has that id.
  * 4. The machine must come back with the image, its engine must answer, and its remaining units must be active.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 import type { ImageTurn } from '../records/upgrade-schemas.ts'
 
-/** The time in which a machine must answer before its reboot. */
+/** How long a machine may be unresponsive before its reboot. */
 export const silentMsMax = 120_000
-/** A server can test its memory for minutes, and UEFI can try the network for five minutes. */
+/**
+ * Generous because a server's memory test can take minutes, and UEFI can spend five minutes trying to boot over the
+ * network.
+ */
 export const rebootMsMax = 15 * 60_000
 
 /** A machine's response to the leader. */
@@ -39,7 +42,7 @@ export interface TurnFacts {
   readonly drainObstacle: string | undefined
   /** The units that should run on the machine. */
   readonly placedUnits: readonly string[]
-  /** The time since the last step without a time limit, in milliseconds. */
+  /** How long the leader has been waiting, in milliseconds. Any step without a time limit resets it. */
   readonly waitedMs: number
 }
 
@@ -55,7 +58,10 @@ export type TurnStep =
   | { readonly kind: 'complete' }
   | { readonly kind: 'fail'; readonly reason: string }
 
-/** Whether the machine runs the image, and is not about to reboot. It can be both on the way back. */
+/**
+ * Whether the machine runs the target image and has no reboot pending. During a rollback, it may run the target image
+ * and still be about to reboot.
+ */
 export const hasBootedTarget = ({
   turn,
   target,

@@ -32,7 +32,7 @@ export const versionName = (image: string, kind: VersionKind): string =>
 export const isUpgradableName = (image: string): boolean =>
   versionKinds.every((kind) => isImageName(versionName(image, kind)))
 
-/** Throws JGD_IMAGE_FORMAT for another system. */
+/** Throws JGD_IMAGE_FORMAT if the image is not a Jangada system image. */
 export function toRelease(manifest: ImageManifest): Release {
   const sha256 = rootImageOf(manifest)
   if (sha256 === undefined) {
@@ -47,8 +47,8 @@ export function toRelease(manifest: ImageManifest): Release {
 }
 
 /**
- * Throws JGD_IMAGE_FORMAT when an upgrade cannot bring `manifest` to the machines. They report only their root image,
- * so the upgrade would be complete although no machine has booted the other files.
+ * Throws JGD_IMAGE_FORMAT if `manifest` differs from `current` but has the same root image. Machines report only
+ * their root image, so the upgrade would count as complete although no machine had booted the changed files.
  */
 export function requireUpgradeTarget(manifest: ImageManifest, current: ImageManifest): void {
   if (!isRelease(current, toRelease(manifest))) return
@@ -88,13 +88,13 @@ export function renamesAtCompletion(
 ): readonly ImageRename[] {
   if (!isRelease(next, to)) return []
   const promotion = [{ to: 'current', from: 'next' }, { to: 'next' }] as const
-  // An upgrade that is repeated with the same file must not replace the earlier image.
+  // Repeating an upgrade with the same file must not overwrite `NAME.previous`.
   if (current === undefined || isRelease(current, to)) return promotion
   return [{ to: 'previous', from: 'current' }, ...promotion]
 }
 
 /**
- * From the beginning of the way back, all machines boot the earlier image. `reverted` is the result of
+ * As soon as a rollback starts, all machines boot the earlier image. `reverted` is the result of
  * `revertUpgrade`. Throws JGD_NOT_FOUND when the cluster no longer has this image.
  */
 export function renamesForWayBack(

@@ -3,7 +3,7 @@
  * all others are healthy. A machine that fails stops the upgrade (`node/leader/upgrade.ts`).
  *
  * Voters come first, because they check everything that workers write, and an older voter may refuse what a newer
- * worker writes. On the way back, they come last for the same reason.
+ * worker writes. In a rollback, voters come last for the same reason.
  */
 import type { UpgradeRecord } from '../records/upgrade-schemas.ts'
 
@@ -12,13 +12,13 @@ export interface UpgradeMachine {
   readonly name: string
   readonly status: 'ready' | 'lost'
   readonly role: 'leader' | 'voter' | 'standby' | 'worker'
-  /** The machine has a member that lacks writes, or does not answer the leader. */
+  /** The machine's Raft member is lagging, or does not respond to the leader. */
   readonly isBehind: boolean
   /** The container engine answers the agent. */
   readonly hasEngine: boolean
   /** The machine runs the release of the upgrade. */
   readonly isUpgraded: boolean
-  /** The upgrade of a system image leaves this machine as it is. */
+  /** A system image upgrade skips this machine. */
   readonly isSkipped?: boolean
 }
 
@@ -34,14 +34,14 @@ interface Progress extends Pick<UpgradeRecord, 'state' | 'machine' | 'isBack' | 
 
 /** The leader is the last voter, so that the leadership moves only once. */
 const roles = ['voter', 'leader', 'standby', 'worker'] as const
-const rolesBack = ['worker', 'standby', 'voter', 'leader'] as const
+const rollbackRoles = ['worker', 'standby', 'voter', 'leader'] as const
 
 /** The order in which the machines restart their nodes. */
 export function sortForUpgrade<T extends Pick<UpgradeMachine, 'name' | 'role'>>(
   machines: readonly T[],
   { isBack = false }: { readonly isBack?: boolean },
 ): readonly T[] {
-  const order: readonly UpgradeMachine['role'][] = isBack ? rolesBack : roles
+  const order: readonly UpgradeMachine['role'][] = isBack ? rollbackRoles : roles
   return machines.toSorted(
     (a, b) =>
       order.indexOf(a.role) - order.indexOf(b.role) ||
@@ -60,15 +60,16 @@ export function nextUpgradeStep(
       !machine.isUpgraded &&
       machine.isSkipped !== true &&
       !isAbsent(upgrade, machine) &&
-      // Later, the upgrade only continues for the machines that were lost. Others may run what they like.
+      // A completed upgrade continues only for the machines that were lost at the time. Other machines may run any
+      // release.
       (upgrade.state === 'running' || upgrade.absent.includes(machine.id)),
   )
-  // The machine whose turn it is restarts its node, so nobody expects it to be healthy.
+  // The machine whose turn it is may be restarting its node, so its health is not checked.
   const current = waiting.find(({ id }) => id === upgrade.machine)
   if (current !== undefined) return { kind: 'upgrade', machine: current }
   const [next] = sortForUpgrade(waiting, upgrade)
   if (next === undefined && upgrade.state === 'done') return { kind: 'none' }
-  const why = findSickMachine(upgrade, machines) ?? (next && findLostMajority(next, machines))
+  const why = findUnhealthyMachine(upgrade, machines) ?? (next && findLostMajority(next, machines))
   if (why !== undefined) return { kind: 'wait', why }
   return next === undefined ? { kind: 'finish' } : { kind: 'upgrade', machine: next }
 }
@@ -80,14 +81,14 @@ export function findRebootObstacle(
   machines: readonly UpgradeMachine[],
 ): string | undefined {
   const others = machines.filter((each) => each !== machine)
-  return findSickMachine(upgrade, others) ?? findLostMajority(machine, machines)
+  return findUnhealthyMachine(upgrade, others) ?? findLostMajority(machine, machines)
 }
 
 /** The upgrade does not wait for an absent machine. A machine that the upgrade reboots is never absent. */
 const isAbsent = ({ absent, machine, turn }: Progress, { id, status }: UpgradeMachine): boolean =>
   status === 'lost' && absent.includes(id) && !(id === machine && turn?.stage === 'reboot')
 
-function findSickMachine(
+function findUnhealthyMachine(
   upgrade: Progress,
   machines: readonly UpgradeMachine[],
 ): string | undefined {
@@ -95,13 +96,13 @@ function findSickMachine(
   for (const { name, status, isBehind, isUpgraded, hasEngine } of present) {
     if (status === 'lost') return `${name} is lost`
     if (isBehind) return `${name} does not have all writes yet`
-    // Where the engine was down before, the upgrade is not the cause.
+    // Only upgraded machines count. On any other machine, the upgrade cannot have broken the engine.
     if (isUpgraded && !hasEngine) return `the container engine of ${name} does not answer`
   }
   return undefined
 }
 
-/** A single voter restarts in any case: there is no other way. */
+/** A sole voter may always restart, because it could not be upgraded otherwise. */
 function findLostMajority(
   next: UpgradeMachine,
   machines: readonly UpgradeMachine[],

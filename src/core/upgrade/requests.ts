@@ -1,4 +1,4 @@
-/** Decides how the requests of operators change the record of the upgrade, or refuses them with the next step. */
+/** Applies an operator's request to the upgrade record, or refuses it with a hint about what to do next. */
 import { JangadaError } from '../../base/errors.ts'
 import type { Release, UpgradeRecord } from '../records/upgrade-schemas.ts'
 
@@ -13,7 +13,7 @@ interface Start {
   /** The name of the system image. Undefined for a binary. */
   readonly image?: string
   readonly to: Release
-  /** The release of the node that has got the binary, or the image that the cluster has under this name. */
+  /** The release running on the node that received the binary, or the image that the cluster has under this name. */
   readonly running: Release
   readonly source: string
   readonly intervalMs: number
@@ -21,7 +21,7 @@ interface Start {
 }
 
 /** How long the machines can return to the earlier release after the upgrade is complete. */
-const backMs = 24 * 3_600_000
+const rollbackWindowMs = 24 * 3_600_000
 
 /** Throws JGD_CONFLICT or JGD_FEATURE_LEVEL. */
 export function startUpgrade(
@@ -31,8 +31,8 @@ export function startUpgrade(
 ): UpgradeRecord {
   requireMayStart(current, image)
   if (image === undefined) requireLevel(to, featureLevel)
-  // An upgrade that has stopped in the middle can be replaced by one to a corrected release. The way back then
-  // still leads to the release from before both.
+  // An upgrade that stopped halfway can be replaced by an upgrade to a fixed release. A rollback then still returns
+  // to the release that ran before both upgrades.
   const from = current === undefined || current.state === 'done' ? running : current.from
   const attempt = (current?.attempt ?? 0) + 1
   const { backUntilMs = 0 } = current ?? {}
@@ -67,7 +67,8 @@ export function requireMayStart(
       },
     )
   }
-  // The record is the only way back for the machines that the stopped upgrade has changed.
+  // Only the same kind of upgrade may replace the record, which is needed to roll back the machines that the stopped
+  // upgrade has changed.
   if (current.image === image) return
   throw new JangadaError(
     'JGD_CONFLICT',
@@ -85,7 +86,7 @@ export const describeTarget = ({ image, to }: Pick<UpgradeRecord, 'image' | 'to'
 export function pauseUpgrade(current: UpgradeRecord | undefined): UpgradeRecord {
   const upgrade = requireUpgrade(current)
   if (upgrade.state === 'paused') return upgrade
-  // A complete upgrade of an image has a turn when an absent machine has come back.
+  // A completed image upgrade still has a `turn` while it upgrades an absent machine that has come back.
   const isLateTurn = upgrade.state === 'done' && upgrade.turn !== undefined
   if (upgrade.state === 'running' || isLateTurn) return { ...upgrade, state: 'paused', reason: '' }
   throw new JangadaError(
@@ -159,14 +160,17 @@ export function revertUpgrade(
   }
 }
 
-/** The record after the last machine. Then there is time to notice problems before newer features are used. */
+/**
+ * The record after the last machine is upgraded. The rollback window gives time to notice problems before newer
+ * features are used.
+ */
 export function completeUpgrade(upgrade: UpgradeRecord, nowMs: number): UpgradeRecord {
   const { machine: _machine, turn: _turn, ...record } = upgrade
-  const wayBack = upgrade.image === undefined && { backUntilMs: nowMs + backMs }
-  return { ...record, ...wayBack, state: 'done', reason: '' }
+  const rollbackWindow = upgrade.image === undefined && { backUntilMs: nowMs + rollbackWindowMs }
+  return { ...record, ...rollbackWindow, state: 'done', reason: '' }
 }
 
-/** Gives up the way back, so that the cluster can use the features of the new release. */
+/** Ends the rollback window, so that the cluster can use the features of the new release. */
 export function acceptUpgrade(current: UpgradeRecord | undefined): UpgradeRecord {
   const upgrade = requireUpgrade(current)
   if (upgrade.state === 'done') return { ...upgrade, backUntilMs: 0 }

@@ -25,8 +25,7 @@ export class CommitTimes {
   }
 
   /**
-   * The time since the commit of the oldest entry that the follower lacks. `match`: the last index that it
-   * has.
+   * How long ago the oldest entry that the follower lacks was committed. `match`: the follower's last index.
    */
   behind(nowMs: number, match: number): Lag {
     const missing = this.#samples.findIndex(({ commit }) => commit > match)

@@ -125,7 +125,7 @@ function replaceVoter(
   const learner = bestLearner(states, kept)
   if (learner === undefined) return addLearner(states, kept, reason)
   if (!states.isReady(learner)) {
-    // Keep the voters until the learner has caught up. If it dies before that, the cluster has lost no voter.
+    // Keep the voters until the learner has caught up. That way the cluster loses no voter if the learner dies first.
     return waitFor(states, learner)
   }
   const extra = Math.max(0, voters.length - wantedCount)
@@ -221,7 +221,8 @@ function improveVoters(states: MemberStates): VotersStep | undefined {
 }
 
 /**
- * Returns the first of all machines that have the same effect on `costOf`. A large cluster has many candidates, but
+ * Keeps one machine from each set of machines that have the same effect on `costOf`. A large cluster has many
+ * candidates, but
  * few failure domains.
  */
 function distinctByCost(machines: readonly VoterMachine[]): readonly VoterMachine[] {
@@ -338,8 +339,8 @@ function compareValue(
 }
 
 /**
- * Chooses the voter to remove: dead voters first, then the one whose removal costs least. Among equals, the
- * youngest member is chosen first, and the leader last.
+ * Chooses the voter to remove: dead voters first, then the one whose removal costs least. Among equals, the newest
+ * member is chosen first, and the leader last.
  */
 function leastValuableVoter(states: MemberStates, voters: readonly MemberId[]): MemberId {
   const { self } = states.view

@@ -123,7 +123,7 @@ export class MemberStates {
 /**
  * Measures how far a set of voters is from the desired one, with the most serious criterion first: promoted
  * machines that do not vote; voters without a disk; voters that share a failure domain. The last number is
- * not 0 for an ideal set: it is the sum of the squares of the voters in each domain, which is smallest when
+ * not 0 for an ideal set: it is the sum of the squared voter counts of the domains, which is smallest when
  * they are spread evenly. `promoted` may also contain machines that are not promoted; they do not count.
  */
 export type Cost = readonly [unmet: number, volatile: number, sharedDomains: number]

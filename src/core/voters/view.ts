@@ -24,7 +24,7 @@ export interface VoterMachine {
   readonly domain: string
   readonly preference: VotingPreference
   /**
-   * The id of the member that the machine reports to run, 0 for none. Undefined: the machine has not reported
+   * The id of the member that the machine says it is running, or 0 for none. Undefined: the machine has not reported
    * yet.
    */
   readonly reportedMemberId: number | undefined
@@ -37,7 +37,7 @@ export interface VoterMember {
    * The member's log is close enough to the leader's that the member can vote without delaying the others.
    */
   readonly caughtUp: boolean
-  /** The member is behind and has taken no entries for a while, although its machine is alive. */
+  /** The member is behind and has accepted no entries for a while, although its machine is alive. */
   readonly stalled: boolean
   /** The last index that the member is known to hold; 0 if unknown. */
   readonly match: number

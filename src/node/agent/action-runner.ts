@@ -34,7 +34,7 @@ export interface ActionRunnerOptions extends Omit<StartsOptions, 'isStoppingCont
    * can have another action.
    */
   readonly onStartEnded: (action: StartAction, outcome: StartOutcome) => void
-  /** The pull of the images for new content of a unit has ended. `failure`: the reason if it failed. */
+  /** Called when the image pull for a changed unit has ended. `failure` is the reason if it failed. */
   readonly onImagesPulled: (unit: UnitName, hash: string, failure: string | undefined) => void
   readonly onChange: () => void
 }
@@ -49,8 +49,8 @@ export class ActionRunner {
   readonly #starts: Starts
   readonly #inFlight = new Map<UnitName, InFlight>()
   /**
-   * For each unit, the hash of the content whose images were pulled while an older container ran. The start
-   * need not pull them again.
+   * For each unit, the content hash whose images were pre-pulled while the old container was still running. The start
+   * skips that pull.
    */
   readonly #pulledHashes = new Map<UnitName, string>()
   /** The number of units whose running containers are being stopped. */
@@ -145,7 +145,7 @@ export class ActionRunner {
   }
 
   /**
-   * Pulls the images of new content for a unit. The container with the older content keeps running, whatever
+   * Pre-pulls the images of a changed unit. The old container keeps running, whatever
    * the result.
    */
   async #pullImages({ unit, hash }: PullImagesAction, inFlight: InFlight): Promise<void> {
@@ -235,7 +235,7 @@ export class ActionRunner {
     if (this.#isStopped) return
     await this.#options.beforeRemoval(unit, id)
     try {
-      // If the container did not run when its removal was decided, but runs now, leave it alone: the next
+      // If the container was not running when its removal was decided but is running now, leave it alone: the next
       // reconciliation stops it with its full grace period.
       if (!(await containers.removeStopped(id)) && running) await containers.remove(id)
     } catch (error) {

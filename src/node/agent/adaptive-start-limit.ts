@@ -8,7 +8,7 @@ import { ConcurrencyLimit } from './concurrency-limit.ts'
 
 /** With more concurrent starts, each start takes longer, and none finishes sooner (measured on two cores). */
 export const concurrentStartsMax = 4
-/** From this duration on, a start is slow. On an idle machine, it takes less than a second. */
+/** A start that takes at least this long counts as slow. On an idle machine, a start takes under a second. */
 const slowMs = 10_000
 /** A start this quick would still not be slow if twice as many ran at the same time. */
 const quickMs = slowMs / 2

@@ -1,4 +1,4 @@
-/** The options of an agent: the ports that it uses, and facts about its machine. */
+/** The options of an agent: the interfaces that it depends on, and facts about its machine. */
 import type { ClusterId, MachineId } from '../../base/ids.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/containers.ts'
@@ -55,7 +55,7 @@ export interface AgentOptions {
   readonly bootAddresses?: () => readonly string[]
   /** The subnets on which this machine serves DHCP. */
   readonly dhcpSubnets?: () => readonly DhcpSubnetRecord[]
-  /** Whether this process has stored a boot slot, or has found it complete. */
+  /** Whether this process has stored a boot slot or found a complete one. */
   readonly hasBootSlot?: () => boolean
   /** The hash of the key of the CA that signed this machine's certificate. */
   readonly caKeyHash?: () => string | undefined

@@ -1,6 +1,6 @@
 /**
- * The agent makes this machine run the units that are placed on it, reports their states, and shows by
- * heartbeats that the machine lives. `core/reconcile` decides which actions are needed. This file reads the
+ * The agent makes this machine run the units that are placed on it, reports their states, and sends heartbeats to
+ * show that the machine is alive. `core/reconcile` decides which actions are needed. This file reads the
  * state of the machine, carries the actions out and reports the result.
  *
  * After a restart, the agent finds what it needs in the labels of the containers, in the store, and in the
@@ -62,7 +62,7 @@ import { UnusedResources } from './unused-resources.ts'
 import { UnitSecrets } from './unit-secrets.ts'
 
 const retryMs = 250
-/** Time between two checks whether a machine that has left was admitted again. */
+/** How often a machine that has left the cluster checks whether it has been readmitted. */
 const readmissionCheckMs = 5000
 /** Length of the random id that distinguishes this process of the agent from the one before it. */
 const runIdBytes = 8
@@ -122,7 +122,7 @@ export class Agent {
   #warnedOfLiveRestore = false
   #warnedOfPorts = false
   #hasLeft = false
-  /** While true, all units are treated as `loaded`. The store does not know of it. */
+  /** While true, all units are treated as `loaded`. This is not recorded in the store. */
   #keepsUnitsStopped = false
 
   constructor(options: AgentOptions) {
@@ -198,9 +198,9 @@ export class Agent {
   }
 
   /**
-   * Ends every loop and touches no container. Before that, the agent tells the members that it stops on
-   * purpose and is silent for `silentForMs`, so that they do not declare the machine lost in that time. 0
-   * means that the machine goes down: the members then do not wait for it. The time limit for their answers
+   * Ends every loop and touches no container. First, the agent announces a planned silence of `silentForMs`, so that
+   * the members do not declare the machine lost in that time. 0 means that the machine is shutting down, so the
+   * members do not wait for it. The time limit for their answers
    * is `announceTimeoutMs`, or `announceStopMsMin` if that is longer.
    */
   async stop({
@@ -215,7 +215,10 @@ export class Agent {
     this.#reconcileTimer?.cancel()
   }
 
-  /** Stops all units by their own rules, before a reboot. They stay stopped until `startUnits`, or the next agent. */
+  /**
+   * Stops all units before a reboot, each with its own stop settings. They stay stopped until `startUnits` is called
+   * or the agent restarts.
+   */
   stopUnits(): void {
     this.#keepsUnitsStopped = true
     this.#reconcile('placements')
@@ -230,7 +233,10 @@ export class Agent {
     return this.#keepsUnitsStopped
   }
 
-  /** The units that run, start or stop. Empty while the engine does not answer, because then none can be stopped. */
+  /**
+   * The units that are running, starting or stopping. Empty while the engine does not answer, because then none can
+   * be stopped.
+   */
   busyUnits(): readonly string[] {
     if (!this.hasEngine) return []
     const running = this.#runningUnits().map(({ unit }) => unit)
@@ -263,7 +269,7 @@ export class Agent {
     return readLogs(this.#logsContext, { unit, ...options }, signal)
   }
 
-  /** The calls that this machine answers to other machines. */
+  /** Methods that other machines can call on this agent. */
   methods(): CallMethods {
     return { ...logMethods(this.#logsContext), calls: this.usage.methods }
   }
@@ -431,7 +437,7 @@ export class Agent {
     })
   }
 
-  /** The engine's name for the running container that its unit file calls `name`, for `--link`. */
+  /** Resolves a container name from a unit file to the engine's name for the running container, for `--link`. */
   #engineContainerName(name: string): string | undefined {
     const placedUnit = this.#placedUnits.desired?.find(
       (unit) => this.#placedUnits.specOf(unit.name, unit.hash)?.containerName === name,
@@ -574,7 +580,7 @@ export class Agent {
     })
   }
 
-  /** Containers that ran when the engine last answered. */
+  /** Containers that were running when the engine last answered. */
   get #runningContainerIds(): readonly string[] {
     return [...this.#history.values()].flatMap(({ running }) => running?.containerId ?? [])
   }
@@ -708,7 +714,7 @@ export class Agent {
       // A restricted worker may only write events about itself.
       then = [putEvent(this.#options, { machine: this.#options.machineId, ...event })]
     } catch (error) {
-      // An event without a valid record must not end the process: a voter may run in it.
+      // An invalid event must not crash the process, which may host a voter.
       const { kind } = event
       this.#options.log.error('an event record is invalid', { kind, cause: describeError(error) })
       return Promise.resolve()

@@ -8,16 +8,19 @@ import type { TerminalSize } from '../../ports/terminal.ts'
 
 interface Client {
   readonly terminal: TerminalSize | undefined
-  /** Aborts when the client has left. */
+  /** Aborts when the client disconnects. */
   readonly signal: AbortSignal
   readonly process: PromiseWithResolvers<ExecProcess>
 }
 
 /** A client that waits for the start of its container. */
 export interface Attachment {
-  /** Attaches the client to the container, and then calls `start`. Rejects without that if the client has left. */
+  /**
+   * Attaches the client to the container, and then calls `start`. If the client has disconnected, rejects without
+   * calling `start`.
+   */
   attachAndStart(id: string, start: () => Promise<void>): Promise<void>
-  /** Tells the client if its container has not started. Call this after every attempt. */
+  /** Fails the client's request if its container has not started. Call this after every attempt. */
   end(): void
 }
 
@@ -49,7 +52,7 @@ export class Attachments {
         const process = await this.#containers.attach(id, client.terminal, client.signal)
         if (client.signal.aborted) throw new Error('its client has left')
         await start()
-        // The engine sets the size only of a container that runs.
+        // The engine can resize the terminal only while the container is running.
         if (client.terminal !== undefined) await process.resize(client.terminal)
         client.process.resolve(process)
       },
@@ -58,8 +61,8 @@ export class Attachments {
   }
 
   /**
-   * Resolves when the unit's container has started. With `hash`, the unit must have that file. Rejects with JGD_CONFLICT
-   * if the unit does not wait for a client, or does not start.
+   * Resolves when the unit's container has started. If `hash` is given, it must match the hash of the unit file.
+   * Rejects with JGD_CONFLICT if the unit is not waiting for a client, or fails to start.
    */
   attach(
     { unit, hash }: { readonly unit: string; readonly hash: string | undefined },

@@ -24,9 +24,9 @@ import type { Log } from '../../ports/log.ts'
 import { checker } from '../replica/wire-schemas.ts'
 
 const file = 'data-mounts.json'
-/** More units than any machine runs. Beyond this number, the units that started longest ago are forgotten. */
+/** Exceeds the number of units on any machine. Beyond this number, the units that started longest ago are forgotten. */
 const unitsMax = 1024
-/** More file systems than any unit has data on. */
+/** Exceeds the number of file systems that any unit uses. */
 const mountPointsMax = 64
 const checkEveryMs = 2_000
 
@@ -45,7 +45,7 @@ const checkFile = checker(
 
 export interface RunningUnit {
   readonly unit: UnitName
-  /** Paths of the machine that are mounted into the unit's container. */
+  /** Host paths that are mounted into the unit's container. */
   readonly hostPaths: readonly string[]
 }
 
@@ -94,8 +94,8 @@ export class DataMounts {
 
   /**
    * Adds running units that are not in the file: the file was removed, or they started under an older
-   * release. For all other units, only the file systems that were mounted when the unit started are recorded.
-   * A file system that is mounted below their paths later may be temporary.
+   * release. For all other units, only the file systems that were mounted when the unit started are recorded, because
+   * a later mount below the unit's paths may be temporary.
    */
   async #rememberRunning(mounted: readonly string[]): Promise<void> {
     const recorded = await this.#read()
@@ -202,7 +202,7 @@ export class DataMounts {
     try {
       if (!(await disk.exists(file))) return new Map()
       const { units } = checkFile(JSON.parse(fromUtf8(await disk.readFile(file))))
-      // Operators write `/` in place of the mount point of a disk that they give up.
+      // To abandon a disk, an operator replaces its mount point with `/`.
       return new Map(
         units.map(({ unit, mountPoints }) => [unit, mountPoints.filter((point) => point !== '/')]),
       )

@@ -38,7 +38,7 @@ export class EngineWatch {
   #containers: readonly ContainerFacts[] | undefined
   /**
    * The name under which each listed container was first seen. The agent recognises a container by that name,
-   * also after `docker rename`.
+   * even after `docker rename`.
    */
   #firstNames = new Map<string, string>()
   #isFirstRequestDone = false
@@ -51,7 +51,7 @@ export class EngineWatch {
     this.#options = options
   }
 
-  /** The containers of all units, also of other clusters. Undefined while the engine does not answer. */
+  /** The containers of all units, including units of other clusters. Undefined while the engine does not answer. */
   get containers(): readonly ContainerFacts[] | undefined {
     return this.#containers
   }
@@ -105,7 +105,7 @@ export class EngineWatch {
     return this.#nextListing
   }
 
-  /** Called after the containers were listed again: an earlier list may lack the container of the event. */
+  /** Called after a fresh listing, because the previous list may not contain the event's container. */
   #reportOutOfMemory(id: string): void {
     const container = this.#containers?.find((each) => each.id === id)
     if (container !== undefined) this.#options.onOutOfMemory(container)

@@ -19,8 +19,8 @@ export type ExecPeer = Pick<CallStream, 'call' | 'streamingCall'>
 export interface ExecRequest extends ExecCommand {
   readonly unit: string
   /**
-   * The hash of a unit file: the command runs only in a container of that file. Undefined: in any container
-   * of the unit.
+   * The hash of a unit file: the command runs only in a container created from that file. If undefined, any container
+   * of the unit will do.
    */
   readonly hash?: string
   /** A secret of 32 random characters. A caller that knows it can send input to the command. */
@@ -53,7 +53,7 @@ export async function* relayExec(
   }
 }
 
-/** Sends input to the command. At most `execInputWindow` bytes are sent that the command has not read yet. */
+/** Sends input to the command. At most `execInputWindow` bytes are outstanding (sent but not yet read). */
 class ExecInputSender {
   readonly #peer: ExecPeer
   readonly #session: string

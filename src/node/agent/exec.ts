@@ -27,10 +27,16 @@ const sizeSchema = Type.Object({
   rows: Type.Integer({ minimum: 1, maximum: 10_000 }),
   columns: Type.Integer({ minimum: 1, maximum: 10_000 }),
 })
-/** Clients write this object, and it becomes part of `agent.exec`. So it must not have fields such as `unit`. */
+/**
+ * Clients supply this object, and it is merged into the `agent.exec` request, so it must not allow fields such as
+ * `unit`.
+ */
 export const execCommandSchema = Type.Object(
   {
-    /** Absent: the client attaches to the container's own command, which waits for that (`attachments.ts`). */
+    /**
+     * If absent, the client attaches to the container's main process, whose start waits for a client
+     * (`attachments.ts`).
+     */
     command: Type.Optional(
       Type.Array(Type.String({ maxLength: 65_536 }), { minItems: 1, maxItems: 4096 }),
     ),
@@ -172,7 +178,7 @@ export class ExecSessions {
   }
 }
 
-/** Yields the command's output, and in between how much of its input the command has read. */
+/** Yields the command's output, interleaved with counts of the input bytes that it has read. */
 async function* outputOf(session: Session, signal: AbortSignal): AsyncGenerator<ExecItem> {
   const iterator = session.process.output[Symbol.asyncIterator]()
   let next = iterator.next()

@@ -27,7 +27,7 @@ export class ExitsWhileEngineDown {
     this.#options = options
   }
 
-  /** `running`: the ids of the containers that ran when the engine last answered. Never rejects. */
+  /** `running`: the ids of the containers that were running when the engine last answered. Never rejects. */
   async check(running: readonly string[]): Promise<void> {
     const { host, log, onChange } = this.#options
     if (running.length === 0) return

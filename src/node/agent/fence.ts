@@ -27,7 +27,7 @@ import type { StoreAccess } from '../replica/store-access.ts'
 
 /**
  * How long a new agent waits for its first acknowledged heartbeat before it sends the first request to the
- * fencer. Together with the time that the restart of the agent took, this is less than `fenceMs`
+ * fencer. This timeout plus the agent's restart time is less than `fenceMs`
  * (`core/liveness/deadlines.ts`).
  */
 const firstHeartbeatTimeoutMs = 750
@@ -253,8 +253,7 @@ export class Fence {
     const unreported = fenced.filter(({ id }) => !this.#reported.has(id))
     for (const container of unreported) {
       this.#reported.add(container.id)
-      // A container can be gone before the fencer has answered. The event about its unit is written all the
-      // same.
+      // A container can be gone before the fencer has answered. The event about its unit is written anyway.
       if (!this.#dropped.has(container.id)) this.#markFenced(container)
     }
     if (unreported.length > 0) this.#options.onStoppedByFencer(unreported)
@@ -276,7 +275,7 @@ export class StartNotAllowed extends Error {
 }
 
 /**
- * The event for a unit that the fencer stopped. It is an alarm if the unit may have run beside its
+ * The event for a unit that the fencer stopped. It is an alarm if the unit may have run at the same time as its
  * replacement.
  */
 export function fencedEvent(

@@ -54,18 +54,18 @@ const targetsPerHeartbeat = 2
 /** A voter that did not answer is avoided for this long, while there are other voters. */
 const avoidMs = 3_000
 /**
- * Unanswered heartbeats to one voter. At this number the voter gets no further heartbeat until one of them is
+ * The limit on unanswered heartbeats per voter. At the limit, the voter gets no further heartbeat until one of them is
  * answered or fails.
  */
 const unansweredMax = 4
 /**
- * A change is sent before the next regular heartbeat is due. This short delay combines several changes into
+ * A change triggers an early heartbeat. This short delay combines several changes into
  * one heartbeat.
  */
 const combineChangesMs = 20
-/** The shortest time limit for the answers of the voters when the agent announces that it stops. */
+/** The minimum timeout for the voters to acknowledge that the agent is stopping. */
 export const announceStopMsMin = 300
-/** The first attempt may use a connection that has just broken. The next attempt opens another one. */
+/** The first attempt may use a connection that has just broken. The next attempt opens a new connection. */
 const announceStopAttempts = 3
 
 /**
@@ -134,8 +134,8 @@ export class HeartbeatLoop {
   }
 
   /**
-   * Tells the voters on all other machines that this agent stops, and for how long it will be silent; 0 means
-   * that the machine goes down, so that nobody waits for it. Any of these voters may become the leader before
+   * Tells the voters on all other machines that this agent is stopping, and how long it will be silent. 0 means that
+   * the machine is shutting down, so the voters do not wait for it. Any of these voters may become the leader before
    * the agent is back. Resolves once all have acknowledged the message, or after `timeoutMs`.
    */
   async announceStop(silentForMs: number, timeoutMs: number): Promise<void> {
@@ -143,8 +143,7 @@ export class HeartbeatLoop {
     // Send no further heartbeat: it would revoke the announcement.
     this.#isStopping = true
     const others = transport.targets().filter(({ machine }) => machine !== machineId)
-    // Send the message also to a voter with many unanswered heartbeats, because no later heartbeat can carry
-    // it.
+    // Send the announcement even to a voter with many unanswered heartbeats: no later heartbeat will carry it.
     this.#unanswered.clear()
     const stopWaiting = new AbortController()
     // Each voter has its own attempts, so a voter that answers late does not delay the messages to the

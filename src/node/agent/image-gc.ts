@@ -38,7 +38,7 @@ const checkEveryMs = 60_000
 const retryRefusedAfterMs = 600_000
 /** Some engines free the space of an image a moment after they have reported its removal. */
 const settleMs = 2000
-/** The most rounds of removals in one check. The next check continues. */
+/** Maximum rounds of removals per check. The next check continues the cleanup. */
 const roundsMax = 16
 
 type Bounds = NonNullable<ReturnType<typeof imageGcBounds>>
@@ -68,7 +68,7 @@ export interface ImageGcOptions {
 }
 
 /**
- * One cleanup. It begins above the ceiling, and ends at the floor or when no image is left that may be
+ * A cleanup run. It begins above the ceiling, and ends at the floor or when no image is left that may be
  * removed.
  */
 interface Cleanup {
@@ -93,7 +93,7 @@ export class ImageGc {
   #cleanup: Cleanup | undefined
   /** The space on the engine's disk, as last measured. */
   #disk: DiskSpace | undefined
-  /** Since when every check has found too little space and no image to remove, on the monotonic clock. */
+  /** The monotonic time since which every check has found too little space and no image to remove. */
   #noSpaceSinceMs: number | undefined
   /** True after the warning about too little space. It is false again once the disk is at the floor. */
   #hasWarnedOfNoSpace = false
@@ -120,7 +120,7 @@ export class ImageGc {
   readonly pull: Containers['pull'] = (reference, options) =>
     this.fetchAndRemember(reference, () => this.#options.containers.pull(reference, options))
 
-  /** Runs `fetch`, and remembers the image that it brings like a pulled one. */
+  /** Runs `fetch`, and records the fetched image as if it had been pulled. */
   async fetchAndRemember<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
     try {
       return await this.#pulledImages.fetchAndRemember(reference, fetch)

@@ -17,7 +17,7 @@ import { StartNotAllowed } from './fence.ts'
 
 const clusterLabel = 'jangada.cluster'
 const ownerLabel = 'jangada.owner'
-/** A unit may come back: after a rollback, or when its machine was lost for a moment. */
+/** How long an unused volume is kept. Its unit may return after a rollback, or after the machine was briefly lost. */
 export const keptUnusedMs = 24 * 3_600_000
 
 export interface KeptVolumesOptions {
@@ -33,7 +33,7 @@ export interface KeptVolumesOptions {
 
 export class KeptVolumes {
   readonly #options: KeptVolumesOptions
-  /** By volume: since when this process has seen it without its unit, on the monotonic clock. */
+  /** For each volume, the monotonic time at which this process first saw it without its unit. */
   #unusedSinceMs = new Map<string, number>()
 
   constructor(options: KeptVolumesOptions) {
@@ -90,7 +90,7 @@ export class KeptVolumes {
     }
   }
 
-  /** A unit that is destroyed and submitted again is another owner, as after `docker compose down`. */
+  /** A unit that is destroyed and submitted again counts as a new owner, as after `docker compose down`. */
   #ownerOf(unit: UnitName): string | undefined {
     const revision = this.#options.unitRevisionOf(unit)
     return revision === undefined ? undefined : `${unit}/${revision}`

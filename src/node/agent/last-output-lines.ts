@@ -1,5 +1,5 @@
 /**
- * Keeps the last line that a container printed before it failed. The line explains the failure, also after
+ * Keeps the last line that a container printed before it failed. The line explains the failure, even after
  * the container is removed.
  */
 import { concat, fromUtf8 } from '../../base/bytes.ts'
@@ -11,7 +11,7 @@ import type { Clock } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/containers.ts'
 import type { Log } from '../../ports/log.ts'
 
-/** More than one, because the last lines may be blank. */
+/** Several lines are read, because the last lines may be blank. */
 const linesToRead = 5
 const bytesMax = 64 * 1024
 const charactersMax = 200
@@ -94,7 +94,7 @@ export class LastOutputLines {
     } finally {
       timer.cancel()
     }
-    // Hide secrets before the line is cut: a part of a secret would not be found.
+    // Hide secrets before truncating the line, because a truncated secret would not be recognised.
     const text = lastLineOf(hide(unit, fromUtf8(concat(parts))))
     if (text === line.text) return
     line.text = text

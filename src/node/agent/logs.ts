@@ -29,7 +29,7 @@ export interface LogsRequest {
   readonly tail: number
   readonly follow: boolean
   /**
-   * Reads the output of the run before the current container's. That run has ended, so `follow` has no
+   * Reads the output of the unit's previous run. That run has ended, so `follow` has no
    * effect.
    */
   readonly previous?: boolean

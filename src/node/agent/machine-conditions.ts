@@ -58,7 +58,7 @@ export interface MachineConditionsOptions {
   readonly onChange: () => void
 }
 
-/** The disk with the data of the container engine, and the one with the state directory. */
+/** `engine` is the disk with the container engine's data; `state` is the disk with the state directory. */
 type DiskName = 'engine' | 'state'
 
 export class MachineConditions {
@@ -75,7 +75,7 @@ export class MachineConditions {
   #nextFirewallCheckMs = -Infinity
   #nextNameServersCheckMs = -Infinity
   #nextTestWriteMs = -Infinity
-  /** Unfinished checks. The check of a disk that hangs may never end. */
+  /** Unfinished checks. A check of a hung disk may never return. */
   readonly #diskChecks = new Map<DiskName, { isLate: boolean; readonly timer: Timer }>()
   /** True once the engine has answered, or has been silent for too long. */
   #isEngineStateKnown = false
@@ -166,8 +166,7 @@ export class MachineConditions {
 
   /**
    * Runs `measure` for a disk. No other check waits for it, because a disk that hangs never answers. Each
-   * disk has at most one check at a time, because a check that hangs occupies one of the few threads that
-   * Node has for files. Never rejects.
+   * disk has at most one check at a time, because a hung check ties up one of Node's few file I/O threads. Never rejects.
    */
   async #checkDisk(disk: DiskName, measure: () => Promise<void>): Promise<void> {
     if (this.#diskChecks.has(disk)) return
@@ -198,9 +197,9 @@ export class MachineConditions {
     const path = enginePath()
     if (path === undefined) return
     // After a failed test write, only another test write can show that the disk works again.
-    const triesWrite = this.#readonlyFinding !== undefined || nowMs >= this.#nextTestWriteMs
-    if (triesWrite) this.#nextTestWriteMs = nowMs + testWriteEveryMs
-    this.#setWhyNotWritable(await host.whyNotWritable(path, triesWrite))
+    const shouldTestWrite = this.#readonlyFinding !== undefined || nowMs >= this.#nextTestWriteMs
+    if (shouldTestWrite) this.#nextTestWriteMs = nowMs + testWriteEveryMs
+    this.#setWhyNotWritable(await host.whyNotWritable(path, shouldTestWrite))
   }
 
   #setWhyNotWritable(reason: string | undefined): void {
@@ -212,7 +211,7 @@ export class MachineConditions {
   async #checkFirewallRules(nowMs: number): Promise<void> {
     if (nowMs < this.#nextFirewallCheckMs) return
     const arePresent = await this.#options.host.hasEngineFirewallRules()
-    // If the rules are missing, check again soon whether they stay missing.
+    // If the rules are missing, check again soon to confirm it.
     if (arePresent !== false) this.#nextFirewallCheckMs = nowMs + rulesCheckEveryMs
     this.#firewallRules = updateFirewallRules(
       this.#firewallRules,

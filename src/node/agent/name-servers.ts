@@ -7,12 +7,12 @@ import { ownerOf } from '../../core/reconcile/labels.ts'
 import type { ContainerFacts, EngineInfo } from '../../ports/containers.ts'
 import type { Host } from '../../ports/host.ts'
 
-/** Far more than three name servers and some search domains need. */
+/** Ample for three name servers and a few search domains. */
 const fileBytesMax = 65_536
 const machineFile = '/etc/resolv.conf'
 /**
- * Where systemd-resolved answers locally, `machineFile` has only a loopback address, which `nameServersOf`
- * leaves out. The engine then gives containers the servers in this file, which systemd-resolved itself asks.
+ * With systemd-resolved's stub resolver, `machineFile` has only a loopback address, which `nameServersOf`
+ * leaves out. The engine then gives containers the upstream servers listed in this file.
  */
 const resolvedFile = '/run/systemd/resolve/resolv.conf'
 

@@ -36,8 +36,8 @@ export interface PlacedUnitsOptions {
   readonly log: Log
   readonly onChange: () => void
   /**
-   * Called after each complete list. `onPlacementRemoved` may not have been called for placements that were
-   * removed before the list.
+   * Called after each full listing. `onPlacementRemoved` may not have been called for placements that were
+   * removed before the listing.
    */
   readonly onListed: () => void
   /** A placement was removed. Called before `onChange`. */
@@ -96,7 +96,10 @@ export class PlacedUnits implements RangeCopy {
     return file?.hash === hash ? file.spec : undefined
   }
 
-  /** It changes when a unit is destroyed and submitted again. Undefined while the unit's file is not known. */
+  /**
+   * The unit's creation revision, which changes when it is destroyed and submitted again. Undefined while the unit's
+   * file is not known.
+   */
   unitRevisionOf(unit: UnitName): Revision | undefined {
     return this.#files.get(unit)?.unitRevision
   }

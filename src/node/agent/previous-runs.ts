@@ -1,6 +1,6 @@
 /**
  * Keeps the last output of each unit's previous run. The engine deletes the output together with the
- * container, which is removed when the next one starts. At that moment, an operator may want to know why the
+ * container, which is removed when the next container starts. At that moment, an operator may want to know why the
  * previous run crashed.
  */
 import { concat, toHex, utf8 } from '../../base/bytes.ts'
@@ -12,7 +12,7 @@ import type { Disk } from '../../ports/disk.ts'
 import type { Log } from '../../ports/log.ts'
 
 /**
- * Bytes of one run. All runs together take at most 16 MiB, because a machine without a disk has its state
+ * Maximum bytes kept per run. All runs together take at most 16 MiB, because a machine without a disk has its state
  * directory in memory.
  */
 const bytesMax = 131_072

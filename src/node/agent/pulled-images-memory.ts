@@ -69,7 +69,7 @@ export class PulledImagesMemory {
     )
   }
 
-  /** Runs `fetch`, which pulls or copies the image, and records which image it has brought. */
+  /** Runs `fetch`, which pulls or copies the image, and records which image it fetched. */
   async fetchAndRemember<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
     const { containers } = this.#options
     await this.#load()
@@ -143,7 +143,7 @@ export class PulledImagesMemory {
     this.#set(recordPullStart(this.#pulledImages, pull))
   }
 
-  /** Records which image the pull brought. If the engine does not answer, `save` asks again later. */
+  /** Records which image the pull fetched. If the engine does not answer, `save` asks again later. */
   async #recordPullEnd(name: string): Promise<void> {
     const otherPulls = (this.#pulling.get(name) ?? 1) - 1
     if (otherPulls === 0) this.#pulling.delete(name)
@@ -151,7 +151,7 @@ export class PulledImagesMemory {
     try {
       const id = await this.#options.containers.imageId(name)
       this.#set(recordPullEnd(this.#pulledImages, name, id, this.#options.clock.wallMs()))
-      // The other pulls of this name may bring another image.
+      // Concurrent pulls of this name may fetch a different image.
       if (this.#pulling.has(name)) this.#recordPullStart(name, id)
     } catch (error) {
       const cause = describeError(error)

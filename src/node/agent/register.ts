@@ -96,7 +96,7 @@ export async function register(
 }
 
 function withEarlierFacts(facts: MachineFacts, previous: MachineRecord | undefined): MachineFacts {
-  // The key is on the same disk as the boot slots, so a machine with the same key still has them.
+  // The key is on the same disk as the boot slots, so a machine with an unchanged key still has its slots.
   const keepsBootSlot = previous?.hasBootSlot === true && previous.keyHash === facts.keyHash
   // A new agent registers before it has read the key of its WireGuard device.
   const encryption = facts.encryption ?? previous?.encryption

@@ -42,7 +42,7 @@ export class RemovedPlacements {
   }
 
   /**
-   * Returns the units of which nothing is left on the machine, and forgets them, so that each is reported
+   * Returns the units that are completely gone from the machine, and forgets them, so that each is reported
    * once. `unitsWithState` contains the units that still have a state to report.
    */
   removeGoneUnits(

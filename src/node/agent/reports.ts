@@ -8,7 +8,7 @@ import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import { maxStatesPerHeartbeat, type UnitReport } from '../replica/heartbeat-messages.ts'
 
 const resendAllEveryMs = 10_000
-/** How long the agent repeats that a unit is gone, before it forgets the unit. */
+/** How long the agent keeps reporting a unit as gone before it forgets the unit. */
 const rememberGoneMs = 25_000
 /** The largest number of gone units to remember. Beyond it, the oldest are forgotten early. */
 const goneMax = 1024
@@ -35,7 +35,7 @@ export class Reports {
     return true
   }
 
-  /** Reports that nothing of the unit is left on this machine. Returns true when that is new. */
+  /** Reports that nothing of the unit is left on this machine. Returns true if the report changed. */
   setGone(unit: string, nowMs: number): boolean {
     if (this.#entries.get(unit)?.report.kind === 'gone') return false
     this.#put(unit, { kind: 'gone', unit }, nowMs)

@@ -1,10 +1,9 @@
 /**
- * The time limit `TimeoutStartSec=` of one start. Like systemd, the agent applies it to each command anew:
+ * The time limit `TimeoutStartSec=` of one start. Like systemd, the agent applies it to each command separately:
  * see `restart`.
  *
  * The limit is paused while the unit waits in a queue behind other units. Otherwise, on a machine that is
- * slow to start many units, the last units in the queue would time out and begin again, and take time from
- * the rest.
+ * slow to start many units, the last units in the queue would time out and retry, which would slow down the rest.
  */
 import { assert } from '../../base/assert.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
@@ -19,7 +18,7 @@ export class StartTimeout {
   #runningSinceMs: number | undefined
   #timer: Timer | undefined
 
-  /** The limit runs from its construction on. `onTimeout` is called at most once, and never after `end`. */
+  /** The timer starts immediately. `onTimeout` is called at most once, and never after `end`. */
   constructor(clock: Clock, limitMs: number, onTimeout: () => void) {
     assert(limitMs > 0, 'the time limit is positive')
     this.#clock = clock

@@ -44,14 +44,14 @@ import {
 const pullLimits: PullLimits = {
   /** For a unit that sets no limit. */
   totalMs: 3_600_000,
-  /** As long as a start may take. */
+  /** Equal to the default start timeout. */
   answerMs: defaultTimeoutMs,
   /**
    * The wait for one of the engine's few download slots. Long, because the pulls that occupy the slots may
    * have large images to download.
    */
   slotMs: 600_000,
-  /** As kubelet's `--image-pull-progress-deadline`. */
+  /** Matches kubelet's `--image-pull-progress-deadline`. */
   stallMs: 60_000,
 }
 /** For an optional pull of an image that is already present: the start need not wait for a newer image. */
@@ -65,7 +65,7 @@ export interface StartsOptions extends ContainerContext {
   readonly attachments: Pick<Attachments, 'waitForClient'>
   readonly clock: Clock
   readonly fence: Pick<Fence, 'permit' | 'guard' | 'startEnded'>
-  /** Called before a container that has run and has ended is removed. Never rejects. */
+  /** Called before the removal of an exited container. Never rejects. */
   readonly beforeRemoval: (unit: UnitName, containerId: string) => Promise<void>
   /** Rejects with `StartNotAllowed` while something on this machine forbids the start. */
   readonly requireStartAllowed: (unit: UnitName, container: ContainerSpec) => Promise<void>
@@ -104,7 +104,7 @@ export type StartOutcome =
   | ({ readonly kind: 'failed' } & StartFailure)
   /** The unit did not cause this. The start is tried again. */
   | { readonly kind: 'engine-down' | 'cancelled' | 'waiting' }
-  /** Containers that the start should remove first are running. */
+  /** Leftover containers are running, although the start expected to remove them. */
   | { readonly kind: 'already-running'; readonly ids: readonly string[] }
 
 export type PullImagesOutcome =
@@ -113,7 +113,7 @@ export type PullImagesOutcome =
   | { readonly kind: 'engine-down' | 'cancelled' }
 
 /**
- * Thrown when containers that the start should remove first are running. An earlier agent had asked the
+ * Thrown when leftover containers turn out to be running, so the start cannot remove them. A previous agent had asked the
  * engine to start them, so one of them may be the container that the unit needs.
  */
 class AlreadyRunning extends Error {
@@ -163,7 +163,7 @@ export class Starts {
         resolveContainer(this.#options, spec),
         signal,
       )
-      // The old container must not be stopped for a new one that has to wait for a secret or for its files.
+      // Do not stop the old container if its replacement would have to wait for a secret or for its files.
       const { secrets, blobs } = this.#options
       const problem =
         (await rejectOnAbort(secrets.findProblem(spec.name, ready.secrets), signal)) ??
@@ -285,7 +285,7 @@ export class Starts {
     if (isMissing && ready.pullPolicy !== 'never') await this.#fetchMissing(image, attempt)
     report('waiting-for-client', '')
     const client = await attachments.waitForClient(action, signal)
-    // With `StdinOnce`, the engine passes the end of the client's input on.
+    // With `StdinOnce`, the engine forwards the client's EOF to the container.
     const container = { ...ready.container, OpenStdin: true, StdinOnce: true }
     try {
       if (await this.#createAndStart({ ...ready, container }, attempt, client)) return
@@ -326,7 +326,7 @@ export class Starts {
   }
 
   /**
-   * Resolves with false when the container runs. A container that has ended and cannot be removed does not
+   * Resolves with false if the container is running. An exited container that cannot be removed does not
    * delay the start.
    */
   async #removeLeftover(unit: UnitName, id: string): Promise<boolean> {
@@ -374,8 +374,7 @@ export class Starts {
   }
 
   /**
-   * Pulls the images of `docker pull` commands before the start, and the image of a unit with
-   * `--pull=always`.
+   * Runs the pulls that precede a start: the unit's `docker pull` commands, and its own image with `--pull=always`.
    */
   async #pullBeforeStart(ready: ReadyContainer, attempt: PullContext): Promise<void> {
     for (const { image, ignoreFailure } of ready.pulls) {
@@ -503,7 +502,7 @@ export class Starts {
   }
 }
 
-/** Whether this error, from removing a container that does not run, says that the engine cannot remove it. */
+/** Whether an error from removing a stopped container means that the container is stuck. */
 export const isStuck = (error: unknown): boolean => isJangadaError(error, 'JGD_BAD_REQUEST')
 
 const missingAfterPullError = (image: string): JangadaError =>

@@ -12,7 +12,7 @@ import type { Log } from '../../ports/log.ts'
 
 const firstPauseMs = 10_000
 const pauseMsMax = 600_000
-/** Stuck containers to remember. Any further one is treated like a container that is not stuck. */
+/** Maximum number of stuck containers to track. Containers beyond this limit are not treated as stuck. */
 const stuckMax = 1024
 
 export interface StuckContainersOptions {
@@ -34,7 +34,7 @@ export class StuckContainers {
     this.#options = options
   }
 
-  /** The engine refused to remove `id`, which does not run. */
+  /** The engine refused to remove the stopped container `id`. */
   add(unit: UnitName, id: string, error: unknown): void {
     if (this.#ids.has(id) || this.#ids.size >= stuckMax) return
     this.#ids.add(id)
@@ -48,7 +48,7 @@ export class StuckContainers {
   }
 
   /**
-   * Returns `containers` without the stuck ones. A stuck container that runs after all stays in the result.
+   * Returns `containers` without the stuck ones. A stuck container that turns out to be running stays in the result.
    */
   excludeStuck(containers: readonly ContainerFacts[]): readonly ContainerFacts[] {
     if (this.#ids.size === 0) return containers
@@ -62,7 +62,7 @@ export class StuckContainers {
       await sleep(clock, pauseMs, signal)
       if (signal.aborted) return
       try {
-        // A container that runs after all is not removed, but reconciled with its unit again.
+        // If the container turns out to be running, it is kept and reconciled with its unit again.
         isRemoved = await containers.removeStopped(id)
         break
       } catch (error) {

@@ -14,7 +14,7 @@ import { DigestQueues } from '../blobs/digest-queues.ts'
 const firstRetryMs = 1000
 const retryMsMax = 15_000
 
-/** The access of an agent to blobs. */
+/** The blob operations that an agent needs. */
 export interface AgentBlobs {
   readonly read: Blobs['read']
   readonly directories: BlobDirectories
@@ -34,7 +34,7 @@ export interface UnitBlobsOptions {
 
 export class UnitBlobs {
   readonly #options: UnitBlobsOptions
-  /** Several units may mount the same blob. */
+  /** Serializes the changes to each blob, because several units may mount the same blob. */
   readonly #changes = new DigestQueues()
   /** Downloads run one after the other, because a member sends only two files to a machine at once. Never rejects. */
   #lastDownload: Promise<unknown> = Promise.resolve()

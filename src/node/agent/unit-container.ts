@@ -15,7 +15,10 @@ import { hideValues } from '../../core/units/hidden-values.ts'
 import type { ContainerResult, UnitSpec } from '../../core/units/types.ts'
 import type { Host } from '../../ports/host.ts'
 
-/** A variable from one file may be part of the name of the next file. No unit needs a longer chain. */
+/**
+ * Maximum length of a chain of environment files, in which a variable from one file is part of the next file's name.
+ * No unit needs more.
+ */
 const fileRoundsMax = 4
 
 export type ReadyContainer = Extract<ContainerResult, { kind: 'ready' }>
@@ -28,8 +31,7 @@ export interface ContainerContext {
   /** The address at which other machines reach this one. */
   readonly address: () => string
   /**
-   * Finds the running container on this machine that its unit file calls `name`, and returns the engine's
-   * name for it.
+   * Resolves a container name from a unit file to the engine's name for the running container on this machine.
    */
   readonly engineContainerName: (name: string) => string | undefined
 }
@@ -125,7 +127,10 @@ export async function resolveContainer(
   )
 }
 
-/** The rights of tokens and workers, and the removal of unused blobs, rely on the blobs in `spec`. */
+/**
+ * Rejects blobs that `spec` does not list: access checks for tokens and workers rely on that list, and so does blob
+ * cleanup.
+ */
 function requireListedBlobs(ready: ReadyContainer, { blobs }: UnitSpec): ReadyContainer {
   const used = [blobOfImage(ready.container.Image), ...ready.blobMounts.map(({ digest }) => digest)]
   if (used.every((digest) => digest === undefined || blobs.includes(digest))) return ready

@@ -27,7 +27,7 @@ export class UnitEvents {
   readonly #machineName: string
   /** The time of the last event by kind and unit. Forgotten after `eventEveryMs`. */
   readonly #reportedAtMs = new Map<string, number>()
-  /** By unit: the id of the container whose lack of memory was already reported. */
+  /** By unit: the id of the container whose OOM kill was already reported. */
   readonly #outOfMemory = new Map<string, string>()
   /** Units whose image could not be pulled, until they have started. */
   readonly #withoutImage = new Set<string>()
@@ -55,7 +55,7 @@ export class UnitEvents {
     ]
   }
 
-  /** The event after the kernel killed a process of the unit's container. Each container causes it once. */
+  /** The event after the kernel killed a process of the unit's container. It is emitted once per container. */
   outOfMemory(
     { unit, machine }: Pick<UnitStateRecord, 'unit' | 'machine'>,
     containerId: string,
@@ -76,7 +76,7 @@ export class UnitEvents {
   }
 
   /**
-   * Warns about a volume without a name, for the first container of a placement only. Images declare such
+   * Warns about an anonymous volume, for the first container of a placement only. Images declare such
    * volumes for data that is worth keeping. `docker restart` keeps the data, but a unit that is started again
    * gets a new container with an empty volume.
    */
@@ -124,7 +124,7 @@ export class UnitEvents {
     return this.#unlessRecent(event, nowMs)
   }
 
-  /** Forgets all other units. */
+  /** Forgets all units except `units`. */
   keepOnly(units: Pick<ReadonlyMap<UnitName, unknown>, 'has'>): void {
     for (const unit of this.#outOfMemory.keys()) {
       if (!units.has(unit as UnitName)) this.#outOfMemory.delete(unit)

@@ -33,7 +33,7 @@ export class UnitNetworks {
     this.#options = options
   }
 
-  /** Rejects with `StartNotAllowed` while other containers use a network that has to be created anew. */
+  /** Rejects with `StartNotAllowed` while other containers use a network that must be recreated. */
   async create(spec: UnitSpec): Promise<void> {
     for (const each of createdNetworks(spec)) await this.#change(() => this.#createOne(each))
   }

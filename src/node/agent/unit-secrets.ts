@@ -19,7 +19,7 @@ import type { SecretRequest } from '../secrets/secrets.ts'
 /** After this time without an answer, a start uses the values of the last start. */
 const answerTimeoutMs = 3000
 const firstRetryMs = 1000
-/** Not shorter, because every machine of a global unit keeps asking for a secret that does not exist. */
+/** Kept this long because, if a global unit's secret does not exist, every machine keeps asking for it. */
 const retryMsMax = 15_000
 
 /** The values of secrets, by the name of the secret. */
@@ -49,7 +49,10 @@ export class UnitSecrets {
     this.#options = options
   }
 
-  /** Reads the values that the previous agent has written. Never rejects: the voters have them too. */
+  /**
+   * Reads the values that the previous agent has written. Never rejects, because the voters can supply the values
+   * again.
+   */
   async load(): Promise<void> {
     const { secretFiles, log } = this.#options
     try {
@@ -102,7 +105,7 @@ export class UnitSecrets {
     }
   }
 
-  /** Removes the files of all other units. */
+  /** Removes the files of all units that are not in `needed`. */
   keepOnly(needed: Pick<ReadonlySet<string>, 'has'>): void {
     this.#needed = needed
     for (const unit of this.#lastValues.keys()) {
@@ -115,7 +118,7 @@ export class UnitSecrets {
     const values = this.#lastValues.get(unit)
     if (values === undefined) return text
     const secrets = [...values.values()].map(fromUtf8)
-    // A secret may be an environment file, and a program prints single values of it.
+    // A secret may be an environment file, and a program may print individual values from it.
     const variables = secrets.flatMap(parseEnvironmentFile).map(([, value]) => value)
     return hideSecrets(text, [...secrets, ...variables])
   }

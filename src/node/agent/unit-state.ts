@@ -39,7 +39,7 @@ export function stateOf(
     image: unitState.image.slice(0, textMax),
     message: unitState.message.slice(0, textMax),
     // With `RemainAfterExit=`, a unit stays `active (exited)` until the machine's next boot. So the report
-    // says in which boot the unit exited.
+    // includes the id of the boot during which the unit exited.
     ...(unitState.sub === 'exited' && { bootId }),
     ...(addresses && { addresses, bootId }),
     sinceMs: isSameState ? lastReported.sinceMs : wallMs,

@@ -35,14 +35,14 @@ export class UnlistedContainers {
     this.#latest.set(unit, id)
   }
 
-  /** Forgets all other units. */
+  /** Forgets all units except `units`. */
   keepOnly(units: Pick<ReadonlyMap<UnitName, unknown>, 'has'>): void {
     for (const unit of this.#latest.keys()) if (!units.has(unit)) this.#latest.delete(unit)
   }
 
   /**
-   * Called before a start. Rejects with `StartNotAllowed` while the unit's earlier container runs without the
-   * engine knowing it.
+   * Called before a start. Rejects with `StartNotAllowed` while the unit's previous container is still running but
+   * unknown to the engine.
    */
   async requireStopped(unit: UnitName): Promise<void> {
     const { host, listedContainers } = this.#options

@@ -5,7 +5,7 @@ import { createdNetworks } from '../../core/units/network-create.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 
-/** Most containers of removed units have stopped by then. */
+/** Long enough for most containers of removed units to stop. */
 const firstDelayMs = 15_000
 const delayMsMax = 600_000
 
@@ -27,7 +27,10 @@ export class UnusedResources {
     this.#options = options
   }
 
-  /** Call this when the placed units change. `specs` has the file of each of `units`, once all are known. */
+  /**
+   * Call this when the placed units change. `specs` holds the parsed files of `units`, or is undefined until all are
+   * known.
+   */
   update(specs: readonly UnitSpec[] | undefined, units: readonly DesiredUnit[] = []): void {
     const used = specs
       ?.flatMap((spec, at) => [

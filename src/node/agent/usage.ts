@@ -11,14 +11,14 @@ import { engineDownError, type LogsContext } from './logs.ts'
 const measureIntervalMs = 1000
 /** How long a result is reused, so that many callers cause one request to the engine. */
 const freshMs = 2000
-/** Containers of one machine that are measured. Further containers are left out. */
+/** Maximum number of containers measured per machine. The rest are left out. */
 const containersMax = 1024
 
 const usageSchema = Type.Array(
   Type.Object({
     unit: Type.String({ maxLength: 256 }),
     memoryBytes: Type.Number({ minimum: 0 }),
-    /** Processors, over the last second. */
+    /** Average number of processors in use over the last second. */
     cpus: Type.Number({ minimum: 0 }),
   }),
   { maxItems: containersMax },

@@ -1,7 +1,7 @@
 /**
  * Keeps a unit from starting with an empty volume in place of its own. An engine that starts before its disk
- * is mounted, or on a new disk, has no volumes, and creates each volume anew for the first container that
- * names it. Therefore the record of a volume names its disk, and a unit waits while the engine uses another
+ * is mounted, or on a new disk, has no volumes, and creates an empty volume for the first container that names it.
+ * Therefore the record of a volume names its disk, and a unit waits while the engine uses another
  * disk.
  */
 import type { ContainerSpec } from '../../base/container-spec.ts'
@@ -68,7 +68,7 @@ export class VolumeGuard {
     }
   }
 
-  /** Called when a container has these volumes. Writes into their records on which disk they are. */
+  /** Called when a container has these volumes. Stores each volume's disk in the volume's record. */
   recordDisks(names: readonly string[]): void {
     if (!this.#options.facts.durable) return
     for (const name of names) {
@@ -128,8 +128,8 @@ export class VolumeGuard {
   async #write(name: string): Promise<number | undefined> {
     const { store, containers, machineId } = this.#options
     const record = await this.#read(name)
-    // Ask the engine after reading the record. Otherwise a volume that is forgotten and created anew in
-    // between could get the disk of the old one.
+    // Ask the engine after reading the record. Otherwise a volume that is forgotten and recreated in between could be
+    // recorded with the old volume's disk.
     const { exists, disk } = await containers.volume(name)
     if (!exists || disk === undefined || record?.value.disk === disk) return undefined
     // After an upgrade, the leader creates records for the volumes of older units. A volume whose name

@@ -1,4 +1,4 @@
-/** The types of the API's answers, for the handlers that build them and the clients that read them. */
+/** The types of the API's responses, for the handlers that build them and the clients that read them. */
 import type { PlainReason } from '../../base/overlay.ts'
 import type {
   ClusterSettingsRecord,
@@ -22,7 +22,7 @@ export interface HealthAnswer {
   readonly hasQuorum: boolean
 }
 
-/** False when the answer is current; otherwise how old it may be. */
+/** False when the response is current; otherwise how old it may be. */
 export type Staleness = false | { readonly forMs: number }
 
 export interface MemberRow {
@@ -52,7 +52,7 @@ export interface MachineRow {
   readonly units: number
   /** Empty when nothing is wrong. */
   readonly conditions: readonly MachineConditionRow[]
-  /** Absent while the machine is not in the overlay. The traffic of two machines is encrypted if both have WireGuard. */
+  /** Absent while the machine is not in the overlay. Traffic between two machines is encrypted if both have WireGuard. */
   readonly overlay?: OverlayRow
 }
 
@@ -61,7 +61,7 @@ export type OverlayRow =
   | { readonly isEncrypted: false; readonly reason: PlainReason | 'unknown' }
 
 /**
- * One unit on one machine. A unit without a machine has one row with `machine: null`. The state that a
+ * The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a
  * machine last reported counts only while the machine is alive, and only for the current placement.
  */
 export interface UnitRow {
@@ -70,7 +70,7 @@ export interface UnitRow {
   readonly machine: string | null
   readonly machineName: string | null
   readonly machineAddress: string | null
-  /** How the machine has read the unit's file; absent until the machine has reported it. */
+  /** The unit's load state, as in systemd; absent until the machine has reported it. */
   readonly load?: UnitStateRecord['load']
   readonly active: UnitStateRecord['active']
   /**
@@ -88,10 +88,10 @@ export interface UnitRow {
   readonly restarts: number
   /** The result of the container's health check; absent without a health check. */
   readonly health?: NonNullable<UnitStateRecord['health']>
-  /** The unit ran out of memory in the last run that ended. */
+  /** The unit ran out of memory in its last finished run. */
   readonly outOfMemory?: true
   /**
-   * Why the unit does not run, or is not healthy. A message of the engine can hold parts of a command line.
+   * Why the unit does not run, or is not healthy. An engine message may contain parts of a command line.
    */
   readonly message: string
   /** The unit has ended. It runs again only when a user starts it. */
@@ -114,7 +114,7 @@ export interface PublicEvent {
   readonly unit: string
 }
 
-/** The latest boot of one machine over the network. */
+/** The latest network boot of one machine. */
 export interface BootRow {
   /** The MAC address of the network card that boots. */
   readonly mac: string
@@ -122,7 +122,7 @@ export interface BootRow {
   readonly machine: string | null
   readonly name: string | null
   readonly address: string | null
-  /** The current stage, as the rest of a sentence about the machine. */
+  /** The current stage, worded to follow the machine's name in a sentence. */
   readonly stage: string
   readonly isReady: boolean
   readonly sinceMs: number
@@ -130,7 +130,7 @@ export interface BootRow {
   readonly problem: { readonly cause: string; readonly remedy: string } | null
   /** The number of boots before this one that did not end with a ready machine. */
   readonly failedBoots: number
-  /** From the first DHCP packet on. */
+  /** The stages since the first DHCP packet. */
   readonly stages: readonly {
     readonly text: string
     readonly state: 'running' | 'done' | 'failed'
@@ -161,7 +161,7 @@ export interface PowerOnAnswer {
   readonly sentMs: number
 }
 
-/** At one revision, every node gives the same status, except for `node` and `stale`. */
+/** At a given revision, every node returns the same status, except for `node` and `stale`. */
 export interface StatusHead {
   readonly cluster: string
   readonly node: {
@@ -186,7 +186,7 @@ export interface StoreStatus {
   /** The quota without the part that is reserved for the system. */
   readonly userQuotaBytes: number | null
   /**
-   * Since when writes are refused because the store is full or nearly full; null when they are accepted.
+   * When the store began to refuse writes because it is full or nearly full; null while it accepts them.
    */
   readonly fullSinceMs: number | null
 }
@@ -198,7 +198,7 @@ export interface StatusReport<Unit = UnitRow> extends StatusHead {
   readonly units: readonly Unit[]
   /** The latest events, oldest first. */
   readonly events: readonly PublicEvent[]
-  /** The machines that boot over the network, or have done so. */
+  /** The machines that are booting, or have booted, over the network. */
   readonly boots: readonly BootRow[]
 }
 
@@ -232,15 +232,14 @@ export interface MachineDetails extends MachineRow {
   readonly roleCeiling: MachineRecord['roleCeiling']
   readonly role: 'voter' | 'learner' | 'worker'
   /**
-   * The resources that units may reserve: those of the machine, or those that its labels `capacity.…` give
-   * instead.
+   * The resources that units may reserve: the machine's own, unless its `capacity.…` labels override them.
    */
   readonly capacity: Amounts
   /** The resources that the units on the machine reserve. */
   readonly reserved: Amounts
   /**
-   * Since when the machine drains, and until when its units wait for their replacements; null when it does
-   * not drain.
+   * When the drain began, and the deadline until which the units wait for their replacements; null if the machine is
+   * not draining.
    */
   readonly drain: { readonly sinceMs: number; readonly deadlineMs?: number } | null
   /** The number of its units that may run elsewhere: all except the global units. */
@@ -262,7 +261,7 @@ export interface PendingMachine {
   readonly keyHash: string
   readonly requestedMs: number
   readonly disks: readonly DiskRecord[]
-  /** The machine was admitted with another key before. */
+  /** The machine was previously admitted with a different key. */
   readonly isReplacement: boolean
   /** Its boot profile. */
   readonly profile: string
@@ -322,8 +321,7 @@ export interface UnitAnswer extends Listing {
   } | null
   /**
    * Why the file would be refused if it were submitted now. The unit keeps the rules of the release that
-   * accepted it, unless `summary` is null: then this node cannot read the file at all. Absent from an older
-   * node.
+   * accepted it, unless `summary` is null: then this node cannot read the file at all. Older nodes omit this field.
    */
   readonly problems?: readonly { readonly line: number; readonly reason: string }[]
   readonly states: readonly UnitRow[]
@@ -363,8 +361,8 @@ export interface WhyAnswer extends Listing {
 export interface PlanRow {
   readonly unit: string
   /**
-   * `start` on a machine where the unit does not run yet, `move`, `replace` the container with one of the new
-   * file, `stop`, `stay`; `wait` while no machine may run the unit; `refused`: the file cannot be submitted.
+   * `start` on a machine where the unit does not run yet, `move`, `replace` the container because the file changed,
+   * `stop`, `stay`; `wait` while no machine may run the unit; `refused`: the file cannot be submitted.
    */
   readonly change: 'start' | 'move' | 'replace' | 'stop' | 'stay' | 'wait' | 'refused'
   readonly machine: string | null
@@ -414,7 +412,7 @@ export interface QuorumRow {
    * Whether the member answers the leader. This field and the next three are null while no leader answers.
    */
   readonly answers: boolean | null
-  /** How long the member has not answered; 0 while it answers. */
+  /** How long the member has been silent; 0 while it answers. */
   readonly silentMs: number | null
   /** The age of the oldest write that the member lacks; 0 when it lacks none. */
   readonly behindMs: number | null
@@ -427,7 +425,7 @@ export interface QuorumAnswer extends Listing {
   /** The state of the quorum, as one line of text. */
   readonly summary: string
   readonly voters: number
-  /** The number of voters in the cluster's settings. With too few machines, the cluster has fewer. */
+  /** The number of voters that the cluster's settings ask for. A cluster with too few machines has fewer voters. */
   readonly targetVoters: number
   /** The number of voters that must agree. */
   readonly majority: number
@@ -446,7 +444,7 @@ export interface RegistryRow {
   readonly changedMs: number
 }
 
-/** Nothing shows the value of a secret. Only the machines that run its units receive it. */
+/** The API never returns the value of a secret. Only the machines that run its units receive it. */
 export interface SecretRow {
   readonly name: string
   /** When the value was last set. */
@@ -466,8 +464,7 @@ export interface CaAnswer {
   /** The CAs that clients with older tokens or certificates may still use, the newest first. */
   readonly earlierKeyHashes: readonly string[]
   /**
-   * Some ready machine has no certificate of the new CA yet, or some secret is not encrypted for the new key
-   * yet.
+   * True while any ready machine lacks a certificate from the new CA, or any secret is not yet encrypted for the new key.
    */
   readonly isRotating: boolean
   readonly machines: readonly {
@@ -478,16 +475,16 @@ export interface CaAnswer {
   }[]
 }
 
-/** `POST /v1/ca/rotation`. `isStarted` is false when an earlier rotation still goes on. */
+/** `POST /v1/ca/rotation`. `isStarted` is false when a previous rotation is still in progress. */
 export interface CaRotated extends CaAnswer {
   readonly isStarted: boolean
 }
 
 export interface TokenRow extends Omit<TokenRecord, 'v' | 'secretHash' | 'pin'> {
-  /** The text of the token names a CA that was replaced. The token still works. */
+  /** The token pins a CA that has since been replaced. The token still works. */
   readonly namesEarlierCa?: true
 
-  /** Exact to a minute. Null when no machine that answered knows of a use. */
+  /** Accurate to the minute. Null if none of the responding machines has seen a use. */
   readonly lastUsedMs: number | null
 }
 
@@ -498,7 +495,7 @@ export interface TokensAnswer {
 }
 
 export interface UserRow extends Omit<UserRecord, 'v' | 'keyHash'> {
-  /** Exact to a minute. Null when no machine that answered knows of a use. */
+  /** Accurate to the minute. Null if none of the responding machines has seen a use. */
   readonly lastUsedMs: number | null
 }
 
@@ -537,11 +534,11 @@ export interface ImageNodeRow {
   readonly id: string
   readonly name: string
   readonly status: MachineRecord['status']
-  /** The part of the image's bytes that the machine has. */
+  /** How many bytes of the image the machine has. */
   readonly bytes: number
 }
 
-/** `GET /v1/node`: the node that was asked, also when it forwards other requests. */
+/** `GET /v1/node`: the node that received the request, even if it forwards other requests. */
 export type NodeAnswer = Pick<StatusHead['node'], 'machineId' | 'name' | 'version'>
 
 export interface VersionAnswer {
@@ -568,7 +565,7 @@ export interface VolumesAnswer extends Listing {
   readonly volumes: readonly VolumeRow[]
 }
 
-/** The answer to `POST /v1/connect`: the machine that answered. */
+/** The response to `POST /v1/connect`: the machine that answered. */
 export interface ConnectAnswer {
   readonly machine: string
 }

@@ -20,10 +20,10 @@ interface RequestWrites {
   revision: number | undefined
 }
 
-/** The writes of the current request to the store. */
+/** Tracks the store writes of the current request. */
 const currentWrites = new AsyncLocalStorage<RequestWrites>()
 
-/** Returns the same store. The revision of each transaction is recorded for the request that caused it. */
+/** Wraps the store to record the revision of each transaction for the request that caused it. */
 export const recordingRevisions = (store: StoreAccess): StoreAccess => ({
   transact: async (transaction) => {
     const writes = currentWrites.getStore()
@@ -45,7 +45,7 @@ export const recordingRevisions = (store: StoreAccess): StoreAccess => ({
 
 type AuditContext = Pick<ApiContext, 'audit' | 'clock'>
 
-/** Returns the same routes. The audit log records their requests. */
+/** Wraps the routes so that the audit log records their requests. */
 export function auditedGroup(context: AuditContext, group: RouteGroup): RouteGroup {
   /** Errors whose requests are already recorded, with details that `toErrorBody` does not know. */
   const recordedErrors = new WeakSet<object>()

@@ -21,8 +21,8 @@ import type { ApiClient, Caller, ClientRights, RouteRights } from './route.ts'
  * token has only the rights of the token, and on a machine that was admitted as a worker, root has no rights
  * in the cluster.
  *
- * The certificate of a machine gives access only to routes with `access: 'machine'`, such as its renewal. A
- * machine needs no others, because it does everything else through its peer connections.
+ * The certificate of a machine gives access only to routes with `access: 'machine'`, such as its renewal. A machine
+ * needs no other routes, because it does everything else through its peer connections.
  */
 export async function authorize(
   context: ApiContext,
@@ -39,7 +39,7 @@ export async function authorize(
     if (bearer !== undefined && isNeverForwarded !== true) return { kind: 'anonymous' }
     throw isRoot ? noRightsOnWorkerError(access) : await cannotCheckError(context)
   }
-  // A restricted worker cannot check tokens, so it ignores the token of root.
+  // A restricted worker cannot check tokens, so it ignores a token that root sends.
   if (isRoot && (bearer === undefined || isRestrictedWorker)) return { kind: 'root' }
   if (bearer !== undefined) {
     const token = await authorizeBearer(context, bearer, access).catch((error: unknown) => {
@@ -57,8 +57,7 @@ export async function authorize(
 }
 
 /**
- * Adds the hint that root needs no token. With a bad token in its environment, root could not even create a
- * new one.
+ * Adds the hint that root needs no token. With a bad token in its environment, root could not even create a new token.
  */
 const withRootHint = (error: unknown): unknown =>
   isJangadaError(error)

@@ -70,7 +70,7 @@ export interface ApiContext {
    */
   readonly issueUserCertificate: (request: UserCertificateRequest) => Promise<string>
   /**
-   * Connects to the machine of this cluster at this address, also if its record has another address, and
+   * Connects to the machine of this cluster at this address, even if its record has a different address, and
    * resolves with its id. Rejects with JGD_UNREACHABLE.
    */
   readonly connect: (address: string) => Promise<string>

@@ -22,15 +22,14 @@ import {
   uploadOf,
 } from './route.ts'
 
-/** The answer is sent in pieces of this size, so that other calls on the same connection do not wait. */
+/** The response is sent in chunks of this size, so that other calls on the same connection do not wait. */
 const pieceBytes = 262_144
-/** More uploads at the same time are refused. */
+/** Maximum number of concurrent uploads. Further uploads are refused. */
 const uploadsMax = 256
 /** The longest address in the audit log. */
 const addressLengthMax = 64
 /**
- * Requests of one worker that are answered at the same time. An answer that is not read costs its size in
- * memory.
+ * Maximum number of concurrent requests per worker. Each unread response is held in memory.
  */
 const requestsMax = 256
 
@@ -62,7 +61,7 @@ const answerSchema = Type.Object({
 })
 const checkAnswer = checker(answerSchema)
 
-/** The answer of a route with the access `open`, which needs no token. */
+/** The response of a route with the access `open`, which needs no token. */
 interface OpenAnswer {
   readonly head: Type.Static<typeof answerSchema>
   readonly body: Uint8Array
@@ -85,7 +84,7 @@ export class ApiForwarder implements Forwarding {
   /** Request bodies that the voter has not fetched yet. Each has a random name that only its voter gets. */
   readonly #uploads = new Map<string, AsyncIterable<Uint8Array>>()
 
-  /** Answers that are on their way, for requests that need no token; by route and type. */
+  /** In-flight responses to requests that need no token, by route and content type. */
   readonly #openAnswers = new Map<string, Promise<OpenAnswer>>()
 
   constructor(options: ApiForwarderOptions) {
@@ -105,7 +104,7 @@ export class ApiForwarder implements Forwarding {
     }
   }
 
-  /** The worker's side: sends the request to a voter, and returns the voter's answer. */
+  /** The worker's side: sends the request to a voter, and returns the voter's response. */
   async forward(
     { prefix }: Pick<RouteGroup, 'prefix'>,
     route: Route,
@@ -149,7 +148,7 @@ export class ApiForwarder implements Forwarding {
   }
 
   /**
-   * Requests without a token share one answer at a time. Otherwise unauthenticated clients that request
+   * Concurrent requests without a token share a single forwarded request. Otherwise unauthenticated clients that request
    * `/status` could fill the connection to the voter, which also carries the heartbeats of this machine.
    */
   async #forwardOpen(
@@ -182,7 +181,7 @@ export class ApiForwarder implements Forwarding {
       listener: 'plain',
       address: '',
     }
-    // The answer is for several clients, so it does not end when one of them disconnects.
+    // Several clients share the response, so it is not cancelled when one of them disconnects.
     const chunks = this.#send(request, new AbortController().signal)
     const head = checkAnswer((await chunks.next()).value)
     const parts: Uint8Array[] = []
@@ -262,7 +261,7 @@ export class ApiForwarder implements Forwarding {
           : bytesOf(callsToPeer.streamingCall('api.request-body', { upload }, signal)),
       client: {
         listener,
-        // The worker could invent its client's address, so the worker's own address follows.
+        // The worker could forge its client's address, so the worker's own address is appended.
         address: cutText(`${address} via ${peer.remoteAddress}`, addressLengthMax),
         localAddress: '',
         disconnectSignal: signal,
@@ -287,8 +286,7 @@ function textHeaders(headers: ApiRequest['headers']): Readonly<Record<string, st
 }
 
 /**
- * The URL for the audit log, made from the parts that the route gets, so that a worker cannot invent another
- * one.
+ * Rebuilds the URL for the audit log from the parts that the route receives, so that a worker cannot forge it.
  */
 function urlOf({ prefix, route, params, query }: ForwardedRequest): string {
   const path = route.replaceAll(/:(\w+)/g, (_, name: string) =>

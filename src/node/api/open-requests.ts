@@ -1,6 +1,6 @@
 /**
- * Ends long requests whose token or user was revoked or has expired: watches, output that is followed,
- * commands in containers, uploads. This happens in one place for all routes, also for requests that a worker
+ * Ends long requests whose token or user was revoked or has expired: watches, followed logs, exec sessions and
+ * uploads. This happens in one place for all routes, including requests that a worker
  * has forwarded.
  */
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -36,7 +36,7 @@ export interface OpenRequestsOptions {
 
 export class OpenRequests {
   readonly #options: OpenRequestsOptions
-  /** The uploads and the streamed answers that are under way. A request can have one of each. */
+  /** The uploads and streamed responses in progress. A request can have one of each. */
   readonly #open = new Set<{ readonly request: OpenRequest }>()
   /** Stops the repeated checks. Undefined while no long request is open. */
   #checking: AbortController | undefined
@@ -45,7 +45,7 @@ export class OpenRequests {
     this.#options = options
   }
 
-  /** Returns the same routes. Their long requests end when the sender loses access. */
+  /** Wraps the routes so that their long requests end when the sender loses access. */
   guardGroup(group: RouteGroup): RouteGroup {
     const routes = group.routes.map((route) => ({
       ...route,
@@ -119,7 +119,7 @@ export class OpenRequests {
       this.#checking?.abort()
       this.#checking = undefined
     }
-    // Once the client has disconnected, nothing reads the answer to its end, so `end` would not be called.
+    // Once the client has disconnected, nothing reads the response to its end, so `end` would not be called.
     disconnectSignal.addEventListener('abort', end)
     if (disconnectSignal.aborted) end()
     return end
@@ -168,7 +168,8 @@ const credentialsOf = ({ client: { bearer, user }, route }: OpenRequest): string
   [bearer, user?.name, user?.keyHash, route.access, route.limitedTokens].join(' ')
 
 /**
- * The same client, whose `disconnectSignal` also aborts with `signal`. It is a getter, because most handlers
+ * Copies the client, with a `disconnectSignal` that also aborts when `signal` does. That field is a getter, because
+ * most handlers
  * never read it.
  */
 function clientWith(client: ApiClient, signal: AbortSignal): ApiClient {
@@ -186,8 +187,8 @@ function clientWith(client: ApiClient, signal: AbortSignal): ApiClient {
 }
 
 /**
- * The same items until `signal` aborts. Then the reader gets the reason as an error, even during a read.
- * `begin` is called before the first read, and its result at the end.
+ * Passes `items` through until `signal` aborts. Then the reader gets the reason as an error, even during a read.
+ * `begin` is called before the first read, and the function that it returns is called at the end.
  */
 function untilAborted<T>(
   items: AsyncIterable<T>,
@@ -216,7 +217,7 @@ function untilAborted<T>(
     next: async () => {
       signal.throwIfAborted()
       end ??= start()
-      // Not `Promise.race` with one promise for all reads: it would keep the result of each read in memory.
+      // Do not race every read against one shared promise: `Promise.race` would keep each result in memory.
       const result = await new Promise<IteratorResult<T>>((resolve, reject) => {
         fail = reject
         iterator.next().then(resolve, reject)

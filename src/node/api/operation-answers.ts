@@ -1,4 +1,4 @@
-/** The types of answers for operators: settings, machines that leave, units that move. */
+/** The response types of the routes for operators: settings, machines that leave, units that move. */
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { UpgradeRecord } from '../../core/records/upgrade-schemas.ts'
 import type { AuditEntry } from '../audit/audit-entry.ts'
@@ -21,9 +21,9 @@ export interface RebalanceAnswer extends Listing {
 export interface MoveAnswer {
   readonly unit: string
   readonly from: IdAndName
-  /** If no other machine is found until then, the unit stays. */
+  /** If no other machine is found by this time, the unit stays. */
   readonly untilMs: number
-  /** The same as a duration from now, for a client with a different clock. */
+  /** `untilMs` as a duration from now, for clients with clock skew. */
   readonly forMs: number
 }
 
@@ -35,7 +35,7 @@ export interface AuditRow extends AuditEntry {
 export interface AuditAnswer {
   /** The newest last. */
   readonly entries: readonly AuditRow[]
-  /** The names of the machines whose audit logs are missing in the answer. */
+  /** The names of the machines whose audit logs are missing from the response. */
   readonly silentMachines: readonly string[]
 }
 
@@ -113,7 +113,7 @@ export interface MachineProfileAnswer {
   readonly machine: string
   /** The name of the profile that applies. */
   readonly profile: string
-  /** What the machine has in common with the profile. Empty for the profile `default`. */
+  /** The selectors of the profile that match the machine. Empty for the profile `default`. */
   readonly matches: readonly string[]
   /** Less specific profiles that match too. */
   readonly others: readonly string[]

@@ -34,7 +34,7 @@ export interface Rights {
   /** Undefined: all units and machines. */
   readonly limits: TokenLimits | undefined
   /**
-   * The client is a dashboard. Its answers have no texts that may quote a unit file or the output of a
+   * The client is a dashboard. Responses to it omit any text that may quote a unit file or the output of a
    * container.
    */
   readonly isMonitor: boolean
@@ -136,14 +136,14 @@ const describeSetting = (fileName: string, { line, setting, effect }: Privileged
 
 /** The records of the cluster as the sender of a request may see them. */
 export interface VisibleRecords {
-  /** Answers are made from these records. */
+  /** Responses are built from these records. */
   readonly visible: ClusterRecords
-  /** For the scheduler, whose decisions depend on all units. Its texts need `hideOthers`. */
+  /** For the scheduler, whose decisions depend on all units. Pass the scheduler's messages through `hideOthers`. */
   readonly all: ClusterRecords
   readonly isVisible: (unit: string) => boolean
   /** Replaces the names of other units in a text. */
   readonly hideOthers: (text: string) => string
-  /** Returns those of `events` that the sender may see. */
+  /** Returns the events that the sender may see. */
   readonly visibleEvents: (events: readonly PublicEvent[]) => readonly PublicEvent[]
 }
 

@@ -1,7 +1,7 @@
 /**
  * A route of the HTTP API as plain data. `platform/http-app.ts` registers the routes with fastify, and the
- * simulation calls them without a server. A handler has the form of fastify's handlers: it returns the value
- * of the answer, or throws. It uses only the part of fastify's request and reply that is declared here.
+ * simulation calls them without a server. A handler has the form of fastify's handlers: it returns the response body,
+ * or throws. It uses only the part of fastify's request and reply that is declared here.
  */
 import type { Static, TSchema } from 'typebox'
 import type { ErrorCode } from '../../base/errors.ts'
@@ -39,7 +39,7 @@ export interface ApiClient {
   readonly peerRefusal?: { readonly code: ErrorCode; readonly message: string }
   /** Aborts when the client disconnects, and when this node stops. */
   readonly disconnectSignal: AbortSignal
-  /** Closes the connection at once, also for the client. Data that the client has not received is lost. */
+  /** Resets the connection, which closes it at both ends immediately. Data that the client has not received is lost. */
   readonly resetConnection?: () => void
   /** Call this when another machine has verified the client. Stricter limits apply to unverified clients. */
   readonly onVerified?: () => void
@@ -106,9 +106,9 @@ export interface ApiReply {
   /** The content type. The default is JSON. */
   type(contentType: string): this
   /**
-   * Answers with a stream. The handler must return the result of this call. The chunks are read no faster
-   * than the client reads them, and end when the client disconnects. `heldBytes`: only for an answer that has
-   * an end, the number of bytes that it keeps in memory until the client has read them.
+   * Responds with a stream. The handler must return the result of this call. The chunks are read no faster
+   * than the client reads them, and end when the client disconnects. `heldBytes` applies only to a finite response:
+   * it is the number of bytes held in memory until the client has read them.
    */
   stream(chunks: AsyncIterable<Uint8Array | string>, heldBytes?: number): unknown
 }
@@ -146,7 +146,7 @@ export interface Route<
   /** Whether the audit log records the requests. By default it records all except GET and HEAD. */
   readonly isAudited?: boolean
   /**
-   * The work goes on in the stream that the handler returns. The audit log records the request as `started`, and
+   * The work continues in the stream that the handler returns. The audit log records the request as `started`, and
    * the stream calls `recordResult` of `audited.ts`.
    */
   readonly recordsResult?: true
@@ -161,7 +161,7 @@ export interface Route<
   handler(request: ApiRequest<Url, Query, Body>, reply: ApiReply): unknown
 }
 
-/** What `auth.ts` needs to know about a route. */
+/** The fields of a route that `auth.ts` needs. */
 export type RouteRights = Pick<Route, 'access' | 'isNeverForwarded' | 'limitedTokens'>
 
 /** Routes that share a prefix and the form of their errors. */

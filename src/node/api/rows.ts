@@ -1,4 +1,4 @@
-/** Turns records into the rows of answers. An answer holds only the fields that are named here. */
+/** Turns records into the rows of responses. A response holds only the fields that are named here. */
 import { plainReasons } from '../../base/overlay.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
 import { type Capacity, noNeeds } from '../../base/resources.ts'
@@ -39,7 +39,7 @@ import type {
 export const stalenessOf = (view: MemberView): Staleness =>
   view.hasQuorum ? false : { forMs: Math.round(view.staleForMs) }
 
-/** Sorted by id, like all lists here, so that every node gives the same answer. */
+/** Sorted by id, like all lists here, so that every node returns the same response. */
 export function memberRows(records: ClusterRecords, view: MemberView): MemberRow[] {
   return records.members
     .toSorted((a, b) => a.memberId - b.memberId)
@@ -65,7 +65,7 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
     counts.set(value.machine, (counts.get(value.machine) ?? 0) + 1)
   }
   return sortedMachines(records).map(({ id, name, address, status, metadata, conditions = [] }) => {
-    // The machines act on the report that the leader has accepted, which may differ from the machine's latest one.
+    // The machines act on the report that the leader has accepted, which may differ from this machine's latest report.
     const encryption = records.overlaySubnets.get(id)?.encryption
     return {
       id,
@@ -80,7 +80,7 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
   })
 }
 
-/** The row is public, so it has only the reasons that this release knows. */
+/** The row is public, so a reason that this release does not know is shown as `unknown`. */
 const overlayRow = ({ publicKey, reason }: EncryptionRecord): OverlayRow =>
   publicKey === undefined
     ? { isEncrypted: false, reason: plainReasons.find((each) => each === reason) ?? 'unknown' }
@@ -221,7 +221,7 @@ export interface Scheduled {
 }
 
 /**
- * Where units that are not global are scheduled and how far they have come, in fleet's terms. A unit is
+ * The machine and current state of each non-global unit, in fleet's terms. A unit is
  * `inactive` until the agent of its machine has reported it. It is `launched` from the moment when the agent
  * begins to run it until the agent has stopped it, whatever happens to the container: a unit whose container
  * has failed or finished is still `launched`.
@@ -360,7 +360,7 @@ function placedRow(
   return waitsForEngine ? { ...row, message: silentEngineMessage } : row
 }
 
-/** Only unhealthy conditions are recorded, so this one means `EngineReady=false`. */
+/** Only unhealthy conditions are recorded, so a record of this type means `EngineReady=false`. */
 const isEngineDown = ({ type }: ConditionRecord): boolean => type === 'EngineReady'
 const silentEngineMessage = 'the container engine of its machine does not answer'
 
@@ -420,7 +420,7 @@ function unplacedRow(
   if (!isWanted) return { ...common, active: 'inactive', sub: 'dead', message: '' }
   if (ended !== undefined) return { ...common, ...endFields(ended) }
   if (crash?.hash !== hash) {
-    // Only the scheduler can tell whether a machine may run the unit, and a list does not ask it.
+    // Only the scheduler can tell whether a machine may run the unit, and listing units does not run the scheduler.
     const message = `it is not placed${volumeNote}. For the reason, run "jangada why ${name}"`
     return { ...common, active: 'inactive', sub: 'unplaced', message }
   }

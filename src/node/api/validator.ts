@@ -29,8 +29,8 @@ export function readBodyOf<Schema extends TSchema>(
 }
 
 /**
- * The validators of all schemas that were used. Compiling one takes about a millisecond, and a request that
- * another machine has forwarded asks for its validator each time.
+ * Caches the compiled validators. Compiling a schema takes about a millisecond, and every forwarded request asks for
+ * its validator again.
  */
 const validators = new WeakMap<TSchema, Validator>()
 
@@ -56,7 +56,7 @@ export function compileSchema({
   const properties = isQuery ? propertiesOf(schema) : []
   return (input) => {
     const validator = validatorOf(schema)
-    // Without a body, a request means the same as with an empty object.
+    // A missing body is treated as an empty object.
     const value = isQuery ? readQuery(properties, input) : (input ?? {})
     if (validator.Check(value)) return { value }
     const [first] = validator.Errors(value)
@@ -82,7 +82,7 @@ const propertiesOf = (schema: TSchema): readonly (readonly [string, Property])[]
   Object.entries((schema as { readonly properties?: Record<string, Property> }).properties ?? {})
 
 /**
- * Turns the texts of a query into numbers and booleans, and adds the defaults. `?follow`, `?follow=1` and
+ * Converts query string values into numbers and booleans, and adds the defaults. `?follow`, `?follow=1` and
  * `?follow=true` mean yes.
  */
 function readQuery(

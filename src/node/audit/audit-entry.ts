@@ -18,7 +18,7 @@ export const auditEntrySchema = Type.Object({
    * token is known.
    */
   id: Type.Optional(Type.String({ maxLength: 64 })),
-  /** Of the client; empty for the socket. */
+  /** The client's address; empty for the Unix socket. */
   address: Type.String({ maxLength: 64 }),
   method: Type.String({ maxLength: 16 }),
   /** The path and the query string, which contains the key of a `kv` request. Bodies are never recorded. */

@@ -1,6 +1,6 @@
 /**
- * The audit log of one node: who changed what through it, and who was refused. Each node keeps its own, and
- * `jangada audit` asks all of them. docs/decisions/audit-log.md explains why it is not in the store.
+ * The audit log of one node: who changed what through it, and who was refused. Each node keeps its own log, and
+ * `jangada audit` queries all nodes. docs/decisions/audit-log.md explains why it is not in the store.
  *
  * Requests without a verified sender cannot displace other entries: they have a quota of their own, and
  * repeated requests are counted, not listed.
@@ -20,7 +20,7 @@ import {
 import { RotatedLines } from './rotated-lines.ts'
 
 const mebibyte = 1_048_576
-/** All quotas are only 28 MiB together, because a machine without a disk has its state directory in memory. */
+/** The quotas total only 28 MiB, because a machine without a disk has its state directory in memory. */
 const quotas = {
   changes: 12 * mebibyte,
   /** Programs write keys all the time, and must not displace what operators did. */
@@ -39,10 +39,10 @@ const countedMax = 100
 const clockStepMs = 3_600_000
 
 const usesPath = 'audit/token-uses.json'
-/** The time of a use is exact to half a minute, and is on disk after a minute. */
+/** The time of last use is accurate to half a minute, and reaches the disk within a minute. */
 const usePrecisionMs = 30_000
 const saveUsesAfterMs = 60_000
-/** Tokens and users whose last use is remembered. */
+/** Maximum number of tokens and users whose last use is remembered. */
 const usesMax = 10_000
 
 export interface AuditLogOptions {
@@ -55,7 +55,7 @@ export class AuditLog {
   readonly #options: AuditLogOptions
   readonly #files: Readonly<Record<keyof typeof quotas, RotatedLines>>
   /**
-   * By address, result and id. The key '' counts all others once there are `countedMax` different ones.
+   * By address, result and id. Once there are `countedMax` keys, all further requests are counted under the key ''.
    * Invariant: at most `countedMax` + 1.
    */
   #counted = new Map<string, { readonly entry: AuditEntry; repeated: number }>()
@@ -165,7 +165,7 @@ export class AuditLog {
     return Object.fromEntries(this.#uses)
   }
 
-  /** Adds what an earlier process has saved. */
+  /** Merges in the times that the previous process saved. */
   async #readUses(): Promise<void> {
     if (this.#hasReadUses) return
     this.#hasReadUses = true
@@ -196,7 +196,7 @@ export class AuditLog {
   }
 }
 
-/** The oldest first, also when several have the same time. */
+/** Returns the matching entries in write order, oldest first, even if several have the same timestamp. */
 const readMatching = async (file: RotatedLines, query: AuditQuery): Promise<AuditEntry[]> =>
   (await readNewestFirst(file, query)).toReversed()
 

@@ -111,7 +111,7 @@ export class RotatedLines {
   /** Resolves when all lines are on the disk. Call it before the process ends. */
   async close(): Promise<void> {
     if (!this.#isUsed) return
-    // The lines are written in order, so all earlier ones are written with this one.
+    // The lines are written in order, so appending an empty line flushes all pending lines.
     await this.append('')
     this.#syncTimer?.cancel()
     await this.#sync()

@@ -19,7 +19,7 @@ const blobBytesMax = 16 * 2 ** 30
  * it.
  */
 const syncEveryBytes = 8 * 2 ** 20
-/** Blobs leave this space on the disk, because the member's log needs it. */
+/** This much disk space is kept free, because the member's log needs it. */
 const reservedBytes = 256 * 2 ** 20
 
 export class BlobFiles {

@@ -4,7 +4,8 @@
  *
  * Every member keeps every blob that a project refers to, so a machine finds a blob as long as the cluster has a
  * quorum. Before a project is deployed, two members get each of its blobs, or one if no second member can take it
- * (`replicate`). The other members, and new ones, copy them soon after. Machines without a member read a blob when a
+ * (`replicate`). The remaining members, and any new member, copy the blobs soon after. Machines without a member read
+ * a blob when a
  * unit needs it, and keep no copy.
  */
 import * as Type from 'typebox'
@@ -26,10 +27,13 @@ import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
 import { BlobFiles } from './blob-files.ts'
 import { DigestQueues } from './digest-queues.ts'
 
-/** A blob survives the loss of one machine. */
+/** With two copies, a blob survives the loss of one machine. */
 const copiesMin = 2
 const checkEveryMs = 10_000
-/** A copy that fails may have sent gigabytes first, for example to a disk that is too small. */
+/**
+ * The retry pause is long because a failed copy may transfer gigabytes first, for example to a disk that is too
+ * small.
+ */
 const copyPauseMsMax = 300_000
 /** A blob that no project and no unit refers to is removed after this time. Until then, a deployment may be about to use it. */
 const unusedMsMax = 3_600_000
@@ -50,7 +54,7 @@ export interface BlobsOptions {
   /** The ids of the machines that have a member. */
   readonly members: () => readonly string[]
   readonly isRestrictedWorker: (peer: PeerIdentity) => boolean
-  /** Opens a stream of its own to the machine. */
+  /** Opens a dedicated stream to the machine. */
   readonly connect: (
     machine: string,
   ) => Promise<Pick<CallStream, 'call' | 'streamingCall' | 'close'>>
@@ -63,11 +67,11 @@ export class Blobs {
   readonly #options: BlobsOptions
   readonly #files: BlobFiles
   readonly #transfers = new TransferLimit(transfersMax)
-  /** The copies to this node, and the removals from it. */
+  /** Serializes the copying and removal of each blob on this node. */
   readonly #changes = new DigestQueues()
   /** The blobs of projects that this member could not copy at its last attempt. */
   readonly #failedCopies = new Map<string, { readonly pauseMs: number; readonly retryMs: number }>()
-  /** By digest: since when the blob has been neither used nor requested on this node, on the monotonic clock. */
+  /** For each digest, the monotonic time since which the blob has been neither used nor requested on this node. */
   readonly #unusedSinceMs = new Map<string, number>()
 
   constructor(options: BlobsOptions) {
@@ -76,8 +80,8 @@ export class Blobs {
   }
 
   /**
-   * Stores a blob on this node, and resolves with its digest. Rejects with JGD_DIGEST_MISMATCH if that is not
-   * `expectedDigest`, and like `BlobFiles.receive`.
+   * Stores a blob on this node, and resolves with its digest. Rejects with JGD_DIGEST_MISMATCH if the digest is not
+   * `expectedDigest`, and with the errors of `BlobFiles.receive`.
    */
   async receive(chunks: AsyncIterable<Uint8Array>, expectedDigest?: string): Promise<string> {
     const checked = expectedDigest === undefined ? chunks : this.#verified(chunks, expectedDigest)
@@ -97,7 +101,7 @@ export class Blobs {
 
   /**
    * Resolves when two members have the blob, or one if no second member can take it. Rejects with JGD_NOT_FOUND when
-   * none has it or can get it.
+   * no member has it or can get it.
    */
   async replicate(digest: string): Promise<void> {
     const { machineId, members, log } = this.#options
@@ -195,7 +199,8 @@ export class Blobs {
       return nowMs - sinceMs >= unusedMsMax
     })
     if (expired.length === 0) return
-    // This node's copy of the records may be old. The units are too many to read at every check.
+    // Confirm with a linearizable read, because the local records may be stale. Units are read only here, because
+    // there are too many to read at every check.
     const needed = new Set([
       ...(await readUsedBlobs(store(), 'linearizable')),
       ...(await listRecords(store(), units, 'local')).flatMap(
@@ -247,7 +252,7 @@ export class Blobs {
     })
   }
 
-  /** Resolves with false also when the machine does not answer. */
+  /** Resolves with false if the machine answers no or does not answer. */
   async #ask(machine: string, method: string, digest: string, timeoutMs: number): Promise<boolean> {
     try {
       const calls = await this.#options.connect(machine)

@@ -4,7 +4,7 @@ import type { BuildOptions, ImageArchives } from '../../ports/blobs.ts'
 import type { Images, PullLimits } from '../../ports/images.ts'
 import type { Blobs } from './blobs.ts'
 
-/** The builds share the processors with a member and with units. */
+/** Kept low because builds compete for CPU with the local member and with units. */
 const buildsMax = 2
 const pullLimits: PullLimits = {
   totalMs: 3_600_000,
@@ -67,7 +67,7 @@ export class Builds {
     }
   }
 
-  /** A pull may fail, because the image may belong to a stage that is not built. */
+  /** A failed pull is tolerated, because the image may belong to a stage that is not built. */
   async #pull(
     image: string,
     { pullsAlways }: BuildRequest,

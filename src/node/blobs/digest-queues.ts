@@ -1,6 +1,6 @@
-/** Runs the changes of each blob or image one after the other. Changes of different ones do not wait for each other. */
+/** Serializes the changes to each blob or image. Changes to different digests run concurrently. */
 export class DigestQueues {
-  /** The last change of each blob that has one in progress. These promises never reject. */
+  /** The latest queued change for each blob with changes in progress. These promises never reject. */
   readonly #lastChanges = new Map<string, Promise<unknown>>()
 
   async run<T>(digest: string, change: () => Promise<T>): Promise<T> {

@@ -15,20 +15,20 @@ import type { RangeCopy } from '../cluster-state/follow.ts'
 
 export type StoredBinding = Stored<BindingRecord>
 
-/** More changes than one second brings while a row of racks is switched on. */
+/** Exceeds the number of changes per second when a whole row of racks is switched on. */
 const rememberedChangesMax = 4096
 
 /** Follows `bindingsByAddress`: the other key of each binding has the same content. */
 export class BindingCopy implements RangeCopy {
   readonly #byAddress = new Map<Ipv4, StoredBinding>()
-  /** The addresses of each network card, also those that it has declined. */
+  /** The addresses of each network card, including declined addresses. */
   readonly #addressesOf = new Map<Mac, Set<Ipv4>>()
   /**
    * Addresses that had no record after a transaction of this node, with the revision of the transaction. The
    * watch may still report their older records. It has reported them all when it reaches that revision.
    */
   readonly #absentAt = new Map<Ipv4, Revision>()
-  /** Addresses with a record that this build cannot read, because a newer one has written it. */
+  /** Addresses with a record that this build cannot read, because a newer release wrote it. */
   readonly #unreadable = new Set<Ipv4>()
   #changeCount = 0
   /** The addresses of the last changes, the newest last. */
@@ -43,7 +43,7 @@ export class BindingCopy implements RangeCopy {
     return this.#byAddress.get(address)
   }
 
-  /** Whether an unknown machine has the address. */
+  /** Whether the address has an unreadable record, which means that an unknown machine holds it. */
   isUnreadable(address: Ipv4): boolean {
     return this.#unreadable.has(address)
   }
@@ -58,7 +58,7 @@ export class BindingCopy implements RangeCopy {
     return start < 0 ? undefined : this.#changed.slice(start)
   }
 
-  /** The bindings of the network card, also those that it has declined. */
+  /** The bindings of the network card, including declined addresses. */
   bindingsOf(mac: Mac): readonly StoredBinding[] {
     return [...(this.#addressesOf.get(mac) ?? [])].flatMap(
       (address) => this.#byAddress.get(address) ?? [],

@@ -1,6 +1,6 @@
 /**
- * Writes bindings. When a whole rack is switched on, hundreds of machines need an address within a second. So
- * all writes that wait are committed together, and one transaction is in progress at a time.
+ * Writes bindings. When a whole rack is switched on, hundreds of machines need an address within a second. So all
+ * pending writes are committed together, and one transaction is in progress at a time.
  */
 import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -63,7 +63,10 @@ export function replaceBindings(
 const operationsPerKey = 3
 const keysMax = Math.floor(maxOperationsPerTransaction / operationsPerKey)
 
-/** The writes that may wait: more than a row of racks causes at once. Without a quorum, nothing takes them away. */
+/**
+ * Maximum number of pending writes; enough for a row of racks that boots at once. The queue needs a limit because it
+ * does not drain without a quorum.
+ */
 const waitingMax = 4096
 
 export interface BindingWriterOptions {
@@ -120,7 +123,7 @@ export class BindingWriter {
     this.#isRunning = false
   }
 
-  /** Takes the writes that fit into one transaction. It may write each key only once. */
+  /** Takes the writes that fit into one transaction. A transaction may write each key only once. */
   #takeGroup(): readonly WaitingWrite[] {
     const group: WaitingWrite[] = []
     const later: WaitingWrite[] = []
@@ -162,7 +165,7 @@ export class BindingWriter {
       for (const { resolve } of group) resolve(true)
       return
     }
-    // One write with an outdated revision has stopped the whole group. The others try again.
+    // A write with an outdated revision failed the whole transaction. The other writes are retried.
     const isUnchanged = ({ revisions: read }: GuardedWrite): boolean =>
       [...read].every(([key, revision]) => found.get(key) === revision)
     const unchanged = group.filter(isUnchanged)

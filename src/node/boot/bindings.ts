@@ -65,7 +65,7 @@ export interface BootingMachine {
 
 /** Facts about the cluster, from local state. */
 export interface BootCluster {
-  /** `needsSerial`: the profile could be another one if the machine told its serial number. */
+  /** `needsSerial`: a different profile might apply if the machine reported its serial number. */
   profileFor(machine: BootingMachine): Promise<Profile & { readonly needsSerial: boolean }>
   /** How many drives the machine tries when it cannot boot over the network: `bootDrivesOf`. */
   bootDrives(machine: Pick<BootingMachine, 'mac' | 'uuid'>): number

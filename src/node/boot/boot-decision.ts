@@ -61,8 +61,8 @@ export interface ScriptRequest extends BootingMachine {
 }
 
 /**
- * A machine that comes back to the boot node this soon after it was sent to its own disk did not start from it. It
- * then boots over the network.
+ * If a machine returns to the boot node this soon after it was told to boot from disk, the disk boot has failed. The
+ * machine then boots over the network.
  */
 export const diskStartMsMax = 600_000
 
@@ -139,7 +139,8 @@ function bootScript(
   const toServer = (address: Ipv4): string => `${formatIpv4(address)}:${httpPort}`
   return {
     ...machine,
-    // The machine already has the kernel and the initramfs when it uses another node.
+    // The other nodes need only these two files: the machine falls back to them after it has loaded the kernel and
+    // the initramfs.
     otherServers: cluster
       .otherBootNodes(subnet, [machine.image.root.sha256, machine.image.binary.sha256])
       .map(toServer),

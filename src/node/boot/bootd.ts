@@ -31,13 +31,14 @@ export interface BootdOptions {
   /** The subnets whose machines reach this node through relays. */
   readonly relayedSubnets: () => readonly RelayedSubnet[]
   /**
-   * Resolves when `bindings`, `cluster` and the settings of the subnets have been read. No link opens before: the node
-   * could give addresses to machines that another DHCP server serves, or take known machines for strangers.
+   * Resolves when `bindings`, `cluster` and the settings of the subnets have been read. No link opens until then.
+   * Otherwise the node could give addresses to the clients of another DHCP server, or mistake known machines for new
+   * ones.
    */
   readonly recordsListed: Promise<unknown>
   /** Asks a voter for a nonce, by which the machine proves later that a boot node has booted it. */
   readonly createNonce: (machine: NonceRequest) => Promise<string>
-  /** Asks a voter whether a machine that shows this nonce still boots. */
+  /** Asks a voter whether a machine that presents this nonce is still booting. */
   readonly isUnusedNonce: (nonce: string) => Promise<boolean>
   readonly assets: BootAssets
   /** The program that this node runs. Blank machines download it from here and run it too. */

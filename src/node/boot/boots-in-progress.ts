@@ -1,19 +1,19 @@
 /**
- * The machines that boot over the network now. Only they get a boot nonce and boot files.
+ * The machines that are currently booting over the network. Only they get a boot nonce and boot files.
  *
- * A boot begins when DHCP receives a DISCOVER of firmware or iPXE. `findClientSubnet` accepts a DISCOVER only
+ * A boot begins when DHCP receives a DISCOVER from firmware or iPXE. `findClientSubnet` accepts a DISCOVER only
  * from 0.0.0.0, so it comes from a link of this node, or from a relay that an operator has listed. A container cannot
- * send one in the name of its machine, because its packets leave the machine with the machine's address, and because
+ * send a DISCOVER on behalf of its machine, because its packets leave the machine with the machine's address, and because
  * machines keep their containers away from relays (`platform/container-firewall.ts`).
  *
  * A boot ends when the machine enrols or registers, because containers may run on it from then on. Otherwise
  * a container could get a nonce, which is issued for the address that it shares with its machine, and could
  * enrol as that machine while the machine's agent is silent.
  *
- * Beside another DHCP server, the list also has the addresses that this server gives to the booting machines. A
+ * In proxy mode, the list also has the addresses that the other DHCP server gives to the booting machines. A
  * machine names its address and the server in a request from 0.0.0.0, so no container can claim an address either.
  *
- * The list is kept in memory. After a restart of this node, a machine that still boots repeats its DHCP
+ * The list is kept in memory. After a restart of this node, a machine that is still booting repeats its DHCP
  * request (`ipxe/wait.ipxe`) or restarts.
  */
 import type { DhcpMode } from '../../core/netboot/dhcp/link.ts'
@@ -99,7 +99,8 @@ export class BootsInProgress {
   }
 
   /**
-   * The initramfs of a machine reports that the machine still boots. Unlike firmware, it already has an address from the
+   * The initramfs of a machine reports that the machine is still booting. Unlike firmware, it already has an address
+   * from the
    * other DHCP server, and keeps it.
    */
   continue(mac: Mac): void {
@@ -128,8 +129,8 @@ export class BootsInProgress {
   }
 
   /**
-   * Another DHCP server gives `address` to `mac`, so no other machine has it any more. Returns false if `mac` does
-   * not boot; its address is not kept then.
+   * Another DHCP server gives `address` to `mac`, so no other machine has it any more. If `mac` is not booting,
+   * returns false and does not record the address.
    */
   setForeignAddress(mac: Mac, address: Ipv4): boolean {
     for (const [other, { foreignAddress, ...rest }] of this.#boots) {
@@ -177,7 +178,7 @@ export class BootsInProgress {
   }
 }
 
-/** Changes when a machine enrols with another key, also if it has to wait for an operator. */
+/** Changes when a machine enrols with a new key, even if it has to wait for an operator. */
 const enrolmentOf = ({ keyHash, newKeyRequest }: AdmissionRecord): string =>
   `${keyHash} ${newKeyRequest?.keyHash}`
 
@@ -186,7 +187,7 @@ const registrationOf = ({ status, bootId, statusSinceMs }: MachineRecord): strin
   status === 'ready' ? `${bootId} ${statusSinceMs}` : undefined
 
 /**
- * Calls `onNew` for each record for which `valueOf` returns another value than before. This includes all
+ * Calls `onNew` for each record for which `valueOf` returns a different value than before. This includes all
  * records of the first list, because what happened before it is not known.
  */
 function newValues<T, Parts extends readonly string[]>(

@@ -105,7 +105,7 @@ export class DhcpModeWatch {
     }
   }
 
-  /** Probes the link again and again until `close`. Never rejects. */
+  /** Probes the link periodically until `close`. Never rejects. */
   async run(): Promise<void> {
     const { clock, link } = this.#options
     while (!this.#closed.signal.aborted) {
@@ -140,7 +140,7 @@ export class DhcpModeWatch {
     if (server !== undefined && (before.server === undefined) !== (after.server === undefined)) {
       onModeChange({ link: name, mode: after.mode, server })
     } else if (reported !== undefined && after.mode === 'full') {
-      // The server ignores this node, but answers other clients.
+      // The reported server ignores this node's probes, but answers other clients.
       if (!servers().includes(reported.server)) onForeignServer({ link: name, ...reported })
     }
   }

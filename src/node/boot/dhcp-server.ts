@@ -80,7 +80,7 @@ const errorsBurstMax = 5
  */
 const alarmsPerSecondMax = 1 / 20
 const alarmsBurstMax = 3
-/** Anybody can send packets like those of a relay. */
+/** Bounded because any host can forge relay packets. */
 const reportedRelaysMax = 32
 
 /** Rejects like `Datagrams.open`. */
@@ -107,7 +107,10 @@ class Server implements DhcpServer {
   readonly #waiting = new Map<string, ClientPacket>()
   /** Invariant: size <= reportedRelaysMax. */
   readonly #reportedRelays = new Set<string>()
-  /** New machines that this node has left to another one, the oldest first. Invariant: size <= bindingsInFlightMax. */
+  /**
+   * New machines that this node has left for another boot node to answer, the oldest first. Invariant: size <=
+   * bindingsInFlightMax.
+   */
   readonly #leftToOthers = new Set<Mac>()
   readonly #mode: DhcpModeWatch
   /** The sockets by port: `serverPort` and `bootServerPort`. */
@@ -217,7 +220,7 @@ class Server implements DhcpServer {
     }
     const boots = classifyClient(packet.options).kind !== 'os'
     if (this.#isLeftToOther(packet)) {
-      // The machine may need this node later, if the other one fails.
+      // The machine may need this node later, if the other node fails.
       if (boots) this.#options.boots.begin(mac, 'full')
       return this.#countDropped('left-to-other-node')
     }
@@ -228,7 +231,7 @@ class Server implements DhcpServer {
 
   /**
    * All boot nodes of the link receive the first DISCOVER of a new machine. Only one of them answers, so that the others
-   * cause no conflicting writes. That one may have failed, so all answer when the machine asks again. A relay may
+   * cause no conflicting writes. That node may be down, so all nodes answer when the machine asks again. A relay may
    * send its packets to this node alone.
    */
   #isLeftToOther({ mac, messageType, subnet }: ClientPacket): boolean {
@@ -245,7 +248,7 @@ class Server implements DhcpServer {
     return true
   }
 
-  /** `key` is that of the request in `#waiting`. */
+  /** `key` is the request's key in `#waiting`. */
   async #bind(request: BindRequest, key: string, receivedAtMs: number): Promise<void> {
     const { bindings, clock, log, onBootStep } = this.#options
     const { mac } = request
@@ -287,7 +290,10 @@ class Server implements DhcpServer {
     })
   }
 
-  /** The system of a booting machine gets its address from the other server, and only this node can see that. */
+  /**
+   * The operating system of a booting machine gets its address from the other server. That server reports nothing, so
+   * this node records the boot step.
+   */
   #recordRequestToOtherServer({ mac, messageType, options }: DhcpPacket): void {
     const { boots, clock, onBootStep } = this.#options
     if (messageType !== 'discover') return

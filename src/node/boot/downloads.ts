@@ -24,7 +24,10 @@ export class Downloads {
     }
   }
 
-  /** The initramfs also requests addresses, while it downloads. */
+  /**
+   * Only a DISCOVER from firmware resets the connections, because the initramfs also sends DHCP requests while it
+   * downloads.
+   */
   observe(mac: Mac, step: BootStep): void {
     if (step.kind !== 'discover' || (step.client !== 'pxe' && step.client !== 'uefi-http')) return
     for (const reset of this.#connections.get(mac) ?? []) reset()

@@ -2,8 +2,8 @@
  * `/boot/…` over plain HTTP: the boot script and the files that it names. A machine gets them only while its
  * boot is in progress, because later the containers on the machine could ask from the same address.
  *
- * A machine whose boot node has failed continues its downloads at another one. That node may not have seen the
- * machine begin to boot. Then the nonce in the URL proves it, until the machine enrols with this nonce.
+ * A machine whose boot node has failed continues its downloads from another boot node, which may not have seen the
+ * boot begin. The nonce in the URL then proves that the machine is booting, until the machine enrols with that nonce.
  */
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import { assertNever, assertPresent } from '../../base/assert.ts'
@@ -73,7 +73,7 @@ export interface BootHttpOptions extends BootDecisionOptions {
   /** The same loaders that TFTP serves, for UEFI HTTP boot. */
   readonly loaders: ReadonlyMap<string, Uint8Array>
   readonly templates: ScriptTemplates
-  /** Asks a voter whether a machine that shows this nonce still boots. */
+  /** Asks a voter whether a machine that presents this nonce is still booting. */
   readonly isUnusedNonce: (nonce: string) => Promise<boolean>
   readonly downloads: Pick<Downloads, 'begin'>
   readonly metrics: Metrics
@@ -186,7 +186,7 @@ async function sendScript(
   const machine = options.boots.machineAt(remote, options.bindings)
   if (machine !== undefined && machine.mac !== mac)
     return textResponse(403, 'this address is bound to another machine')
-  // The UUID may differ from that of the last boot: some boards make it from the MAC address of a network card that
+  // The UUID may differ from that of the last boot: some boards derive it from the MAC address of a network card that
   // can be switched off. Such a machine boots, and then waits until an operator admits it.
   const uuid = parseUuid(request.query.get('uuid') ?? '')
   const serial = request.query.get('serial')?.trim().slice(0, serialMax)
@@ -277,7 +277,7 @@ async function findFile(options: BootHttpOptions, path: string): Promise<ServedF
   const isOwnBinary = sha256 === binary.sha256
   const size = isOwnBinary ? binary.size : (await assets.stat(sha256))?.size
   if (size === undefined) return undefined
-  // Any host on the link can ask. The node must not compress other files.
+  // Compress only `jangada` binaries, because any host on the link can send this request.
   if (isCompressed && !isOwnBinary && !options.cluster.isNodeBinary(sha256)) return undefined
   if (isOwnBinary || isCompressed) {
     // Without a compressed copy, the machine asks the other boot nodes for it, and then for the original.
@@ -327,7 +327,7 @@ async function sendFile(
 
 /**
  * Reads `bytes=a-b`, `bytes=a-` or `bytes=-n` (RFC 9110, section 14.1.2). Undefined means the whole file: any
- * other header is ignored, also one with several ranges.
+ * other header is ignored, including a multi-range header.
  */
 export function readRange(
   header: string | undefined,
@@ -356,7 +356,7 @@ interface Transfer {
   readonly bytes: AsyncIterable<Uint8Array>
 }
 
-/** Returns the same bytes, and records their beginning and end in the machine's boot timeline. */
+/** Passes the bytes through, and records the start and end of the transfer in the machine's boot timeline. */
 async function* recordTransfer(
   options: BootHttpOptions,
   { resetConnection }: BootRequest,

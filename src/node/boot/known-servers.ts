@@ -1,6 +1,6 @@
 /**
- * The other DHCP servers that this node has found, by subnet. A file keeps them: after a power cut, this node often
- * runs before the router of the office does, and must not give addresses in its place.
+ * The other DHCP servers that this node has found, by subnet. They are saved to a file because, after a power cut,
+ * this node often starts before the office router, and must not assign addresses in its place.
  */
 import { fromUtf8, utf8 } from '../../base/bytes.ts'
 import { describeError } from '../../base/errors.ts'
@@ -16,7 +16,7 @@ export interface KnownServers {
 }
 
 const file = 'dhcp-servers'
-/** More than a machine has boot links. The subnet that was added first is forgotten first. */
+/** Exceeds the number of boot links on any machine. The subnet that was added first is forgotten first. */
 const subnetsMax = 32
 
 export async function openKnownServers(disk: Disk, log: Log): Promise<KnownServers> {

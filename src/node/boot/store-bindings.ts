@@ -5,7 +5,7 @@
  *
  * An address that its machine has declined is in *quarantine* for as long as a lease. If the DECLINE was false, the
  * machine renews the address within that time and gets it back, and meanwhile no other machine can get it. Each
- * machine has at most one address in quarantine, so that no host can empty the pool in the name of one machine.
+ * machine has at most one address in quarantine, so that no host can exhaust the pool by impersonating one machine.
  *
  * `core/netboot/binding-state.ts` explains when an unused address is free again.
  */
@@ -50,19 +50,19 @@ const attemptsMax = 8
 
 /**
  * The number of addresses that are checked for one request. A router that answers ARP for every address (proxy ARP)
- * must not keep all machines from getting one.
+ * must not keep all machines from getting an address.
  */
 const probesMax = 4
 
 /** An address that another host was found to use is not tried again for this time. */
 const usedMs = 60_000
-/** The most such addresses that are remembered. */
+/** Maximum number of addresses remembered as used by other hosts. */
 const usedMax = 1024
 
 /** One write removes at most this many old quarantine records of a machine. Normally there is one. */
 const declinedMax = 16
 
-/** The uses of this time are recorded in one transaction. Shorter than a quarter of the shortest lease. */
+/** Uses are batched for this long, then recorded in one transaction. Shorter than a quarter of the shortest lease. */
 const usesDelayMs = 10_000
 
 /** The longest that a known client waits while the use of its address is recorded. Firmware asks again after 1 s. */
@@ -94,7 +94,7 @@ export class StoreBindings implements Bindings {
   readonly #usedUntilMs = new Map<Ipv4, number>()
   /** Uses that are not recorded yet. */
   readonly #uses = new Map<Ipv4, { readonly mac: Mac; readonly leaseSeconds: number }>()
-  /** The renewals that wait for the store. A client without an answer asks again and again. */
+  /** Renewals that are not committed yet. A client retransmits until it gets a reply, so its requests share one write. */
   readonly #renewals = new Map<Ipv4, Promise<void>>()
   readonly #admissions = new RecordView(admissions, () => {
     this.#admittedMacs = undefined
@@ -166,7 +166,7 @@ export class StoreBindings implements Bindings {
         else if (this.#stateOf(existing.value, subnet.settings().leaseSeconds) === 'free') {
           await this.#startRenewal(existing, request)
         }
-        // Without a quorum, the machine keeps its address: it may be needed to repair the cluster.
+        // Without a quorum, the machine keeps its address, because the machine may be needed to repair the cluster.
         else if (!(await this.#renew(request, existing))) return { ...binding, isExpired: false }
       }
     }
@@ -225,7 +225,7 @@ export class StoreBindings implements Bindings {
     })
   }
 
-  /** Whether the client of an expired binding gets the same address again. An operator may have changed the range. */
+  /** Whether the client of an expired binding may keep its address. An operator may have changed the range. */
   #mayStay({ value }: StoredBinding, subnet: ServedSubnet): boolean {
     const address = parseIpv4(value.address)
     return (
@@ -250,7 +250,7 @@ export class StoreBindings implements Bindings {
 
   /** Records that the client uses its address. Resolves when this, or another write of the binding, is committed. */
   #startRenewal(existing: StoredBinding, { subnet, boots }: BindRequest): Promise<void> {
-    // The client may not get the answer, and then its earlier lease counts.
+    // Record the longer lease time: if the reply is lost, the client's previous lease still applies.
     const leaseSeconds = Math.max(subnet.settings().leaseSeconds, existing.value.leaseSeconds ?? 0)
     return this.#recordUse(existing, { leaseSeconds, ...(boots && { boots: true }) })
   }
@@ -425,8 +425,8 @@ export class StoreBindings implements Bindings {
   }
 
   /**
-   * Any host on the link can cause these calls. So all bindings are read at most once a second, because bindings
-   * expire, and otherwise only those that have changed.
+   * Any host on the link can trigger this call, so it must be cheap. A full scan, which is needed because bindings
+   * expire, runs at most once a second. Other calls read only the bindings that have changed.
    */
   #unadmittedHolders(subnet: ServedSubnet): UnadmittedHolders {
     const { pool, leaseSeconds } = subnet.settings()

@@ -77,7 +77,7 @@ export function storeCluster(options: StoreClusterOptions): StoreCluster {
   const files = new RecordView(bootFiles, () => undefined)
   const view = new RecordView(machines, () => {
     const all = view.values
-    // A restricted worker may neither boot other machines nor forward the requests with which they join.
+    // A restricted worker may neither boot other machines nor forward their join requests.
     const trusted = all.filter(({ roleCeiling }) => roleCeiling === 'voter')
     addresses = reservedAddressesOf(all)
     // A DHCP server at another address of a machine is not ours: an operator may run dnsmasq there.

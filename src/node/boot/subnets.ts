@@ -24,7 +24,10 @@ export interface StoreSubnetsOptions {
 export interface StoreSubnets {
   /** Resolves when the records have been read. Until then, every subnet has the default settings. */
   readonly listed: Promise<void>
-  /** The settings in force. They are computed again only after a change, if the arguments are the same objects. */
+  /**
+   * The settings in force. The result is cached until the records change, provided that the arguments are the same
+   * objects.
+   */
   readonly settingsOf: (subnet: Subnet, node: NodeNetwork) => SubnetSettings
   /** Reads the subnets with relays. */
   readonly relayed: () => readonly RelayedSubnet[]

@@ -15,7 +15,7 @@ const pauseMs = 100
 
 const wakeRequestSchema = Type.Object({
   macs: Type.Array(Type.String({ maxLength: 17 }), { minItems: 1, maxItems: 64 }),
-  /** Addresses of the machine. They show on which link it is. */
+  /** Addresses of the machine. They reveal which link it is on. */
   addresses: Type.Array(Type.String({ maxLength: 15 }), { maxItems: 65 }),
 })
 export type WakeRequest = Type.Static<typeof wakeRequestSchema>
@@ -24,7 +24,7 @@ export const checkWokenLinks = checker(
   Type.Array(Type.String({ maxLength: 64 }), { maxItems: 1024 }),
 )
 
-/** Resolves with the names of the links on which packets were sent: those that the machine is on. */
+/** Sends the packets on the links that the machine is on, and resolves with the names of those links. */
 export async function wakeMachine(
   { datagrams, clock }: { readonly datagrams: Datagrams; readonly clock: Clock },
   { macs, addresses }: WakeRequest,

@@ -7,7 +7,7 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import { type ClusterRecords, snapshotOf } from './cluster-records.ts'
 import { unitFileOf } from './unit-files.ts'
 
-/** The plan examines no more units, because it compares each one with all machines. */
+/** The plan examines at most this many units, because it compares each unit with all machines. */
 const examinedUnitsMax = 1000
 
 /** Why the machine is not ready for its reboot. Undefined when it has only units that cannot move. */
@@ -76,7 +76,8 @@ async function createMoveCheck(
   clock: Clock,
 ): Promise<(unit: string, machine: string) => Promise<boolean>> {
   const slices = new TimeSlices(clock)
-  // A fault is no reason to stop the only healthy copy of a unit: the upgrade waits until an operator corrects it.
+  // Ignore faults: they must not justify stopping the only healthy copy of a unit. The upgrade waits until an
+  // operator fixes the fault.
   const snapshot = withoutFaults(await snapshotOf(records, clock))
   const explainer = await slices.runToEnd(Explainer.inParts(snapshot))
   const units = new Map(snapshot.units.map((unit) => [unit.name as string, unit]))

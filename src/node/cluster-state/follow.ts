@@ -136,7 +136,7 @@ async function readPages(
   }
 }
 
-/** Lists the records of one kind, or those of them whose keys begin with `under`. */
+/** Lists the records of one kind, optionally only those whose keys begin with `under`. */
 export async function listRecords<T>(
   store: Pick<StoreAccess, 'range'>,
   kind: Pick<RecordKind<T, readonly string[]>, 'range' | 'read' | 'under'>,

@@ -18,14 +18,14 @@ import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 import { listRecords } from './follow.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'
 
-/** What a machine tells about itself. */
+/** The hardware identifiers that a machine reports. */
 export type MachineHardware = Omit<MachineToBoot, 'labels'>
 
 type Identifiers = NonNullable<AdmissionRecord['admittedHardware']>
 
 /**
- * The hardware identifiers used to choose the profile of a joining machine. Those that an operator admitted
- * take precedence over those that the machine reports now.
+ * The hardware identifiers used to choose the profile of a joining machine. The identifiers that an operator admitted
+ * take precedence over the ones that the machine reports now.
  */
 export function hardwareOf(
   admission: Pick<AdmissionRecord, 'admittedHardware'> | undefined,

@@ -75,7 +75,7 @@ export class SchedulerInput {
   /** Each volume with the machines that have it, and each volume with the units that use it. */
   readonly #volumes = new Pairs()
   readonly #volumeUsers = new Pairs()
-  /** Each group with its units, also the unloaded ones. */
+  /** Each group with its units, including unloaded units. */
   readonly #groupMembers = new Pairs()
   /**
    * The changes that are not converted yet: names of units, ids of machines, placement keys, and volumes as
@@ -281,9 +281,9 @@ export class SchedulerInput {
 
   /**
    * A snapshot of everything that `decisions` touch, for the plan verifier. It is made from the records and
-   * not from the scheduler's own state. It covers the machines of the decisions, the machines of their units,
-   * of the other units of their groups and of all units that share a volume with any of these, and everything
-   * on these machines.
+   * not from the scheduler's own state. The affected units are the units in the decisions, the other units of their
+   * groups, and all units that share a volume with any of them. The snapshot covers the machines in the decisions,
+   * the machines of the affected units, and everything on these machines.
    */
   *snapshotAround(decisions: readonly Decision[], wallMs: number): Generator<undefined, Snapshot> {
     const [unitNames, machineIds, volumeNames, groups] = [

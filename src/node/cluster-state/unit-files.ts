@@ -47,7 +47,7 @@ export interface UnitFile {
   readonly rules: PlacementRules | undefined
 }
 
-/** Twice the number of units for which the scheduler is built. The oldest entry is dropped first. */
+/** Twice the number of units that the scheduler is designed for. The oldest entry is dropped first. */
 const filesMax = 200_000
 
 /** By unit name, with the hash of the file. `parseUnitFiles` and `forgetUnitFile` drop removed units. */
@@ -127,11 +127,11 @@ export interface ParseAheadOptions {
   readonly signal: AbortSignal
 }
 
-/** The pause before the next check whether this machine has a member, and after a broken watch. */
+/** The pause before checking again whether this machine has a member, and before restarting a broken watch. */
 const retryMs = 1000
 
 /**
- * Parses all unit files in advance, on every member that is not the leader. A new leader needs all of them
+ * Parses all unit files in advance, on every member. A new leader needs all of them
  * for its first plan. If it parsed thousands of files only then, its event loop would be blocked for so long
  * that its followers would elect another leader. Runs until `signal` aborts. Never rejects.
  */

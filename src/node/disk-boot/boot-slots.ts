@@ -1,9 +1,9 @@
 /**
- * The two boot slots on a machine's own disk, from which it starts when no boot node answers. `slot-updates.ts` chooses
- * the version to store. The version from before stays in the other slot.
+ * The two boot slots on a machine's own disk, from which it boots when no boot node answers. `slot-updates.ts` chooses
+ * the version to store. The previous version stays in the other slot.
  *
  * Invariant: a slot that `grubenv` names is complete, durable, and does not change. A slot is first removed
- * from `grubenv`, then written, and then named again. So a power cut at any time leaves a disk that starts.
+ * from `grubenv`, then written, and then named again. So a power cut at any time leaves a bootable disk.
  */
 import { assert } from '../../base/assert.ts'
 import { fromUtf8, utf8 } from '../../base/bytes.ts'
@@ -30,7 +30,7 @@ export interface BootSlotsOptions {
   /** The text of `grub/disk.cfg`. */
   readonly grubConfig: string
   /**
-   * Resolves when GRUB finds everything that was written before, and when the disk has GRUB itself. GRUB does
+   * Resolves when all previous writes are visible to GRUB, and GRUB itself is installed on the disk. GRUB does
    * not read the journal of the file system, so the syncs of `Disk` are not enough.
    */
   readonly settle: () => Promise<void>
@@ -56,8 +56,8 @@ export class BootSlots {
   }
 
   /**
-   * Records that the node runs, so that GRUB keeps starting the same slot. `machineArguments` are the kernel
-   * arguments for the next start that only this machine has; undefined keeps the current ones. Does nothing before
+   * Records that the node is running, so that GRUB keeps booting the same slot. `machineArguments` are the
+   * machine-specific kernel arguments for the next boot; undefined keeps the current ones. Does nothing before
    * the first version is stored.
    */
   async confirmStart(machineArguments: readonly string[] | undefined): Promise<void> {
@@ -72,13 +72,13 @@ export class BootSlots {
   }
 
   /**
-   * Makes `version` the one that the machine starts. Writes its files into the slot that is not in use, unless
+   * Makes `version` the version that the machine boots. Writes its files into the slot that is not in use, unless
    * a slot has them already. `open` returns the file with the given digest. Resolves to whether files were
-   * written. Rejects with `JGD_DIGEST_MISMATCH`, `DiskError`, or as `open`; the machine then starts the version
-   * from before.
+   * written. Rejects with `JGD_DIGEST_MISMATCH`, `DiskError`, or the errors of `open`; the machine then boots the
+   * previous version.
    *
-   * Without `mayRetrySlot`, a version that the other slot has is not used again, because GRUB may have left that slot
-   * after failed starts.
+   * Without `mayRetrySlot`, a version that is already in the other slot is not reactivated, because GRUB may have
+   * abandoned that slot after failed boots.
    */
   async store(
     version: SlotVersion,
@@ -189,7 +189,7 @@ export class BootSlots {
     }
   }
 
-  /** The bytes of `stream`. After the last one, throws `JGD_DIGEST_MISMATCH` if they are not the right ones. */
+  /** The bytes of `stream`. At the end, throws `JGD_DIGEST_MISMATCH` if they do not match `sha256`. */
   async *#checked(stream: FileStream, sha256: string): AsyncGenerator<Uint8Array> {
     const digest = this.#options.newSha256()
     for await (const bytes of stream.chunks) {

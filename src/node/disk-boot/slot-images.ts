@@ -13,7 +13,7 @@ export interface SlotImage {
   readonly open: (file: ImageFile) => Promise<FileStream>
 }
 
-/** All functions, also those of a `SlotImage`, fail with JGD_ASSET_MISSING when a later attempt may succeed. */
+/** All functions, including those of a `SlotImage`, fail with JGD_ASSET_MISSING when a later attempt may succeed. */
 export interface SlotImages {
   /** The root image that the machine would get from a boot node now. Undefined if its profile names no such image. */
   readonly nextRootImage: () => Promise<string | undefined>

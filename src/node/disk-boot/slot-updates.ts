@@ -1,7 +1,7 @@
 /**
- * Chooses the system image that a machine starts from its disk, and stores it in a boot slot:
- * - After a boot over the network: the image that runs.
- * - After a start from the disk: the image that a boot node would give the machine. Otherwise a machine whose firmware
+ * Chooses the system image that a machine boots from its disk, and stores it in a boot slot:
+ * - After a boot over the network: the running image.
+ * - After a boot from the disk: the image that a boot node would give the machine. Otherwise a machine whose firmware
  *   always tries the disk first would never get another image.
  * - Before a reboot for an upgrade: the new image, for as long as a boot node would give it to the machine too.
  */
@@ -20,7 +20,7 @@ import type { SlotImages } from './slot-images.ts'
 export interface SlotUpdatesOptions {
   readonly slots: Pick<BootSlots, 'store' | 'confirmStart'>
   readonly images: () => SlotImages
-  /** The digest of the root image that runs. */
+  /** The digest of the running root image. */
   readonly rootImage: string
   readonly isFromDisk: boolean
   /** The result of `repeatedArguments`. */
@@ -62,7 +62,7 @@ export class SlotUpdates {
   prepare(rootImage: string): Promise<boolean> {
     return this.#change(async () => {
       try {
-        // GRUB returns to the image that runs now if the new one does not start.
+        // Fill a slot first, so that GRUB can fall back to it if the new image does not boot.
         if (this.#stored === undefined) await this.#update()
         const isStored = await this.#store(rootImage, { mayRetrySlot: true })
         if (isStored) this.#prepared = rootImage
@@ -78,7 +78,7 @@ export class SlotUpdates {
     const { images, rootImage, isFromDisk } = this.#options
     const next =
       isFromDisk || this.#prepared !== undefined ? await images().nextRootImage() : undefined
-    // The upgrade has gone back, or has continued without this machine.
+    // The upgrade was rolled back, or has continued without this machine.
     if (next !== this.#prepared) this.#prepared = undefined
     const wanted = isFromDisk ? next : (this.#prepared ?? rootImage)
     if (wanted === undefined || wanted === this.#stored) return
@@ -109,7 +109,7 @@ export class SlotUpdates {
         digest === binary.sha256
           ? streamOf(binary)
           : await image.open(findFile(({ sha256 }) => sha256 === digest))
-      // The log of the member is on the same disk.
+      // Throttle the copy, because the member's log is on the same disk.
       return { ...stream, chunks: readSlowly(stream.chunks, clock, signal) }
     }
     const isWritten = await slots.store(version, open, { mayRetrySlot })

@@ -48,7 +48,7 @@ const checkRead = checker(
   }),
 )
 
-/** The calls of workers. `copies` is undefined while the node starts. */
+/** The methods that workers call. `copies` is undefined while the node starts. */
 export function ownImageMethods(
   store: () => RecordReader,
   copies: () => Pick<ImageCopies, 'read'> | undefined,
@@ -113,7 +113,7 @@ export interface WorkerImagesOptions {
   readonly signal: AbortSignal
 }
 
-/** The image goes directly into the boot slot. */
+/** Streams the image from other nodes directly into the boot slot, without a local copy. */
 export function workerImages(options: WorkerImagesOptions): SlotImages {
   const { connectToMember } = options
   const ask = async () => {
@@ -150,7 +150,10 @@ export function workerImages(options: WorkerImagesOptions): SlotImages {
   }
 }
 
-/** Asks a source at random. A busy machine often loses its connection, so the next attempt continues where one ended. */
+/**
+ * Reads from a random source. A busy machine often loses its connection, so each attempt resumes where the previous
+ * attempt stopped.
+ */
 async function* readFile(
   { connect, clock, entropy, signal }: WorkerImagesOptions,
   sources: readonly string[],

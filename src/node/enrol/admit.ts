@@ -1,4 +1,4 @@
-/** The operator's part of admission: lists the machines that wait, approves and refuses them. */
+/** The operator's part of admission: lists, approves and refuses pending machines. */
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
 import type { RoleCeiling } from '../../base/role-ceiling.ts'
@@ -41,16 +41,16 @@ export interface AdmitOptions {
   readonly keyHash?: string
   readonly roleCeiling?: RoleCeiling
   /**
-   * The machine may keep its state on an empty disk, and vote. With `eraseId`, the beginning of a disk's id, it
-   * may erase this disk. `isConfirmed`: the operator has seen whose data that deletes.
+   * The machine may keep its state on an empty disk, and vote. `eraseId` is a prefix of the id of a disk that it may
+   * erase. `isConfirmed` means that the operator has seen whose data will be deleted.
    */
   readonly disk?: { readonly eraseId?: string; readonly isConfirmed?: boolean }
 }
 
 /**
- * Approves the machine that asks for admission as `machineId`. Idempotent. Rejects with JGD_NOT_FOUND when no
- * machine asks, with JGD_CONFLICT when it asks with another key than `options.keyHash`, or when data would be
- * deleted without a confirmation, and with JGD_NO_DISK.
+ * Approves the machine that asks for admission as `machineId`. Idempotent. Rejects with JGD_NOT_FOUND when there is
+ * no such request, with JGD_CONFLICT when its key differs from `options.keyHash` or data would be deleted without a
+ * confirmation, and with JGD_NO_DISK.
  */
 export function admit(
   context: OperatorContext,
@@ -78,7 +78,7 @@ export function admit(
     const ceiling = options.roleCeiling ?? roleCeiling
     const policy = settings?.value.admission ?? 'sticky'
     const nowMs = context.clock.wallMs()
-    // `diskPermission` already contains what stays of the earlier permission.
+    // `diskPermission` already includes whatever is kept from the previous permission.
     const { diskPermission: _, ...withoutDisk } = found.value
     const value = approve(withoutDisk, policy, ceiling, nowMs, diskPermission)
     const approved = decision(context, found, value, {
@@ -113,7 +113,7 @@ function requireDiskPermission(
   })
 }
 
-/** What a machine gets when an operator admits it without options. */
+/** The rights that a machine gets when an operator admits it without options. */
 export async function defaultGrant(
   store: RecordStore,
   admission: AdmissionRecord,
@@ -145,8 +145,7 @@ async function defaultDiskPermission(
 }
 
 /**
- * Updates the role ceiling in the machine's record too, if that exists: the choice of voters reads it
- * there.
+ * Updates the role ceiling in the machine record too, if there is one, because voter selection reads it from there.
  */
 async function withRoleCeiling(
   store: RecordStore,

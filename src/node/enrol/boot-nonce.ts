@@ -15,9 +15,10 @@ import { readLocalRecord, readRecord } from '../cluster-state/record-access.ts'
 import type { EnrolContext } from './context.ts'
 
 /**
- * Creates a nonce for `machine`, which boots. Rejects with JGD_NOT_LEADER when this node does not have the
- * key for nonces; the caller then asks another node. Rejects with JGD_CONFLICT when the address should come from
- * this cluster, and is not bound to the machine. For an address from another DHCP server, the voter has to trust
+ * Creates a nonce for the booting `machine`. Rejects with JGD_NOT_LEADER when this node does not have the
+ * key for nonces; the caller then asks another node. Rejects with JGD_CONFLICT when the address is supposed to come
+ * from this cluster's DHCP but is not bound to the machine. For an address from another DHCP server, the voter has to
+ * trust
  * the boot node. This gives no new power to the node: it may vote, so it could also write a binding.
  */
 export async function createBootNonce(
@@ -36,8 +37,8 @@ export async function createBootNonce(
 }
 
 /**
- * Whether this cluster created the nonce, and the machine has not enrolled with it yet. Then the machine
- * still boots: no container runs on it that could have read the nonce from the kernel's command line.
+ * Whether this cluster created the nonce, and the machine has not enrolled with it yet. If so, the machine is still
+ * booting and runs no container that could have read the nonce from the kernel command line.
  * Rejects with JGD_NOT_LEADER like `createBootNonce`.
  */
 export async function isUnusedBootNonce(
@@ -51,7 +52,7 @@ export async function isUnusedBootNonce(
 ): Promise<boolean> {
   const key = await clusterKeys.bootKey()
   if (key === undefined) throw missingKeyError()
-  // A former voter still has the earlier keys.
+  // Accept only the current key, because a former voter still has the old keys.
   const check = verifyNonce(crypto, [key], nonce)
   if (check.kind === 'refused' || clock.wallMs() >= check.claims.expirySeconds * 1000) return false
   return (await readRecord(store, nonces, toHex(crypto.sha256(utf8(nonce))))) === undefined

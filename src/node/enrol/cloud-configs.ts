@@ -13,7 +13,7 @@ import { checker } from '../replica/wire-schemas.ts'
 import { readCa } from './ca.ts'
 import type { EnrolContext } from './context.ts'
 
-/** The encrypted text names its profile, so that no profile can get the record of another one. */
+/** The encrypted text names its profile, so that a record cannot be reused for a different profile. */
 const checkOpened = checker(Type.Object({ profile: Type.String(), text: Type.String() }))
 
 /** The parts of a transaction that stores the cloud-config of a profile. */
@@ -26,14 +26,14 @@ export async function putCloudConfig(
   const plain = utf8(JSON.stringify({ profile, text }))
   const box = await crypto.seal(crypto.publicKeyOf(ca.value.certificatePem), plain)
   return {
-    // The text is encrypted for the current CA, even if that is rotated at the same time.
+    // Fails the transaction if the CA is rotated concurrently, so the stored text is always encrypted for the current CA.
     compare: unchanged(caCertificate.key('authority'), ca),
     put: cloudConfigs.put({ v: 1, profile, sealed: toBase64(box) }, profile),
   }
 }
 
 /**
- * The cloud-config for a machine: of its profile, or of the profile `default`. Undefined when there is none. Rejects
+ * The cloud-config of a machine's profile, falling back to the profile `default`. Undefined when there is none. Rejects
  * with JGD_NOT_LEADER when this machine does not hold the CA's key.
  */
 export async function openCloudConfig(
@@ -47,7 +47,7 @@ export async function openCloudConfig(
   const plain = box && (await clusterKeys.decrypt(box))
   const opened = plain && checkOpened(JSON.parse(fromUtf8(plain)))
   if (owner === undefined || opened?.profile === owner.name) return opened?.text
-  // The machine joins without it, so that an operator can repair the profile.
+  // The machine joins without its cloud-config, so that an operator can repair the profile.
   const message = `the cloud-config of the profile ${owner.name} cannot be decrypted. Store it again: jangada profiles set ${owner.name} --cloud-config FILE`
   const event = putEvent(context, { kind: 'profile.unreadable', severity: 'warning', message })
   await context.store.transact({ compare: [], then: [event], otherwise: [] })

@@ -69,7 +69,7 @@ interface Outcome {
  * Rejects with JGD_BAD_REQUEST, JGD_TOKEN_INVALID, JGD_TOKEN_EXPIRED, JGD_TOKEN_USED_UP, JGD_NONCE_INVALID,
  * JGD_NONCE_REUSED, JGD_MACHINE_LIVE, JGD_FORBIDDEN, with JGD_NOT_LEADER when this machine does not hold
  * the CA's key, or as `StoreAccess.transact` does. After JGD_OUTCOME_UNKNOWN the machine can repeat the
- * request with the same key and gets its answer.
+ * request with the same key to learn the outcome.
  */
 export async function enrol(
   context: EnrolContext,
@@ -194,8 +194,8 @@ function toDecision(
   const compare = [...guards, ...checked.compare]
   switch (verdict.kind) {
     case 'already-joined': {
-      // A token stays usable when the machine only repeats its request. Its nonce must not, because containers of
-      // the machine can read it.
+      // A token stays usable when the machine only repeats its request. A nonce must be spent, because the machine's
+      // containers can read it.
       const then =
         checked.kind === 'nonce'
           ? [...checked.spend(machineId), ...changeLabels(before, profile)]
@@ -228,7 +228,10 @@ function toDecision(
   }
 }
 
-/** What the profile of a netbooted machine gives it, beside what an operator has allowed it before. */
+/**
+ * The disk permission and labels that a netbooted machine gets from its profile, on top of earlier grants by an
+ * operator.
+ */
 function grantOfProfile(
   admission: AdmissionRecord | undefined,
   machine: MachineRecord | undefined,
@@ -256,7 +259,7 @@ const grantOf = (admission: AdmissionRecord | undefined): Omit<Outcome, 'machine
   diskPermission: admission?.diskPermission,
 })
 
-/** The text about the machine in the event of each kind. */
+/** For each kind of event, the text that follows the machine's name. */
 const eventTexts = {
   'machine.pending': 'waits for admission',
   'machine.admitted': 'was admitted',

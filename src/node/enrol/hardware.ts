@@ -63,7 +63,7 @@ export async function checkHardware(
   return recorded
 }
 
-/** Keeps hardware that is missing at one start, because its driver may load after the agent. */
+/** Keeps recorded hardware even if it is missing at this start, because its driver may load after the agent. */
 const mergeHardware = (
   current: HardwareFacts,
   recorded: HardwareFacts | undefined,

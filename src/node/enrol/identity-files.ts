@@ -1,5 +1,5 @@
 /**
- * A machine's identity on its own disk. Only root may read the directory (the disk makes files 0600),
+ * A machine's identity on its own disk. Only root may read the directory (`Disk` creates files with mode 0600),
  * because one of these files is the private key, and the key is the identity.
  */
 import { fromUtf8, utf8 } from '../../base/bytes.ts'
@@ -33,7 +33,7 @@ const certificatePath = 'machine-cert.pem'
 const caCertificatePath = 'ca.pem'
 const peersPath = 'peers.json'
 
-/** More than the voters and standbys of any cluster. */
+/** Exceeds the number of voters and standbys in any cluster. */
 const peersMax = 64
 
 const identitySchema = Type.Object({

@@ -52,7 +52,7 @@ export async function createCluster(
     pin: ca.key.keyHash,
     scope: 'admin',
     roleCeiling: 'worker',
-    // Only join tokens have uses to count.
+    // Uses are counted only for join tokens.
     usesLeft: 0,
     expiresMs: caLifetime.notAfterMs,
   })

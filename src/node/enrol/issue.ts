@@ -1,6 +1,5 @@
 /**
- * Issues certificates, only for machines that the records list, and only after the transaction that lists
- * them.
+ * Issues certificates. A machine gets a certificate only after the transaction that lists its key has committed.
  */
 import { JangadaError } from '../../base/errors.ts'
 import type { RoleCeiling } from '../../base/role-ceiling.ts'
@@ -25,8 +24,8 @@ export interface CertificateHolder {
 }
 
 /**
- * Issues a certificate that is valid for 90 days from `nowMs` on the issuer's wall clock. The PEM also has the
- * certificates of its issuers, as the machine sends them.
+ * Issues a certificate that is valid for 90 days from `nowMs` on the issuer's wall clock. The PEM includes the issuer
+ * chain that the machine presents to its peers.
  */
 export async function issueCertificate(
   crypto: Crypto,

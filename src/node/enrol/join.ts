@@ -48,7 +48,7 @@ export interface JoinInput {
   readonly facts: MachineFacts
   /** Called each time the machine learns that it waits for an operator. */
   readonly onPending?: (machineId: string) => void
-  /** Called when an address fails for a reason that may pass, and when that reason changes. */
+  /** Called when an address first fails with a transient error, and whenever that error changes. */
   readonly onRetry?: (reason: JangadaError) => void
   readonly signal?: AbortSignal
 }
@@ -60,7 +60,7 @@ export interface JoinOutcome {
   readonly disk: DiskPermission | undefined
   /** The cloud-config of this machine's profile. */
   readonly cloudConfig: string | undefined
-  /** The cluster's wall time at its answer, for a machine whose own clock is wrong. */
+  /** The cluster's wall time when it responded, for a machine whose own clock is wrong. */
   readonly wallMs: number
 }
 
@@ -71,7 +71,7 @@ const backoffMsMax = 15_000
 /** A waiting machine asks at least this often, so that it notices an approval soon. */
 const pollMsMax = 10_000
 
-/** Errors that may pass in a moment. Any other refusal is final. */
+/** Transient errors. Any other refusal is final. */
 const temporaryErrors: ReadonlySet<ErrorCode> = new Set([
   'JGD_UNREACHABLE',
   'JGD_NO_QUORUM',
@@ -137,7 +137,7 @@ export async function joinWithNonce(
 }
 
 /**
- * For a machine that continues with the identity on its disk: spends its nonce. `isNew` is false when the cluster knows
+ * Spends the nonce of a machine that reuses the identity on its disk. `isNew` is false when the cluster knows
  * the machine's key. The cluster has another key if it admitted the machine while the disk was missing, and none if it
  * removed the machine. The machine then asks for admission again, with a new key.
  */
@@ -152,7 +152,7 @@ export async function confirmMembership(
     return { isNew: false, outcome }
   } catch (error) {
     const { uuid, macs } = input.facts
-    // With another id, the machine would become a second one.
+    // With a different id, the machine would appear in the cluster twice.
     const hasSameId = machineIdCandidates({ smbiosUuid: uuid, macs })[0] === ownId
     if (!isJangadaError(error, 'JGD_KEY_UNKNOWN') || !hasSameId) throw error
     const newKey = { ...input, key: await deps.crypto.generateKey() }
@@ -192,7 +192,7 @@ async function join(
       if (failures % count === 0)
         await sleepWithJitter(deps, backoffOf(failures / count), input.signal)
     } else if (answer.state === 'pending') {
-      // The machine stays with this node, which may have booted it and reports each step of the boot.
+      // Keep polling the same node: it may be the machine's boot node, which reports each boot stage.
       failures = 0
       input.onPending?.(answer.machineId)
       await sleepWithJitter(deps, Math.min(answer.retryAfterMs, pollMsMax), input.signal)
@@ -206,7 +206,7 @@ const backoffOf = (rounds: number): number =>
   Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(rounds - 1, 10))
 
 /**
- * Adds up to a quarter to the pause, so that the machines of a rack that boot together do not ask together.
+ * Adds up to a quarter to the pause, so that machines that boot together do not all send their requests at once.
  */
 function sleepWithJitter(
   { clock, entropy }: JoinDeps,

@@ -5,7 +5,7 @@
  *
  * A node that is behind must still accept the machines from which it can catch up. One of them may have
  * joined, or become the leader, since this node last heard from the cluster. So before the first list, and
- * while the records here are old, the CA's signature (which the handshake checks) is enough for an
+ * while the local records are stale, the CA's signature (which the handshake checks) is enough for an
  * unknown key. A key that is known to be removed stays refused even then.
  */
 import type { RoleCeiling } from '../../base/role-ceiling.ts'
@@ -41,7 +41,7 @@ export class ListedKeys implements RangeCopy {
   #revision = 0
 
   /**
-   * `isUpToDate` tells whether this node's copy of the records is current, or only a moment old.
+   * `isUpToDate` tells whether this node's copy of the records is current (it may lag by a moment).
    * `onRemoved` is called after a key was removed, to close its open streams.
    */
   constructor(isUpToDate: () => boolean, onRemoved: () => void) {
@@ -56,8 +56,8 @@ export class ListedKeys implements RangeCopy {
   }
 
   /**
-   * The role ceiling of an accepted peer. The certificate decides only while the records here do not contain
-   * the peer's key yet.
+   * The role ceiling of an accepted peer. Falls back to the ceiling in the certificate until the local records
+   * contain the peer's key.
    */
   roleCeilingOf({
     machineId,

@@ -8,7 +8,7 @@ import { diskPermissionSchema, disksSchema } from '../../core/records/schemas.ts
 export const enrolPath = '/v1/enrol'
 export const renewPath = '/v1/renew'
 
-/** A request has less than 4 KiB and an answer less than 16 KiB: certificates and a few peers. */
+/** A request is under 4 KiB. A response, with certificates and a few peers, is under 16 KiB. */
 export const enrolBodyBytesMax = 65_536
 
 const hexId = Type.String({ pattern: '^[0-9a-f]{32}$' })

@@ -5,7 +5,7 @@ import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import type { Peer } from './messages.ts'
 
-/** Reads this node's own copy: a list that is a moment old still leads to the cluster. */
+/** Reads this node's own copy: a slightly stale list is good enough to find the cluster. */
 export async function readPeersOf(store: RecordReader): Promise<Peer[]> {
   const found = await listRecords(store, members, 'local')
   return Promise.all(

@@ -1,4 +1,4 @@
-/** Checks the proof of a joining machine, a token or a nonce, against the records. */
+/** Checks a joining machine's proof (a token or a nonce) against the records. */
 import { assert } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/bytes.ts'
 import type { MachineId } from '../../base/ids.ts'

@@ -16,8 +16,8 @@ import type { RecordStore } from '../cluster-state/record-access.ts'
 const eventsPerSecond = 0.5
 const eventsBurst = 10
 /**
- * A machine that was removed from the cluster, has the identity of another machine, or has an old boot nonce
- * tries again and again. Its refusal is written as an event once in `repeatedEventIntervalMs`.
+ * A machine keeps retrying if it was removed from the cluster, has the identity of another machine, or has an old
+ * boot nonce. Its refusal is written as an event once per `repeatedEventIntervalMs`.
  */
 const repeatedRefusalCodes: ReadonlySet<ErrorCode> = new Set([
   'JGD_KEY_UNKNOWN',
@@ -45,7 +45,7 @@ export interface RefusedAttempt {
 }
 
 /**
- * A copied nonce means that an attacker listens on the boot link, and a copied identity that a machine was
+ * A copied nonce means that an attacker is listening on the boot link. A copied identity means that a machine was
  * cloned. The other refusals may be typing errors.
  */
 const severityOf = (code: ErrorCode): EventRecord['severity'] =>

@@ -1,8 +1,8 @@
 /**
  * Credentials of container registries. They are sealed to the CA's key, which every voter holds. So any node
  * can store them, and a voter opens them for a machine with a unit that pulls from the registry. Nothing
- * needs to be sealed again when a machine joins. A machine without a disk, which has another key after each
- * boot, needs no special case.
+ * needs to be sealed again when a machine joins. A diskless machine, which has a new key after each boot, needs no
+ * special case.
  */
 import * as Type from 'typebox'
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/bytes.ts'
@@ -76,8 +76,8 @@ export async function deleteRegistry(context: Context, registry: string): Promis
 }
 
 /**
- * Whether a unit on `machine` may pull images from the registry: its file names the registry, or an
- * environment file of the machine could. For Docker Hub any unit is enough: most files do not name it.
+ * Whether a unit on `machine` may pull images from the registry: its file names the registry, or uses an environment
+ * file that might name it. For Docker Hub any unit is enough, because most files do not name it.
  */
 export async function pullsFrom(
   store: RecordReader,

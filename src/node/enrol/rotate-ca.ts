@@ -36,7 +36,7 @@ type RotationContext = Pick<
   'clusterId' | 'store' | 'crypto' | 'clock' | 'entropy' | 'clusterKeys'
 >
 
-/** `isStarted` is false when an earlier rotation still goes on: then nothing has changed. */
+/** `isStarted` is false when the previous rotation is still in progress. In that case nothing was changed. */
 const outcomeSchema = Type.Object({ isStarted: Type.Boolean() })
 export type RotationOutcome = Type.Static<typeof outcomeSchema>
 
@@ -133,8 +133,8 @@ const missingCaKeyError = (): JangadaError =>
   })
 
 /**
- * After a rotation: encrypts every secret and the credentials of every registry for the new key of the CA.
- * Each record is readable all the time, and the next leader can continue. Does nothing when all are done.
+ * Re-encrypts all secrets, registry credentials and cloud-configs for the new CA key after a rotation. Each record
+ * stays readable throughout, and the next leader can resume the work. Does nothing when all are done.
  * Rejects with the errors of the store; the caller tries again.
  */
 export async function encryptSecretsAgain(
@@ -147,7 +147,7 @@ export async function encryptSecretsAgain(
   await encryptAgain(context, registries)
   await encryptAgain(context, cloudConfigs)
   const then = [caCertificate.put(current, 'authority')]
-  // If the CA's record has changed meanwhile, this writes nothing, and the caller calls again.
+  // If the CA's record has changed meanwhile, this writes nothing, and the caller retries.
   await context.store.transact({ compare: [unchanged(found.key, found)], then, otherwise: [] })
 }
 
@@ -166,7 +166,7 @@ async function encryptAgain<T extends { readonly sealed: string }>(
       if (found === undefined || box === undefined) return nothing
       if ((await crypto.unseal(key, box)) !== undefined) return nothing
       const plain = await clusterKeys.decrypt(box)
-      // No holder can read this record, so it stays as it is.
+      // No key holder can decrypt this record, so it is left unchanged.
       if (plain === undefined) return nothing
       const newBox = await crypto.seal(key.publicKeySpki, plain)
       const record = { ...found.value, sealed: toBase64(newBox) }

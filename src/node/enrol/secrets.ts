@@ -41,7 +41,7 @@ type NonceKeys = readonly [Uint8Array, ...Uint8Array[]]
 
 const nonceKeyBytes = 32
 /**
- * The most attempts to read a key and a certificate of the same CA. A rotation may replace both between the
+ * The maximum number of attempts to read a matching CA key and certificate. A rotation may replace both between the
  * two reads.
  */
 const readsMax = 3
@@ -109,8 +109,9 @@ export class ClusterKeys {
   }
 
   /**
-   * Decrypts data that was encrypted for the key of the CA or of the previous CA: after a rotation, the
-   * leader needs a while to encrypt the secrets of units and the registry credentials again. Undefined for data that was encrypted for another key.
+   * Decrypts data that was encrypted for the key of the CA or of the previous CA: after a rotation, the leader takes
+   * a while to re-encrypt unit secrets and registry credentials. Undefined for data that was encrypted for any other
+   * key.
    * Rejects like `requireCa`.
    */
   async decrypt(box: Uint8Array): Promise<Uint8Array | undefined> {
@@ -121,7 +122,7 @@ export class ClusterKeys {
     return plain ?? (previousKey && crypto.unseal(previousKey, box))
   }
 
-  /** The key for new boot nonces. Undefined when this machine is not a holder. 32 bytes. */
+  /** The 32-byte key for new boot nonces. Undefined when this machine is not a holder. */
   async bootKey(): Promise<Uint8Array | undefined> {
     return (await this.bootKeys())?.[0]
   }
@@ -194,7 +195,7 @@ export const caKeyBytes = (key: KeyPair, previous?: KeyPair): Uint8Array =>
 export const bootKeyBytes = (key: Uint8Array, earlier: readonly Uint8Array[]): Uint8Array =>
   concat([key, ...earlier.slice(0, previousCasMax)])
 
-/** Undefined when there is no key of an admitted machine to which the secrets can be sealed. */
+/** Undefined unless the machine has joined and has a public key to seal the secrets to. */
 export function recipientOf(admission: AdmissionRecord | undefined): Recipient | undefined {
   const publicKeySpki = fromBase64(admission?.publicKey ?? '')
   if (admission?.state !== 'joined' || publicKeySpki === undefined) return undefined
@@ -232,7 +233,7 @@ export async function sealSecretsFor(
     value: undefined,
     compare: [unchanged(ca.key, ca)],
     // A rotation of the CA seals the new keys for all holders that it has listed. This transaction writes the
-    // CA's record again, unchanged. That makes a rotation fail if it listed the holders before this one was
+    // CA's record again, unchanged. That makes a rotation fail if it listed the holders before the new holder was
     // added. The rotation then lists them again and retries.
     then: [...copies, caCertificate.put(ca.value, 'authority')],
   }

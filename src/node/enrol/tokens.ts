@@ -33,7 +33,7 @@ import type { EnrolContext } from './context.ts'
 export const joinTokenUsesMax = 10_000
 export const tokenLifetimeMsMax = 20 * 365 * 86_400_000
 
-/** The rights of a token or user beside the scope: see `core/records/schemas.ts`. */
+/** The rights that a token or user has in addition to its scope: see `core/records/schemas.ts`. */
 export type TokenRights = Pick<TokenRecord, 'privileged' | 'units' | 'machines'>
 
 export interface TokenRequest extends TokenRights {
@@ -141,7 +141,7 @@ const outOfBoundsError = (message: string): JangadaError =>
   new JangadaError('JGD_BAD_REQUEST', message)
 
 /**
- * Looks up a token that a client has sent. The comparison takes the same time wherever the secrets differ.
+ * Looks up a token that a client has sent. The secrets are compared in constant time.
  */
 export async function lookUpToken(
   context: Pick<EnrolContext, 'store' | 'crypto' | 'clock'>,
@@ -158,9 +158,9 @@ export async function lookUpToken(
 
 /**
  * Checks the text after `Bearer` in an Authorization header. Rejects with JGD_UNAUTHENTICATED when it is
- * not a token, JGD_TOKEN_INVALID, JGD_TOKEN_EXPIRED, or JGD_FORBIDDEN when its scope is too small. Reads
- * this node's own copy of the store, so that a node without quorum still answers. Before the call, the caller
- * checks that the copy is recent (`RecentCopy`).
+ * not a token, JGD_TOKEN_INVALID, JGD_TOKEN_EXPIRED, or JGD_FORBIDDEN when its scope is insufficient. Reads
+ * this node's own copy of the store, so that a node without quorum still answers. The caller must first check that
+ * the copy is recent (`RecentCopy`).
  */
 export async function authorizeBearer(
   context: { readonly store: RecordStore; readonly crypto: Crypto; readonly clock: Clock },
@@ -181,8 +181,8 @@ export async function authorizeBearer(
 }
 
 /**
- * A cache, because programs send the same token with each request. It maps the text of each token that had a
- * correct secret to the record of this token. Invariant: at most `verifiedTokensMax` for each store.
+ * A cache, because programs send the same token with each request. It maps the text of each verified token to its
+ * record. Invariant: at most `verifiedTokensMax` for each store.
  */
 const verifiedTokens = new WeakMap<RecordStore, Map<string, Stored<TokenRecord>>>()
 const verifiedTokensMax = 1000

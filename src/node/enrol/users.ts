@@ -17,8 +17,8 @@ import type { EnrolContext } from './context.ts'
 import { checkLifetime, checkRights, type TokenRights } from './tokens.ts'
 
 /**
- * A new user has the scope `read` without limits. A user who gets a new certificate keeps what is left out
- * here.
+ * A new user has the scope `read` without limits. When an existing user gets a new certificate, omitted fields keep
+ * their values.
  */
 export interface RequestedRights extends Pick<TokenRights, 'units' | 'machines'> {
   readonly scope?: ApiScope
@@ -30,7 +30,7 @@ export interface UserRequest extends RequestedRights {
   /** Proves that the sender holds the user's key. */
   readonly csrPem: string
   readonly lifetimeMs: number
-  /** The user may exist. The old certificate is then invalid at once. */
+  /** Allows replacing an existing user, whose old certificate becomes invalid at once. */
   readonly replace: boolean
 }
 

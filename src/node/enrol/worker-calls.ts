@@ -4,7 +4,7 @@ import { workerCalls } from '../../core/records/worker-access.ts'
 import type { PeerIdentity } from '../../ports/streams.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
 
-/** Returns the methods with a check of the sender in front of each. */
+/** Wraps each method so that it checks the sender first. */
 export function restrictWorkers(
   { calls, streamingCalls }: CallMethods,
   isRestrictedWorker: (peer: PeerIdentity) => boolean,

@@ -6,7 +6,7 @@ import type { DescriptionRecord, EndpointRecord } from '../../core/records/servi
 import { containerFor } from '../../core/units/container.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 
-/** A container with more label text is not listed. */
+/** A container whose labels exceed this length is not listed. */
 const labelCharactersMax = 32_768
 
 /**

@@ -48,8 +48,8 @@ export class EndedUnits {
   }
 
   /**
-   * Whether every ready machine that writes records of units runs a release that knows the `ended` field. The
-   * cluster's feature level covers only its members, but any machine that may vote carries out `jangada
+   * Whether every ready machine that can write unit records runs a release that knows the `ended` field. The
+   * cluster's feature level covers only its members, but any machine with the role ceiling `voter` can execute `jangada
    * start`. An older machine would leave the field in place, and the unit would not start.
    */
   get #isSupportedEverywhere(): boolean {

@@ -9,9 +9,8 @@ import { unchanged } from '../cluster-state/record-access.ts'
 import type { RecordView } from '../cluster-state/record-view.ts'
 
 /**
- * The `fence` field of a placement: present if the unit must never run twice. `currentPlacement`: the
- * placement that already exists, if there is one. If it has no fence or a longer grace period, the new fence
- * is marked as `changed`: the agent may not know it yet.
+ * The `fence` field of a placement: present if the unit must never run twice. If `currentPlacement` exists and has no
+ * fence or a longer grace period, the new fence is marked as `changed`, because the agent may not have seen it yet.
  */
 export function fenceOf(
   rules: PlacementRules | undefined,
@@ -42,8 +41,7 @@ export const deletePlacement = (machine: string, unit: string): Operation[] => [
 ]
 
 /**
- * How long until the fencer of a machine that is not ready has certainly stopped a unit with this grace
- * period.
+ * For a machine that is not ready: the time until its fencer is guaranteed to have stopped a unit with this grace period.
  */
 export type MsUntilFenced = (machine: MachineId, graceMs: number) => number
 
@@ -74,8 +72,8 @@ export class Fences {
   }
 
   /**
-   * Whether the unit has certainly stopped on the machine of this placement. `isContentConfirmed`: the agent
-   * has reported the unit with the hash of the unit file that the placement has.
+   * Whether the unit has certainly stopped on the machine of this placement. `isContentConfirmed` is true if the
+   * agent has reported the same unit file hash as the placement.
    */
   hasStopped(placement: PlacementRecord, isContentConfirmed: boolean): boolean {
     const { fence, machine } = placement

@@ -29,10 +29,10 @@ const historyRounds = 10
  * nonce. A new leader starts to count again.
  */
 const noncesKeptMs = 24 * 3_600_000
-/** The most delete operations for events and nonces in one round. One operation can delete a range of events. */
+/** The maximum number of delete operations for events and nonces per round. An operation can delete a range of events. */
 const deletionsPerRound = 300
 const crashesPerRound = 100
-/** The most events that these operations delete in one round. */
+/** The maximum number of events deleted per round. */
 const eventsPerRound = 4000
 
 export class Housekeeping {
@@ -85,7 +85,7 @@ export class Housekeeping {
   async #deletionsOfEvents(): Promise<Operation[]> {
     const { items } = await this.#context.store.range({ ...events.range, keysOnly: true }, 'local')
     const quotas = { refusals: refusalEventsMax, others: eventsMax }
-    // A transaction with more deletions than allowed would be refused, and again in every later round.
+    // A transaction with more deletions than allowed would be refused, in this round and in every later round.
     const old = oldestRanges(items, quotas, eventsPerRound).slice(0, deletionsPerRound)
     return old.map(({ key, rangeEnd }) => ({ kind: 'delete', key, rangeEnd }))
   }
@@ -103,7 +103,7 @@ export class Housekeeping {
 
   /**
    * Deletes crash records that no longer have an effect, and those of units that no longer exist. Each round
-   * checks the next records, because the first ones may stay for long.
+   * continues where the last round stopped, because the first records may stay for a long time.
    */
   async #deletionsOfCrashes(nowMs: number): Promise<Operation[]> {
     const { store } = this.#context

@@ -1,5 +1,6 @@
 /**
- * The leader's list of the machines that have each container image. It follows from the unit states, which agents repeat
+ * The leader's list of the machines that have each container image. It is derived from the unit states, which agents
+ * repeat
  * every ten seconds. It is never stored, because a new leader gets the same reports.
  */
 import { engineName } from '../../core/image-gc/image-names.ts'
@@ -7,9 +8,9 @@ import type { UnitReport } from '../replica/heartbeat-messages.ts'
 
 /** An image outlasts its container, for example while a unit restarts or moves. */
 export const rememberMs = 600_000
-/** Beyond this, the image that the machine has not reported for the longest time is forgotten. */
+/** Above this limit, the machine's least recently reported image is forgotten. */
 export const imagesPerMachineMax = 256
-/** For the name and the id of an image together. Valid ones are shorter. */
+/** Limits the combined length of an image's name and id. Valid names and ids are shorter. */
 const textLengthMax = 512
 
 export interface ImageSource {
@@ -34,7 +35,7 @@ export class ImageHolders {
     for (const report of reports) {
       if (report.kind !== 'state') continue
       const { image, imageDigest: id, active } = report.state
-      // A container that stops does not make its image the newest one.
+      // Only an active container can make its image count as the newest.
       const sinceMs = active === 'active' ? report.state.sinceMs : 0
       if (id === '' || image.length + id.length > textLengthMax) continue
       const images = this.#machines.get(machine) ?? new Map<string, HeldImage>()

@@ -35,7 +35,7 @@ export interface KernelProbesOptions {
 interface Probe {
   readonly beganMs: number
   /**
-   * Whether the kernel responded to this leader or one of the voters that it asked. Undefined when the silence
+   * Whether the kernel responded to this leader or to any of the probing voters. Undefined when the silence
    * proves nothing, because this leader has never reached the machine.
    */
   readonly responded: boolean | undefined

@@ -1,7 +1,6 @@
 /**
  * The leader's controllers, from its election to the end of its term. They start after this member has
- * applied an entry of its own term, so that no controller decides from a state that a later entry has
- * already changed.
+ * applied an entry of its own term, so that no controller acts on stale state.
  */
 import { describeError } from '../../base/errors.ts'
 import type { MachineId, Term } from '../../base/ids.ts'
@@ -41,10 +40,10 @@ export interface LeaderControllersOptions {
   readonly peerPort: number
   readonly featureLevel: number
   readonly sealSecretsFor: (machine: MachineId) => Promise<void>
-  /** After a rotation of the CA: encrypts the secrets of units and registries for its new key. */
+  /** Re-encrypts the secrets of units and registries for the new key after a CA rotation. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
-  /** Starts a controller that uses the decisions of the API, which this folder cannot import. */
+  /** Starts the rollback controller. It is injected because it uses API code, which this folder cannot import. */
   readonly startRollbacks: (context: ControllerContext, leaderTerm: LeaderTerm) => void
   readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
 }

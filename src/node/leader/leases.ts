@@ -1,6 +1,6 @@
 /**
- * The leader's part in leases: accepts keep-alives and revokes expired leases. A new leader gives every
- * lease its full time again, because it does not know of earlier keep-alives (ARCHITECTURE 5).
+ * The leader's part in leases: accepts keep-alives and revokes expired leases. A new leader gives every lease its
+ * full TTL again, because it does not know of earlier keep-alives (ARCHITECTURE 5).
  */
 import { describeError } from '../../base/errors.ts'
 import { LeaseDeadlines } from '../../core/store/lease-deadlines.ts'
@@ -35,8 +35,8 @@ export class LeaseController {
   handleApplied(command: Command): void {
     if (command.kind === 'leaseRevoke') {
       const { store } = this.#context.store.member
-      // The keys of a lease are deleted in parts. The leader that began may have failed, so this one
-      // continues.
+      // The keys of a lease are deleted in parts. The leader that started the revocation may have failed, so the
+      // current leader continues it.
       if (store.isRevoking(command.id)) this.#continueRevocation(command.id)
       else if (store.lease(command.id) === undefined) this.#forget(command.id)
     } else if (command.kind === 'leaseGrant') {
@@ -53,7 +53,7 @@ export class LeaseController {
     await this.#context.store.member.barrier()
     assertStillLeading(this.#leaderTerm)
     const lease = this.#context.store.member.store.lease(id)
-    // `#takeOver` has not reached this lease yet, so its full time begins now.
+    // `#takeOver` has not reached this lease yet, so its TTL starts now.
     if (lease !== undefined && !this.#deadlines.has(id)) this.#startDeadline(lease)
     return !this.#revoking.has(id) && this.#deadlines.keepAlive(id, receivedAtMs)
   }
@@ -110,7 +110,7 @@ export class LeaseController {
     }
   }
 
-  /** Deletes some of the lease's keys, or the last of them. If keys remain, `handleApplied` continues. */
+  /** Deletes the next batch of the lease's keys. If keys remain, `handleApplied` continues. */
   async #revoke(id: LeaseId): Promise<void> {
     const { store, log } = this.#context
     const { term } = this.#leaderTerm

@@ -35,27 +35,27 @@ import { StallWatch } from './stall-watch.ts'
 import { KernelProbes } from './kernel-probes.ts'
 
 /**
- * How long a member may take to send its heartbeat table. A table counts even if it comes after
+ * How long a member may take to send its heartbeat table. A table is still merged if it arrives after
  * `tablesWaitMs`.
  */
 const tableTimeoutMs = 250
 /**
  * How long a new leader waits for the heartbeat tables of the other members before it declares any machine
- * lost. The previous leader is often dead and never sends one. A machine that looks silent only because the
- * table of a slow voter is missing is probed before it is declared lost.
+ * lost. The previous leader is often dead and never sends one. If a slow voter's table is missing, a machine may
+ * wrongly look silent, but it is probed before it is declared lost.
  */
 const tablesWaitMs = 100
-/** Longer than a heartbeat and its relays take; see `reportedMember`. */
+/** Exceeds the time that a relayed heartbeat takes to reach the leader; see `reportedMember`. */
 const memberReportMs = 2500
 /**
- * Longer than a quorum takes to confirm the leader once more, even when everything is slow. A leader that had
+ * Exceeds the time that a quorum takes to reconfirm the leader, even on a slow cluster. A leader that had
  * to wait longer was cut off, and the heartbeats that it missed meanwhile prove nothing about the other
  * machines.
  */
 const quorumConfirmMsMax = 500
 /** The longest pause between two checks, because clocks and records may have changed meanwhile. */
 const checkEveryMsMax = 200
-/** The longest pause while machines are probed, because the result of a probe may decide. */
+/** The longest pause while machines are probed, because the result of a probe may show that a machine is lost. */
 const checkWhileProbingMs = 25
 
 const agentHangsText =
@@ -81,7 +81,7 @@ export class LivenessController {
   readonly #machines: RecordView<MachineRecord, [string]>
   /** Machines for which "lost" is being written: their heartbeats are no longer acknowledged. */
   readonly #declaringLost = new Set<MachineId>()
-  /** The Raft member that each machine reports to run (0 for none), and since when. */
+  /** The Raft member id that each machine reports (0 for none), and since when. */
   readonly #reportedMembers = new Map<
     MachineId,
     { readonly memberId: number; readonly sinceMs: number }
@@ -91,8 +91,7 @@ export class LivenessController {
    */
   readonly #lastPositions = new Map<MachineId, HeartbeatPosition>()
   /**
-   * For each machine, the latest time at which it can have sent a heartbeat that this leader has
-   * acknowledged.
+   * For each machine, an upper bound on the send time of the last heartbeat that this leader acknowledged.
    */
   readonly #acknowledgedMs = new Map<MachineId, number>()
   readonly #stallWatch: StallWatch
@@ -204,8 +203,8 @@ export class LivenessController {
 
   /**
    * `ok` if the machine's record says ready and has the boot id of the heartbeat. Otherwise `register`: the
-   * machine must register again. A record with another boot id was written before the machine restarted, or
-   * by a copy of the machine that has ended since.
+   * machine must register again. A record with another boot id was written before the machine restarted, or by a
+   * clone of the machine that has since stopped.
    */
   #verdict(machine: string, bootId: string): Verdict {
     if (!isMachineId(machine) || this.#declaringLost.has(machine)) return 'register'

@@ -28,7 +28,7 @@ import { type ControllerContext, type LeaderTerm, viewOf } from './context.ts'
 /** The time between two comparisons of all clocks. */
 const clocksEveryMs = 5_000
 const eventTextMax = 1024
-/** How often the conditions of one machine are written. The machine's next heartbeat tries again. */
+/** The rate limit for writing one machine's conditions. A skipped write is retried at its next heartbeat. */
 const conditionWrites = { perSecond: 0.1, burst: 50 }
 
 interface MachineReport {
@@ -48,8 +48,8 @@ export class MachineConditions {
   /** The last report of each machine. */
   readonly #reports = new Map<MachineId, MachineReport>()
   /**
-   * By machine: how wrong its clock is, or undefined if it is right. Machines whose clocks could not be
-   * compared yet are missing.
+   * By machine: how wrong its clock is, or undefined if it is right. A machine has no entry until its clock could be
+   * compared.
    */
   #clockErrors: ReadonlyMap<MachineId, number | undefined> = new Map()
   #clocks: ClockStates = new Map()
@@ -92,7 +92,7 @@ export class MachineConditions {
   }
 
   /**
-   * Writes the changed conditions of one machine. After a failure, the machine's next heartbeat tries again.
+   * Writes the changed conditions of one machine. A failed write is retried at the machine's next heartbeat.
    */
   async #writeConditions(id: MachineId): Promise<void> {
     const stored = this.#machines.get(id)
@@ -139,7 +139,7 @@ export class MachineConditions {
 
   #conditionsOf(id: MachineId, { name, conditions = [] }: MachineRecord): ConditionRecord[] {
     const sinceMs = this.#context.clock.wallMs()
-    /** Keeps the text of a known condition: the error of a clock changes all the time. */
+    /** Keeps the message of an existing condition, because the measured clock error changes constantly. */
     const toRecord = (current: ReportedCondition): ConditionRecord =>
       conditions.find(({ type, reason }) => type === current.type && reason === current.reason) ?? {
         ...current,

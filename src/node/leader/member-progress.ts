@@ -8,8 +8,8 @@ import type { MemberReport, QuorumReport } from './quorum-report.ts'
 
 const updateEveryMs = 100
 /**
- * A member that has not answered for this long is reported as silent. Members answer every Raft heartbeat, so
- * it has missed many of them.
+ * A member that has not answered for this long is reported as silent. By then it has missed many Raft heartbeats,
+ * each of which a healthy member answers.
  */
 const silentAfterMs = 1000
 /**

@@ -1,4 +1,4 @@
-/** The records of a kind that only one controller writes. The class caches its writes, so it needs no watch. */
+/** All records of one kind, written by a single controller. The class caches its writes, so it needs no watch. */
 import { assert } from '../../base/assert.ts'
 import { sameJson } from '../../base/same-json.ts'
 import type { RecordKind } from '../../core/records/record.ts'
@@ -30,7 +30,7 @@ export class OwnedRecords<T, Parts extends readonly string[]> {
     this.#keyOf = keyOf
   }
 
-  /** Reads the records unless they are known. The other methods need this first. Rejects like the store. */
+  /** Reads the records unless they are cached. Call this before any other method. Rejects like the store. */
   async load(): Promise<void> {
     if (this.#records !== undefined) return
     const { items } = await listAll(this.#context.store, this.#kind.range, 'linearizable')
@@ -50,7 +50,7 @@ export class OwnedRecords<T, Parts extends readonly string[]> {
     return this.#known.get(this.#kind.key(...parts))
   }
 
-  /** Makes `wanted` the only records of the kind. Deletions come last. Rejects like the store. */
+  /** Replaces all records of the kind with `wanted`. Deletions come last. Rejects like the store. */
   async write(wanted: readonly T[]): Promise<void> {
     const before = this.#known
     const after = new Map(wanted.map((each) => [this.#keyOf(each), each]))

@@ -51,11 +51,10 @@ const guardFailedMs = 10
 /** How often to plan again while a unit moves: its old placement is removed once its replacement runs. */
 const replacementCheckMs = 250
 /**
- * How often to plan again while a unit needs the capacity of units that cannot leave yet because of
- * `MinAvailable=`.
+ * How often to plan again while a unit waits for capacity held by units that `MinAvailable=` keeps from leaving.
  */
 const capacityCheckMs = 2_000
-/** The longest wait, because timers have a limit and the wall clock may be changed. */
+/** Caps the wait for the next plan, because timers have a maximum delay and the wall clock may be changed. */
 const nextPlanMsMax = 60_000
 const eventTextMax = 1024
 /**
@@ -72,14 +71,14 @@ type Units = ChangeTrackingView<UnitRecord, [string]>
 type Placements = ChangeTrackingView<PlacementRecord, [string, string]>
 type Crashes = ChangeTrackingView<CrashRecord, [string]>
 
-/** A checked plan, and what its transactions need. */
+/** A checked plan, with the data needed for its transactions. */
 interface GuardedPlan {
   readonly decisions: readonly Decision[]
   /** The records that must be unchanged when a decision is committed. */
   readonly guards: ReadonlyMap<Decision, readonly Compare[]>
   /** The writes to commit before the decisions: see `PlanWrites.marksOfStuckUnits`. */
   readonly firstWrites: readonly GuardedWrites[]
-  /** False if the plan ended early because it reached the largest number of decisions. */
+  /** False if the plan ended early because it reached the decision limit. */
   readonly isComplete: boolean
 }
 
@@ -102,9 +101,9 @@ export class PlacementController {
   readonly #crashes: Crashes
   readonly #resources: ResourceRecords
   readonly #planTask: CoalescedTask
-  /** Whether an event says that the last plan could not be carried out. */
+  /** Whether the failure of the last plan has been reported in an event. */
   #isStuckReported = false
-  /** The most decisions of the next plan: from `decisionsMaxWhileChanging` to `decisionsMax`. */
+  /** The decision limit for the next plan: from `decisionsMaxWhileChanging` to `decisionsMax`. */
   #decisionsMax = decisionsMax
   #retryTimer: Timer | undefined
   #nextPlanTimer: Timer | undefined
@@ -198,7 +197,7 @@ export class PlacementController {
 
   /**
    * Stops placing and moving units until a later plan succeeds, and writes an event about it. Running units
-   * continue. Elsewhere, a broken invariant crashes the process. A failed plan does not, because every new
+   * continue. In other code, a broken invariant crashes the process. A failed plan does not, because every new
    * leader would make the same plan and crash too.
    */
   async #handleFailedPlan(error: unknown): Promise<void> {
@@ -282,8 +281,8 @@ export class PlacementController {
   }
 
   /**
-   * The writes of some decisions. Undefined if a record has changed that they depend on, during the plan or
-   * during the commits before this one.
+   * The writes for `decisions`. Undefined if a record that they depend on changed during planning or during the
+   * preceding commits.
    */
   *#writesOf(
     decisions: readonly Decision[],
@@ -399,7 +398,7 @@ export class PlacementController {
   }
 
   /**
-   * Returns false if a record has changed that the transaction depends on. The controller then plans again.
+   * Returns false if a record that the transaction depends on has changed. The controller then plans again.
    */
   async #commit(writes: readonly GuardedWrites[]): Promise<boolean> {
     const compare = new Map<string, Compare>()

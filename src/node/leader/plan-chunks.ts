@@ -17,11 +17,11 @@ const operationCosts = { place: 2, unplace: 4, stopFirst: 4, move: 6 } as const
  * `core/store/types.ts`, because keys and events are added.
  */
 const valueBytesMax = 2 ** 20
-/** The maximum size of a record without its ports, and of each of its ports. */
+/** Upper bounds on the size of a record without ports, and on the size that each port adds. */
 const recordBytes = 1024
 const portBytes = 80
 
-/** Returns the needs of a unit that determine the size of its records. */
+/** Returns a unit's ports and volumes, which determine the size of its records. */
 type NeedsOf = (unit: UnitName) => Pick<Needs, 'ports' | 'volumes'> | undefined
 
 /**

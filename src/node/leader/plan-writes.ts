@@ -83,7 +83,7 @@ export class PlanWrites {
     ])
   }
 
-  /** Whether a record that `guards` name has changed. A commit with these guards would fail. */
+  /** Whether any record named in `guards` has changed. A commit with these guards would fail. */
   isOutdated(guards: readonly Compare[]): boolean {
     const views = [this.#records.units, this.#records.machines, this.#records.placements]
     return guards.some(({ target, key, to }) => {
@@ -171,8 +171,7 @@ export class PlanWrites {
     return (
       waitingUnits
         .filter(({ placement: { value } }) => !leaving.has(placementKeyOf(value)))
-        // Mark each placement only once. A record that changes with each plan would break the guards of each
-        // plan.
+        // Mark each placement only once. Rewriting it in every plan would make the guards of every plan fail.
         .filter(({ placement: { value } }) => value.moving?.untilMs !== untilReplaced.untilMs)
         .map(({ placement, unit, to }) => this.#markStuckUnit(placement, unit, to))
     )
@@ -243,7 +242,7 @@ export class PlanWrites {
     if (fence?.leaving === true || changedKeys.has(placementKeyOf(placement.value)))
       return undefined
     const [name, id] = [unitName(unit), machineId(machine)]
-    // A machine that is not ready does not know the change, and its fencer uses the old placement. Do not
+    // A machine that is not ready would not see the change, and its fencer would keep using the old placement. Do not
     // change the record.
     if (this.#records.machines.get(machine)?.value.status !== 'ready') return undefined
     const volumeWrites = this.#records.resources.missingVolumeRecords(name, id, this.needsOf(name))

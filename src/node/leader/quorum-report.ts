@@ -14,7 +14,7 @@ const memberReportSchema = Type.Object({
   /** The age of the oldest write that the member lacks, in milliseconds; 0 when it lacks none. */
   behindMs: count,
   /**
-   * The real age may be higher than `behindMs`, because the leader does not remember older writes.
+   * True if `behindMs` is only a lower bound, because the leader does not remember older writes.
    */
   isAtLeast: Type.Boolean(),
   behindEntries: count,

@@ -10,7 +10,7 @@ import { quotaInMiB } from '../replica/quota-gate.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 
 const updateEveryMs = 1000
-/** The alarm is raised and cleared at these shares of the space that users may use. */
+/** The alarm is raised and cleared at these fractions of the space available to users. */
 const raisedFrom = 0.95
 const clearedBelow = 0.9
 /** The alarm is cleared only after no write was refused for this long. */

@@ -7,12 +7,12 @@ import { readLocalRecord, type RecordReader } from '../cluster-state/record-acce
 
 export interface PlacementState {
   /**
-   * The placement when its unit state was read. If the placement changes after that, the state no longer
-   * counts.
+   * The placement as it was when its unit state was read. If the placement changes later, the state is ignored.
    */
   readonly placement: Stored<PlacementRecord>
   /**
-   * The unit runs, has completed its work, or only has to be loaded. If it was told to stop: it has stopped.
+   * The unit runs, has completed its work, or only has to be loaded. For a unit that was told to stop, true means
+   * that it has stopped.
    */
   readonly isInDesiredState: boolean
   /** The unit does not run on the machine, and will not start there soon. */
@@ -76,7 +76,7 @@ function isInDesiredState(
  * does not count, because it is soon over.
  */
 function isUnitDown(state: UnitStateRecord | undefined): boolean {
-  // The earlier container of a start-first update serves while the new one fails.
+  // In a start-first update, the old container keeps serving while the new container fails.
   if (state?.addresses?.some(({ isReady }) => isReady) === true) return false
   if (state?.sub === 'pulling') return state.containerId === ''
   const isDown = state?.sub === 'failed' || state?.sub === 'image-pull-backoff'
@@ -84,7 +84,7 @@ function isUnitDown(state: UnitStateRecord | undefined): boolean {
 }
 
 /**
- * Whether the unit waits to start. An `unknown` unit with a container does not: it ran when its engine last
+ * Whether the unit waits to start. An `unknown` unit with a container is not waiting: it was running when its engine last
  * answered.
  */
 function waitsToStart(state: UnitStateRecord | undefined): boolean {

@@ -20,8 +20,8 @@ export class ReplacementRateLimiter {
   /** When the last plan was made, units had to wait because of the limit. */
   #isLimiting = false
   /**
-   * No plan was made in this term yet. A new leader has to conclude from the lost machines whether the
-   * previous leader limited the rate.
+   * No plan was made in this term yet. A new leader has to infer from the lost machines whether the previous leader
+   * was limiting the rate.
    */
   #isFirstPlan = true
   #isReported = false
@@ -39,8 +39,8 @@ export class ReplacementRateLimiter {
     const clusterMachines = machines.filter(({ status }) => status !== 'left')
     const lost = clusterMachines.filter(({ status }) => status === 'lost')
     const lostAtMs = lost.map(({ statusSinceMs }) => statusSinceMs)
-    // The limit stays until no unit waits for it. Otherwise all remaining units would start at the same time
-    // once the losses are old.
+    // The limit stays until no unit waits for it. Otherwise all remaining units would start at once when the losses
+    // no longer count as recent.
     const wasLimiting =
       this.#isLimiting || (this.#isFirstPlan && hadMassLoss(lostAtMs, clusterMachines.length))
     if (!wasLimiting && !isMassLoss(lostAtMs, clusterMachines.length, clock.wallMs())) {

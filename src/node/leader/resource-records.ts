@@ -1,6 +1,6 @@
 /**
- * Two kinds of records beside the placements. One keeps the capacity of a unit that was taken off a machine
- * reserved until its container is gone. The other says which volumes are on which machine.
+ * Two kinds of records that accompany placements. A leaving record reserves a unit's capacity on its old machine
+ * until its container is gone. A volume record says which machine holds a volume.
  */
 import type { MachineId, Revision, UnitName } from '../../base/ids.ts'
 import { type Feature, features } from '../../core/records/features.ts'
@@ -67,8 +67,8 @@ export class ResourceRecords {
   }
 
   /**
-   * The writes that go with a new placement: they delete the record that says that the unit is leaving the
-   * machine, and create missing records of its volumes.
+   * The writes that go with a new placement: they delete the unit's leaving record for this machine, and create its
+   * missing volume records.
    */
   writesForPlacement(
     unit: UnitName,

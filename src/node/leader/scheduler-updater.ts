@@ -24,7 +24,7 @@ import type { Fences } from './fence.ts'
 import type { ResourceRecords, GuardedWrites } from './resource-records.ts'
 import type { PlacementState } from './read-unit-states.ts'
 
-/** The number of changes that the scheduler gets before the clock is checked. */
+/** The number of changes passed to the scheduler between two checks of the time slice. */
 const batchMax = 16
 /** How often unit states are read on machines that cannot start containers. */
 const stuckUnitCheckMs = 2_000
@@ -56,8 +56,7 @@ export class SchedulerUpdater {
   #unitStates: ReadonlyMap<string, PlacementState> = new Map()
 
   /**
-   * `excludedUnits`: units that are excluded from planning, with the revision of their record for which that
-   * is true.
+   * `excludedUnits` maps each unit that is excluded from planning to the record revision that the exclusion applies to.
    */
   constructor(
     records: SchedulerRecords,
@@ -135,7 +134,7 @@ export class SchedulerUpdater {
     return state?.placement.modRevision === stored?.modRevision ? state : undefined
   }
 
-  /** Whether the copy of a unit that must never run twice has certainly stopped. */
+  /** Whether a unit that must never run twice has certainly stopped on the machine of this placement. */
   #hasStopped(placement: PlacementRecord): boolean {
     const state = this.#stateOf(placement)
     if (placement.fence?.leaving === true && state?.isInDesiredState === true) return true
@@ -158,8 +157,8 @@ export class SchedulerUpdater {
   }
 
   /**
-   * The scheduler assumes that its decisions are carried out. Their placements are marked as changed, so that
-   * it gets the actual result.
+   * The scheduler assumes that its decisions are carried out. Their placements are marked as changed, so that the
+   * scheduler learns the actual result.
    */
   recordDecisions(decisions: readonly Decision[]): Generator<undefined> {
     return inParts(decisions, (decision) => {
@@ -231,7 +230,7 @@ export class SchedulerUpdater {
   }
 
   /**
-   * Reports to the input which records have changed, at most `batchMax` of each kind. Returns true if there
+   * Tells `#input` which records have changed, at most `batchMax` of each kind. Returns true if there
    * were no more. Placements come after machines and units, because the scheduler handles them faster if it
    * knows their machine and unit.
    */

@@ -6,7 +6,7 @@ import type { ControllerContext, LeaderTerm } from './context.ts'
 
 const checkEveryMs = 1000
 
-/** Runs until the term ends. The next leader continues where this one has stopped. Never rejects. */
+/** Runs until the term ends. The next leader resumes any unfinished work. Never rejects. */
 export async function keepSecretsEncrypted(
   { store, clock, log }: ControllerContext,
   { signal }: LeaderTerm,

@@ -1,7 +1,7 @@
 /**
  * Coordinates units on different machines. The controller writes the subnets, endpoints and descriptions of the overlay
- * (`core/network`), and the permits of units with `OrderScope=cluster` (`core/rollout`). It computes all of them again
- * after each change, and writes the differences. In a cluster without such units, it follows only the unit files.
+ * (`core/network`), and the permits of units with `OrderScope=cluster` (`core/rollout`). It recomputes all of them
+ * after each change and writes the differences. In a cluster without such units, it watches only the unit files.
  */
 import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
@@ -32,7 +32,7 @@ import { describeContainer } from './descriptions.ts'
 import { OwnedRecords } from './owned-records.ts'
 
 const retryMs = 100
-/** The polling interval while a unit waits for its turn. `UpdateDelay=` can expire without any change of a record. */
+/** The polling interval while a unit waits for its turn. `UpdateDelay=` can expire without any record changing. */
 const turnCheckMs = 250
 /** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
 const pauseFactor = 3
@@ -60,7 +60,7 @@ export class Services {
   readonly #permits
   /** Only the units that are in the overlay or have `OrderScope=cluster`. */
   readonly #coordinated
-  /** Undefined until the cluster has such units or their records. */
+  /** Undefined until the cluster has a coordinated unit, or a record that this controller owns. */
   #views: ReturnType<typeof clusterViews> | undefined
   /** When this leader first saw a container as ready, by machine, unit and container id. */
   #readySinceMs: ReadonlyMap<string, number> = new Map()
@@ -213,7 +213,7 @@ export class Services {
     })
   }
 
-  /** A container keeps its description during an update of its unit. Yields after each new one. */
+  /** A container keeps its description during an update of its unit. Yields after each new description. */
   *#decideDescriptions(
     { units, machines, states }: Views,
     endpoints: readonly EndpointRecord[],
@@ -246,8 +246,8 @@ export class Services {
         .filter(({ machine }) => isAlive(views.machines.get(machine)?.value))
         .map((placement) => this.#instanceOf(views, unit, placement, readySinceMs)),
     })
-    // The view has all unit files at one revision. So a unit never sees its new file beside the earlier file of a
-    // dependency that the same deployment has changed.
+    // The view has all unit files at one revision. So when a deployment changes both a unit and its dependency, the
+    // unit's new file is never combined with the dependency's old file.
     const launched = views.units.values.filter(({ desired }) => desired === 'launched')
     const services = Map.groupBy(launched, ({ name }) => serviceOf(name))
     const byName = Map.groupBy(launched, ({ name }) => name)

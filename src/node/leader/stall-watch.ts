@@ -1,7 +1,7 @@
 /**
  * Detects that this process has stalled, because its event loop was blocked or the whole machine was
- * suspended. Heartbeats that it did not read meanwhile do not mean that a machine was silent: some are still
- * in a socket.
+ * suspended. A gap in the heartbeats during a stall does not mean that a machine was silent: its heartbeats may be
+ * waiting in a socket buffer.
  */
 import type { Clock } from '../../ports/clock.ts'
 import { sleep } from '../../ports/clock.ts'
@@ -10,8 +10,8 @@ const updateEveryMs = 100
 /** The heartbeat interval. Shorter stalls are well within the time that a machine may be silent. */
 const stallMs = 250
 /**
- * After a longer stall, every machine may seem to have been silent for too long. Such a stall therefore
- * excuses missing heartbeats again, however many stalls came before it.
+ * After a longer stall, every machine may seem to have been silent for too long. Such a stall therefore always starts
+ * a new grace period for missing heartbeats, however many stalls came before it.
  */
 const longStallMs = 700
 
@@ -20,8 +20,8 @@ export class StallWatch {
   #updatedMs: number
   #unreliableUntilMs = -Infinity
   /**
-   * For how long missing heartbeats have proved nothing, not counting the stalls themselves. Reset to 0 after
-   * a long stall, and when missing heartbeats count again.
+   * How much of the grace period has been used, not counting the stalls themselves. Reset to 0 after a long stall,
+   * and when the grace period ends.
    */
   #unreliableMs = 0
 
@@ -33,9 +33,9 @@ export class StallWatch {
   }
 
   /**
-   * How long missing heartbeats still prove nothing; 0 when they count. After a stall, the process needs as
-   * much time again to receive the heartbeats of the other machines, at most `maxMs`. A process with many short
-   * stalls receives heartbeats in between, so its stalls together excuse missing heartbeats for at most `maxMs`.
+   * The remaining grace period, during which missing heartbeats are ignored; 0 if there is none. The period lasts as
+   * long as the stall did, at most `maxMs`, so that the process can catch up on heartbeats. A process with many short
+   * stalls receives heartbeats in between, so their combined grace period is also capped at `maxMs`.
    * Otherwise it would never declare a machine lost.
    */
   unreliableForMs(maxMs: number): number {

@@ -1,5 +1,5 @@
 /**
- * Writes the unit states that agents report, in batches: at most one log entry in 50 ms, however many agents
+ * Writes the unit states that agents report, in batches: at most one log entry every 50 ms, however many agents
  * report. A report is skipped if a newer report of the same unit replaces it, or if the store already has
  * the same state. Agents repeat all reports every ten seconds, so a cluster at rest writes nothing.
  */
@@ -16,8 +16,7 @@ import type { ControllerContext, LeaderTerm } from './context.ts'
 const batchEveryMs = 50
 const reportsPerTransaction = 512
 /**
- * The maximum number of waiting reports. Agents repeat all reports every ten seconds, so further ones can be
- * dropped.
+ * The maximum number of waiting reports. Agents repeat all reports every ten seconds, so any excess can be dropped.
  */
 const maxWaiting = 100_000
 

@@ -1,5 +1,5 @@
 /**
- * The steps of `UpgradeController` that only an upgrade of a system image has: drain, reboot and undrain
+ * The steps of `UpgradeController` that are specific to system image upgrades: drain, reboot and undrain
  * (`core/upgrade/image-turn.ts`). The controller writes their results together with the record of the upgrade.
  */
 import { assertNever } from '../../base/assert.ts'
@@ -39,7 +39,7 @@ export interface ImageStepsOptions {
   readonly sendImageRequest: (machine: MachineId, request: ImageRequest) => Promise<MachineReport>
 }
 
-/** The parts of a transaction, beside the record of the upgrade. */
+/** Guards and operations to commit together with the upgrade record. */
 export interface Writes {
   readonly compare?: readonly Compare[]
   readonly operations: readonly Operation[]
@@ -48,7 +48,7 @@ export interface Writes {
 export type TurnOutcome =
   | { readonly kind: 'wait'; readonly why: string; readonly hasLimit: boolean }
   | { readonly kind: 'fail'; readonly reason: string }
-  /** Without `turn`, the machine is upgraded. */
+  /** An undefined `turn` means that the machine's upgrade is complete. */
   | ({ readonly kind: 'write'; readonly turn: ImageTurn | undefined } & Writes)
 
 export interface CurrentTurn {
@@ -66,7 +66,7 @@ export interface CurrentTurn {
 
 export class ImageSteps {
   readonly #options: ImageStepsOptions
-  /** Since when the current attempt of a machine has had only steps with a time limit. */
+  /** When the timeout for the machine's current attempt started. A step without a time limit resets it. */
   #limit: { readonly key: string; readonly sinceMs: number } | undefined
 
   constructor(options: ImageStepsOptions) {
@@ -84,7 +84,7 @@ export class ImageSteps {
     const target = upgrade.value.to.sha256
     const action = hasBootedTarget({ turn, target, machine: before.value }) ? 'report' : 'prepare'
     const report = await this.#ask(current, { action, bootId })
-    // The answer may have taken seconds.
+    // Read the record again, because the request may have taken seconds.
     const stored = await this.#readMachine(id)
     const machine = stored.value
     const isDraining = turn.stage === 'drain' && machine.drain !== undefined && action === 'prepare'

@@ -18,7 +18,7 @@ import { readLocalRecord, type RecordReader } from '../cluster-state/record-acce
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { MemberReport, QuorumReport } from './quorum-report.ts'
 
-/** A member that lacks fewer entries is only about to receive the latest ones. */
+/** A lag of up to this many entries is normal replication delay. */
 const behindEntriesMax = 64
 
 export interface UpgradeRecords {
@@ -27,7 +27,7 @@ export interface UpgradeRecords {
   readonly upgraded: readonly UpgradedRecord[]
 }
 
-/** All machines that have not left the cluster. Without `upgrade`, none of them is upgraded. */
+/** All machines that have not left the cluster. Without `upgrade`, none of them counts as upgraded. */
 export function toUpgradeMachines(
   { machines, members, upgraded }: UpgradeRecords,
   upgrade: { readonly to: Pick<Release, 'sha256'> } | undefined,
@@ -65,7 +65,8 @@ export interface ImageMachine extends UpgradeMachine {
 }
 
 /**
- * Adds to `all` what an upgrade of a system image needs. A machine is skipped if it does not boot this image, or if
+ * Extends `all` with the fields that a system image upgrade needs. A machine is skipped if it does not boot this
+ * image, or if
  * only an operator may reboot it. Reads this node's copy of the store.
  */
 export async function readImageMachines(
@@ -88,7 +89,7 @@ export async function readImageMachines(
     const { id } = machine
     const [record, admission] = [recordOf.get(id), admissionOf.get(id)]
     const turn = upgrade.machine === id ? upgrade.turn : undefined
-    // The machine may come back with any system, and must then stop the upgrade.
+    // Never skip a rebooting machine: if it comes back with the wrong system, the upgrade must stop.
     if (turn?.stage === 'reboot') return { ...machine, isUpgraded: false }
     const skipped = { ...machine, isUpgraded: false, isSkipped: true }
     if (record?.rootImage === undefined || admission === undefined) return skipped

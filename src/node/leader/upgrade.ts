@@ -1,5 +1,5 @@
 /**
- * Carries on the upgrade that an operator has started: one machine after the other gets the new `jangada` binary
+ * Drives the upgrade that an operator has started: one machine at a time gets the new `jangada` binary
  * or system image (`core/upgrade`). Everything that the next leader needs is in the record of the upgrade.
  */
 import { assertNever } from '../../base/assert.ts'
@@ -30,9 +30,9 @@ import { type ImageMachine, readImageMachines, toUpgradeMachines } from './upgra
 const checkEveryMs = 250
 /** The pause between two checks while there is no upgrade, and while an upgrade waits. */
 const waitMs = 1000
-/** An obstacle that lasts for this long is reported in an event, because nobody may be looking. */
+/** An obstacle that lasts for this long is reported in an event, in case nobody is watching the upgrade. */
 const reportObstacleAfterMs = 10 * 60_000
-/** The most machines from which a machine may get the release. It tries them one after the other. */
+/** The maximum number of sources for the release. The upgrading machine tries them in turn. */
 const sourcesMax = 8
 
 interface Views {
@@ -116,7 +116,7 @@ export class UpgradeController {
     }
   }
 
-  /** Problems of the last machine may still show. */
+  /** True while the interval after the last upgraded machine is still running, in which problems may yet surface. */
   #isTooEarly({ machine, intervalMs }: UpgradeRecord): boolean {
     const { clock } = this.#options.context
     return machine !== undefined && clock.monotonicMs() - this.#upgradedMs < intervalMs
@@ -165,8 +165,9 @@ export class UpgradeController {
   }
 
   /**
-   * Ends drains that the upgrade of an image no longer needs, for example on the way back, or because an upgrade of the
-   * binary has replaced it. Forgets absent machines that have come back and need no reboot. Resolves to true if it has
+   * Ends drains that the upgrade of an image no longer needs, for example during a rollback, or because a binary
+   * upgrade has superseded it. Forgets absent machines that have come back and need no reboot. Resolves to true if it
+   * has
    * written something.
    */
   async #cleanUp(upgrade: Stored<UpgradeRecord>, all: readonly UpgradeMachine[]): Promise<boolean> {
@@ -201,7 +202,7 @@ export class UpgradeController {
     const { turn, ...withoutTurn } = upgrade.value
     const target = findTarget(upgrade.value, (await readImageVersions(store, image)).manifests)
     if (target === undefined) {
-      // After the upgrade, an operator may import another image. A machine that comes back then boots that one.
+      // After the upgrade, an operator may import another image. A returning machine then boots the new image.
       if (upgrade.value.state === 'done') {
         const stored = this.#views?.machines.get(id)
         const writes = stored === undefined ? { operations: [] } : this.#imageSteps.undrain(stored)
@@ -252,7 +253,7 @@ export class UpgradeController {
     const { to, attempt, source } = upgrade.value
     if (this.#lastAnswer?.machine !== id || this.#lastAnswer.attempt !== attempt)
       this.#lastAnswer = { machine: id, attempt, atMs: clock.monotonicMs() }
-    // A machine without a member may have been admitted as a worker. Then it cannot read which binary it may send.
+    // Workers are not used as sources: a restricted worker cannot read the record that says which binary it may send.
     const upgraded = all.filter(
       (each) => each.isUpgraded && each.status === 'ready' && each.role !== 'worker',
     )

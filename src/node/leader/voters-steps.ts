@@ -101,8 +101,8 @@ export class VotersSteps {
       ...demote.map((id) => ({ kind: 'addLearner', id }) as const),
       ...remove.map((id) => ({ kind: 'remove', id }) as const),
     ]
-    // Unlike a transaction, a membership change carries no term. A change that was decided in an earlier term
-    // of this machine must not be made in a later one.
+    // Unlike a transaction, a membership change carries no term. If this machine was re-elected, it must not make a
+    // change that it decided on in its previous term.
     assertStillLeading(leaderTerm)
     const isSimple = steps.length === 1
     await context.store.member.changeMembers(
@@ -145,7 +145,7 @@ export class VotersSteps {
     })
   }
 
-  /** Writes an event. A membership change may itself end this term. Then its event is not written. */
+  /** Writes an event. The event is lost if the membership change itself ends this term. */
   async writeEvent(kind: string, message: string, about: MemberId | undefined): Promise<void> {
     const { context, leaderTerm } = this.#options
     const machine = this.#members.get(String(about))?.value.machineId ?? ''

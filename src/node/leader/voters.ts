@@ -38,11 +38,11 @@ import { type VotersOptions, VotersSteps } from './voters-steps.ts'
 
 const checkEveryMs = 100
 const defaultTarget = 3
-/** After a member could not start on a machine, the machine is not asked again for this long. */
+/** The backoff for a machine on which a member failed to start. */
 const backoffMs = 10_000
-/** After a member's log did not advance, its machine is not asked to start another member for this long. */
+/** The backoff before a new member is started on a machine whose previous member stalled. */
 const stalledBackoffMs = 120_000
-/** After a voter did not become the leader, leadership is not transferred to it for this long. */
+/** The backoff before a failed leadership transfer to a voter is retried. */
 const transferRetryMs = 10_000
 /** An obstacle that lasts for this long is reported in an event. A normal catch-up takes less time. */
 const reportObstacleAfterMs = 30_000
@@ -61,15 +61,15 @@ export class VotersController {
   readonly #memberProgress: MemberProgress
   readonly #steps: VotersSteps
   /**
-   * Since when this leader has seen each machine's status, on its monotonic clock. The times in the records
+   * When this leader first saw each machine's current status, on its monotonic clock. The times in the records
    * come from the wall clock of the node that wrote them, which may be an hour off.
    */
   readonly #statusSince = new Map<string, { readonly status: string; readonly sinceMs: number }>()
-  /** Until when no new member is started on each machine, because the last attempt has failed. */
+  /** By machine: when the backoff after a failed attempt to start a member ends. */
   readonly #backoffUntilMs = new Map<MachineId, number>()
   /**
-   * Voters that did not become the leader after a transfer, and until when no other transfer to them is
-   * tried. During a transfer, nothing can be written.
+   * By voter: when the backoff after a failed leadership transfer ends. Retries are costly, because a transfer blocks
+   * all writes.
    */
   readonly #transferFailedUntilMs = new Map<MemberId, number>()
   /** Why a needed change of the voters is impossible, and since when. `why` is '' if no change is needed. */
@@ -109,8 +109,8 @@ export class VotersController {
       if (leaderTerm.signal.aborted) return
       if (views.some(({ revision }) => revision === undefined)) continue
       try {
-        // One loop raises the feature level and adds members, so that no member with a lower level is added
-        // meanwhile.
+        // The same loop raises the feature level and adds members, so a member with a lower level cannot be added
+        // while the level is being raised.
         if (!(await this.#raiseLevel())) await this.#runStep(decideVoters(this.#view()))
       } catch (error) {
         if (!leaderTerm.signal.aborted) {

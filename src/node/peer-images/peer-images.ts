@@ -2,7 +2,7 @@
  * Copies a missing container image from another machine, so that the agent need not ask a registry. The leader knows
  * which machines have the image. One of them sends the archive of `docker save`, and this machine loads it.
  *
- * A copy is only an attempt. Whenever it fails, the agent pulls the image as usual.
+ * Copying is best effort. Whenever it fails, the agent pulls the image as usual.
  * `docs/decisions/images-are-copied-between-machines.md` has the reasons.
  */
 import * as Type from 'typebox'
@@ -31,7 +31,7 @@ import type { PeerConnections } from '../wire/peer-connections.ts'
 
 /** The number of machines that are asked for an image in one round. */
 const sourcesMax = 3
-/** The engine writes each archive to its disk before it sends the first byte. */
+/** Kept low, because the engine writes each archive to its disk before it sends the first byte. */
 const transfersMax = 2
 /** A machine does not send an image if less than this share of its disk would stay free meanwhile. */
 const freeShareMin = 0.1
@@ -81,9 +81,9 @@ type CopyOptions = Parameters<CopyImage>[1]
 
 export class PeerImages {
   readonly #options: PeerImagesOptions
-  /** One stolen worker must not occupy both transfers. */
+  /** Each receiver gets one transfer at most, so that a stolen worker cannot occupy both. */
   readonly #transfers = new TransferLimit(transfersMax, 1)
-  /** Many units of a machine may miss the same image. The first one copies it. */
+  /** Many units on a machine may need the same missing image. Only the first unit copies it. */
   readonly #copies = new DigestQueues()
   /** The images whose copies have failed within `pauseAfterFailureMs`. */
   readonly #recentFailures = new Set<string>()
@@ -96,7 +96,8 @@ export class PeerImages {
   async copy(reference: string, options: CopyOptions): Promise<boolean> {
     const { images, clock, log } = this.#options
     const name = engineName(reference)
-    // A loaded image has no digest of a registry, so the engine would not find it by one. Built images are blobs.
+    // A loaded image has no registry digest, so the engine could not find it by digest. Images built by the cluster
+    // are fetched as blobs.
     if (/@|^sha256:/.test(name) || blobOfImage(reference) !== undefined) return false
     return this.#copies.run(name, async () => {
       if (options.signal.aborted) return false
@@ -174,7 +175,7 @@ export class PeerImages {
       let bytes = 0
       const items = calls.streamingCall('image.read', { name, id, architecture }, signal)
       for await (const chunk of onlyBytes(items)) {
-        // The time in which this machine's engine reads does not count as silence.
+        // Time spent waiting for the local engine to read a chunk does not count as silence.
         silence.cancel()
         bytes += chunk.length
         options.onProgress(`${Math.round(bytes / 1e6)} MB copied from ${sourceName}`)
@@ -266,8 +267,8 @@ export class PeerImages {
     const { freeBytes, totalBytes } = await images.diskSpace()
     if (freeBytes - transfersMax * image.sizeBytes < freeShareMin * totalBytes)
       throw new JangadaError('JGD_ENGINE_DISK', `this machine has too little space to send ${name}`)
-    // The engine completes the archive on its disk even if the receiver leaves. So the transfer counts until the engine
-    // has answered.
+    // The engine completes the archive on its disk even if the receiver disconnects. So the transfer counts against
+    // the limit until the engine has responded.
     const end = new AbortController()
     const timer = clock.after(copyMsMax, () => end.abort())
     try {

@@ -17,7 +17,7 @@ export const unknownOutcomeError = (why: string): JangadaError =>
   })
 
 /**
- * Throws JGD_OUTCOME_UNKNOWN instead of any error after which the write may have happened. `write`: the
+ * Throws JGD_OUTCOME_UNKNOWN instead of any error after which the write may have happened. `write` is the pending
  * response to a write that was sent to the leader. An error without a code, or with JGD_INTERNAL, may come
  * after the write has entered a log. For any other error, the code already indicates whether the write may have
  * happened.
@@ -93,7 +93,7 @@ export function refusedCommandError(reason: RefusalReason): JangadaError {
  * Why a member cannot continue:
  * - `log`: the log on disk can no longer be trusted.
  * - `temporary`: the log is intact, and a new process can probably continue with it. The disk refuses
- *   writes at the moment, or a bug of Jangada prevented access to the log.
+ *   writes at the moment, or a bug in Jangada prevented access to the log.
  * - `state`: the log is intact, but this binary cannot apply one of its entries or a snapshot. Every
  *   other member probably fails in the same way.
  */

@@ -11,7 +11,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 /** A copy that is behind by no more than this counts as current. */
 export const upToDateMs = 1000
 
-/** The source of the records: this machine's member, or the other members if this machine is not one. */
+/** The source of the records: this machine's member, or the other members if this machine has no member. */
 export interface RecordSource {
   /** Milliseconds since the last message from a leader to this source. */
   readonly staleForMs: number
@@ -26,11 +26,11 @@ export interface FreshnessCheckOptions {
   readonly source: () => RecordSource
   readonly clock: Clock
   readonly signal: AbortSignal
-  /** Called when the copy has caught up, before `onCaughtUp`: reads again what was read from the old copy. */
+  /** Called when the copy has caught up, before `onCaughtUp`. Reloads the data that was read from the stale copy. */
   readonly refresh: () => Promise<void>
   /**
-   * Called when a copy that was behind has caught up. The caller then checks what it accepted
-   * meanwhile.
+   * Called when a copy that was behind has caught up. The caller then rechecks whatever it accepted while the copy
+   * was stale.
    */
   readonly onCaughtUp: () => void
 }
@@ -48,7 +48,7 @@ export class FreshnessCheck {
 
   /**
    * Returns the result of the last check. If a copy falls behind although its member gets heartbeats from the
-   * leader, the check detects that after at most two times `upToDateMs`.
+   * leader, the check detects that within twice `upToDateMs`.
    */
   isUpToDate(): boolean {
     const source = this.#options.source()

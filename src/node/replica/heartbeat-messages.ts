@@ -31,7 +31,7 @@ const positionFields = {
 }
 
 const heartbeatSchema = Type.Object({
-  /** Absent from agents that do not number their heartbeats yet. */
+  /** Absent from older agents, which do not number their heartbeats. */
   position: Type.Optional(Type.Object(positionFields)),
   bootId: Type.String({ maxLength: 128 }),
   /** The id of the member on this machine, or 0 without one. A wiped machine reports 0. */
@@ -111,8 +111,8 @@ const tableSchema = Type.Object({
       /** Time since the voter last heard from the machine, by a heartbeat or in another way. */
       ageMs: Type.Number({ minimum: 0 }),
       /**
-       * The remaining duration of a planned silence. Absent, like `last`, from older voters and for older
-       * agents.
+       * The remaining duration of a planned silence. This field and `last` are absent if the voter or the agent runs
+       * an older release.
        */
       silentForMs: Type.Optional(Type.Number({ minimum: 0, maximum: silentForMsMax })),
       /** The machine's last heartbeat, and the time since the voter received it. */
@@ -147,7 +147,7 @@ export function checkRelay(body: unknown): Type.Static<typeof relaySchema> {
 }
 
 /**
- * `ok`: a quorum of voters followed the leader after the heartbeat had arrived, and the machine's record says
+ * `ok`: a quorum of voters confirmed the leader after the heartbeat had arrived, and the machine's record says
  * ready. `register`: the machine must register again, because its record does not exist, says lost or has
  * another boot id.
  */

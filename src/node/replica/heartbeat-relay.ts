@@ -141,14 +141,14 @@ export class HeartbeatRelay {
   /**
    * Call this when a machine closes the connection that carried its agent's heartbeats. The machine is then
    * alive, because a machine that loses power closes no connection. If the agent did not announce its stop,
-   * this voter announces a planned silence for it, so that no unit is moved while the agent restarts. If the
-   * agent is still alive, the heartbeat after its next one revokes the silence; the next one may have the
-   * same sequence number as the announcement.
+   * this voter announces a planned silence for it, so that no unit is moved while the agent restarts. If the agent is
+   * still alive, its second heartbeat from now cancels the silence. The first may not, because it can have the same
+   * sequence number as the announcement.
    */
   onConnectionEnd(peer: PeerIdentity): void {
     const { machineId: machine } = peer
     const last = isMachineId(machine) ? this.#lastHeartbeats.get(machine) : undefined
-    // Ignore connections that carried no heartbeats, such as that of a leader that checks an address.
+    // Ignore connections that carried no heartbeats, such as the leader's address checks.
     if (!isMachineId(machine) || last?.peer !== peer) return
     this.#lastHeartbeats.delete(machine)
     const { clock, log } = this.#options

@@ -20,19 +20,19 @@ const answerTimeoutMs = 1000
  */
 const restartTimeoutMs = 250
 /**
- * If a member received a heartbeat from this machine's current kernel less than this time ago, only the
- * process was restarted, and the check does not wait for the other members.
+ * If a member received a heartbeat with this machine's current boot id within this time, only the process was
+ * restarted. The check then does not wait for the other members.
  */
 const ownHeartbeatAgeMsMax = 2000
 const retryMs = 100
 /**
- * Three heartbeat intervals. A heartbeat from another kernel that is older than this is no sign of a running
- * copy: it came from this machine before its reboot, or the copy is off.
+ * Three heartbeat intervals. An older heartbeat with a different boot id is no sign of a running copy: it came from
+ * this machine before its reboot, or the copy is off.
  */
 const silentMs = 750
 /**
- * A heartbeat arrives within this time. So a heartbeat that arrives later than this after the start of the
- * check was also sent after the start.
+ * The maximum transit time of a heartbeat. A heartbeat that arrives more than this long after the check started must
+ * have been sent after the start.
  */
 const heartbeatDelayMsMax = 100
 

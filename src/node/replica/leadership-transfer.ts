@@ -8,7 +8,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Member } from './member.ts'
 
-/** After this time, which is longer than a voter needs to take over, another voter is asked. */
+/** The time before another voter is asked. It is longer than a voter needs to take over. */
 const attemptMs = 200
 /**
  * The time for all attempts together. A node has one second from SIGTERM to its exit. Without a
@@ -77,8 +77,8 @@ export async function transferLeadership(options: TransferOptions): Promise<Memb
 
 /**
  * Waits until a member change is complete. During a change, a candidate needs the votes of both
- * configurations, and it gives up when it learns of a change that it did not know yet. After the change,
- * voters that have just learned of it need a moment.
+ * configurations, and it gives up when it learns of a change that is new to it. After the change, this function
+ * pauses briefly for the voters that have just learned of it.
  */
 async function waitForMemberChange({ member, clock }: TransferOptions): Promise<void> {
   const untilMs = clock.monotonicMs() + changeMs

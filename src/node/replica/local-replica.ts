@@ -38,7 +38,7 @@ import { unreadableSnapshotError } from './snapshots.ts'
 import { walLog } from './wal-log.ts'
 import { checker } from './wire-schemas.ts'
 
-/** The interval at which a log is opened again after its disk had no room or refused writes. */
+/** The retry interval for opening the log after the disk was full or refused writes. */
 const reopenMs = 5000
 /** A leader counts as alive for this long after its last message. */
 const leaderAliveMs = 1000
@@ -153,7 +153,7 @@ export class LocalReplica {
       const error = isJangadaError(thrown)
         ? thrown
         : internalError('a bug in Jangada while it opened the log', thrown)
-      // A bug of Jangada itself may be transient, and another attempt does no harm.
+      // A bug in Jangada itself may be transient, and another attempt does no harm.
       shouldRetry = leavesLogIntact(error) || isJangadaError(error, 'JGD_INTERNAL')
       // Every member fails in the same way on a log from a newer binary, or because of a bug in this binary.
       // Such a log is kept.
@@ -222,8 +222,8 @@ export class LocalReplica {
 
   /**
    * Starts a new member with the id that the leader gives to this machine. An existing log belonged to a
-   * member that is no longer part of the cluster. Member ids are log indexes and only grow, so an id that is
-   * not newer than the current member's comes from a leader that has been deposed since. Obeying it would
+   * member that is no longer part of the cluster. Member ids are log indexes and only grow, so an id that is not
+   * greater than the current member's must come from a deposed leader. Obeying it would
    * stop a healthy voter.
    */
   async #prepare(id: MemberId, caller: string): Promise<{ readonly incarnation: string }> {
@@ -320,7 +320,7 @@ export class LocalReplica {
 
   /**
    * Sets the log aside only if the log itself failed, not when the disk is merely full. An entry that this
-   * binary cannot apply, or a bug of this binary, affects every member: all of them would set their
+   * binary cannot apply, or a bug in this binary, affects every member: all of them would set their
    * logs aside, and the cluster's state would be lost.
    */
   async #fail(reason: string, failureKind: FailureKind): Promise<void> {

@@ -20,7 +20,8 @@ export const asideHint =
   '"jangada recover --help"'
 
 /**
- * Returns a name for the log that is set aside now. Its timestamp is newer than all existing ones,
+ * Returns a name for the log that is about to be set aside. Its timestamp is later than that of every other set-aside
+ * log,
  * whatever the clock says.
  */
 export async function nameAside(disk: Disk, wallMs: number): Promise<string> {
@@ -29,8 +30,8 @@ export async function nameAside(disk: Disk, wallMs: number): Promise<string> {
 }
 
 /**
- * Renames the log's directory durably. Then deletes all set-aside logs except the last two, and
- * never the one set aside now. Best effort; never rejects: if the disk fails, the next start finds
+ * Renames the log's directory durably. Then deletes all set-aside logs except the newest two, which include the log
+ * just renamed. Best effort; never rejects: if the disk fails, the next start finds
  * the same log and tries again.
  */
 export async function setLogAside(disk: Disk, wallMs: number, log: Log): Promise<void> {

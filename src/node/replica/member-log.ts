@@ -18,11 +18,11 @@ export interface MemberLog {
   /** Reads the pieces of a snapshot that is in this log. */
   readSnapshot(snapshot: SnapshotRef): AsyncIterable<Uint8Array>
   /**
-   * Call this when the state is restored from this snapshot and no `append` has had a later `snapshot`. Older
+   * Call this once the state is restored from this snapshot, unless a later snapshot has been passed to `append`. Older
    * snapshots may then be deleted.
    */
   onRestored(snapshot: SnapshotRef): Promise<void>
-  /** Starts to receive a snapshot from another member. It may be the `snapshot` of a later `append`. */
+  /** Starts to receive a snapshot from another member. The snapshot may later be passed to `append`. */
   receiveSnapshot(snapshot: SnapshotRef): Promise<SnapshotReceiver>
   close(): Promise<void>
 }
@@ -31,6 +31,6 @@ export interface SnapshotReceiver {
   write(piece: Uint8Array): Promise<void>
   /** Resolves when the snapshot is complete and durable. Rejects with JGD_WAL_DAMAGED. */
   finish(): Promise<void>
-  /** Deletes the snapshot. This is allowed after `finish` too, until an `append` has it as its `snapshot`. */
+  /** Deletes the snapshot. This is allowed after `finish` too, until the snapshot is passed to `append`. */
   abort(): Promise<void>
 }

@@ -47,7 +47,7 @@ export interface MemberStoreOptions {
   readonly leaderKeepAlive: () => ((id: LeaseId) => Promise<boolean>) | undefined
 }
 
-/** Reads the answer to `lease.keepAlive`. */
+/** Parses the response to `lease.keepAlive`. */
 export const readAlive = (answer: unknown): boolean =>
   (answer as { alive?: unknown } | null)?.alive === true
 
@@ -77,7 +77,7 @@ export class MemberStore extends StoreWrites {
     return this.#member
   }
 
-  /** Immediately retries the writes that are waiting for a leader, before the new leader has much other work. */
+  /** Immediately retries the writes that are waiting for a leader, before the new leader gets busy. */
   onLeadershipChange(): void {
     this.#leaderChange.abort()
     this.#leaderChange = new AbortController()

@@ -1,6 +1,6 @@
 /**
- * A running member of the consensus group. It steps inputs into the Raft core, carries out the
- * core's effects in order, and lets proposals, reads and watches wait for what they need.
+ * A running member of the consensus group. It feeds inputs to the Raft core, carries out the core's effects in order,
+ * and tracks pending proposals, reads and watches.
  *
  * Invariants: effects are carried out in the order in which they are taken from the core; the
  * messages of an `append` are sent only after that append is durable; only the applier and
@@ -67,7 +67,7 @@ export class Member {
   readonly #messageDelays = new MessageDelays()
   #store: Store
   #leadership: Leadership
-  /** Settles when every append that was handed to the log so far has been reported. */
+  /** Settles when every append that was handed to the log so far has been reported to the core as complete. */
   #appends: Promise<void> = Promise.resolve()
   #isCarryingOutEffects = false
   #stopped = false
@@ -131,7 +131,10 @@ export class Member {
     return this.#leadership
   }
 
-  /** Milliseconds since the last message from a leader, or since this member could last be sure that it led. */
+  /**
+   * Milliseconds since the last message from a leader, or since this member stopped being the leader. 0 on the
+   * leader.
+   */
   get staleForMs(): number {
     if (this.#leadership.role === 'leader') return 0
     return this.#options.clock.monotonicMs() - this.#lastLeaderMessageMs
@@ -200,7 +203,7 @@ export class Member {
   }
 
   /**
-   * Sets the timeouts for the current delays. Call this every second with the 99.9th percentile of
+   * Adapts the timeouts to the current delays. Call this every second with the 99.9th percentile of
    * this process's event loop delay. If this process or its peers are slow, silence is weaker evidence of a
    * failure (ARCHITECTURE 4).
    */
@@ -213,7 +216,7 @@ export class Member {
     this.#step({ kind: 'transfer', to })
   }
 
-  /** Resolves when the store is as new as every write acknowledged before the call. */
+  /** Resolves when the store contains every write acknowledged before the call. */
   barrier(): Promise<void> {
     if (this.#stopped) return Promise.reject(shuttingDownError())
     if (this.#leadership.leader === noMember && this.staleForMs > longestElectionMs) {
@@ -379,8 +382,8 @@ export class Member {
   }
 
   /**
-   * Writes one append. The log accepts the next append while this one is in progress. Appends are reported in
-   * order.
+   * Writes one append. The log accepts the next append while this one is in progress. Completed appends are reported
+   * to the core in order.
    */
   async #append(effect: AppendEffect): Promise<void> {
     const restore = effect.snapshot && this.#snapshots.prepareRestore(effect.snapshot)

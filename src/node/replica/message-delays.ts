@@ -1,7 +1,7 @@
 /**
  * Measures how late the messages of other members arrive. A leader sends heartbeats, and its followers
  * answer them. A message that arrives later than one heartbeat interval after the
- * previous one was delayed on its way, in the sender's event loop or in that of this process. A silence that
+ * previous one was delayed by the network, by the sender's event loop or by this process's event loop. A silence that
  * does not end is not measured here: election timeouts handle it.
  */
 import { DelaySamples, DelayWindows } from '../../base/delay-windows.ts'
@@ -27,7 +27,7 @@ export class MessageDelays {
       this.#samples.add(nowMs - previousMs - raftHeartbeatMs)
   }
 
-  /** Call this when the leader changes, because this member then gets messages from other members. */
+  /** Call this when the leader changes, because messages then come from a different set of members. */
   restart(): void {
     this.#lastMessageMs.clear()
   }

@@ -30,7 +30,7 @@ export class QuotaGate {
   }
 
   /**
-   * Throws JGD_STORE_FULL or JGD_TOO_MANY; then nothing was proposed. Commands that are already in
+   * Throws JGD_STORE_FULL or JGD_TOO_MANY before anything is proposed. Commands that are already in
    * progress may exceed either limit.
    */
   check(command: Command): void {

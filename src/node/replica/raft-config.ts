@@ -21,13 +21,13 @@ const electionTimeoutMs = 150
 const timeoutInDelays = 10
 const longestTimeoutMs = 1200
 /**
- * Timeouts change in steps of this size. A random wait is drawn again whenever its bounds change,
+ * Timeouts change in steps of this size. The randomized election timeout is redrawn whenever its bounds change,
  * so the bounds must not follow every small change of the delay.
  */
 const timeoutStepMs = 30
 
 /**
- * If no append follows, the leader tells its followers after this time what is committed. A client that
+ * If no append follows, the leader sends its followers the commit index after this time. A client that
  * writes sequentially has usually sent its next write by then, and that append carries the commit index. A
  * client that watches through a follower does not notice the delay.
  */
@@ -42,8 +42,9 @@ type Timers = Pick<RaftConfig, 'electionTimeoutMs' | 'voteRefusalMs' | 'heartbea
 
 /**
  * `delayMs`: the 99.9th percentile of the delays of this event loop, or of the messages from other members if
- * that is longer. `voteRefusalMs`: how long this member refuses its vote after a message from the leader. Half of
- * its election timeout is enough, but at least the shortest election timeout: a candidate has already waited
+ * that is longer. `voteRefusalMs`: how long this member refuses its vote after a message from the leader. It is half
+ * of the member's election timeout, but no less than the shortest election timeout. Half is enough, because a
+ * candidate has already waited
  * for a whole election timeout of its own.
  */
 export function timers(delayMs: number): Timers {

@@ -1,6 +1,7 @@
 /**
  * Reads a range in parts, so that the event loop can do other work in between: a range may scan many keys to
- * find few. Callers read a long list as many short ranges, and the event loop gets turns between these too.
+ * find few. Callers read a long list as many short ranges, and this function also yields to the event loop between
+ * those calls.
  */
 import { RangeReading } from '../../core/store/evaluate.ts'
 import type { Store } from '../../core/store/store.ts'
@@ -25,7 +26,7 @@ export async function rangeInParts(
       fault = store().readMore(reading)
     }
     if (fault === undefined) return reading.result
-    // If the caller asked for no particular revision, read all parts again at a later one.
+    // If the caller asked for no particular revision, start over at a newer revision.
     if (fault !== 'compacted' || request.revision !== undefined) throw refusedCommandError(fault)
   }
 }

@@ -54,7 +54,7 @@ export class Reads {
     this.#hasLeader = hasLeader
   }
 
-  /** Resolves when the state machine is as new as every write acknowledged before the call. */
+  /** Resolves when the state machine has applied every write acknowledged before the call. */
   barrier(): Promise<void> {
     return new Promise((resolve, reject) => {
       const waiting: WaitingRead = {

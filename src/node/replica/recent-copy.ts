@@ -1,6 +1,7 @@
 /**
- * Makes sure that decisions about access do not use old records. A node reads its own copy of the store,
- * which may be very old: a follower may wait long for a snapshot, and gets heartbeats from the leader meanwhile.
+ * Keeps access decisions from using stale records. A node reads its own copy of the store,
+ * which may be very old: a follower may wait a long time for a snapshot, even though it keeps getting the leader's
+ * heartbeats.
  * A linearizable read confirms that the copy is current.
  */
 import { clusterSettings } from '../../core/records/keyspace.ts'

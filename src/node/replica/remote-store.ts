@@ -46,11 +46,11 @@ export interface RemoteStoreOptions {
 export class RemoteStore extends StoreWrites {
   readonly #options: RemoteStoreOptions
   #newestRevision: Revision = revision(0)
-  /** The member that answered last. */
+  /** The member that responded most recently. */
   #preferred: string | undefined
   /** No member could be reached at the last attempt. The next call gives up sooner. */
   #isCutOff = false
-  /** Members that failed, with the time until which they are asked last. At most one entry per member. */
+  /** Members that failed, each with the time until which it is tried last. At most one entry per member. */
   readonly #avoided = new Map<string, number>()
 
   constructor(options: RemoteStoreOptions) {
@@ -172,7 +172,7 @@ export class RemoteStore extends StoreWrites {
   }
 
   /**
-   * Connects to a member, if possible to the one that answered last. Rejects with JGD_UNREACHABLE when none
+   * Connects to a member, preferably the member that responded most recently. Rejects with JGD_UNREACHABLE when none
    * can be reached.
    */
   async connect(): Promise<CallStream> {

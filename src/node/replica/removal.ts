@@ -3,9 +3,10 @@
  * configuration no longer names it. The member may therefore never learn of its removal, especially if it was
  * offline when it was replaced. Its machine would read an old copy of the store for ever.
  *
- * A member that has no contact to a leader therefore asks the other members. A member's record is written before the
+ * A member that has lost contact with the leader therefore asks the other members. A member's record is written
+ * before the
  * member enters the configuration and deleted only after it has left, and its id is never reused. If a
- * linearizable read does not find the record, that means that the member is removed for good.
+ * linearizable read does not find the record, the member has been removed for good.
  */
 import { describeError } from '../../base/errors.ts'
 import { members } from '../../core/records/keyspace.ts'
@@ -15,7 +16,7 @@ import type { MemberStore } from './member-store.ts'
 import type { StoreAccess } from './store-access.ts'
 
 const checkEveryMs = 500
-/** Longer than an election takes. A member that has no contact to a leader for this long asks the other members. */
+/** Longer than an election takes. A member that has not heard from a leader for this long asks the other members. */
 const leaderSilentMs = 2000
 /**
  * Replaces `leaderSilentMs` for a new member whose copy of the store does not contain its own record yet. The

@@ -60,9 +60,9 @@ const checkBeginAnswer = checker(Type.Object({ taken: Type.Optional(receivedPart
 
 export interface SnapshotSending {
   readonly message: SnapshotMessage
-  /** Opens a stream to the member's machine. Called again after each break. */
+  /** Opens a stream to the member's machine. Called again after each disconnection. */
   readonly dial: () => Promise<CallStream>
-  /** Reads the snapshot from its first piece on. Called again after each break. */
+  /** Reads the snapshot from the beginning. Called again after each disconnection. */
   readonly read: () => AsyncIterable<Uint8Array>
   /**
    * False when this member no longer leads in the message's term. The sender then does not retry,
@@ -115,7 +115,7 @@ async function sendOnce(
     const call = { index: message.snapshot.index, at: sent.bytes, piece: rest }
     await calls.call('snapshot.piece', call, callTimeoutMs)
     sent = addPiece(sent, rest)
-    // A member that cannot resume gets the beginning again after each break. That is no progress.
+    // A member that cannot resume starts over after each disconnection, so resent bytes do not count as progress.
     progress.reached = Math.max(progress.reached, sent.bytes)
   }
   if (sent.bytes < received.bytes) return false

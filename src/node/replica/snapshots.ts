@@ -17,7 +17,7 @@ import { newerVersionHint, internalError, leavesLogIntact } from '../wal/errors.
 import { type FailureKind, failureOf } from './errors.ts'
 import type { MemberLog, SnapshotReceiver } from './member-log.ts'
 
-/** A snapshot is due only after this many entries, unless fewer take `bytesBetweenSnapshots` of memory. */
+/** The minimum number of entries between snapshots, unless the log reaches `bytesBetweenSnapshots` of memory first. */
 export const entriesBetweenSnapshots = 10_000
 /**
  * The entries since the last snapshot must also add up to this multiple of the state's size. Writing the
@@ -27,7 +27,7 @@ const statesBetweenSnapshots = 4
 /** A snapshot is always due when the log since the last one takes this much memory. */
 const bytesBetweenSnapshots = 64 * 1024 * 1024
 /**
- * The share of the entries between two snapshots that stays in memory after the newer snapshot is written, so
+ * The fraction of `entriesBetweenSnapshots` that stays in memory after a snapshot is written, so
  * that a slow follower can get these entries instead of the snapshot.
  */
 const entriesKeptShare = 0.2
@@ -39,7 +39,7 @@ const bytesKeptBehind = 16 * 1024 * 1024
  * previous snapshot, the transfer would begin again.
  */
 const bytesKeptForOthers = 128 * 1024 * 1024
-/** The least memory that an entry takes. */
+/** The minimum memory used by an entry. */
 const entryBytesMin = 256
 
 export interface SnapshotDependencies {
@@ -50,8 +50,8 @@ export interface SnapshotDependencies {
 }
 
 /**
- * Returns whether to write a new snapshot of a state of `stateBytes`, after this many entries and
- * bytes of the log.
+ * Returns whether a snapshot is due. `entries` and `bytes` measure the log since the last snapshot, and `stateBytes`
+ * is the size of the state.
  */
 export function isSnapshotDue(entries: number, bytes: number, stateBytes: number): boolean {
   if (bytes + entries * entryBytesMin >= bytesBetweenSnapshots) return true
@@ -66,12 +66,12 @@ export interface SnapshotsOptions {
    * Entries after this index must stay in memory for other members, if possible; see `lowestNeededIndex`.
    */
   readonly neededFrom: () => Index | undefined
-  /** Entries up to and including `upto` may leave memory. */
+  /** Entries up to and including `upto` may be evicted from memory. */
   readonly onWritten: (snapshot: SnapshotRef, upto: Index) => void
   readonly onFatal: (reason: string, failureKind: FailureKind) => void
 }
 
-/** The beginning of a snapshot: its length and its CRC-32. */
+/** The length and CRC-32 of the part of a snapshot received so far. */
 export interface ReceivedPart {
   readonly bytes: number
   readonly crc: number
@@ -105,8 +105,8 @@ export class Snapshots {
   #bytes = 0
   #writing = false
   /**
-   * The number of snapshots with which Raft has replaced the log, and from which the store is not restored
-   * yet. Their files must stay.
+   * The number of snapshots that have replaced the Raft log but have not been restored into the store yet. Their
+   * files must stay.
    */
   #pendingRestores = 0
   /** Settles when no write of an incoming snapshot is in progress. */
@@ -196,8 +196,8 @@ export class Snapshots {
   }
 
   /**
-   * Rejects like `receivePiece`, and also when the end does not match the begin, or when the
-   * received bytes are not the `whole` that was sent. Resolves to a function that deletes the
+   * Rejects like `receivePiece`, and also when `snapshot.end` does not match `snapshot.begin`, or when the length or
+   * CRC of the received bytes differs from `whole`. Resolves to a function that deletes the
    * snapshot, for use when Raft does not accept it.
    */
   async receiveEnd(
@@ -211,9 +211,9 @@ export class Snapshots {
 
   /**
    * Runs one step of a transfer and handles its errors. If the disk is full, the partial snapshot is deleted,
-   * and a later one may fit. A failed disk ends the member immediately. Otherwise the failure would stay
-   * unnoticed: the leader sends no entries before the snapshot has arrived, so no append can fail. A bug of
-   * Jangada itself ends the member too, and the file that it left is not used.
+   * because a later snapshot may fit. A failed disk ends the member immediately. Otherwise the failure would stay
+   * unnoticed: the leader sends no entries before the snapshot has arrived, so no append can fail. A bug in Jangada
+   * itself also ends the member, and the partial file is not used.
    */
   #runTransferStep<T>(work: () => Promise<T>): Promise<T> {
     return this.#runExclusive(async () => {
@@ -323,7 +323,7 @@ export class Snapshots {
     }
   }
 
-  /** The last entry that may leave memory now that there is a snapshot at `at`. */
+  /** The last entry that may be evicted from memory now that there is a snapshot at `at`. */
   #lastReleasable(at: Index, bytesEach: number): Index {
     const byBytes = Math.floor(bytesKeptBehind / Math.max(1, bytesEach))
     const between = this.#entriesBetween ?? entriesBetweenSnapshots

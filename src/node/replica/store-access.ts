@@ -51,7 +51,7 @@ export interface StoreAccess {
    * exists.
    */
   leaseKeepAlive(id: LeaseId): Promise<boolean>
-  /** Leases with ids after `after`, which is '' at first. Linearizable. */
+  /** Leases with ids greater than `after`; pass '' for the first page. Linearizable. */
   leaseList(after: LeaseId): Promise<LeaseListing>
   compact(revision: Revision): Promise<void>
   /**
@@ -94,6 +94,6 @@ export interface MemberView {
   readonly voters: readonly MemberId[]
   /** The leader's machine; undefined when no leader is known. */
   readonly leaderMachine: string | undefined
-  /** Undefined from a member of an earlier version, or when no member answers. */
+  /** Undefined if the member runs an older release, or when no member answers. */
   readonly quotaUsage?: QuotaUsage
 }

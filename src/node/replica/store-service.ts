@@ -24,7 +24,7 @@ import {
  */
 const catchUpMs = 500
 const catchUpStepMs = 10
-/** Longer than any election. A member that has no contact to a leader for this long is cut off. */
+/** Longer than any election. A member that has not heard from a leader for this long is cut off. */
 const leaderSilentMs = 2000
 const leaderCheckMs = 1000
 /**
@@ -36,11 +36,11 @@ const recordWrites = { perSecond: 0.1, burst: 100 }
  * How often a worker may write events. The store keeps only the latest 10,000 events of the whole cluster.
  */
 const eventWrites = { perSecond: 1 / 60, burst: 50 }
-/** The most write budgets in memory. Each worker has two, so this is enough for 20,000 workers. */
+/** The maximum number of write budgets in memory. Each worker has two, so this is enough for 20,000 workers. */
 const budgetsMax = 40_000
 
 export interface StoreMethodsOptions {
-  /** Undefined while this machine is no member. */
+  /** Undefined while this machine is not a member. */
   readonly store: () => MemberStore | undefined
   readonly clock: Clock
   /** A restricted worker may only read and write what `core/records/worker-access.ts` allows. */
@@ -152,8 +152,8 @@ class WorkerWrites {
 
   /**
    * Throws JGD_NOT_LEADER, JGD_OVERLOADED or JGD_FORBIDDEN unless this member leads and the worker may write
-   * the command. Returns the result of a transaction that would fail now, because a record has changed since
-   * the worker read it.
+   * the command. If the command is disallowed but would fail anyway, because a record has changed since the worker
+   * read it, this returns a failed transaction result instead of throwing.
    */
   check({ member }: MemberStore, machine: string, command: Command): ApplyResult | undefined {
     if (member.leadership.role !== 'leader') {
@@ -195,8 +195,8 @@ class WorkerWrites {
 }
 
 /**
- * Ends a watch when this member has lost contact to the leader. A member that is cut off or was removed
- * gets no changes and does not say so. A client that watches through it would see nothing for ever,
+ * Ends a watch when this member has lost contact with the leader. A member that is cut off or was removed
+ * silently stops getting changes. A client that watches through it would see nothing for ever,
  * so the error sends it to another member.
  */
 async function* watchWhileLeaderKnown(
@@ -208,7 +208,7 @@ async function* watchWhileLeaderKnown(
   // A watch may begin at the revision after the newest one that the caller has seen.
   await waitForRevision(clock, store, request.fromRevision - 1)
   if (signal.aborted) return
-  // Not `AbortSignal.any`: Node keeps a composed signal, and all that waits for it, until it aborts.
+  // Avoid `AbortSignal.any`: Node retains a composite signal and its listeners until it aborts.
   const ended = new AbortController()
   const end = (): void => ended.abort()
   signal.addEventListener('abort', end, { once: true })

@@ -55,8 +55,8 @@ export class SwitchingStore implements StoreAccess {
   }
 
   /**
-   * Forgets the member on this machine after it is gone. Later reads, through other members, never return an
-   * older revision than it had.
+   * Forgets the member on this machine after it is gone. Later reads, through other members, never return a revision
+   * older than the local member's last revision.
    */
   #releaseLocal(): void {
     if (this.#caughtUp === undefined) return
@@ -81,9 +81,8 @@ export class SwitchingStore implements StoreAccess {
   }
 
   /**
-   * A watch that began on another member continues on the local replica as soon as that has caught
-   * up. Otherwise the loss of the other machine would interrupt the watch of a member that has the
-   * data itself.
+   * A watch that began on another member moves to the local replica as soon as the replica has caught up. Otherwise
+   * losing the other machine would interrupt the watch, even though this machine has the data itself.
    */
   async *watch(request: WatchRequest, signal: AbortSignal): AsyncGenerator<EventBatch> {
     let { fromRevision } = request
@@ -93,7 +92,7 @@ export class SwitchingStore implements StoreAccess {
         yield* current.watch({ ...request, fromRevision }, signal)
         return
       }
-      // Not `AbortSignal.any`: a signal composed of others is never freed while they live.
+      // Avoid `AbortSignal.any`: a composite signal is never freed while its source signals are alive.
       const switched = new AbortController()
       const stop = (): void => switched.abort()
       signal.addEventListener('abort', stop, { once: true })

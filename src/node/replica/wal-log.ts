@@ -19,8 +19,7 @@ export function walLog(wal: Wal): MemberLog {
       await wal.release(snapshot.index)
     },
     readSnapshot: (snapshot) => readPieces(wal, snapshot),
-    // Old snapshots are released here too, because a member that keeps receiving snapshots may never write
-    // one.
+    // Old snapshots are released here too, because a member that keeps receiving snapshots may never write its own.
     onRestored: (snapshot) => wal.release(snapshot.index),
     receiveSnapshot: async (snapshot): Promise<SnapshotReceiver> => {
       const stage = await wal.stageSnapshot(snapshot)

@@ -15,7 +15,7 @@ import { prefixEnd } from '../../core/records/record.ts'
 import type { EventBatch, HistoryAnswer, StoreEvent } from '../../core/store/types.ts'
 import type { WatchRequest } from './store-access.ts'
 
-/** The most bytes of keys and values in one watcher's queue. A single batch may be larger. */
+/** The maximum bytes of keys and values in one watcher's queue. A single batch may be larger. */
 export const maxBytesQueued = 1_048_576
 /** The approximate memory of a queued event, without its key and value. */
 const eventOverheadBytes = 128
@@ -35,7 +35,7 @@ interface Watcher {
   wake: (() => void) | undefined
 }
 
-/** Tells all watchers how far the store has come, some of them at a time. */
+/** Sends a progress notification with the store's revision to all watchers, a few at a time. */
 interface ProgressRound {
   /** The store's revision when the round began. */
   readonly revision: Revision
@@ -89,9 +89,8 @@ export class WatchHub {
   }
 
   /**
-   * Call this when the floor may have risen. Watchers of keys that seldom change then receive the
-   * current revision before the last one that they received is compacted. They can therefore always
-   * continue on another member from the last revision that they received.
+   * Call this when the floor may have risen. Watchers of rarely changing keys get a progress notification before
+   * their last received revision is compacted. They can therefore always resume from that revision on another member.
    *
    * A large cluster has thousands of watchers. So they are notified in rounds, a few of them in each call. A
    * round begins when half of the history is newer than `#progress`, and ends before the floor gets there.
@@ -129,7 +128,7 @@ export class WatchHub {
 
   #tellProgress(watcher: Watcher): void {
     if (watcher.isBehind || watcher.next > this.#published) return
-    // Of batches that only say how far the store has come, the last one is enough.
+    // Only the latest progress notification is needed.
     if (watcher.queue.at(-1)?.events.length === 0) watcher.queue.pop()
     this.#enqueue(watcher, { revision: this.#published, events: [] })
   }
@@ -176,8 +175,7 @@ export class WatchHub {
   }
 
   /**
-   * Call this after a snapshot replaced the store. The missed changes are in its history, or are
-   * compacted.
+   * Call this after a snapshot replaced the store. The missed changes are either in the new store's history or compacted.
    */
   restart(): void {
     const next = revision(this.#published + 1)

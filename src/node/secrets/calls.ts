@@ -1,4 +1,4 @@
-/** The calls with which a machine asks the voters for a secret, or about one. */
+/** The calls with which a machine asks the voters to decrypt a secret or to compare it with a value. */
 import * as Type from 'typebox'
 import { fromBase64, toBase64 } from '../../base/bytes.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -22,7 +22,7 @@ export const secretMethods = (context: () => EnrolContext): CallMethods => ({
   calls: new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
     [
       'secret.open',
-      // The connection has verified the peer. The request contains no machine id that could be false.
+      // The machine id comes from the verified connection, not from the request, where it could be forged.
       (body, { peer }) => openSecret(context(), peer.machineId, checkRequest(body)),
     ],
     [

@@ -19,17 +19,17 @@ import {
 import { readCa } from '../enrol/ca.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 
-/** More than a cluster needs. Together they use at most 90 MB of the store. */
+/** A generous limit. This many secrets use at most 90 MB of the store. */
 const secretsMax = 1000
 
 type Context = Pick<EnrolContext, 'store' | 'clock' | 'entropy' | 'crypto'>
 
 export interface SecretChange {
-  /** Undefined: the value stays. */
+  /** Undefined keeps the current value. */
   readonly value: Uint8Array | undefined
   /**
-   * Patterns of the units that may use the secret. Undefined: the patterns stay, and every unit may use a new
-   * secret.
+   * Patterns of the units that may use the secret. Undefined keeps the current patterns; for a new secret, it allows
+   * every unit.
    */
   readonly units: readonly string[] | undefined
   /** The project that stores the secret. Without it, the secret no longer belongs to a project. */
@@ -64,7 +64,8 @@ export async function saveSecret(
         ? `the units that may use the secret ${name} were changed`
         : `the secret ${name} was ${found === undefined ? 'created' : 'changed'}`
     const event = putEvent(context, { kind: 'secret.set', severity: 'info', message })
-    // The secret is encrypted for the current CA, even if that is rotated at the same time.
+    // The guard on the CA ensures that the stored secret is encrypted for the current CA, even during a concurrent
+    // rotation.
     const compare = [unchanged(secrets.key(name), found), unchanged(ca.key, ca)]
     return { value: record, compare, then: [secrets.put(record, name), event] }
   })
@@ -106,7 +107,7 @@ export async function openSecret(
 ): Promise<Uint8Array> {
   await keys.requireCa()
   const placement = await readRecord(store, placements, machineId, unit)
-  // These reads come after a linearizable one, so this machine's copy is new enough.
+  // Local reads are enough here, because the linearizable read above has brought this machine's copy up to date.
   const unitRecord = await readLocalRecord(store, units, unit)
   const record = (await readLocalRecord(store, secrets, name))?.value
   const parsed = unitRecord && parseUnit(unit, unitRecord.value.file)
@@ -131,8 +132,8 @@ export interface SecretComparison {
 }
 
 /**
- * Whether a secret of a project has this value. False for all other secrets, so that nobody can guess them in this
- * way. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's key.
+ * Whether a secret of a project has this value. False for all other secrets, so that this call cannot be used to
+ * guess them. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's key.
  */
 export async function compareSecret(
   { store, clusterKeys: keys }: Pick<EnrolContext, 'store' | 'clusterKeys'>,

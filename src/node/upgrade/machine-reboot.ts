@@ -1,5 +1,5 @@
 /**
- * The part of an upgrade of the system image that a machine does itself: it stores the image in a boot slot, stops its
+ * The machine's side of a system image upgrade: it stores the image in a boot slot, stops its
  * units, and reboots. Each request names the boot that it is for, so a late or repeated request cannot cause a second
  * reboot.
  */
@@ -17,7 +17,7 @@ import {
   reportedUnitsMax,
 } from './messages.ts'
 
-/** The pause between two checks whether this machine has copied the image. */
+/** The polling interval while this machine is still copying the image. */
 const imageRetryMs = 1000
 const stopCheckMs = 100
 /** Shorter than `rebootMsMax`, so that the machine does not reboot after the leader has given up. */
@@ -45,7 +45,7 @@ interface Work extends Pick<ImageRequest, 'rootImage' | 'attempt'> {
 export class MachineReboot {
   readonly #options: MachineRebootOptions
   #work: Work | undefined
-  /** Invariant: true exactly while `#reboot` runs, also if a later attempt has replaced its work. */
+  /** Invariant: true exactly while `#reboot` runs, even if a later attempt has replaced its work. */
   #isRebooting = false
 
   constructor(options: MachineRebootOptions) {
@@ -101,7 +101,7 @@ export class MachineReboot {
   async #reboot(work: Work): Promise<void> {
     const { system, clock, log, signal } = this.#options
     const agent = this.#options.agent()
-    // The leader asks again.
+    // The node is still starting. The leader will repeat its request.
     if (agent === undefined) return
     this.#isRebooting = true
     log.info('this machine reboots for an upgrade of its system image', {

@@ -1,7 +1,7 @@
 /**
- * The part of an upgrade that a machine does itself: it gets the binary, puts it in the place of the running one,
- * and restarts its node. The containers keep running meanwhile. The leader asks again and again until the machine
- * has the release or has failed, so a lost answer, a restart or a new leader changes nothing.
+ * The machine's side of an upgrade: it fetches the new binary, replaces the running binary,
+ * and restarts its node. The containers keep running meanwhile. The leader repeats its request until the machine
+ * has the release or has failed, so a lost response, a restart or a new leader changes nothing.
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { clusterSettings, upgrades } from '../../core/records/keyspace.ts'
@@ -25,7 +25,7 @@ import {
 import { readTrial, writeTrial } from './trial.ts'
 
 const confirmRetryMs = 100
-/** Only one machine at a time needs the binary. The rest is room for it beside a stolen worker. */
+/** Only one machine at a time needs the binary. The extra slots keep a stolen worker from blocking that machine. */
 const transfersMax = 4
 
 export interface MachineUpgradeOptions {
@@ -57,7 +57,7 @@ export class MachineUpgrade {
     this.#options = options
   }
 
-  /** The node ends because the machine has another binary now. */
+  /** Whether the node is exiting because its binary has been replaced. */
   get isReplacing(): boolean {
     return this.#isReplacing
   }
@@ -83,15 +83,15 @@ export class MachineUpgrade {
     const isRunning = (await program.running()).sha256 === sha256
     const isSame = (other: { readonly sha256: string; readonly attempt: number }): boolean =>
       other.sha256 === sha256 && other.attempt === attempt
-    // Whatever has ended the new node, this attempt must not install its binary a second time.
+    // No matter why the new node exited, the same attempt must not install the binary a second time.
     if (this.#work === undefined && !isRunning && trial !== undefined && isSame(trial)) {
       const reason = 'the new node did not work in time, so this machine runs the earlier one again'
       return { state: 'failed', reason }
     }
-    // A node that works ends its trial at once.
+    // The trial is still running. A healthy node confirms it promptly.
     if (this.#work === undefined && trial?.state === 'trial')
       return { state: 'working', reason: '' }
-    // This node may still be copying another binary, with which it would restart.
+    // This node may still be copying a different binary, and would then restart into it.
     const isReplacing = this.#work !== undefined && this.#work.failure === undefined
     if (isRunning && !isReplacing) return { state: 'done', reason: '' }
     const mayBegin = this.#work?.failure !== undefined && !isSame(this.#work)
@@ -169,7 +169,7 @@ export class MachineUpgrade {
     throw lastError
   }
 
-  /** Only the two binaries of the current upgrade, because a stolen worker may ask too. */
+  /** Serves only the old and new binaries of the current upgrade, because the caller may be a stolen worker. */
   async *#read(body: unknown): AsyncGenerator<Uint8Array> {
     const { sha256 } = checkProgramRead(body)
     const { program, store, clock, signal } = this.#options

@@ -41,7 +41,7 @@ const imageRequestSchema = Type.Object({
 export type ImageRequest = Type.Static<typeof imageRequestSchema>
 export const checkImageRequest = checker(imageRequestSchema)
 
-/** More units than a machine runs. */
+/** Exceeds the number of units that any machine runs. */
 export const reportedUnitsMax = 4096
 
 /** See `MachineReport`. */
@@ -57,9 +57,9 @@ export const checkMachineReport = checker(
 
 export const checkProgramRead = checker(Type.Object({ sha256: digest }))
 
-/** The leader sends it to the machine whose turn it is, again and again until the machine has the release. */
+/** The leader repeats this call to the machine whose turn it is until the machine has the release. */
 export const upgradeMethod = 'upgrade.machine'
 /** The same for a system image. A machine that was admitted as a worker may not send it (`workerCalls`). */
 export const imageUpgradeMethod = 'upgrade.image'
-/** Reads the binary of the current upgrade, or the one from before. */
+/** Reads the new or the previous binary of the current upgrade. */
 export const readProgramMethod = 'upgrade.read'

@@ -1,7 +1,7 @@
 /**
  * The file `upgrade.json` in the state directory: the last replacement of this machine's binary. The node writes it
  * before the replacement, and again when the new binary has proved to work. If that takes too long, the process that
- * watches the trial puts the earlier binary back, and records this here.
+ * watches the trial restores the previous binary and records the rollback in this file.
  */
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
@@ -12,7 +12,7 @@ const trialPath = 'upgrade.json'
 
 /**
  * The time from the replacement until the new node must work. The cluster waits longer for the machine
- * (`upgradeSilenceMs`), so its units do not move when the earlier node has to start again.
+ * (`upgradeSilenceMs`), so its units do not move if the previous binary has to be restarted.
  */
 export const trialMs = 40_000
 /** The time for which the cluster waits for a machine that replaces its binary. */
@@ -31,7 +31,7 @@ const trialSchema = Type.Object({
     /** The new binary did not work, and the machine runs the earlier one again. */
     Type.Literal('returned'),
   ]),
-  /** The boot id of the kernel when the trial began. The process that watches the trial ends with the kernel. */
+  /** The boot id of the kernel when the trial began. The process that watches the trial does not survive a reboot. */
   bootId: Type.String(),
 })
 export type Trial = Type.Static<typeof trialSchema>

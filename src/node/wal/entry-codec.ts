@@ -15,9 +15,9 @@ import type { ConfState, Entry, MemberChange, MemberStep } from '../../core/raft
  * The longest `data` of an entry. `maxEntryBytes` in `replica/raft-config.ts` must not exceed it.
  */
 export const maxEntryDataBytes = 8 * 1024 * 1024
-/** The most entries in one sequence. */
+/** The maximum number of entries in one sequence. */
 export const maxEntriesTogether = 65_536
-/** The most steps in one change, and the most ids in one list of members. */
+/** The maximum number of steps in one change, and of ids in one list of members. */
 const maxMembers = 64
 
 const kindOfEntry = { normal: 1, config: 2 } as const
@@ -35,7 +35,7 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
 }
 
 /**
- * Returns undefined when `encodeEntries` cannot have made the bytes. `data` is a view of `bytes`
+ * Returns undefined when the bytes are not valid output of `encodeEntries`. `data` is a view of `bytes`
  * and keeps all of `bytes` in memory: copy `data` to keep it longer.
  */
 export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {

@@ -42,12 +42,11 @@ export const makesLogUnusable = (error: unknown): boolean =>
   isJangadaError(error) && unusableLogCodes.has(error.code)
 
 /**
- * The error for a file that is closed already. It never comes from the disk, only from a bug of
- * ours.
+ * The error for a file that is closed already. It never comes from the disk, only from a bug in Jangada.
  */
 const closedFileReason = 'EBADF'
 
-/** Whether the disk failed, and not our own code. */
+/** Whether the error comes from the disk rather than from a bug in Jangada. */
 export const isDiskFailure = (error: unknown): error is DiskError =>
   error instanceof DiskError && error.reason !== closedFileReason
 
@@ -84,7 +83,7 @@ export function unknownVersionError(file: string, version: number, known: number
 }
 
 /**
- * Gives a disk error its error code. A full disk or a read-only one has not lost anything, because
+ * Gives a disk error its error code. A full or read-only disk has not lost anything, because
  * all acknowledged data was synced before. A failed sync is worse, even if the reason is a lack of
  * space: later reads may return data that never reached the medium (PostgreSQL's post-mortem,
  * 2018). A failed sync on a read-only file system is an exception, because the file system must be

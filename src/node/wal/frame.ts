@@ -1,5 +1,5 @@
 /**
- * Frames. One frame is what one write and one sync put into a segment.
+ * A frame is the data that a single write and sync add to a segment.
  *
  *     magic  length  CRC of payload  CRC of header  payload  end mark  zeros up to a multiple of 16 bytes
  *
@@ -108,8 +108,8 @@ export function findFrame(
 
 /**
  * Whether the unreadable bytes at `offset` can be a write that a crash cut short. The caller has
- * checked that no valid frame follows them. Segments contain zeros before they are written, so a
- * torn write leaves a whole sector, or everything from some byte on, zero. Any other unreadable
+ * checked that no valid frame follows them. Segments contain zeros before they are written, so a torn write leaves
+ * zeros in a whole sector, or from some byte to the end. Any other unreadable
  * bytes were written completely and have changed since.
  */
 export function looksTorn(segment: Uint8Array, sequence: number, offset: number): boolean {

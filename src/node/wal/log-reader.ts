@@ -43,8 +43,8 @@ export async function readLog(
     const path = paths.segment(sequence)
     const bytes = await disk.readFile(path)
     const scanned = scanSegment(bytes, path, identity, sequence)
-    // A segment is sealed only when the next one is durable with its header. So no segment after a sealed one
-    // lacks a header.
+    // A segment is sealed only when the next one is durable with its header. So the successor of a sealed segment
+    // always has a header.
     if (scanned.kind === 'unused') throw damagedLogError(path, 0, 'its header is missing')
     // Old segments are removed only once a newer segment has a frame. So the oldest segment can be empty only
     // if it is the first segment of a new log.
@@ -145,8 +145,8 @@ async function removeSpare(
 }
 
 /**
- * Syncs the last sealed segment. If the previous process died and the machine did not, the last writes of
- * that process may still be only in the kernel's memory, where this process can read them. They must be on
+ * Syncs the last sealed segment. If the previous process crashed without a reboot, its last writes may still be only
+ * in the page cache, where this process can read them. They must be on
  * the disk before anything is written after them. `continueIn` does the same for the segment where writing
  * continues.
  */

@@ -20,7 +20,7 @@ import { createSegment, firstFrameOffset, sealBytes, type Segment } from './segm
 import { type AppendRequest, recordsOf, sizeOf } from './append-request.ts'
 
 /**
- * Room for the records of a frame that do not come from its requests: a start record and a delayed
+ * Room for the records that the writer itself adds to a frame: a start record and a delayed
  * hard state.
  */
 const frameExtraBytes = 128
@@ -155,8 +155,7 @@ export class LogWriter {
   }
 
   async #run(): Promise<void> {
-    // After this microtask, the first frame contains all requests that the caller made without
-    // waiting.
+    // After this microtask, the first frame contains all requests that the caller made synchronously.
     await Promise.resolve()
     while (this.#waiting.length > 0 && this.#failure === undefined) {
       const batch = this.#takeBatch()
@@ -281,8 +280,8 @@ export class LogWriter {
   }
 
   /**
-   * Removes full segments whose entries are all at or below `upto`. A segment is removed only after
-   * a later segment begins, durably, with the hard state. Otherwise a vote could be lost.
+   * Removes full segments whose entries are all at or below `upto`. A segment is removed only after a later segment
+   * has a durable start record with the hard state. Otherwise a vote could be lost.
    */
   async release(upto: number): Promise<void> {
     if (this.#current.offset === firstFrameOffset) return
@@ -293,7 +292,7 @@ export class LogWriter {
     if (count > 0) await this.#disk.syncDirectory(this.#paths.segments)
   }
 
-  /** Makes the writer reject everything from now on. `error` is a disk error or a bug of ours. */
+  /** Makes the writer reject everything from now on. `error` is a disk error or comes from a bug in Jangada. */
   fail(what: string, error: unknown): JangadaError {
     if (this.#failure !== undefined) return this.#failure
     const failure = isDiskFailure(error)
@@ -315,7 +314,7 @@ export class LogWriter {
     const closing = [this.#spare, this.#current].map(async (segment) =>
       (await segment).file.close(),
     )
-    // After a failure the files are closed as far as possible.
+    // After a failure, closing the files is best effort.
     if (this.#failure === undefined) await Promise.all(closing)
     else await Promise.allSettled(closing)
   }

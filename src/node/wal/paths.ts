@@ -24,7 +24,7 @@ export function walPaths(directory: string): WalPaths {
 }
 
 /**
- * Returns the sequence number of the segment file `name`, or undefined when `name` is no segment.
+ * Returns the sequence number of the segment file `name`, or undefined when `name` is not a segment.
  */
 export function sequenceOf(name: string): number | undefined {
   return /^\d{16}\.log$/.test(name) ? Number(name.slice(0, sequenceDigits)) : undefined

@@ -19,7 +19,7 @@ import { readRecords, type WalRecord } from './records.ts'
 export const segmentFormat = 1
 /** The header has its own sector, so that no write of a frame can damage it. */
 export const firstFrameOffset = 512
-/** The space that is always kept free for the last frame. It seals the segment: no frame may follow. */
+/** The space that is always kept free for the last frame, which seals the segment: no frame may follow. */
 export const sealBytes = frameLength(1)
 const magic = utf8('JGDWALS\n')
 const headerLength = 64
@@ -52,7 +52,7 @@ export async function createSegment(
     await file.sync()
     await disk.syncDirectory(paths.segments)
   } catch (error) {
-    // Do not leave the file open. Report this error, and not a further one from `close`.
+    // Do not leave the file open. Report the original error even if `close` fails too.
     await file.close().catch(() => undefined)
     throw error
   }

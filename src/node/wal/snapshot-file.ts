@@ -35,8 +35,8 @@ export const snapshotFileFormat = 1
 /** Longer pieces are split, so that reading one piece takes little memory and time. */
 export const maxPieceBytes = 256 * 1024
 /**
- * A snapshot file is synced each time that it has grown by this much. Otherwise its last sync would take
- * long, and so would each sync of the log while the snapshot is written.
+ * A snapshot file is synced each time it has grown by this much. Otherwise its final sync would be slow, and so would
+ * each sync of the log while the snapshot is written.
  */
 const syncEveryBytes = 8 * 1024 * 1024
 
@@ -69,7 +69,7 @@ export class SnapshotFraming {
 
   /**
    * Yields a header and then the bytes for each piece. The bytes are not copied, because copying a large state
-   * would double the garbage.
+   * would double the work for the garbage collector.
    */
   *pieces(bytes: Uint8Array): Generator<Uint8Array> {
     for (let at = 0; at < bytes.length; at += maxPieceBytes) {

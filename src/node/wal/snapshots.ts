@@ -32,14 +32,13 @@ export interface SnapshotReading {
 }
 
 /**
- * A snapshot that is being received from another member. `abandon` may be called after `end`; it
- * keeps a snapshot that is in use already.
+ * A snapshot that is being received from another member. `abandon` may be called after `end`; it does not delete a
+ * snapshot that is already in use.
  */
 export interface SnapshotStage {
   write(bytes: Uint8Array): Promise<void>
   /**
-   * The snapshot is complete and durable when the promise resolves. It comes into use with an
-   * append that names it.
+   * The snapshot is complete and durable when the promise resolves. It takes effect when it is passed to `append`.
    */
   end(): Promise<void>
   abandon(): Promise<void>
@@ -161,8 +160,8 @@ export class SnapshotFiles {
   }
 
   /**
-   * Gives a staged snapshot its final name, durably. If a snapshot with that name exists already,
-   * that file is kept.
+   * Gives a staged snapshot its final name, durably. If a snapshot with that name already exists, the existing file
+   * is kept.
    */
   async activate(snapshot: SnapshotRef): Promise<void> {
     const path = this.#path(snapshot, suffix)

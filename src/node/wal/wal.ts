@@ -11,7 +11,7 @@
  *
  * - JGD_DISK_FULL, JGD_DISK_READ_ONLY and JGD_DISK_REFUSED leave an intact log, which can be opened
  *   again.
- * - JGD_INTERNAL, a bug of ours, also leaves an intact log.
+ * - JGD_INTERNAL, a bug in Jangada, also leaves an intact log.
  * - After JGD_DISK_FAILED the machine must return as a new member.
  *
  * Below, "a disk error" is any of these codes except JGD_INTERNAL.
@@ -148,7 +148,7 @@ export class Wal {
         const actual = `member ${found.memberId} (incarnation ${found.incarnation})`
         throw foreignLogError(paths.identity, `it names ${actual}, not ${expected}`)
       }
-      // File names may be visible without being durable, when only the previous process died.
+      // After a process crash without a reboot, directory entries may be visible but not yet durable.
       for (const name of ['', paths.directory, paths.segments, paths.snapshots]) {
         await disk.syncDirectory(name)
       }

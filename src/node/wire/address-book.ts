@@ -1,13 +1,13 @@
 /**
  * Knows the peer addresses of each machine. The store has one address of each machine, in its record under
- * `/jangada/machines`. The record is out of date while a machine with a new address reaches no member that
- * can write it. So this class also remembers, in memory only, the address at which each machine was last
+ * `/jangada/machines`. After an address change, the record is stale until the machine reaches a member that can
+ * update it. So this class also remembers, in memory only, the address at which each machine was last
  * seen. A peer proves its identity with its key, whatever address it comes from.
  */
 import type { StreamAddress } from '../../ports/streams.ts'
 
 /**
- * The number of machines that the product is made for. The machine that changed its address longest ago is
+ * The largest cluster size that Jangada is designed for. The machine that changed its address longest ago is
  * forgotten first.
  */
 const machinesMax = 20_000
@@ -56,8 +56,7 @@ export class AddressBook {
   }
 
   /**
-   * Whether this process can reach the machine. A machine behind a closed port can only open connections
-   * itself.
+   * Whether this process can reach the machine. A machine whose port is blocked can only make outgoing connections.
    */
   hasReached(machine: string): boolean {
     return this.#reached.has(machine)
@@ -73,7 +72,7 @@ export class AddressBook {
     for (const host of [fromRecord(machine), this.#lastSeenAddresses.get(machine)]) {
       if (host !== undefined) add({ host, port })
     }
-    // Addresses from the last run are useless once there is a newer one.
+    // Addresses from the last run are useless once a newer address is known.
     if (all.size === 0) fromPeersFile(machine).forEach(add)
     return [...all.values()]
   }

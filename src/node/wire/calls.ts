@@ -1,6 +1,6 @@
 /**
- * Requests and answers on one stream, in both directions: a call has one answer, a streaming call has many
- * items. The side that sends the items may be at most `streamingWindow` items ahead of the side that reads
+ * RPC in both directions on one stream: a call has one response, and a streaming call has many items. The side that
+ * sends the items may be at most `streamingWindow` items ahead of the side that reads
  * them. Pings detect a silent peer, because a machine that lost its power sends no FIN.
  */
 import { Packr } from 'msgpackr'
@@ -17,7 +17,7 @@ export const maxInFlight = 4096
 export const streamingWindow = 64
 /** While more than this many bytes wait to be sent, no further items of streaming calls are sent. */
 const bufferedItemBytesMax = 1_048_576
-/** A peer that has left more bytes than this unread gets only short answers. */
+/** A peer with more unread bytes than this gets only short responses. */
 const unreadBytesMax = 67_108_864
 const shortAnswerBytes = 65_536
 const pingEveryMs = 300
@@ -306,7 +306,7 @@ export class CallStream {
     }
   }
 
-  /** The request is already carried out, so an answer that cannot be sent must not look like a refusal. */
+  /** The request has already been executed, so a response that cannot be sent must not look like a refusal. */
   #answer(id: number, method: string, body: unknown): void {
     if (this.#closed) return
     try {
@@ -385,8 +385,8 @@ export class CallStream {
         this.#stream.close()
         return
       }
-      // While the peer sends a long answer, its pings wait behind that answer, and this side has no ping to answer.
-      // So it sends pings itself. Otherwise, the peer would close the stream.
+      // While the peer sends a long response, its pings are queued behind that response, so this side sends no pongs.
+      // It must send its own pings instead, or the peer would close the stream as silent.
       if (Math.max(silentMs, nowMs - this.#sentAtMs) >= quietMs) {
         this.#write(encodeFrame(frameKind.ping, new Uint8Array(0)))
       }

@@ -5,7 +5,7 @@
  */
 const timeoutMsMin = 1000
 const timeoutMsMax = 8000
-/** More than the machines of the largest cluster. */
+/** Exceeds the number of machines in the largest cluster. */
 const slowHostsMax = 8192
 
 export class ConnectTimeouts {
@@ -18,7 +18,7 @@ export class ConnectTimeouts {
 
   /**
    * Records that a handshake with the host took at least `durationMs`, whether it succeeded or was too slow. The next
-   * one may take twice as long.
+   * handshake is allowed twice that time.
    */
   recordHandshake(host: string, durationMs: number): void {
     const timeoutMs = Math.min(timeoutMsMax, 2 * durationMs)

@@ -15,8 +15,7 @@ import type { Log } from '../../ports/log.ts'
 const contactLostMs = 2000
 const checkEveryMs = 1000
 /**
- * The pause between two search messages. It doubles up to the maximum, so that a large cluster does not fill
- * its links.
+ * The pause between two search messages. It doubles up to the maximum, so that a large cluster does not flood its links.
  */
 const searchEveryMs = 1000
 const searchEveryMsMax = 16_000

@@ -5,7 +5,7 @@
 import { assert } from '../../base/assert.ts'
 import { concat } from '../../base/bytes.ts'
 
-/** An append of `maxAppendBytes` (`replica/raft-config.ts`) or the answer to a range request fits easily. */
+/** An append of `maxAppendBytes` (`replica/raft-config.ts`) or the response to a range request fits easily. */
 export const maxFrameBytes = 16 * 1024 * 1024
 const headerBytes = 5
 
@@ -75,7 +75,7 @@ export class FrameReader {
 
   /**
    * Adds `bytes` to the chunks. While a long frame arrives, its chunks are joined only when the frame can be
-   * complete, and until then this returns only the first one.
+   * complete, and until then this returns only the first chunk.
    */
   #join(bytes: Uint8Array): Uint8Array {
     this.#chunks.push(bytes)
@@ -91,8 +91,7 @@ export class FrameReader {
 }
 
 /**
- * This does not use a `DataView`, because creating one for each frame costs as much as all the rest of the
- * frame.
+ * This does not use a `DataView`, because creating one for each frame costs as much as all other work on the frame.
  */
 function writeLength(bytes: Uint8Array, length: number): void {
   bytes[0] = length >>> 24

@@ -1,5 +1,5 @@
 /**
- * The first frame of every stream between two nodes, in both directions. It tells who sends it, what the
+ * The first frame of every stream between two nodes, in both directions. It identifies the sender, says what the
  * stream is for, and which frames and features the sender knows.
  */
 import * as Type from 'typebox'

@@ -26,12 +26,13 @@ import { type Hello, wireFormat } from './hello.ts'
 const silenceLimitsMs = {
   /**
    * Three or four unanswered pings. A worker watches its placements through a member on another machine. If that
-   * machine dies, its units are placed elsewhere after a second, perhaps on this worker. By then the worker must
-   * look for another member, or it learns of them too late.
+   * machine dies, its units are placed elsewhere after a second, perhaps on this worker. By then the worker must have
+   * failed over to another member, or it learns of those placements too late.
    */
   opened: 1200,
   /**
-   * No failover waits for the end of these streams. A short limit would disconnect slow machines, and make them even
+   * Failover does not depend on detecting that these streams are dead. A short limit would disconnect slow machines,
+   * and make them even
    * slower with new TLS handshakes.
    */
   accepted: 15_000,
@@ -81,7 +82,7 @@ export class PeerConnections {
   readonly #options: PeerConnectionsOptions
   readonly #callStreams = new Map<string, Promise<CallStream>>()
   readonly #accepted = new Set<CallStream>()
-  /** Attempts that failed sooner than `attemptEveryMs` after they began. At most one per machine. */
+  /** Attempts that failed within `attemptEveryMs` of their start. At most one per machine. */
   readonly #recentFailures = new Map<string, RecentFailure>()
   readonly #connectTimeouts = new ConnectTimeouts()
   #listener: StreamListener | undefined
@@ -126,7 +127,7 @@ export class PeerConnections {
   }
 
   /**
-   * Returns the kept call stream to `machine`, or opens one. Rejects with JGD_UNREACHABLE. For
+   * Returns the cached call stream to `machine`, or opens one. Rejects with JGD_UNREACHABLE. For
    * `attemptEveryMs` after the start of a failed attempt, it rejects with the error of that attempt.
    */
   callStreamTo(machine: string): Promise<CallStream> {
@@ -154,7 +155,7 @@ export class PeerConnections {
   }
 
   /**
-   * Connects to the machine of this cluster at `address`, whichever it is, so that both sides know each
+   * Connects to whichever machine of this cluster is at `address`, so that both sides know each
    * other's address from then on. Resolves with the id of that machine. Rejects with JGD_UNREACHABLE.
    */
   async connectTo(address: StreamAddress): Promise<string> {
@@ -250,8 +251,8 @@ export class PeerConnections {
   }
 
   /**
-   * The machine has just connected from `remoteAddress`. If the kept call stream goes to another address,
-   * that address may be gone, and nothing would tell this side for `silenceLimitsMs.opened`. So the next
+   * The machine has just connected from `remoteAddress`. If the cached call stream goes to a different address, that
+   * address may be gone, and this side would not notice until `silenceLimitsMs.opened` has passed. So the next
    * call opens a new stream. The old one closes when its last request has ended.
    */
   async #replaceOutdatedStream(machine: string, remoteAddress: string): Promise<void> {

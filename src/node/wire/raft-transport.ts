@@ -1,7 +1,7 @@
 /**
  * Carries consensus messages between members. Each peer has two streams, so that heartbeats and votes never
- * wait behind a long append. A message that cannot be sent now is dropped, and Raft is told. Raft then sends
- * a current message, while a queue would deliver outdated ones.
+ * wait behind a long append. A message that cannot be sent now is dropped, and Raft is told. Raft then sends a fresh
+ * message, whereas a queue would deliver stale messages.
  */
 import { describeError } from '../../base/errors.ts'
 import type { MemberId } from '../../base/ids.ts'
@@ -38,12 +38,12 @@ const electionMessages: ReadonlySet<FramedMessage['kind']> = new Set([
 interface MemberStream {
   stream: Stream | undefined
   /**
-   * When the first message after the last received data was sent. Undefined when none was sent since then.
+   * The send time of the oldest unanswered message. Undefined if nothing was sent since data last arrived.
    */
   unansweredSinceMs: number | undefined
   dialing: boolean
   /**
-   * The newest vote request, or request to stand for election, that was sent while this stream was not open.
+   * The newest vote request or `timeoutNow` message that was sent while this stream was not open.
    * Followers have no streams to each other, and a candidate asks only once. If its request were lost, every
    * election would need two attempts.
    */
@@ -183,8 +183,8 @@ export class RaftTransport {
     const memberStream = this.#streamOf(id, purpose)
     const { stream } = handshake
     const reader = new FrameReader()
-    // Two members may connect to each other at the same time. Both streams are read; the newer one is
-    // written.
+    // Two members may connect to each other at the same time. Both streams are read, but only the newer stream is
+    // written to.
     memberStream.stream = stream
     memberStream.unansweredSinceMs = undefined
     handshake.attach({

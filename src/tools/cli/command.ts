@@ -1,4 +1,4 @@
-/** How commands use yargs: as command modules that get the environment through yargs's parse context. */
+/** Commands are yargs command modules. They get the environment through yargs's parse context. */
 import type { Arguments, Argv, CommandModule, InferredOptionTypes } from 'yargs'
 import { JangadaError } from '../../base/errors.ts'
 import { text } from './options.ts'
@@ -19,7 +19,7 @@ export const globalOptions = {
   'cert-file': text(
     'Certificate file from "jangada user add", for an https endpoint; instead of a token [$JANGADA_CERT_FILE]',
   ),
-  // Refused with an explanation, because other programs have this option.
+  // Users expect this option from other programs, so it is refused with an explanation.
   token: { hidden: true, type: 'string', coerce: refuseToken },
   json: { type: 'boolean', describe: 'Print JSON' },
 } as const

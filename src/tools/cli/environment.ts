@@ -14,9 +14,9 @@ import type { RestorePlan } from '../offline/restore.ts'
 import type { SnapshotReport } from '../offline/snapshot-file.ts'
 import type * as rackCommands from '../rack/commands.ts'
 
-/** The exit code when a unit waits, because no machine may run it now. */
+/** The exit code when a unit is waiting because no machine may run it now. */
 export const noMachineCode = 3
-/** The exit code that a shell reports for a program that SIGINT ended. */
+/** The exit code that a shell reports for a program killed by SIGINT. */
 export const interruptedCode = 130
 
 export interface CliEnvironment {
@@ -53,7 +53,7 @@ export interface CliEnvironment {
   readonly readFile: (path: string) => Promise<string | undefined>
   /** Reads `docs/PAGE.md`, which is embedded in the binary. */
   readonly readDocumentation: (page: string) => Promise<string>
-  /** Creates a file that only this user can read. Rejects with JGD_CONFLICT when a file has that name. */
+  /** Creates a file that only this user can read. Rejects with JGD_CONFLICT if the file already exists. */
   readonly createFile: (path: string) => Promise<NewFile>
   /** Creates a key and a certificate request for it. Both are PEM. */
   readonly createKey: (
@@ -81,7 +81,7 @@ export interface CliEnvironment {
    */
   readonly acceptHardware: (stateDirectory: string) => Promise<string>
   /**
-   * Imports a system image into the state directory, for a node that does not run yet. Rejects like
+   * Imports a system image into the state directory, for a node that is not running yet. Rejects like
    * `Assets.importImage`.
    */
   readonly importImage: (
@@ -92,7 +92,7 @@ export interface CliEnvironment {
   ) => Promise<ImageRow>
   /** Rejects when the file cannot be read. */
   readonly openBinary: (path: string) => Promise<BinaryFile>
-  /** Undefined when the file is no archive. Rejects when it cannot be read, and with JGD_IMAGE_FORMAT. */
+  /** Undefined when the file is not an archive. Rejects when it cannot be read, and with JGD_IMAGE_FORMAT. */
   readonly readImageManifest: (path: string) => Promise<ImageManifest | undefined>
   readonly imageBuild: (options: ImageBuildOptions) => Promise<BuiltImage>
   /** Rejects like `packImage` of `tools/image`. */

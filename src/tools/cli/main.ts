@@ -68,7 +68,7 @@ const createParser = ({ version }: CliEnvironment): Argv =>
 /**
  * Runs a command and resolves with the exit code: 0 success, 1 failure, 2 wrong usage, 3 no machine
  * can run a unit now, 130 interrupted.
- * Rejects only for a bug of Jangada.
+ * Rejects only on a bug in Jangada.
  */
 export async function runCli(
   argv: readonly string[],

@@ -1,4 +1,4 @@
-/** The API client of the commands. Requests and answers are JSON. Error answers become a `JangadaError`. */
+/** The API client of the commands. Requests and responses are JSON. Error responses become a `JangadaError`. */
 import { type ErrorBody, JangadaError } from '../../base/errors.ts'
 import { formatBearer, parseToken, rootNeedsNoToken } from '../../core/trust/token-text.ts'
 import type { Listing } from '../../node/api/answers.ts'
@@ -14,7 +14,7 @@ import { isTokenGiven, readToken } from './token-file.ts'
 
 type Method = ClientRequest['method']
 
-/** Larger than any answer, even one with 100,000 units with long names. */
+/** Larger than any response, even a list of 100,000 units with long names. */
 const answerBytesMax = 256 * 1024 * 1024
 
 export class NodeClient {
@@ -59,7 +59,7 @@ export class NodeClient {
     return this.#read<T>(await this.#request({ method, path, body }))
   }
 
-  /** Resolves with the answer's bytes as a stream. With `value`, the request is a POST. */
+  /** Resolves with the response body as a stream. With `value`, the request is a POST. */
   async stream(path: string, value?: unknown): Promise<AsyncIterable<Uint8Array>> {
     const response = await this.#request(
       value === undefined
@@ -70,7 +70,7 @@ export class NodeClient {
     return response.chunks
   }
 
-  /** Sends `chunks` and receives the answer's bytes at the same time, both as streams. */
+  /** Sends `chunks` and receives the response body at the same time, both as streams. */
   async exchange(
     path: string,
     chunks: AsyncIterable<Uint8Array>,
@@ -94,7 +94,7 @@ export class NodeClient {
     return value as T
   }
 
-  /** Warns once per command that an answer is stale. The answer is still used. */
+  /** Warns once per command that a response is stale. The response is still used. */
   #warnIfStale(value: Partial<Listing> | undefined): void {
     const stale = value?.stale
     if (this.#hasWarned || stale === undefined || stale === false) return
@@ -129,7 +129,7 @@ function parseJson(text: string): unknown {
 }
 
 /**
- * Returns a client for the node that the options or the environment name. Its first request rejects with
+ * Returns a client for the node given in the options or the environment. Its first request rejects with
  * JGD_USAGE when the endpoint or the token is not valid.
  */
 export function openNode(

@@ -1,5 +1,6 @@
 /**
- * The only way from a command to the terminal. Names, messages and output come from machines and containers,
+ * Commands can write to the terminal only through these functions. Names, messages and output come from machines and
+ * containers,
  * and an escape sequence in them could forge rows of a table or change the terminal. `runCli` gives every
  * command these functions in place of the process's own, so that no command can forget to escape.
  */
@@ -16,13 +17,13 @@ export interface CommandOutput {
   readonly stderr: (lines: string | readonly string[]) => void
   /**
    * Prints the output of units, files and values. They are printed byte for byte, except on a terminal: there
-   * only line ends, tabs and colours stay, and other control characters are escaped.
+   * only newlines, tabs and colours are kept, and other control characters are escaped.
    */
   readonly stdoutBytes: (bytes: Uint8Array) => Promise<void>
   readonly stderrBytes: (bytes: Uint8Array) => Promise<void>
   /** Prints a text of several lines, such as JSON. On a terminal, it escapes the same characters. */
   readonly printText: (text: string) => void
-  /** Nothing is escaped. Only for a program that the user gave the terminal, and for prompts. */
+  /** Nothing is escaped. Use this only for prompts, and for a program that the user has attached to the terminal. */
   readonly unfiltered: Pick<CliEnvironment, 'stderr' | 'stdoutBytes' | 'stderrBytes'>
 }
 

@@ -1,4 +1,4 @@
-/** Prints answers: as JSON, or as tables like those of fleetctl. */
+/** Prints API responses as JSON, or as fleetctl-style tables. */
 import type { InferredOptionTypes } from 'yargs'
 import { escapeControlCharacters, escapeTerminalControls } from '../../base/control-characters.ts'
 import { type GlobalArguments, usageError } from './command.ts'

@@ -7,7 +7,7 @@ import { JangadaError } from '../../base/errors.ts'
 export interface AptSource {
   readonly uri: string
   readonly suite: string
-  /** The archive shows a past state, as the archives of snapshot.debian.org do (`check-valid-until=no`). */
+  /** The archive is a point-in-time snapshot, as on snapshot.debian.org (`check-valid-until=no`). */
   readonly isSnapshot?: true
 }
 
@@ -20,7 +20,7 @@ export interface AptFile {
 /**
  * Returns Debian's own archives for `codename` among `files` (one-line `.list` and deb822 `.sources`).
  * Third-party archives are left out, because they use other suites, other components or their own key. Throws
- * `JGD_TOOL_MISSING` when `files` do not contain the release itself.
+ * `JGD_TOOL_MISSING` if `files` have no entry for the base suite `codename`.
  */
 export function debianSources(files: readonly AptFile[], codename: string): readonly AptSource[] {
   const suites = new Set([codename, `${codename}-updates`, `${codename}-security`])
@@ -75,7 +75,7 @@ function oneLine(text: string): readonly Entry[] {
 }
 
 /**
- * sources.list(5), deb822 style: stanzas of fields; a line that starts with a blank continues the field above
+ * sources.list(5), deb822 style: stanzas of fields; a line that starts with whitespace continues the field above
  * it.
  */
 function deb822(text: string): readonly Entry[] {

@@ -63,7 +63,7 @@ export interface BuildOptions {
   readonly refresh: boolean
   /** Debian packages with firmware files, such as `firmware-bnx2x`. */
   readonly firmware: readonly string[]
-  /** Compresses less. The image is larger, and ready a minute earlier. */
+  /** Compresses less. The image is larger, but the build is a minute faster. */
   readonly quick?: boolean
   readonly readAsset: ReadAsset
   readonly clock: Clock
@@ -216,7 +216,7 @@ async function packStep(
     paths.set(name, file)
     files.push({ name, ...(await digestOfFile(file)) })
   }
-  // The same files have the same version, wherever they were built.
+  // Identical files give the same image version, wherever they were built.
   const digest = sha256OfText(files.map(({ sha256 }) => sha256).join('\n')).slice(0, 12)
   const manifest: ImageManifest = {
     format: imageFormat,
@@ -242,7 +242,7 @@ async function packStep(
 export const writeChecksum = (file: string, sha256: string): Promise<void> =>
   writeText(`${file}.sha256`, `${sha256}  ${path.basename(file)}\n`)
 
-/** Writes an image: its manifest, and the files at `paths` by their names in the manifest. */
+/** Writes an image: its manifest and its files. `paths` maps each name in the manifest to a source file. */
 export async function writeArchive(
   archive: string,
   manifest: ImageManifest,

@@ -15,7 +15,7 @@ import {
 } from '../../platform/file-tree.ts'
 import type { Clock } from '../../ports/clock.ts'
 
-/** The results to keep for each step: the current one and an earlier one. */
+/** Each step keeps its current result and the previous one. */
 const resultsPerStepMax = 2
 
 /**
@@ -51,7 +51,7 @@ export class StepCache {
   }
 
   /**
-   * Returns the directory that `make` filled for these `inputs`, now or earlier, and its key. A directory
+   * Returns the result directory for these `inputs` and its key. On a cache miss, `make` fills the directory. A directory
    * gets its final name only when it is complete, so later builds never use the result of an interrupted
    * build.
    */
@@ -71,7 +71,7 @@ export class StepCache {
       await make(partial, (stage) => {
         this.#onProgress({ kind: 'started', step: name, what: stage })
       })
-      // Another build may have created the same result in the meantime. Then one of the two is enough.
+      // Another build may have created the same result in the meantime. If so, keep that result.
       if (await fileExists(directory)) await removeTree(partial)
       else await moveTree(partial, directory)
     }

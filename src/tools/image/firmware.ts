@@ -1,5 +1,5 @@
 /**
- * Downloads firmware files, which some cards need and which Debian keeps apart from its free packages. The initramfs
+ * Downloads the firmware files that some cards need. Debian ships them separately from its free packages. The initramfs
  * gets the files that its drivers request, and the root image gets the others.
  */
 import path from 'node:path'
@@ -62,8 +62,8 @@ async function downloadFirmwarePackages(
 }
 
 /**
- * The firmware that the modules `files` (as of `moduleFiles`) request and that is in the tree `firmware`, as paths in
- * this tree.
+ * Returns the firmware files that the modules request, if they exist in the tree `firmware`. The paths are relative
+ * to that tree. `files` lists the modules, as `moduleFiles` returns them.
  */
 export async function bootFirmware(
   firmware: string,

@@ -1,6 +1,6 @@
 /**
  * Builds the initramfs with which a blank machine boots and downloads the system image: busybox, drivers, and
- * Jangada's own first process. The drivers are in a squashfs image, which later becomes a layer of the root file
+ * Jangada's own init. The drivers are in a squashfs image, which later becomes a layer of the root file
  * system. So each driver is downloaded once, and only the drivers in use are unpacked.
  */
 import path from 'node:path'
@@ -23,7 +23,7 @@ import type { ReadAsset } from './root.ts'
 const packMsMax = 5 * 60_000
 const lddMsMax = 60_000
 
-/** The indexes that kmod reads. The root image has the others. */
+/** Module indexes that kmod does not need in the initramfs. The root image has the full set. */
 const unusedIndexes = ['modules.alias', 'modules.dep', 'modules.symbols', 'modules.symbols.bin']
 
 /** The files of the initramfs, other than busybox and drivers. */
@@ -99,8 +99,7 @@ export async function buildInitramfs(directory: string, sources: InitramfsSource
 }
 
 /**
- * Copies `files` from the tree `root` to the same paths in `tree`. A link is replaced by the file to which it
- * leads within `root`.
+ * Copies `files` from the tree `root` to the same paths in `tree`. Symbolic links are dereferenced within `root`.
  */
 export async function copyFromRoot(
   root: string,
@@ -123,7 +122,7 @@ async function librariesOf(root: string, program: string): Promise<readonly stri
 export const parseLdd = (text: string): readonly string[] =>
   [...text.matchAll(/\s\/(\S+) \(0x/g)].map(([, file = '']) => file)
 
-/** Packs a tree into a cpio archive, sorted and without times, so that the same files give the same image. */
+/** Packs a tree into a cpio archive, sorted and without timestamps, so that the build is reproducible. */
 async function pack(tree: string, image: string): Promise<void> {
   const script = `set -e -o pipefail
 find . -exec touch -h -d @0 {} +

@@ -44,7 +44,8 @@ const modulesDirectory = ({ tree, release }: KernelModules): string =>
 
 /**
  * The files of the modules `names` and of everything that they need, sorted, as paths below `lib/modules/RELEASE`.
- * They come from modprobe, as on the machine later, so they include soft dependencies: the network driver r8169 gets
+ * modprobe resolves them, as it does on the booted machine, so soft dependencies are included. For example, the
+ * network driver r8169 gets
  * no link without the module realtek, although modules.dep does not list it as needed. A module that is built into the
  * kernel is left out. Rejects with `JGD_COMMAND_FAILED` when the kernel lacks a module.
  */
@@ -53,7 +54,7 @@ export async function moduleFiles(
   names: readonly string[],
 ): Promise<readonly string[]> {
   const { tree, release } = kernel
-  // The configuration of this machine, such as a list of forbidden modules, must not change the image.
+  // The configuration of this machine, such as a module blacklist, must not change the image.
   const options = ['-C', '/dev/null', '-d', tree, '-S', release, '--all', '--show-depends']
   const output = await runCommand('modprobe', [...options, ...names], { timeoutMs: modprobeMsMax })
   const files = [...output.matchAll(/^insmod (\S+)/gm)].map(([, file = '']) =>
@@ -113,7 +114,7 @@ async function copyUncompressed(from: string, to: string): Promise<void> {
   await runCommand('xz', ['--decompress', `${to}.xz`], { timeoutMs: unpackMsMax })
 }
 
-/** Copies `files` (as of `moduleFiles`) unchanged to the tree `to`, and indexes them there. */
+/** Copies `files` (as returned by `moduleFiles`) unchanged to the tree `to`, and indexes them there. */
 export async function copyModules(
   kernel: KernelModules,
   to: string,

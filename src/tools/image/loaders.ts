@@ -13,7 +13,7 @@ const toolMsMax = 60_000
 export const coreSector = 2048
 /** The size of partition 2, the EFI system partition. */
 const efiPartitionBytes = 64 * 1024 * 1024
-/** The volume id of a FAT file system is usually random, but the same image must have the same bytes. */
+/** The volume id of a FAT file system is usually random, but the image must be reproducible. */
 const efiVolumeId = '4a474431'
 /** 1 January 1980 in seconds since 1970. FAT has no earlier dates. */
 const firstFatDate = 315_532_800
@@ -30,7 +30,7 @@ const biosModules = [
 export const loaderFiles = ['boot.img', 'core.img', 'esp.img'] as const
 
 /**
- * Writes `loaderFiles` into `directory`. A machine copies each to a fixed place of its disk:
+ * Writes `loaderFiles` into `directory`. A machine copies each to a fixed position on its disk:
  * - `boot.img`, 440 bytes, to the beginning of the disk;
  * - `core.img` to the beginning of partition 1, at `coreSector`;
  * - `esp.img` to partition 2.
@@ -68,7 +68,7 @@ async function buildBiosLoader(directory: string, grub: string, config: string):
   const bootBytes = await readFile(path.join(grub, 'boot.img'))
   assert(bootBytes.length === 512, 'the boot sector has 512 bytes')
   bootBytes.writeBigUInt64LE(BigInt(coreSector), 92)
-  // Two no-operation instructions in place of a jump: use the disk that the BIOS names.
+  // Replaces a jump with two NOPs, so that GRUB uses the boot drive that the BIOS passes.
   bootBytes.writeUInt16LE(0x9090, 102)
   // The partition table begins after these bytes.
   await writeFile(path.join(directory, 'boot.img'), bootBytes.subarray(0, 440))
@@ -87,7 +87,7 @@ async function buildEfiPartition(image: string, packages: string, config: string
   await runCommand('mformat', ['-i', image, '-F', ...label, '::'], options)
   await runCommand('mmd', ['-i', image, '::EFI', '::EFI/BOOT', '::EFI/debian'], options)
   const copies = [
-    // Firmware starts this name on every disk, so that no boot entry is needed.
+    // Firmware tries this fallback path on every disk, so no boot entry is needed.
     [path.join(packages, 'usr/lib/shim/shimx64.efi.signed'), 'EFI/BOOT/BOOTX64.EFI'],
     [path.join(packages, 'usr/lib/shim/mmx64.efi.signed'), 'EFI/BOOT/mmx64.efi'],
     [

@@ -1,4 +1,4 @@
-/** Runs mmdebstrap, which installs a Debian into a new directory. */
+/** Runs mmdebstrap, which installs Debian into a new directory. */
 import { isJangadaError } from '../../base/errors.ts'
 import { runCommand } from '../../platform/commands.ts'
 import { removeTree } from '../../platform/file-tree.ts'
@@ -7,13 +7,13 @@ import type { Clock } from '../../ports/clock.ts'
 
 const installMsMax = 20 * 60_000
 
-/** With the pause between them, the attempts last longer than a restart of the mirror. */
+/** Enough attempts and pauses to outlast a restart of the mirror. */
 const attemptsMax = 6
 const pauseMs = 30_000
 
 /**
- * Fails when the new root has no `/proc`, for example because this machine may not mount it. mmdebstrap only
- * warns. Some installation scripts, such as that of systemd, then leave out a part of their work.
+ * Fails when the new root has no `/proc`, for example because this machine may not mount it. mmdebstrap would only
+ * warn, and some installation scripts, such as systemd's, would then skip part of their work.
  */
 const procHook = `[ -e "$1/proc/self" ] || {
   echo "E: /proc cannot be mounted in the new root; use a machine where root may mount file systems" >&2
@@ -30,12 +30,12 @@ export interface DebianInstallation {
   readonly args: readonly string[]
   readonly env?: Readonly<Record<string, string>>
   readonly clock: Clock
-  /** Called when a stage starts, and when a download is repeated. */
+  /** Called when a stage starts, and when a download is retried. */
   readonly onStage: (what: string) => void
 }
 
 /**
- * Installs a Debian. If a download fails, the installation starts again after a pause, because apt gives up when the
+ * Installs Debian. If a download fails, the installation starts again after a pause, because apt gives up when the
  * mirror refuses a connection. Rejects with `JGD_COMMAND_FAILED`.
  */
 export async function installDebian(installation: DebianInstallation): Promise<void> {

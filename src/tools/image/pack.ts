@@ -1,6 +1,6 @@
 /**
- * `jangada image pack` puts the files of any Linux system into an image, such as those of a live system. Machines can
- * boot it, but do not join the cluster.
+ * `jangada image pack` packs any Linux system, such as a live system, into an image. Machines can boot the image, but
+ * do not join the cluster.
  */
 import path from 'node:path'
 import { concat, toLatin1 } from '../../base/bytes.ts'
@@ -60,7 +60,7 @@ export async function packImage(
   return { path: options.output, ...archive }
 }
 
-/** More than the largest offset of the version, which has 16 bits. */
+/** Enough to include the kernel's version string, whose offset is a 16-bit number. */
 const headBytes = 0x10200 + 256
 
 async function readStart(file: string): Promise<Uint8Array> {

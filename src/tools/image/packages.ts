@@ -97,7 +97,7 @@ export async function installPackages(
     args: [
       '--variant=essential',
       ...excludedPaths.map((excluded) => `--dpkgopt=path-exclude=${excluded}`),
-      // An interrupted build starts again from nothing, so no file needs to be on the disk before the end.
+      // An interrupted build starts again from scratch, so dpkg does not need to fsync.
       '--dpkgopt=force-unsafe-io',
       `--include=${rootPackages.join(',')}`,
       `--customize-hook=${downloadHook}`,

@@ -12,7 +12,10 @@ import { openFile } from '../../platform/file-tree.ts'
 /** The first bytes of a file that is compressed with zstd (RFC 8878, section 3.1.1). */
 const zstdMagic = '28b52ffd'
 
-/** Undefined when the file is no archive. Rejects with JGD_USAGE when it cannot be read, and with JGD_IMAGE_FORMAT. */
+/**
+ * Undefined when the file is not an archive. Rejects with JGD_USAGE when it cannot be read, and with
+ * JGD_IMAGE_FORMAT.
+ */
 export async function readImageManifest(file: string): Promise<ImageManifest | undefined> {
   if (!(await isCompressed(file))) return undefined
   for await (const { name, size, content } of readTarZstd((await openFile(file)).chunks)) {

@@ -29,7 +29,7 @@ export const rootPackages = [
   // A machine prepares its own disk.
   'gdisk',
   'e2fsprogs',
-  // The cloud-configs of profiles.
+  // The remaining packages are for the cloud-configs of profiles.
   'cloud-init',
   'openssh-server',
   'tzdata',
@@ -37,7 +37,7 @@ export const rootPackages = [
 ]
 
 /**
- * The kernel for physical machines. Debian's cloud kernel has no drivers for them. The package is unpacked
+ * The kernel for physical machines. Debian's cloud kernel lacks the drivers for their hardware. The package is unpacked
  * but not installed, because its scripts would build another initramfs.
  */
 export const kernelMetaPackage = 'linux-image-amd64'
@@ -55,8 +55,8 @@ export const loaderPackages = [
 ]
 
 /**
- * Kernel arguments that the image needs on every machine. UEFI machines find the initramfs by the name that
- * the boot script gives it. AppArmor is off because Docker refuses to start containers when the kernel has
+ * Kernel arguments that the image needs on every machine. UEFI machines find the initramfs by the name that the boot
+ * script assigns to it. AppArmor is off because Docker refuses to start containers when the kernel has
  * AppArmor and the image lacks its parser. Without AppArmor, the kernel would use SELinux, which has no effect
  * without a policy, so it is off too. After a panic the machine restarts.
  */
@@ -116,7 +116,7 @@ export const removedFromRoot = [
   'etc/ssh/ssh_host_rsa_key.pub',
   // The SSH server starts only with a cloud-config that lets somebody log in.
   'etc/systemd/system/multi-user.target.wants/ssh.service',
-  // Parts of packages that cloud-init needs for other systems.
+  // Files that come with cloud-init, but are needed only on other systems.
   'etc/cloud/cloud.cfg.d',
   'usr/sbin/dhclient',
   'usr/share/zoneinfo/posix',
@@ -126,7 +126,7 @@ export const removedFromRoot = [
   'etc/systemd/system/timers.target.wants',
 ]
 
-/** Kernel modules that a server for containers does not need. */
+/** Kernel modules that a container host does not need. */
 export const removedModules = [
   'sound',
   'drivers/accessibility',
@@ -185,12 +185,12 @@ export const removedModules = [
   'net/wireless',
 ]
 
-/** The modules that the initramfs needs before it can read the other drivers. None of them needs another one. */
+/** The modules that the initramfs needs before it can read the other drivers. They have no dependencies. */
 export const initramfsFirstModules = ['loop', 'squashfs', 'overlay']
 
 /**
- * The drivers in the initramfs: folders and modules below `kernel/`, with everything that they need. They are all
- * drivers with which a machine can boot from a wired network and use its own disks.
+ * The drivers in the initramfs: folders and modules below `kernel/`, with everything that they need. They cover every
+ * driver that a machine may need to boot from a wired network and to use its own disks.
  */
 export const initramfsDrivers = [
   // Network cards; their PHYs have drivers of their own. Bonds and VLANs.
@@ -222,8 +222,8 @@ export const initramfsDrivers = [
 ]
 
 /**
- * Exceptions from `initramfsDrivers`, which only the root image contains: adapters for storage networks. Their disks
- * are not the machine's own. They would be a quarter of all drivers.
+ * Drivers for storage network adapters, which are excluded from `initramfsDrivers` and are only in the root image.
+ * They serve remote disks, and would make up a quarter of all drivers.
  */
 export const driversOfRootOnly = [
   'drivers/nvme/host/nvme-fc',
@@ -289,7 +289,7 @@ export const initramfsPrograms = [
 /**
  * Programs that the initramfs takes from the root's packages, with the libraries that they need:
  * - `kmod` loads modules with their soft dependencies, which busybox ignores.
- * - `sha256sum` checks every byte that the machine will run, several times as fast as the one of busybox.
+ * - `sha256sum` checks every byte that the machine will run, several times as fast as busybox's version.
  * - `zstd` unpacks the `jangada` binary.
  */
 export const initramfsProgramsFromRoot = ['usr/bin/kmod', 'usr/bin/sha256sum', 'usr/bin/zstd']

@@ -27,7 +27,7 @@ const copyMsMax = 5 * 60_000
 const squashMsMax = 20 * 60_000
 
 /**
- * Level 15 costs a minute once and makes the image an eighth smaller than level 3, which matters at every boot
+ * Level 15 adds a minute to the build, but makes the image an eighth smaller than level 3, which matters at every boot
  * of every machine. Decompression is equally fast at every level.
  */
 export const squashOptions = (quick: boolean): readonly string[] => [
@@ -111,7 +111,7 @@ export async function buildRoot(directory: string, sources: RootSources): Promis
   const root = path.join(directory, 'root')
   await runCommand('cp', ['-a', path.join(packages, 'root'), root], { timeoutMs: copyMsMax })
   await removePaths(root, removedFromRoot)
-  // Python writes them again, and their bytes differ from build to build.
+  // Remove Python's bytecode caches: they differ from build to build, and Python recreates them.
   const caches = ['-name', '__pycache__', '-prune', '-exec', 'rm', '-r', '{}', '+']
   await runCommand('find', [path.join(root, 'usr/lib'), ...caches], { timeoutMs: copyMsMax })
   await writeTree(root, entries)
@@ -131,7 +131,7 @@ export async function buildRoot(directory: string, sources: RootSources): Promis
   await removeTree(root)
 }
 
-/** Packs the tree `root`. The same files give the same image at any build time. */
+/** Packs the tree `root`. The image is reproducible: it does not depend on the build time. */
 export async function packSquashfs(
   root: string,
   image: string,

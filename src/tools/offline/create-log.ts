@@ -37,7 +37,7 @@ export function forgetHistory(store: Store): void {
   assert(result.kind === 'compacted', 'the current revision can be compacted to')
 }
 
-/** Deletes all keys under `prefix` and returns their number. */
+/** Deletes all keys under `prefix` and returns how many were deleted. */
 export function deletePrefix(store: Store, prefix: string): number {
   const keys = [...keysUnder(store, prefix)]
   applyOperations(
@@ -48,15 +48,15 @@ export function deletePrefix(store: Store, prefix: string): number {
 }
 
 /**
- * The directory in which a log is written. A node that starts before the log is complete does not read it.
+ * The staging directory for a new log, so that a node never reads an incomplete log.
  */
 const unfinishedDirectory = `${walDirectory}.new`
 
 /**
  * Creates a log with the state `store`, in which `identity`'s member is the only voter. The new log replaces
  * an existing one only when it is complete. The old log is then kept as `asideDirectory`. Without
- * `asideDirectory`, an existing log is an error, and a directory that contains no log is removed. Rejects
- * like `Wal.create`, and then the old state is unchanged.
+ * `asideDirectory`, an existing log is an error, and a directory that contains no log is removed. Rejects like
+ * `Wal.create`. A failure leaves the old state unchanged.
  */
 export async function createLog(
   disk: Disk,

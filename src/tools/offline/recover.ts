@@ -28,8 +28,8 @@ import { copyOnWriteDisk } from './copy-on-write-disk.ts'
 
 /**
  * A member id is the index of a log entry, and is never used twice. The lost majority may have written
- * entries that this log does not contain, and used their indexes as ids. So the new id skips more indexes
- * than the lost entries can have.
+ * entries that this log does not contain, and used their indexes as ids. So the new id skips more indexes than the
+ * lost entries can have used.
  */
 const idsSkipped = 1_000_000
 /**
@@ -38,7 +38,7 @@ const idsSkipped = 1_000_000
  */
 const revisionsSkipped = idsSkipped
 /**
- * The other voters may have held elections after the last entry of this log. Their number is certainly lower
+ * The other voters may have held elections after the last entry of this log. They have certainly used fewer terms
  * than this.
  */
 const termsSkipped = 1000
@@ -213,7 +213,7 @@ function membersIn(store: Store): MemberRecord[] {
   return items.flatMap((item) => members.read(item)?.value ?? [])
 }
 
-/** Refuses a directory whose log a process has open: a running member keeps the files of its log open. */
+/** Refuses the directory if any process has its log files open, as a running member does. */
 async function requireNotInUse(stateDirectory: string): Promise<void> {
   const logs = [`${walDirectory}/`, asidePrefix].map((name) => `${stateDirectory}/${name}`)
   for (const name of await readdir(processesDirectory)) {
@@ -230,7 +230,7 @@ async function requireNotInUse(stateDirectory: string): Promise<void> {
 }
 
 /**
- * Refuses a log that was set aside while the machine has a member, because that member's log is newer.
+ * Refuses to recover from a set-aside log if the machine has a member, because the member's log is newer.
  */
 async function requireNoMember(disk: Disk): Promise<void> {
   if ((await identityOf(disk, walDirectory)) === undefined) return

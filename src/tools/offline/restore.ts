@@ -33,7 +33,7 @@ const notRestoredPrefixes: Readonly<Record<string, string>> = {
   tokens: keyspace.tokens.prefix,
   users: keyspace.users.prefix,
   nonces: keyspace.nonces.prefix,
-  // The CA, and what only its key can decrypt: secrets and the credentials for registries.
+  // The CA, and the data that only its key can decrypt: secrets and registry credentials.
   trust: keyspace.caCertificate.prefix,
 }
 
@@ -63,7 +63,7 @@ function savedLabels(store: Store): Operation[] {
     const item = store.get(key)
     const machine = item && keyspace.machines.read(item)?.value
     if (machine?.overrides === undefined) return []
-    // The record does not say when the labels were set. The start of its status is the nearest known time.
+    // The record does not say when the labels were set. The time of the last status change is the best estimate.
     const { id, overrides, statusSinceMs: setMs } = machine
     return [keyspace.labels.put({ v: 1, machineId: id, overrides, setMs }, id)]
   })
@@ -86,7 +86,7 @@ export async function planRestore(path: string): Promise<RestorePlan> {
   const { clusterId, store } = await readSnapshotFile(path)
   const report = reportOf(clusterId, store)
   const settings = settingsOf(store)
-  // One change for each record: all of them together may exceed the size of a transaction.
+  // Apply each record separately: together they may exceed the size limit of a transaction.
   for (const label of savedLabels(store)) applyOperations(store, [label])
   const counts = Object.entries(notRestoredPrefixes).map(([name, prefix]) => [
     name,

@@ -1,4 +1,4 @@
-/** Saves a snapshot from a node to a file, completely or not at all. */
+/** Saves a snapshot from a node to a file, atomically. */
 import { open, rename, rm, stat } from 'node:fs/promises'
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
@@ -8,8 +8,8 @@ import { verifySnapshot, type SnapshotReport } from './snapshot-file.ts'
 const fileMode = 0o600
 
 /**
- * Saves the snapshot. The file gets its name only when it is complete, verified and durable. Rejects with
- * JGD_CONFLICT when the file exists and `replace` is not set, JGD_WAL_DAMAGED when the received data is no
+ * Saves the snapshot. The file gets its final name only when it is complete, verified and durable. Rejects with
+ * JGD_CONFLICT when the file exists and `replace` is not set, JGD_WAL_DAMAGED when the received data is not a
  * complete snapshot, or JGD_DISK_FAILED. A failure leaves no partial file.
  */
 export async function saveSnapshot(

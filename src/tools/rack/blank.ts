@@ -31,7 +31,8 @@ const startTimeoutMs = 60_000
 const processorShare = 4
 
 /**
- * Kernel arguments that make an emulated machine faster. With random addresses, QEMU translates each library again for
+ * Kernel arguments that make an emulated machine faster. With address space randomization, QEMU translates each
+ * library again for
  * every process. The mitigations protect against flaws that an emulated processor does not have. The timer check fails
  * when timer interrupts come late, as they do with a slow clock (`slow-clock.ts`).
  */
@@ -40,10 +41,10 @@ export const emulationArguments = ['norandmaps', 'mitigations=off', 'no_timer_ch
 export const serialLog = (rack: RackSpec, blank: string): string =>
   path.join(rackPaths(rack.stateDir).blank(blank), 'serial.log')
 
-/** The file of the machine's disk is beside its serial log. */
+/** The machine's disk image is next to its serial log. */
 const diskFile = (serialFile: string): string => path.join(path.dirname(serialFile), 'disk.img')
 
-/** Creates the file of the machine's disk if it is missing. The file uses space only for data. */
+/** Creates the machine's disk image as a sparse file, if it is missing. */
 async function createDisk(file: string, bytes: number): Promise<void> {
   const handle = await open(file, 'a')
   if ((await handle.stat()).size === 0) await handle.truncate(bytes)
@@ -51,8 +52,8 @@ async function createDisk(file: string, bytes: number): Promise<void> {
 }
 
 /**
- * The disk outlives QEMU in the file cache of this computer, which does not lose its power. So QEMU may ignore
- * the machine's requests to flush the disk, which would slow down a busy computer.
+ * A simulated power cut kills only QEMU, and the written data survives in this computer's page cache. So QEMU may
+ * ignore the machine's flush requests, which would slow down a busy computer.
  */
 const diskArguments = (file: string): (readonly [string, string])[] => [
   ['-drive', `id=disk,if=none,format=raw,cache=unsafe,discard=unmap,file=${file}`],

@@ -1,6 +1,6 @@
 /**
- * The cgroups of one machine of the rack: one directory of the same name in every hierarchy of version 1, or
- * a single directory of version 2. The rack uses them to find, freeze and kill all processes of a machine,
+ * The cgroups of one machine of the rack: a directory of the same name in every cgroup v1 hierarchy, or a single
+ * cgroup v2 directory. The rack uses them to find, freeze and kill all processes of a machine,
  * even after the rack's own process has crashed.
  */
 import { mkdir, readFile, readdir, rmdir, writeFile } from 'node:fs/promises'
@@ -78,8 +78,8 @@ export const hierarchyArguments = (layout: CgroupLayout): string[] =>
     : layout.hierarchies.map(({ root, options }) => `${path.basename(root)}:${options}`)
 
 /**
- * Enables all controllers below the top of the tree. In version 2 a host gets only the controllers that the
- * top enables, and systemd enables most of them. The rack does not disable them again, because other programs
+ * Enables all controllers for the children of the root cgroup. In version 2, a host gets only the controllers that
+ * the root enables, and systemd enables most of them. The rack does not disable them again, because other programs
  * may have come to rely on them.
  */
 export async function enableControllers(layout: CgroupLayout): Promise<void> {
@@ -99,8 +99,8 @@ export async function createCgroups(layout: CgroupLayout, name: string): Promise
 }
 
 /**
- * Gives a cgroup `factor` times the processor time of every other cgroup when there is not enough for all. It
- * is only a preference, so a computer without the controller is no error.
+ * Gives a cgroup `factor` times the processor time of other cgroups under contention. This is best effort, so a
+ * missing cpu controller is not an error.
  */
 export async function preferCgroup(
   layout: CgroupLayout,
@@ -241,8 +241,7 @@ export async function killAll(
     // A dying process leaves its cgroup a moment before it is dead.
     if (pids.length === 0) return (await isAlive(first)) ? undefined : true
     for (const pid of pids) killNow(pid)
-    // In version 1 a frozen process dies only when it is thawed. It was killed before, so it does not run
-    // again.
+    // In version 1 a frozen process dies only when it is thawed. SIGKILL is already pending, so it does not run again.
     if (layout.version === 1 && (await isFrozen(layout, name))) {
       await orUndefined(writeFile(freezerFile(layout, name), 'THAWED'))
     }

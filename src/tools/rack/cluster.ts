@@ -47,7 +47,7 @@ export async function bringUpCluster(rack: Rack, options: ClusterOptions = {}): 
   if (rack.spec.binary === undefined) {
     throw rackError('the rack has no Jangada binary', 'Use the built binary: --binary dist/jangada')
   }
-  // By default, blank machines are admitted without a user: the rack's network has no foreign machines.
+  // By default, blank machines are admitted automatically: the rack's network has no untrusted machines.
   const admission =
     options.bootLink === undefined ? [] : ['--admission', options.admission ?? 'auto']
   const init = [jangadaPath, 'init', '--state-dir', clusterStateDir, '--name', first.name]
@@ -55,15 +55,15 @@ export async function bringUpCluster(rack: Rack, options: ClusterOptions = {}): 
   await startNode(rack, first.name, options)
   const { workers = [] } = options
   const voterToken = await joinToken(rack, first.name, ['--ceiling', 'voter'], others.length)
-  // Without `--ceiling`, the machines join as workers. The option is omitted because earlier builds, which
-  // benchmarks compare with this one, have another name for this role.
+  // Without `--ceiling`, the machines join as workers. The option is omitted because benchmarks also run older
+  // builds, which have a different name for this role.
   const workerToken = await joinToken(rack, first.name, [], workers.length)
   await Promise.all(
     others.map(async ({ name }) => {
       const apiAddress = `${first.address}:${apiPort}`
       const token = workers.includes(name) ? workerToken : voterToken
       const join = [jangadaPath, 'join', apiAddress, '--state-dir', clusterStateDir, '--name', name]
-      // Earlier builds, which benchmarks compare, cannot read the token from a file.
+      // Benchmarks also run older builds, which cannot read the token from a file.
       const withToken = ['sh', '-c', 'JANGADA_TOKEN=$(cat) exec "$@"', 'join']
       await rack.sh(name, [...withToken, ...join], { input: token })
       await startNode(rack, name, options)

@@ -75,11 +75,11 @@ export async function up(context: RackCommandContext, args: RackUpArguments): Pr
   }
 }
 
-/** The exit code that a shell reports for a program that SIGINT ended. */
+/** The exit code that a shell reports for a program killed by SIGINT. */
 const interruptedCode = 130
 
 /**
- * Takes a rack down while `work` still builds it, which soon makes `work` fail. The second `rackDown` removes
+ * Takes a rack down while `work` is still building it, which soon makes `work` fail. The second `rackDown` removes
  * what `work` created in the meantime.
  */
 async function removeDuringBuild(

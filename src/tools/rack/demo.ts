@@ -52,7 +52,7 @@ async function runDemo(
 ): Promise<void> {
   const name = args.rack
   const takeSnapshot = () => snapshotSystem({ name })
-  // A rack that an earlier demo has kept, or that `rack up` has built under this name.
+  // Remove any rack of this name that is left over from an earlier demo or from `rack up`.
   if (await rackDown(deps, { name })) steps.showResult(`Removed the earlier rack "${name}".`)
   // The last step compares this snapshot with a later one to find what the rack has left behind.
   const before = await takeSnapshot()

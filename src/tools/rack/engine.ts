@@ -54,8 +54,8 @@ export async function listUnitContainers(initPid: number): Promise<UnitContainer
 }
 
 /**
- * Calls `onStart` for each container of a unit that starts from now on, until `signal` aborts or the engine
- * ends. Resolves when the engine reports events, so that no later start is missed.
+ * Calls `onStart` whenever a unit's container starts, until `signal` aborts or the engine exits. Resolves once the
+ * event stream is open, so that no later start is missed.
  */
 export async function onUnitStart(
   initPid: number,
@@ -66,7 +66,7 @@ export async function onUnitStart(
   const filters = encodeURIComponent(JSON.stringify(wanted))
   const path = `/events?filters=${filters}`
   const events = await requestStream(engineSocket(initPid), { method: 'GET', path }, signal)
-  // One event may arrive in two pieces. Then the caller checks once more than necessary.
+  // An event may arrive in two chunks, which only causes an extra check.
   events.on('data', onStart)
   // A stopped engine reports no more events, so the error does not matter.
   events.on('error', () => undefined)

@@ -50,7 +50,7 @@ export function withoutMachine(faults: Faults, machine: string): Faults {
 }
 
 /**
- * The whole table as one atomic change: it replaces an old table without a gap. The first line creates the
+ * Returns an nftables script that replaces the whole table atomically. The first line creates the
  * table if it does not exist, because nftables refuses to delete a missing table.
  */
 export function faultRules({ loss, partitions }: Faults): string {

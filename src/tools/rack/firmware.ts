@@ -20,7 +20,7 @@ const files = {
 const variablesFile = (serialFile: string): string =>
   path.join(path.dirname(serialFile), 'firmware-variables')
 
-/** Creates what a machine with this firmware needs, unless it has been switched on before. */
+/** Creates the machine's UEFI variables file on its first power-on. */
 export async function prepareFirmware(firmware: Firmware, serialFile: string): Promise<void> {
   if (firmware === 'bios') return
   const target = variablesFile(serialFile)
@@ -53,9 +53,9 @@ export function firmwareArguments(
       : []),
     flashDrive(0, path.join(ovmfDirectory, files[firmware].code), true),
     flashDrive(1, variablesFile(serialFile), false),
-    // Without the iPXE of QEMU's virtual card, the firmware's own PXE boots, as on most machines.
+    // Disable the iPXE ROM of QEMU's network card, so that the firmware's own PXE client boots, as on most machines.
     ['-device', `${card},romfile=`],
-    // Otherwise the firmware tries PXE first.
+    // For HTTP boot, disable PXE, which the firmware would otherwise try first.
     ...(firmware === 'uefi-http'
       ? [disableFeature('IPv4PXESupport'), disableFeature('IPv6PXESupport')]
       : []),

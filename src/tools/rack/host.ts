@@ -34,7 +34,7 @@ const engineTimeoutMs = 180_000
 const logLinesShown = 15
 
 /**
- * The namespaces that each host has of its own, as options of `unshare` and `nsenter`. The hosts share the
+ * The private namespaces of each host, as options of `unshare` and `nsenter`. The hosts share the
  * user namespace of the computer.
  */
 const namespaceFlags = ['--mount', '--uts', '--ipc', '--net', '--pid', '--cgroup']
@@ -42,7 +42,7 @@ const namespaceFlags = ['--mount', '--uts', '--ipc', '--net', '--pid', '--cgroup
 const hostDirectory = (rack: RackSpec, host: HostSpec): string =>
   rackPaths(rack.stateDir).host(host.name)
 
-/** Creates the files that a host keeps over power cuts, like a disk. Existing data is not changed. */
+/** Creates the files that act as a host's disk and survive power cuts. Existing data is not changed. */
 export async function prepareHost(rack: RackSpec, host: HostSpec): Promise<void> {
   const directory = hostDirectory(rack, host)
   const at = (...names: string[]): string => path.join(directory, ...names)
@@ -102,7 +102,7 @@ const engineServices = {
 
 /**
  * Switches the host on and connects it to the switch, even if its cable was cut before the power cut.
- * Resolves with its PID 1 before its engine answers.
+ * Resolves with its PID 1, without waiting for its engine.
  */
 export async function startHost(
   deps: RackDependencies,

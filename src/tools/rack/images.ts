@@ -64,7 +64,7 @@ async function makeRoot(root: string): Promise<void> {
   await writeFile(path.join(root, 'etc/group'), 'root:x:0:\n')
 }
 
-/** Packs a tar that is sorted and has no times or owners, so that equal trees give equal files. */
+/** Packs a tar that is sorted and has no timestamps or owners, so that it is reproducible. */
 const packTar = (directory: string, file: string): Promise<string> => {
   const order = ['--format=ustar', '--sort=name', '--mtime=@0']
   const owner = ['--owner=0', '--group=0', '--numeric-owner', '--mode=u+rwX,go+rX']

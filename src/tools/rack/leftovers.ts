@@ -61,8 +61,8 @@ interface ResolvedRack {
 const namespaceKinds = ['net', 'mnt', 'pid', 'uts', 'ipc', 'cgroup'] as const
 
 /**
- * The processes in the rack's cgroups, the processes in namespaces that this process is not in, and these
- * namespaces.
+ * The processes in the rack's cgroups, the processes in namespaces that this process is not in, and those namespaces
+ * themselves.
  */
 async function processItems(rack: ResolvedRack): Promise<SystemResource[]> {
   const pids = (await readdir('/proc')).filter((entry) => /^\d+$/.test(entry))

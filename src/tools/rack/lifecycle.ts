@@ -1,4 +1,4 @@
-/** Builds a rack, opens an existing one, and takes a rack down, whichever process built it. */
+/** Builds a rack, opens an existing one, or takes one down, even if another process built it. */
 import { randomUUID } from 'node:crypto'
 import { mkdir, rm, rmdir } from 'node:fs/promises'
 import path from 'node:path'
@@ -51,7 +51,7 @@ export interface RackOptions {
    * The number of blank machines (`b1`, …), or the options of each. `blankUp` switches them on, not `rackUp`.
    */
   readonly blanks?: number | readonly BlankOptions[]
-  /** The path of the built product. */
+  /** The path of the `jangada` binary. */
   readonly binary?: string
   /**
    * Image files in the format of `docker load`. Every engine loads them, in addition to `busybox:jangada`.
@@ -133,7 +133,7 @@ async function startHosts(
   if (failed !== undefined) throw failed.reason
 }
 
-/** Opens a rack that any process has built. Throws `JGD_RACK` when there is none. */
+/** Opens an existing rack, even if another process built it. Throws `JGD_RACK` when there is none. */
 export async function openRack(deps: RackDependencies, options: RackLocation = {}): Promise<Rack> {
   checkSystem(process.platform, process.getuid?.())
   const { name, stateDir } = resolveLocation(options)
@@ -153,9 +153,8 @@ export async function rackIsUp(options: RackLocation = {}): Promise<boolean> {
 
 /**
  * Takes down everything that has the rack's name: processes, with their namespaces and mounts; cgroups; and,
- * unless `keepState`, the state directory. It works on a damaged rack and on one that does not exist, because
- * it finds the machines by the names of their cgroups and not in a file. Resolves with whether anything
- * existed.
+ * unless `keepState`, the state directory. It also works on a damaged or missing rack, because it finds the machines
+ * by their cgroup names, not in a state file. Resolves with true if anything existed.
  */
 export async function rackDown(
   deps: RackDependencies,

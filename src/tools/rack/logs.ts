@@ -1,7 +1,7 @@
 /** Reads the end of a log file. */
 import { open } from 'node:fs/promises'
 
-/** The most bytes to read from the end of a file, for any number of lines. */
+/** The maximum number of bytes to read from the end of a file, however many lines are requested. */
 const tailBytesMax = 1024 * 1024
 
 /** The last `lines` lines of `file`; empty when there is no such file. */

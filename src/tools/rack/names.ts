@@ -1,6 +1,6 @@
 /**
- * The names of everything in a rack. All of them follow from the rack's name, so that a new process can find,
- * and take down, what another process has left.
+ * The names of everything in a rack. All of them follow from the rack's name, so that a new process can find and
+ * remove whatever another process has left behind.
  */
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'

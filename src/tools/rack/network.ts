@@ -66,8 +66,8 @@ async function passFramesUnfiltered(switchPid: number): Promise<void> {
 }
 
 /**
- * Announces an IPv6 router without routes and prefixes, as radvd(8) does. The iPXE in the network cards of
- * virtual machines waits 13 s for such an announcement before it boots over IPv4.
+ * Starts radvd(8), which sends IPv6 router advertisements without routes or prefixes. The iPXE in the network cards of
+ * virtual machines waits 13 s for such an advertisement before it boots over IPv4.
  */
 export async function announceRouter(
   layout: CgroupLayout,
@@ -119,13 +119,13 @@ export async function addTap(switchPid: number, machine: string): Promise<void> 
 
 /**
  * Sets a switch port up or down. When the port is down, no packet passes and a host sees that it has no
- * carrier. The firmware of a virtual machine does not see this: it only receives no packets.
+ * carrier. The firmware of a virtual machine does not see this: it just stops receiving packets.
  */
 export async function setPort(switchPid: number, machine: string, up: boolean): Promise<void> {
   await ip(switchPid, [`link set ${portName(machine)} ${up ? 'up' : 'down'}`])
 }
 
-/** Removes a switch port. The host's eth0 is removed with it. A missing port is no error. */
+/** Removes a switch port. The host's eth0 is removed with it. A missing port is not an error. */
 export async function removePort(switchPid: number, machine: string): Promise<void> {
   await run([...inNetwork(switchPid), 'ip', 'link', 'delete', portName(machine)])
 }

@@ -7,7 +7,7 @@ import { ProgramFailed, rackError, timeLimit } from './until.ts'
 export interface RunOptions {
   readonly input?: string | Uint8Array
   /**
-   * The program is killed after this time, and later on an overloaded computer (`timeLimit`). The default is
+   * The program is killed after this time, which `timeLimit` extends on an overloaded computer. The default is
    * 30 s. `Infinity` means no limit.
    */
   readonly timeoutMs?: number
@@ -28,7 +28,7 @@ const timeoutMsDefault = 30_000
 const outputBytesMax = 64 * 1024 * 1024
 const killedCode = 137
 
-/** The environment of every program in the rack. It has no variables of the caller. */
+/** The environment of every program in the rack. It inherits none of the caller's variables. */
 const environment = {
   PATH: '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
   HOME: '/root',
@@ -62,7 +62,7 @@ export function run(argv: readonly string[], options: RunOptions = {}): Promise<
     signal?.addEventListener('abort', expire, { once: true })
     child.once('error', (cause) => reject(rackError(`cannot start ${program}`, undefined, cause)))
     child.once('close', (code) => finish(code ?? killedCode))
-    // A program may end before it has read its input. That is no error.
+    // A program may end before it has read its input. That is not an error.
     child.stdin?.on('error', () => undefined)
     if (options.input !== undefined) child.stdin?.end(options.input)
   })
@@ -160,7 +160,7 @@ export async function namespaceOf(pid: number, kind: NamespaceKind): Promise<str
   return readlink(`/proc/${pid}/ns/${kind}`).catch(() => undefined)
 }
 
-/** Sends SIGKILL. A missing process is no error. */
+/** Sends SIGKILL. A missing process is not an error. */
 export function killNow(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL')

@@ -44,7 +44,7 @@ export class Rack {
   readonly spec: RackSpec
   readonly #deps: RackDependencies
   readonly #layout: CgroupLayout
-  /** Resolves when the last requested change of the faults is done. */
+  /** Resolves when the most recently requested fault change has been applied. */
   #lastFaultChange: Promise<void> = Promise.resolve()
 
   /** Call `rackUp` or `openRack` instead. */
@@ -105,7 +105,7 @@ export class Rack {
   }
 
   async #start(host: HostSpec): Promise<ProcessRef> {
-    // The host may have died by itself. Then its port exists until the kernel has cleaned up.
+    // If the host died by itself, its port lingers until the kernel has cleaned up.
     await killAll(this.#deps, this.#layout, cgroupName(this.spec.name, host.name))
     await removePort(this.spec.switch.pid, host.name)
     return startHost(this.#deps, this.#layout, this.spec, host)
@@ -252,7 +252,7 @@ export class Rack {
     await services.signalService(await this.#requireRunningHost(name), service, signal)
   }
 
-  /** The pid of the service's process, as the host numbers it. */
+  /** The pid of the service's process in the host's pid namespace. */
   async servicePid(name: string, service: string): Promise<number | undefined> {
     return services.servicePid(await this.#requireRunningHost(name), service)
   }
@@ -270,7 +270,7 @@ export class Rack {
   }
 
   /**
-   * Loads an image into the engine of one host, like `docker load`. The host keeps the image over power cuts.
+   * Loads an image into the engine of one host, like `docker load`. The host keeps the image across power cuts.
    */
   async loadImage(name: string, tarFile: string): Promise<void> {
     await loadImage((await this.#requireRunning(this.host(name))).pid, tarFile)

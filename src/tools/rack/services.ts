@@ -67,8 +67,8 @@ export async function startService(
     errorDetails: () => tail(serviceLog(host.directory, service), logLinesShown),
   }
   await until(deps.clock, wait, async () => {
-    // Repeat the command: the loop of an earlier service of this name may just be ending, and ignore the new
-    // script.
+    // Repeat the command: the supervisor loop of a previous service with this name may still be exiting, and would
+    // then ignore the new script.
     if ((await stat(started).catch(() => undefined)) !== undefined) return true
     if ((await servicePid(host, service)) !== undefined) return true
     await sendToInit(host, `start ${service}`)
@@ -104,7 +104,7 @@ export async function signalService(
   await sendToInit(host, `signal ${checkService(service)} ${signal}`)
 }
 
-/** The pid of the service's process, as the host numbers it. Undefined while the service has no process. */
+/** The pid of the service's process in the host's pid namespace. Undefined while the service has no process. */
 export async function servicePid(host: RunningHost, service: string): Promise<number | undefined> {
   const file = supervisorFile(host, `${checkService(service)}.pid`)
   const text = await readFile(file, 'utf8').catch(() => '')

@@ -20,7 +20,7 @@ const withOwnSharedMemory = [
   ...['sh', '-c', 'mount -t tmpfs tmpfs /dev/shm && exec "$@"', 'sh'],
 ]
 
-/** Returns a command that runs `argv` with the rack's clock, if it is started at the real time `nowMs`. */
+/** Returns a command that runs `argv` with the rack's clock. `nowMs` is the real time at which it will start. */
 export function withRackClock(
   clock: SlowClock | undefined,
   nowMs: number,

@@ -5,11 +5,11 @@ import { type IncomingMessage, request } from 'node:http'
 import { rackError, timeLimit } from './until.ts'
 
 /**
- * The time limit of an ordinary request. It only ends a request to a process that hangs: on a shared computer, a
- * healthy process sometimes stands still for several seconds.
+ * The time limit of an ordinary request. It is long, so that it catches only hung processes: on a shared computer,
+ * even a healthy process sometimes stalls for several seconds.
  */
 export const requestTimeoutMs = 30_000
-/** The largest accepted answer. The answers that the rack requests are far smaller. */
+/** The maximum response size. The responses that the rack expects are far smaller. */
 const answerBytesMax = 8 * 1024 * 1024
 
 export interface SocketRequest {
@@ -22,7 +22,7 @@ export interface SocketRequest {
 }
 
 /**
- * Sends a request and resolves with the answer's body. Rejects with a plain `Error` for a status of 300 or
+ * Sends a request and resolves with the response body. Rejects with a plain `Error` for a status of 300 or
  * above.
  */
 export async function requestSocket(socketPath: string, options: SocketRequest): Promise<string> {
@@ -48,8 +48,8 @@ export async function requestSocket(socketPath: string, options: SocketRequest):
 }
 
 /**
- * Sends a request and resolves with the answer as a stream, until `signal` aborts. Use it for endless answers
- * such as events.
+ * Sends a request and resolves with the response as a stream, which stays open until `signal` aborts. Use it for
+ * endless responses such as event streams.
  */
 export async function requestStream(
   socketPath: string,

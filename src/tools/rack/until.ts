@@ -15,8 +15,8 @@ export interface Wait {
   readonly timeoutMs: number
   readonly pollMs?: number
   /**
-   * Lists what has been reached on the way to the condition, such as the states of the units. The time limit
-   * starts again whenever the list has an item for the first time.
+   * Lists the milestones reached so far, such as the states of the units. The time limit restarts whenever a new item
+   * appears in the list.
    */
   readonly progress?: () => Promise<readonly string[]>
   /** Called after a timeout. The error shows its text, such as the last lines of a log. */
@@ -24,7 +24,7 @@ export interface Wait {
 }
 
 const pollMsDefault = 20
-/** More items of progress than this do not extend a wait: a state that changes forever is no progress. */
+/** At most this many progress items extend a wait, so that a state that keeps changing cannot extend it forever. */
 const progressItemsMax = 1000
 const overloadMax = 10
 
@@ -39,8 +39,8 @@ export const timeLimit = (idleMs: number): number => {
 
 /**
  * Calls `check` until it returns a value other than undefined, and resolves with that value. Throws
- * `JGD_RACK` after `timeoutMs` (see `timeLimit`), with the last error of `check` as its cause. A
- * `JangadaError` of `check` is final, except a `ProgramFailed`: a program may fail because the condition is
+ * `JGD_RACK` after `timeoutMs` (see `timeLimit`), with the last error of `check` as its cause. A `JangadaError` from
+ * `check` ends the wait at once, unless it is a `ProgramFailed`: a program may fail because the condition is
  * not met yet.
  */
 export async function until<T>(
@@ -85,7 +85,7 @@ export class ProgramFailed extends JangadaError {
   }
 }
 
-/** Turns a rejection into undefined, for callers to which a failure only means that something is missing. */
+/** Turns a rejection into undefined, for callers that treat a failure as "not found". */
 export const orUndefined = async <T>(work: Promise<T>): Promise<T | undefined> =>
   work.catch(() => undefined)
 

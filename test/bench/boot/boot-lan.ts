@@ -1,6 +1,6 @@
 /**
  * The networks on which the clients of this benchmark boot. Three nodes of Jangada serve one of them, and a host with
- * Debian's servers serves the other. Both have the same kind of switch, and neither gets packets of the other.
+ * Debian's servers serves the other. Both have the same kind of switch, and they are isolated from each other.
  */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -132,7 +132,7 @@ export async function measureServers(
   }
 }
 
-/** The processor time of all programs in these cgroups so far, also of those that have ended. */
+/** The processor time of all programs in these cgroups so far, including programs that have exited. */
 async function processorSeconds(layout: CgroupLayout, groups: readonly string[]): Promise<number> {
   const root =
     layout.version === 2

@@ -1,5 +1,5 @@
 /**
- * Compares the servers with which a cluster of three boots machines with those of Debian: dnsmasq, tftpd-hpa, atftpd
+ * Compares the boot servers of a three-node cluster with Debian's: dnsmasq, tftpd-hpa, atftpd
  * and nginx. Each server has the same clients, and the servers take turns.
  */
 import { writeFile } from 'node:fs/promises'
@@ -28,9 +28,9 @@ const debianHost = 'n4'
 const httpPort = 7380
 const compressionMsMax = 600_000
 
-/** The machines of several racks that are switched on together, each with the retry times of iPXE. */
+/** Several racks' worth of machines, switched on together. Each machine retries at the same intervals as iPXE. */
 const rackMachines = 200
-/** In the storm, a new machine starts as soon as fewer than `stormWindow` wait for their address. */
+/** In the storm, a new machine starts as soon as fewer than `stormWindow` machines are waiting for an address. */
 const stormMachines = 600
 const stormWindow = 256
 
@@ -54,9 +54,9 @@ interface Lans {
   readonly debian: BootLan
 }
 
-/** What one server has done in one run. */
+/** The result of one server in one run. */
 interface Work {
-  /** For each new machine, or for each MB. */
+  /** The time per new machine, or per MB. */
   readonly msEach: number
   readonly processorMsEach: number
 }
@@ -94,8 +94,8 @@ export async function benchBoot(
       figure('the last of 200 has its address', 's', [seconds], Infinity),
     ]
     figures.push(...(await compare(dhcp(rack, lans), runs, progress)))
-    // From now on, the clients have addresses. A node gives boot files only to machines that boot, which it knows by
-    // their addresses.
+    // From now on, the clients have addresses. A node serves boot files only to booting machines, which it recognizes
+    // by their addresses.
     const addresses = together.result.addresses.slice(0, httpClients)
     for (const lan of Object.values(lans)) await addClientAddresses(lan, addresses)
     for (const comparison of [
@@ -147,7 +147,7 @@ async function compare(
   ]
 }
 
-/** Imports an image whose only large file is also at `path`. */
+/** Imports an image with one large file. The returned `path` is a copy of that file. */
 async function prepareFiles(
   rack: Rack,
 ): Promise<{ readonly path: string; readonly sha256: string }> {

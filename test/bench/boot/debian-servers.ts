@@ -7,7 +7,7 @@ import { bootLink, netmask, range } from './boot-lan.ts'
 
 /** atftpd does not have its usual port, because tftpd-hpa uses it. */
 export const ports = { tftpd: 69, atftpd: 1069, nginx: 80 }
-/** Where the host's disk is not an overlay. */
+/** This directory is on the host's real disk, not on an overlay. */
 const leaseFile = '/var/lib/containerd/dnsmasq.leases'
 
 /** Resolves with a command that runs a program of Debian's packages. */
@@ -54,7 +54,7 @@ const startDnsmasq = (rack: Rack, host: string): Promise<void> =>
     ...[`--dhcp-leasefile=${leaseFile}`, '--log-facility=/dev/null'],
   ])
 
-/** dnsmasq writes all its leases again whenever one changes, so it should begin each run without any. */
+/** dnsmasq rewrites its whole lease file on every change, so each run should start with no leases. */
 export async function forgetLeases(rack: Rack, host: string): Promise<void> {
   await rack.stopService(host, 'dnsmasq')
   await rack.sh(host, ['rm', '-f', leaseFile])

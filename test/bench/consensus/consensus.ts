@@ -17,7 +17,7 @@ export interface ConsensusRow {
   /** Medians of the runs; `refused` is the sum of all runs. */
   readonly jangada: LoadResult
   readonly etcd: LoadResult
-  /** The median of the ratios of the runs. Above 1, Jangada did more. */
+  /** The median throughput ratio of the runs. Above 1, Jangada is faster. */
   readonly ratio: number
 }
 

@@ -1,7 +1,7 @@
 /**
  * A minimal client for HTTP/2 (RFC 9113) and gRPC, with the unary calls of etcd that the bench
  * needs. node:http2 takes several times as much processor time. The load generator and the stores
- * share the processors, so etcd would seem slower than it is.
+ * share the processors, so node:http2 would make etcd seem slower than it is.
  */
 import type { Socket } from 'node:net'
 import { type Connection, type Endpoint, openSocket, type Operation } from './connection.ts'
@@ -11,7 +11,7 @@ const flags = { endStream: 1, ack: 1, endHeaders: 4 } as const
 const headerBytes = 9
 const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
 const windowMax = 0x7fffffff
-const windowAtFirst = 65_535
+const initialWindow = 65_535
 /** The id of the setting SETTINGS_INITIAL_WINDOW_SIZE. */
 const windowSetting = 4
 
@@ -36,7 +36,7 @@ class GrpcConnection implements Connection {
   readonly #pendingBodies: { readonly stream: number; readonly body: Buffer }[] = []
   #unread: Buffer = Buffer.alloc(0)
   #nextStream = 1
-  #window = windowAtFirst
+  #window = initialWindow
 
   constructor(socket: Socket, scheme: 'http' | 'https') {
     this.#socket = socket
@@ -51,7 +51,7 @@ class GrpcConnection implements Connection {
     settings.writeUInt32BE(windowMax, 2)
     socket.write(preface)
     socket.write(frameOf(frame.settings, 0, 0, settings))
-    socket.write(frameOf(frame.window, 0, 0, uint32(windowMax - windowAtFirst)))
+    socket.write(frameOf(frame.window, 0, 0, uint32(windowMax - initialWindow)))
   }
 
   request(operation: Operation): Promise<boolean> {
@@ -110,7 +110,7 @@ class GrpcConnection implements Connection {
     if (kind === frame.data && waiter !== undefined) waiter.answerBytes += payload.length
     if ((kind === frame.data || kind === frame.headers) && (flag & flags.endStream) !== 0) {
       this.#waiting.delete(stream)
-      // The answer to a failed call has only trailers.
+      // The response to a failed call has only trailers.
       waiter?.resolve(waiter.answerBytes > 0)
     }
     if (kind === frame.reset) {

@@ -6,7 +6,7 @@ import type { Socket } from 'node:net'
 import { type Connection, type Endpoint, openSocket, type Operation } from './connection.ts'
 
 const headersEnd = Buffer.from('\r\n\r\n')
-/** The answer to a read of a missing key contains this text. */
+/** The response to a read of a missing key contains this text. */
 const noItem = '"item":null'
 const lengthPattern = /\r\ncontent-length: *(\d+)/i
 

@@ -1,4 +1,4 @@
-/** The request to the load generator, and its answer. */
+/** The request to the load generator, and its report. */
 import type { Endpoint } from './connection.ts'
 import type { LoadResult } from './load.ts'
 

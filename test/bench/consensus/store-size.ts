@@ -17,7 +17,7 @@ const names = ['jangada', 'etcd'] as const
 export interface MemberUsage {
   readonly residentMb: number
   readonly diskMb: number
-  /** What the process has written since its start. */
+  /** The data that the process has written to disk since it started. */
   readonly writtenMb: number
 }
 

@@ -53,7 +53,7 @@ export interface RunningStore {
 export const etcdPrograms = async (): Promise<string> =>
   path.join(await debianPrograms(['etcd-server', 'etcd-client']), 'usr/bin')
 
-/** Jangada runs from the beginning. Stop it before you measure etcd. */
+/** The rack starts with Jangada running. Stop it before you measure etcd. */
 export const stopJangada = (rack: Rack) => stopAll(rack, nodeService)
 
 export const startStore = (rack: Rack, name: StoreName, security: Security) =>

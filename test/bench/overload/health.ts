@@ -1,7 +1,7 @@
 /**
  * Requests `/health` of a node at an even rate, each time on a new connection, as a load balancer does. This
- * runs as a process of its own: `node health.ts HOST LOCAL_ADDRESS SECONDS`. Prints the time of each answer in
- * milliseconds as JSON, or the reason why there was none.
+ * runs as a process of its own: `node health.ts HOST LOCAL_ADDRESS SECONDS`. Prints a JSON array with each request's
+ * latency in milliseconds, or the reason why it failed.
  */
 import { get } from 'node:http'
 import { setTimeout as pause } from 'node:timers/promises'

@@ -2,7 +2,7 @@
 
 /**
  * What the clients do while the benchmark measures `/health`. `none`: nothing. `idle`: they open connections
- * and send nothing. `slow-readers` and `watchers`: they request a list or a watch, and never read the answer.
+ * and send nothing. `slow-readers` and `watchers`: they request a list or a watch, and never read the response.
  * `status`: they request the status page.
  */
 export const loadKinds = ['none', 'idle', 'slow-readers', 'watchers', 'status'] as const

@@ -1,7 +1,7 @@
 /**
  * The clients that overload a node. This runs as a process of its own in the network namespace of a host that
  * is not in the cluster: `node load.ts REQUEST`. The number of connections and the time are bounded. A
- * connection that the node closes is opened again after a pause. Prints the number of answers as JSON.
+ * connection that the node closes is opened again after a pause. Prints the number of responses as JSON.
  */
 import { connect as connectPlain, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -51,7 +51,7 @@ async function keepConnections(count: number, openOne: () => Socket): Promise<vo
   }
   for (let opened = 0; opened < count; opened += 1) {
     void keepOpen()
-    // Connections that are opened at the same time would overflow the queue of the node's kernel.
+    // Opening all connections at once would overflow the node's listen backlog.
     if (opened % 5 === 0) await pause(10)
   }
 }
@@ -75,8 +75,7 @@ async function neverRead(path: string): Promise<number> {
 }
 
 /**
- * One client: sends requests at an even rate, each after the answer to the previous one. Returns the number
- * of answers.
+ * Runs one client, which sends requests at an even rate, one at a time. Returns the number of responses.
  */
 async function pollStatus(_: unknown, client: number): Promise<number> {
   let answers = 0
@@ -92,8 +91,8 @@ async function pollStatus(_: unknown, client: number): Promise<number> {
 }
 
 /**
- * Sends one request, and resolves with true when the whole answer has arrived. Of the answer it reads only
- * the length, because the clients share the processors with the node.
+ * Sends one request, and resolves with true when the whole response has arrived. It parses only the content length,
+ * because the clients share the processors with the node.
  */
 function requestStatus(socket: Socket): Promise<boolean> {
   return new Promise((resolve) => {

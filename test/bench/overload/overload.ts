@@ -1,7 +1,7 @@
 /**
- * Overloads the leader of a cluster of three from a host outside of the cluster, with one kind of client
- * after the other, and measures whether other clients still reach it: answers to `/health`, elections,
- * machines that are declared lost, and the memory of the node. A second build can take the same load in the
+ * Overloads the leader of a three-node cluster from an outside host, with one kind of client at a time. It measures
+ * the effects: the latency of `/health` for other clients, elections, machines that are declared lost, and the memory
+ * of the node. A second build can take the same load in the
  * same run.
  */
 import path from 'node:path'
@@ -25,7 +25,7 @@ const members = ['n1', 'n2', 'n3']
 /** The node under load, and the one that observes the cluster. */
 const [leader, observer] = ['n1', 'n2']
 const loadHost = 'n4'
-/** `/health` is requested from an address of its own, which the limits of the other clients do not affect. */
+/** `/health` is requested from a separate address, so that the limits on the other clients do not affect it. */
 const healthAddressSuffix = '.250'
 const unitCount = 1000
 const unitsAtATime = 16
@@ -37,7 +37,7 @@ const watchedWriteEveryMs = 1000
 const observeEveryMs = 500
 /** The pause before each load, in which connections end and memory is released. */
 const settleMs = 5000
-/** Answers to `/health` within this time count as in time. */
+/** The latency target for `/health`. */
 const inTimeMs = 100
 
 const unitFile = `[Unit]
@@ -55,12 +55,12 @@ export interface OverloadOptions {
 
 interface LoadFigures {
   readonly kind: LoadKind
-  /** The time of each answer in milliseconds, or the reason why there was none. */
+  /** The latency of each `/health` request in milliseconds, or the reason why it failed. */
   readonly health: readonly (number | string)[]
   readonly elections: number
   readonly lost: readonly string[]
   readonly grownMb: number
-  /** The number of answers that the clients of the load received; 0 for loads that never read. */
+  /** The number of responses that the load clients received; 0 for loads that never read. */
   readonly answers: number
 }
 
@@ -159,7 +159,7 @@ async function runInLoadHost(
   ...args: string[]
 ): Promise<string> {
   const inside = ['nsenter', '-t', String(await rack.initPid(loadHost)), '-n', '--']
-  // On a real network, the clients that measure have a processor of their own.
+  // The measuring client gets a higher priority, because on a real network it would have its own processor.
   const priority = ['nice', '-n', script === 'health.ts' ? '-15' : '0']
   const file = path.join(import.meta.dirname, script)
   const argv = [...inside, ...priority, process.execPath, file, ...args]

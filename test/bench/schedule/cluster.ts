@@ -135,7 +135,7 @@ class Units {
     }
   }
 
-  /** A few of these requirements are met by no machine. */
+  /** Returns label requirements. A few of them match no machine. */
   #metadata(): Record<string, readonly string[]> {
     const random = this.#random
     if (random.chance(0.01)) return { disk: ['tape'] }

@@ -89,7 +89,7 @@ class Agents {
   async untilIdle(): Promise<void> {
     for (;;) {
       const received = this.#received
-      // Processor time would be misleading: a process with much work may get no processor.
+      // Processor time would be misleading: a busy process may be starved of processor time.
       const before = performance.eventLoopUtilization()
       await sleep(clock, idleMs)
       const { utilization } = performance.eventLoopUtilization(before)

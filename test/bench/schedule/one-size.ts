@@ -19,8 +19,7 @@ export interface SizeFigures {
   readonly placements: number
   readonly unplaced: number
   /**
-   * Processor time of each plan that places all units. The first plan takes longer, because its
-   * code was never run before.
+   * Processor time of each plan that places all units. The first plan takes longer, because the JIT has not warmed up.
    */
   readonly coldMs: readonly number[]
   /** Processor time of the plan after the loss of one machine, for several machines in turn. */
@@ -110,8 +109,7 @@ function loseOneByOne(scheduler: Scheduler, start: Snapshot) {
 }
 
 /**
- * Writes one item on each line, because a document with a million units is longer than a string may
- * be.
+ * Writes one item on each line, because a document with a million units exceeds the maximum string length.
  */
 async function write(file: string, seed: number, { machines, units, placements }: Snapshot) {
   const stream = createWriteStream(file)

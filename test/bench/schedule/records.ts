@@ -36,7 +36,7 @@ export function machinePut(
 
 export function unitPut(unit: SchedulerUnit, desired: 'launched' | 'inactive'): Operation {
   const file = fileOf(unit)
-  // Not the hash that users see, which takes longer. The leader only compares hashes.
+  // This is cheaper than the real unit hash. Any hash will do, because the leader only compares hashes.
   const hash = createHash('sha1').update(file).digest('hex')
   const record = { v: 1, name: unit.name, file, hash, desired, submittedMs: 0 } as const
   return units.put(record, unit.name)

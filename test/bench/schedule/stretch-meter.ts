@@ -3,7 +3,7 @@
  * other processes do not count.
  */
 
-/** The interval between two samples. A stretch may be measured too long by this time. */
+/** The interval between two samples. A stretch may be overestimated by up to this much. */
 const sampleMs = 1
 
 export class StretchMeter {

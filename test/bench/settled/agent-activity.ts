@@ -27,8 +27,7 @@ interface Counters {
 export type ActivityCounters = ReadonlyMap<string, Counters>
 
 /**
- * Repeats `request` until a node answers, so that one late answer does not end a long run. `request` must be
- * safe to repeat.
+ * Retries `request` until it succeeds, so that one slow response does not end a long run. `request` must be idempotent.
  */
 export const retryRequest = <T>(rack: Rack, request: () => Promise<T>): Promise<T> =>
   until(rack.clock, { what: 'a node answers', timeoutMs: answerTimeoutMs, pollMs: 200 }, request)

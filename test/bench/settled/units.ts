@@ -19,7 +19,7 @@ const batchTimeoutMs = 300_000
 const batchAttemptsMax = 3
 const pollMs = 500
 const reportEvery = 100
-/** The bench fails when no further unit runs for this long. */
+/** The bench fails if this much time passes without another unit starting. */
 const stallMs = 180_000
 const missingShown = 10
 /** An engine that has just started hundreds of containers is slow to list them. */
@@ -63,7 +63,7 @@ export async function startAll(
   return rack.clock.monotonicMs() - startedMs
 }
 
-/** A busy cluster may answer too late, so the command is repeated. Repeating it has no further effect. */
+/** The command may time out on a busy cluster, so it is retried. It is idempotent. */
 async function startBatch(rack: Rack, host: string, names: readonly string[]): Promise<void> {
   const words = [jangadaPath, 'start', '--no-block', ...names]
   for (let tries = 1; ; tries += 1) {
@@ -91,8 +91,7 @@ async function untilAllRun(rack: Rack, names: readonly string[]): Promise<void> 
 }
 
 /**
- * The units that do not run, as the first node that answers reports them; undefined when no node answers in
- * time.
+ * The units that are not running, according to the first node that responds. Undefined when no node responds in time.
  */
 async function missingOf(rack: Rack, names: readonly string[]): Promise<UnitRow[] | undefined> {
   const nameSet = new Set(names)

@@ -1,7 +1,7 @@
 /**
  * Reads from the kernel's counters how much the hosts of a rack have used so far: processor time by kind of
- * process, and bytes through their network cards. Disk writes are left out, because the kernel counts them in
- * large blocks of its cache: a megabyte for a write of a few bytes to the log.
+ * process, and bytes through their network cards. Disk writes are left out, because the kernel counts them in large
+ * blocks of its page cache: writing a few bytes to the log counts as a megabyte.
  */
 import { readdir, readFile } from 'node:fs/promises'
 import path from 'node:path'

@@ -28,15 +28,19 @@ t.test('a machine announces the address by which it reaches its cluster', (t) =>
   t.end()
 })
 
-t.test('a machine keeps its address while a link has it', (t) => {
+t.test('a machine keeps its address while one of its interfaces has it', (t) => {
   t.equal(choose({ current: lan }), lan)
   t.equal(choose({ current: '10.77.0.99' }), other)
   t.equal(choose({ current: '10.77.0.99', inUse: ['10.77.0.99', lan] }), lan)
-  t.equal(choose({ current: lan, local: localAddresses() }), undefined, 'no link has an address')
+  t.equal(
+    choose({ current: lan, local: localAddresses() }),
+    undefined,
+    'no interface has an address',
+  )
   t.end()
 })
 
-t.test('an address given by the operator is used even if no link has it', (t) => {
+t.test('an address given by the operator is used even if no interface has it', (t) => {
   t.equal(choose({ configured: '203.0.113.7', current: lan, inUse: [lan] }), '203.0.113.7')
   t.end()
 })

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { compose, lines, web } from './helpers.ts'
 
-t.test('restart and restart_policy say what follows an exit', (t) => {
+t.test('restart and restart_policy set the restart policy', (t) => {
   for (const [keys, expected] of [
     ['', { policy: 'no' }],
     ['restart: no', { policy: 'no' }],
@@ -14,7 +14,7 @@ t.test('restart and restart_policy say what follows an exit', (t) => {
   t.end()
 })
 
-t.test('depends_on becomes conditions for the start', (t) => {
+t.test('depends_on becomes start conditions', (t) => {
   const { unitFile } = compose(`services:
     web: {image: a, depends_on: {db: {condition: service_healthy}, job: {condition: service_completed_successfully}, agent: null, idle: null}}
     db: {image: a}
@@ -78,30 +78,33 @@ t.test('constraints with != exclude labels and machines', (t) => {
   t.end()
 })
 
-t.test('a constraint with != is refused if its machine must meet the opposite one', (t) => {
-  const errorsOf = (first: string, second: string, mode = 'replicated', spread = false): string =>
-    lines(
-      compose(
-        `services:
+t.test(
+  'a != constraint is refused if it contradicts an == constraint for the same machine',
+  (t) => {
+    const errorsOf = (first: string, second: string, mode = 'replicated', spread = false): string =>
+      lines(
+        compose(
+          `services:
       a: {image: a, deploy: {mode: ${mode}, placement: {constraints: [${first}]}}}
       b: {image: a, deploy: {placement: {constraints: [${second}]}}}`,
-        { spread },
-      ).errors,
+          { spread },
+        ).errors,
+      )
+    t.match(
+      errorsOf('node.hostname != n1', 'node.hostname == n1'),
+      /services.a: the service excludes the machine n1, but it runs on the same machine as b, which requires it/,
     )
-  t.match(
-    errorsOf('node.hostname != n1', 'node.hostname == n1'),
-    /services.a: the service excludes the machine n1, but it runs on the same machine as b, which requires it/,
-  )
-  t.match(
-    errorsOf('node.labels.zone != a, node.labels.zone == a', '', 'global'),
-    /excludes the label zone=a, but it also requires it/,
-  )
-  t.equal(errorsOf('node.labels.zone != a', 'node.labels.zone == b'), '')
-  t.equal(errorsOf('node.labels.zone != a', 'node.labels.zone == a', 'global'), '')
-  t.equal(errorsOf('node.hostname != n1', 'node.hostname == n1', 'replicated', true), '')
-  t.match(errorsOf(`'node.labels.a != b" "c=d'`, ''), /without quotes/)
-  t.end()
-})
+    t.match(
+      errorsOf('node.labels.zone != a, node.labels.zone == a', '', 'global'),
+      /excludes the label zone=a, but it also requires it/,
+    )
+    t.equal(errorsOf('node.labels.zone != a', 'node.labels.zone == b'), '')
+    t.equal(errorsOf('node.labels.zone != a', 'node.labels.zone == a', 'global'), '')
+    t.equal(errorsOf('node.hostname != n1', 'node.hostname == n1', 'replicated', true), '')
+    t.match(errorsOf(`'node.labels.a != b" "c=d'`, ''), /without quotes/)
+    t.end()
+  },
+)
 
 t.test('on one machine, only one replica runs if the service publishes a fixed port', (t) => {
   const [fixed, any] = [

@@ -1,4 +1,4 @@
-/** Plans a Compose project from files in memory, and follows a service into its unit and its container. */
+/** Plans a Compose project from files in memory, and derives the unit file and the container of each service. */
 import { utf8 } from '../../../src/base/bytes.ts'
 import type { ContainerSpec } from '../../../src/base/container-spec.ts'
 import type { MachineId } from '../../../src/base/ids.ts'
@@ -65,7 +65,7 @@ export interface Outcome {
 
 const textOf = ({ file, line, reason }: Problem): string => `${file}:${line}: ${reason}`
 
-/** `text` is the file `compose.yaml`. The methods of the result are about the service `web` by default. */
+/** `text` is the file `compose.yaml`. The methods of the result default to the service `web`. */
 export function compose(text: string, setup: Setup = {}): Outcome {
   const report = new Report()
   const computer = computerOf({ ...setup, files: { 'compose.yaml': text, ...setup.files } })

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { compose, lines, web } from './helpers.ts'
 
-t.test('the files see the name of the project, wherever it comes from', (t) => {
+t.test('COMPOSE_PROJECT_NAME expands to the project name, whatever its source', (t) => {
   const shell = { COMPOSE_PROJECT_NAME: 'shell' }
   for (const [topLevel, setup, name] of [
     ['', {}, 'shop'],
@@ -82,7 +82,7 @@ t.test('a service extends a chain of services in another file', (t) => {
   t.end()
 })
 
-t.test('cycles and missing parts of include and extends are refused', (t) => {
+t.test('cycles and missing targets in include and extends are refused', (t) => {
   for (const [text, message] of [
     [
       'include: [compose.yaml, compose.yaml]',
@@ -97,7 +97,7 @@ t.test('cycles and missing parts of include and extends are refused', (t) => {
   t.end()
 })
 
-t.test('files that each include the next one twice are refused', (t) => {
+t.test('a chain of includes that grows exponentially is refused', (t) => {
   const chain = Array.from(
     { length: 30 },
     (_, at) => [`f${at}`, `include: [f${at + 1}, f${at + 1}]`] as const,

@@ -6,27 +6,30 @@ const mount = (text: string, setup?: Setup): Outcome => web(`volumes: [${text}]`
 /** Clusters keep data under this name, so no release may change it. */
 const dataVolume = 'shop_data-40d0a5'
 
-t.test('a relative path without files becomes a volume, with the same name in each form', (t) => {
-  for (const [text, files] of [
-    ['"./data:/d"', {}],
-    ['"./data/:/d"', { 'data/': '' }],
-    ['"${PWD}/data:/d"', { 'data/.gitkeep': '' }],
-    ['"../shop/data:/d"', { 'data/db/.gitkeep': '', 'data/logs/': '' }],
-    ['{type: bind, source: data, target: /d}', {}],
-  ] as const) {
-    const { flags, warnings } = mount(text, { files })
-    t.same([flags('volume'), warnings], [[`${dataVolume}:/d`], []], text)
-  }
-  t.equal(
-    new Set(
-      mount('"./a/b:/x", "./a-b:/x2"')
-        .flags('volume')
-        .map((each) => each?.split(':')[0]),
-    ).size,
-    2,
-  )
-  t.end()
-})
+t.test(
+  'a relative path without files becomes a volume, with the same name for every spelling',
+  (t) => {
+    for (const [text, files] of [
+      ['"./data:/d"', {}],
+      ['"./data/:/d"', { 'data/': '' }],
+      ['"${PWD}/data:/d"', { 'data/.gitkeep': '' }],
+      ['"../shop/data:/d"', { 'data/db/.gitkeep': '', 'data/logs/': '' }],
+      ['{type: bind, source: data, target: /d}', {}],
+    ] as const) {
+      const { flags, warnings } = mount(text, { files })
+      t.same([flags('volume'), warnings], [[`${dataVolume}:/d`], []], text)
+    }
+    t.equal(
+      new Set(
+        mount('"./a/b:/x", "./a-b:/x2"')
+          .flags('volume')
+          .map((each) => each?.split(':')[0]),
+      ).size,
+      2,
+    )
+    t.end()
+  },
+)
 
 t.test('a relative path with files is uploaded, with a warning if it is writable', (t) => {
   const files = { 'data/deep/a.conf': '' }
@@ -96,7 +99,7 @@ t.test('a declared volume has the name that Docker Compose gives it', (t) => {
   t.end()
 })
 
-t.test('a mount that differs from what its author had gets a warning', (t) => {
+t.test('a mount that may not work as its author expects gets a warning', (t) => {
   for (const [text, message] of [
     ['"/srv/data:/d"', /is a path of the machine/],
     ['"/etc/letsencrypt:/d"', /is a path of the machine/],

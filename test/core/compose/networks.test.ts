@@ -2,7 +2,7 @@ import t from 'tap'
 import { compose, lines, web } from './helpers.ts'
 
 t.test(
-  'a service has its name, its container name and its links on the network of the project',
+  'a service name, its container name and its links become aliases on the project network',
   (t) => {
     const { container, unitFile } = compose(`services:
     web: {image: a, links: ["db:sql"]}
@@ -37,7 +37,7 @@ t.test('projects that share a network are one group', (t) => {
   t.end()
 })
 
-t.test('a network that network_mode names is created at its first use', (t) => {
+t.test('a network named in network_mode is created on first use', (t) => {
   t.match(web('network_mode: lab').unitFile(), /^ExecStartPre=-.* network create lab$/m)
   t.notMatch(web('network_mode: host').unitFile(), 'network create')
   t.end()

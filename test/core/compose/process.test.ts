@@ -20,7 +20,7 @@ t.test('a command is split into words as in Docker Compose', (t) => {
   t.end()
 })
 
-t.test('a command ends at an operator of the shell, with a warning', (t) => {
+t.test('a command ends at a shell operator, with a warning', (t) => {
   for (const text of ['a b && c', 'a b; c', 'a b|c', 'a b 2>/dev/null']) {
     const { container, warnings } = withCommand(text)
     t.same(container().Cmd, ['a', 'b'], text)
@@ -76,7 +76,7 @@ t.test('a variable of env_file that cannot be a secret gets a warning', (t) => {
   t.end()
 })
 
-t.test('a health check keeps its form', (t) => {
+t.test('each form of a health check is passed on to the container', (t) => {
   for (const [keys, expected] of [
     [
       'test: "a || b", interval: 1m30s, retries: 2',

@@ -61,7 +61,7 @@ t.test('services that cannot run together are refused', (t) => {
   t.end()
 })
 
-/** `@` marks a place in a mapping. */
+/** `@` marks where the test inserts an unknown key. */
 const mappings = [
   '@',
   'build: {@}',

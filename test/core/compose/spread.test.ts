@@ -1,7 +1,7 @@
 import t from 'tap'
 import { compose, lines, web } from './helpers.ts'
 
-t.test('a file is spread if it asks for more than one engine gives', async (t) => {
+t.test('a project is spread if it uses multi-machine features', async (t) => {
   for (const keys of ['scale: 2', 'deploy: {mode: global}', 'deploy: {update_config: {delay: 1s}}'])
     t.ok(web(keys).plan.isSpread, keys)
   t.ok(web('', {}, 'networks: {default: {driver: overlay}}').plan.isSpread)
@@ -37,25 +37,31 @@ t.test('only a spread service that restarts is replaced when it is unhealthy', a
   t.notMatch(web('restart: always').unitFile(), 'RestartUnhealthy')
 })
 
-t.test('a project follows the other projects on a shared network', async (t) => {
-  const plan = (keys: string, isSpread?: boolean, spread?: boolean) => {
-    const otherNetworks = isSpread === undefined ? [] : [{ name: 'edge', isSpread }]
-    const outcome = web(
-      keys,
-      { otherNetworks, spread },
-      'networks: {default: {external: true, name: edge}}',
-    )
-    return [outcome.plan.isSpread, lines(outcome.warnings)]
-  }
-  t.same(plan('scale: 2'), [true, ''], 'the first project decides by its file')
-  t.same(plan(''), [false, ''])
-  t.same(plan('', true), [true, ''])
-  t.match(plan('scale: 2', false), [false, /shares edge with a project that runs on one machine/])
-  t.match(plan('scale: 2', false, true), [true, /a project on edge is not spread/])
-  t.match(plan('', true, false), [false, /a project on edge is spread, and cannot reach this one/])
-})
+t.test(
+  'by default, a project is spread only if the other projects on its shared network are',
+  async (t) => {
+    const plan = (keys: string, isSpread?: boolean, spread?: boolean) => {
+      const otherNetworks = isSpread === undefined ? [] : [{ name: 'edge', isSpread }]
+      const outcome = web(
+        keys,
+        { otherNetworks, spread },
+        'networks: {default: {external: true, name: edge}}',
+      )
+      return [outcome.plan.isSpread, lines(outcome.warnings)]
+    }
+    t.same(plan('scale: 2'), [true, ''], 'the first project decides by its file')
+    t.same(plan(''), [false, ''])
+    t.same(plan('', true), [true, ''])
+    t.match(plan('scale: 2', false), [false, /shares edge with a project that runs on one machine/])
+    t.match(plan('scale: 2', false, true), [true, /a project on edge is not spread/])
+    t.match(plan('', true, false), [
+      false,
+      /a project on edge is spread, and cannot reach this one/,
+    ])
+  },
+)
 
-t.test('a proxy that reads labels gets the socket of the cluster', async (t) => {
+t.test('a proxy that reads labels gets the cluster socket', async (t) => {
   const socketOf = (keys: string) => {
     const file = `services: {web: {${keys}, volumes: ["/var/run/docker.sock:/tmp/docker.sock:ro"]}}`
     const { service, flags } = compose(file, { spread: !keys.includes('plain') })
@@ -110,7 +116,7 @@ t.test('ports are service ports unless they belong to one machine', async (t) =>
 })
 
 t.test(
-  'services that share a volume or a namespace stay together, whichever are deployed',
+  'services that share a volume or a namespace stay together, even if only some are deployed',
   async (t) => {
     const file = `services:
   a: {image: a, volumes: ["one:/1", "./conf:/c:ro"]}

@@ -70,7 +70,7 @@ t.test('any text reaches the container unchanged', (t) => {
   t.end()
 })
 
-t.test('a text that a unit file cannot hold is refused, and not quoted', (t) => {
+t.test('a value that a unit file cannot hold is refused, and not shown in the error', (t) => {
   for (const escape of ['\\0', '\\uE000']) {
     const { errors } = web(`environment: {A: "hunter2${escape}"}`)
     t.match(lines(errors), /^compose.yaml:1: services.web/, escape)
@@ -79,7 +79,7 @@ t.test('a text that a unit file cannot hold is refused, and not quoted', (t) => 
   t.end()
 })
 
-t.test('no value adds a line or a rule to the unit file', (t) => {
+t.test('no value can inject a line or a rule into the unit file', (t) => {
   const line = '\\nMachineMetadata=a=b'
   for (const [keys, topLevel, message] of [
     [

@@ -37,7 +37,7 @@ t.test('variables are replaced as in Docker Compose', (t) => {
   t.end()
 })
 
-t.test('a file of variables is read as in Docker Compose', (t) => {
+t.test('an env file is read as in Docker Compose', (t) => {
   for (const [text, expected] of [
     ['\uFEFF# note\r\n\r\nexport A = b c  # note\r\nB: 2', { A: 'b c', B: '2' }],
     ['A=a#b\nB=\nC=a=b', { A: 'a#b', B: '', C: 'a=b' }],
@@ -54,7 +54,7 @@ t.test('a file of variables is read as in Docker Compose', (t) => {
   t.end()
 })
 
-t.test('a message about a file of variables has the line, and no part of a value', (t) => {
+t.test('a message about an env file names the line, but reveals no part of a value', (t) => {
   for (const [line, message] of [
     ['PASSWORD=ab$hunter2', /^warning 2: the value of PASSWORD .* single quotes/],
     ['PASSWORD=ab${hunter2!}', /^error 2: .* PASSWORD/],
@@ -69,7 +69,7 @@ t.test('a message about a file of variables has the line, and no part of a value
   t.end()
 })
 
-t.test('values that double, and deeply nested defaults, are refused', (t) => {
+t.test('values that grow exponentially, and deeply nested defaults, are refused', (t) => {
   const [doubled, nested] = [new Report(), new Report()]
   parseVariables(`A=a\n${'A=$A$A\n'.repeat(40)}`, lookup, at, doubled)
   interpolate(`${'${A:-'.repeat(10_000)}${'}'.repeat(10_000)}`, lookup, at, nested)

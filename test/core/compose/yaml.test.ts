@@ -2,7 +2,7 @@ import t from 'tap'
 import { toYaml } from '../../../src/core/compose/yaml.ts'
 import { compose, lines, web } from './helpers.ts'
 
-t.test('plain values mean what they mean to Docker Compose', (t) => {
+t.test('unquoted values are interpreted as in Docker Compose', (t) => {
   const { Env } = web(
     'environment: {A: 1.10, B: 0123, C: 0x1F, D: True, E: no, F: "0123", G: 12345678901234567890, H: 22:22}',
   ).container()
@@ -19,20 +19,23 @@ t.test('plain values mean what they mean to Docker Compose', (t) => {
   t.end()
 })
 
-t.test('with <<, own keys come first, and then the earlier anchor', (t) => {
-  const { merged } = compose(`
+t.test(
+  'with <<, explicit keys override merged keys, and earlier anchors override later ones',
+  (t) => {
+    const { merged } = compose(`
 x-a: &a {image: a, user: a}
 x-b: &b {image: b, user: b, hostname: b}
 services:
   web: {user: own, <<: [*a, *b]}
   other: &a {image: redefined}
   last: *a`)
-  t.same(merged['web'], { image: 'a', user: 'own', hostname: 'b' })
-  t.same(merged['last'], { image: 'redefined' })
-  t.end()
-})
+    t.same(merged['web'], { image: 'a', user: 'own', hostname: 'b' })
+    t.same(merged['last'], { image: 'redefined' })
+    t.end()
+  },
+)
 
-t.test('a fault in the YAML is reported with its line', (t) => {
+t.test('a YAML error is reported with its line', (t) => {
   for (const [text, message] of [
     ['services:\n  web:\n\timage: a', /^compose.yaml:3: this is not valid YAML/],
     [

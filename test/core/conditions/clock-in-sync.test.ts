@@ -22,7 +22,7 @@ t.test("the majority of clocks decides, and the leader's clock has one vote", as
   t.equal(commonOffsetMs([]), undefined)
 })
 
-t.test('the error of a clock is reported, and cleared, only after a delay', async (t) => {
+t.test('clock skew is reported, and cleared, only after a delay', async (t) => {
   const offsets = offsetsOfMachines(0, -yearMs, -yearMs)
   const first = updateClockErrors(new Map(), offsets, 0)
   t.equal(first.decided.size, 0)

@@ -33,7 +33,7 @@ t.test('a path also needs the file systems that were mounted below it', async (t
   const points = ['/', '/srv', '/srv/db', '/srv/db/log', '/srv-old', '/proc/sys/fs/binfmt_misc']
   t.same(mountPointsBelow('/srv', points), ['/srv/db', '/srv/db/log'])
   t.same(mountPointsBelow('/srv/', points), ['/srv/db', '/srv/db/log'])
-  t.same(mountPointsBelow('/', points), [], 'a unit that mounts / does not wait for disks')
+  t.same(mountPointsBelow('/', points), [], 'a unit that mounts "/" does not wait for disks')
   t.same(mountPointsBelow('/proc', points), [], 'the system mounts these by itself')
   t.equal(missingMountOf('/srv', ['/srv/db'], ['/']), '/srv/db')
   t.equal(missingMountOf('/srv', ['/srv/db'], ['/', '/srv/db']), undefined)

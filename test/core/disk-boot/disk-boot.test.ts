@@ -1,4 +1,4 @@
-/** GRUB's and cpio's own programs read what the node writes for them. */
+/** Checks the files that the node writes with the real GRUB and cpio tools. */
 import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -57,7 +57,7 @@ t.test('a damaged state is not used', (t) => {
   t.end()
 })
 
-t.test('the state stays in one sector, which a disk writes completely or not at all', (t) => {
+t.test('the state must fit in one sector, which a disk writes atomically', (t) => {
   const tooLong = { ...state, machineArguments: [`jangada.hostname=${'h'.repeat(500)}`] }
   t.throws(() => encodeBootState(tooLong), /one sector/)
   t.end()
@@ -99,7 +99,7 @@ t.test('cpio unpacks the archive with the root image and the binary', (t) => {
   t.end()
 })
 
-t.test('a start from the disk uses the last address and host name', (t) => {
+t.test('a boot from disk uses the last address and host name', (t) => {
   const machine = {
     clusterId: 'c'.repeat(32),
     address: '10.77.0.5/24',
@@ -130,7 +130,7 @@ t.test('a start from the disk uses the last address and host name', (t) => {
   t.end()
 })
 
-t.test('a start from the disk repeats the console, but no secret of the network boot', (t) => {
+t.test('a boot from disk keeps the console argument, but no secret from the network boot', (t) => {
   const line =
     'initrd=initrd.img quiet console=ttyS0 jangada.root=http://10.0.0.1/r jangada.sha256=33 ' +
     'jangada.nonce=N1.secret jangada.join=10.0.0.1:7381 jangada.pin=55 jangada.time=1 jangada.slot=a ' +

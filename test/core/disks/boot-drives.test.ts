@@ -11,7 +11,7 @@ const diskWith = (status: DiskRecord['status'], bytes = 1e12): DiskRecord => ({
 const voter = { durable: true, roleCeiling: 'voter' } as const
 
 t.test(
-  'a machine that may vote tries all its disks, unless one can have an old system',
+  'a machine that may vote tries all its disks, unless one of them may hold an old system',
   async (t) => {
     t.equal(bootDrivesOf(voter), 1, 'a machine with an installed system reports no disks')
     t.equal(bootDrivesOf({ ...voter, disks: [diskWith('empty'), diskWith('used')] }), 2)
@@ -30,7 +30,7 @@ t.test(
   },
 )
 
-t.test('a worker starts from its disk only after it has stored a boot slot', async (t) => {
+t.test('a worker boots from its disk only after it has stored a boot slot', async (t) => {
   const worker = { durable: true, roleCeiling: 'worker' as const, disks: [diskWith('used')] }
   const netbooted = { ...worker, rootImage: 'a'.repeat(64) }
   t.equal(bootDrivesOf({ ...netbooted, hasBootSlot: true }), 1)

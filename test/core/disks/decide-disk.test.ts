@@ -44,7 +44,7 @@ const diskInput = (disks: readonly BlockDevice[], more: Partial<DiskInput> = {})
 })
 const none = { kind: 'none' }
 
-t.test('an empty disk is used only with a permission', async (t) => {
+t.test('an empty disk is used only with permission', async (t) => {
   t.same(decideDisk(diskInput([empty])), { kind: 'prepare', name: 'sda' })
   t.same(decideDisk(diskInput([empty], { permission: undefined })), none)
   t.same(decideDisk(diskInput([])), none)
@@ -79,7 +79,7 @@ t.test('of several empty disks, the fastest and then the largest is used', async
   t.same(decideDisk(diskInput([slowDisk, smallDisk, empty])), { kind: 'prepare', name: 'sda' })
 })
 
-t.test('a machine continues with its own disk, without a permission', async (t) => {
+t.test('a machine needs no permission to keep using its own disk', async (t) => {
   const disks = [empty, labelled('sdb')]
   t.same(decideDisk(diskInput(disks)), { kind: 'use', name: 'sdb' })
   t.same(decideDisk(diskInput(disks, { permission: undefined })), { kind: 'use', name: 'sdb' })
@@ -95,19 +95,23 @@ t.test('a disk of another cluster is reported and left alone', async (t) => {
   t.match(permissionFor(reports, undefined), /sda has the data of machine a1a1a1a1/)
   const permission = permissionFor(reports, 'sda')
   if (typeof permission === 'string') throw new Error(permission)
-  t.same(decideDisk({ ...input, permission }), { kind: 'prepare', name: 'sda' }, 'an operator may')
+  t.same(
+    decideDisk({ ...input, permission }),
+    { kind: 'prepare', name: 'sda' },
+    'an operator may erase it',
+  )
   const erased = diskInput([labelled('sda', { clusterId: other })], { permission })
   const [disk] = erased.disks
   const renewed = { ...(disk as BlockDevice), label: { ...disk?.label, diskId: 'new' } }
   t.same(
     decideDisk({ ...erased, disks: [renewed as BlockDevice] }),
     none,
-    'the permission to erase is valid only for what was on the disk then',
+    'the permission to erase is valid only for the disk id that the operator named',
   )
 })
 
 t.test(
-  'neither of two disks with the data of one machine is used, because one is a copy',
+  'if two disks hold the data of the same machine, neither is used, because one is a copy',
   async (t) => {
     const input = diskInput([labelled('sda'), labelled('sdb')], { permission: undefined })
     t.same(decideDisk(input), none)
@@ -121,7 +125,7 @@ t.test(
   },
 )
 
-t.test('a disk that replaced another one is used, even if the other one is back', async (t) => {
+t.test('a replacement disk is used even if the old disk comes back', async (t) => {
   const disks = [labelled('sda'), labelled('sdb', { preparedMs: 2 })]
   t.same(decideDisk(diskInput(disks)), { kind: 'use', name: 'sdb' })
   const failures = new Map([['sdb', 'cannot be used']])
@@ -132,7 +136,7 @@ t.test('a machine that has joined never uses the disk of another machine', async
   const disks = [labelled('sda', { machineId: other }), { ...empty, name: 'sdb' }]
   t.same(decideDisk(diskInput(disks)), { kind: 'prepare', name: 'sdb' })
   t.same(decideDisk(diskInput(disks.slice(0, 1))), none)
-  // When it starts, it may be the same machine with a new mainboard. The caller compares the network cards.
+  // At boot, the disk's owner may be this same machine with a new mainboard. The caller compares the network cards.
   t.same(decideDisk(diskInput(disks, { permission: undefined })), { kind: 'use', name: 'sda' })
   const shared = disks.map((disk) => ({ ...disk, isInStorageNetwork: true }))
   t.same(decideDisk(diskInput(shared, { permission: undefined })), none)
@@ -149,7 +153,7 @@ t.test('a damaged disk is not used again, and an empty one can replace it', asyn
   t.same(decideDisk(diskInput([labelled('sda')], { permission })), { kind: 'prepare', name: 'sda' })
 })
 
-t.test('no advice is to erase a disk with the state of this machine', async (t) => {
+t.test('the advice never suggests erasing a disk with the state of this machine', async (t) => {
   const foreign = labelled('sda', { clusterId: other, diskId: 'f0'.repeat(16) })
   const failures = new Map([['sdb', `cannot be used: e2fsck ended with 4: ${'x'.repeat(2000)}`]])
   const reports = describeDisks(diskInput([foreign, labelled('sdb')], { failures }), undefined)
@@ -174,7 +178,7 @@ t.test('without a new permission, a machine prepares no second disk', async (t) 
   })
 })
 
-t.test('a disk that is ready only after the start is found', async (t) => {
+t.test('a disk that appears only after boot is found', async (t) => {
   const start = diskInput([empty], { permission: undefined })
   const known = describeDisks(start, undefined)
   t.equal(findLateDisk(start, known), undefined)

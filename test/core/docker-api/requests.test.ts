@@ -1,4 +1,4 @@
-/** `test/long/traefik.ts` tests the answers with a real proxy. */
+/** `test/long/traefik.ts` tests the responses with a real proxy. */
 import t from 'tap'
 import { clusterContainerOf } from '../../../src/core/docker-api/objects.ts'
 import { answerRequest, eventsBetween } from '../../../src/core/docker-api/requests.ts'
@@ -47,21 +47,24 @@ t.test('a container has its labels, its ports and its address in the overlay', a
   t.match(get('/containers/shop-web-2/json').body, { State: { Health: { Status: 'unhealthy' } } })
 })
 
-t.test('a service has the labels of its newest container, and a task for each', async (t) => {
-  t.match(get('/services/shop_web').body, {
-    ID: first.serviceId,
-    Spec: { Labels: { revision: '3' } },
-  })
-  t.match(get('/tasks', { service: { [first.serviceId]: true } }).body, [
-    { Status: { State: 'running' }, NetworksAttachments: [{ Addresses: ['10.192.2.2/32'] }] },
-    { Status: { State: 'starting' } },
-  ])
-  t.match(get('/nodes/a').body, { Description: { Hostname: 'n1' } })
-  t.same(
-    ['/services', '/tasks', '/networks'].map((path) => count(path)),
-    [2, 3, 1],
-  )
-})
+t.test(
+  'a service has the labels of its newest container, and one task per container',
+  async (t) => {
+    t.match(get('/services/shop_web').body, {
+      ID: first.serviceId,
+      Spec: { Labels: { revision: '3' } },
+    })
+    t.match(get('/tasks', { service: { [first.serviceId]: true } }).body, [
+      { Status: { State: 'running' }, NetworksAttachments: [{ Addresses: ['10.192.2.2/32'] }] },
+      { Status: { State: 'starting' } },
+    ])
+    t.match(get('/nodes/a').body, { Description: { Hostname: 'n1' } })
+    t.same(
+      ['/services', '/tasks', '/networks'].map((path) => count(path)),
+      [2, 3, 1],
+    )
+  },
+)
 
 t.test('filters select containers', async (t) => {
   const list = '/containers/json'

@@ -77,16 +77,19 @@ t.test('the old image stays recorded when its name moves to a new one', async (t
   )
 })
 
-t.test('use, removal and a clock that was set back update the records', async (t) => {
-  const known = completePull(completePull(noPulledImages, 'a', 'A', 5), 'b', 'B', 9)
-  t.equal(recordImageUse(known, new Set(['C']), 20), known)
-  t.match(recordImageUse(known, new Set(['A', 'C']), 20).images, [
-    { lastUsedMs: 20 },
-    { lastUsedMs: 9 },
-  ])
-  t.match(forgetRemovedImages(known, new Set(['A', 'C'])).images, [{ id: 'B' }])
-  t.match(clampLastUsed(known, 7).images, [{ lastUsedMs: 5 }, { lastUsedMs: 7 }])
-})
+t.test(
+  'the records are updated when an image is used or removed, or the clock is set back',
+  async (t) => {
+    const known = completePull(completePull(noPulledImages, 'a', 'A', 5), 'b', 'B', 9)
+    t.equal(recordImageUse(known, new Set(['C']), 20), known)
+    t.match(recordImageUse(known, new Set(['A', 'C']), 20).images, [
+      { lastUsedMs: 20 },
+      { lastUsedMs: 9 },
+    ])
+    t.match(forgetRemovedImages(known, new Set(['A', 'C'])).images, [{ id: 'B' }])
+    t.match(clampLastUsed(known, 7).images, [{ lastUsedMs: 5 }, { lastUsedMs: 7 }])
+  },
+)
 
 t.test('a pull whose end was not observed may still add an image for ten minutes', async (t) => {
   const known = startPull(noPulledImages, 'app:1', 'X')
@@ -108,7 +111,7 @@ t.test('the record is bounded', async (t) => {
   t.equal(known.images.length, imagesMax)
   t.notOk(
     known.images.some(({ id }) => id === '0'),
-    'the image that was unused for longest is forgotten',
+    'the least recently used image is forgotten',
   )
   let named = noPulledImages
   for (let at = 0; at < 2 * namesMax; at += 1) named = completePull(named, `app:${at}`, 'X', at)

@@ -31,7 +31,7 @@ t.test('deadlines grow with the cluster, and leave time to kill the old containe
   for (const machines of [0, 1, 3, 1000, 5000]) {
     const limits = deadlines(machines)
     for (const grace of [0, 1000, 30_000]) {
-      // The agent's clock runs 1 % slow and the leader's 1 % fast: the worst case that is promised. The
+      // The agent's clock runs 1 % slow and the leader's 1 % fast: the worst case that is supported. The
       // fencer needs up to 750 ms to kill a container.
       const killedAtMs = limits.fenceMs * 1.01 + 750 + grace
       t.ok(
@@ -51,7 +51,7 @@ t.test('a machine is lost when it has been silent for lostMs, not before', (t) =
   t.end()
 })
 
-t.test('a machine whose kernel answers a probe gets four times as long', (t) => {
+t.test('the timeout is four times as long if the machine’s kernel answers a probe', (t) => {
   const machines = [{ ...silentMachine(1, 10_000), isProbeUnanswered: false }]
   const view = { electedMs: 0, deadlines: deadlines(3), machines }
   t.same(decideLost({ ...view, nowMs: 13_999 }), { lost: [], postponed: [], nextCheckMs: 14_000 })
@@ -59,7 +59,7 @@ t.test('a machine whose kernel answers a probe gets four times as long', (t) => 
   t.end()
 })
 
-/** A pause: the whole machine stood still and then continued, such as a virtual machine during a snapshot. */
+/** In a pause, the whole machine freezes and then resumes, as a virtual machine does during a snapshot. */
 t.test('a machine that paused is lost after three times its longest pause, at most hungMs', (t) => {
   const lostAfterMs = (pauseMs: number): number => {
     const machines = [{ ...silentMachine(1, 10_000), pauseMs }]
@@ -75,18 +75,15 @@ t.test('a machine that paused is lost after three times its longest pause, at mo
   t.end()
 })
 
-t.test(
-  'a machine whose agent was silent before gets three times as long, at most a minute',
-  (t) => {
-    const lostAfterMs = (agentSilenceMs: number): number => {
-      const machines = [{ ...silentMachine(1, 10_000), isProbeUnanswered: false, agentSilenceMs }]
-      const view = { electedMs: 0, deadlines: deadlines(3), nowMs: 10_500, machines }
-      return (decideLost(view).nextCheckMs ?? NaN) - 10_000
-    }
-    t.same([0, 1000, 5000, 90_000].map(lostAfterMs), [4000, 4000, 15_000, 60_000])
-    t.end()
-  },
-)
+t.test('the timeout is three times the agent’s previous silence, at most a minute', (t) => {
+  const lostAfterMs = (agentSilenceMs: number): number => {
+    const machines = [{ ...silentMachine(1, 10_000), isProbeUnanswered: false, agentSilenceMs }]
+    const view = { electedMs: 0, deadlines: deadlines(3), nowMs: 10_500, machines }
+    return (decideLost(view).nextCheckMs ?? NaN) - 10_000
+  }
+  t.same([0, 1000, 5000, 90_000].map(lostAfterMs), [4000, 4000, 15_000, 60_000])
+  t.end()
+})
 
 t.test('the silence of a machine that has sent no heartbeat is counted from the election', (t) => {
   const view = { electedMs: 5000, deadlines: deadlines(3), machines: [silentMachine(1, undefined)] }

@@ -24,14 +24,14 @@ t.test(
     t.same(
       fencer.takeActions(1200),
       { terminate: [], kill: ['db'] },
-      'killed again, because the engine may have started the container only now',
+      'killed again, because the engine may have only just started the container',
     )
     t.same(fencer.takeActions(1500), { terminate: [], kill: ['db', 'slow'] })
     t.end()
   },
 )
 
-t.test('a later deadline keeps a container; a deadline that arrives too late does not', (t) => {
+t.test('extending the deadline saves a container, unless the extension is too late', (t) => {
   const fencer = new FencerState()
   fencer.handle(request(1000, [db]), 0)
   fencer.handle(request(2000), 900)
@@ -66,7 +66,7 @@ t.test('a fencer that has no deadline kills each container that it is asked to g
   t.end()
 })
 
-t.test('after the machine was suspended, the fencer reports how late it killed', (t) => {
+t.test('after the machine was suspended, the fencer reports how late the kill was', (t) => {
   const fencer = new FencerState()
   fencer.handle(request(1000, [db]), 0)
   t.match(fencer.handle(request(9000), 8000).fenced, [{ id: 'db', lateMs: 7000 }])
@@ -81,7 +81,7 @@ t.test('after the machine was suspended, the fencer reports how late it killed',
   t.end()
 })
 
-t.test('a container that is dropped before the agent knows of its end is reported once', (t) => {
+t.test('a fenced container is reported once, even if the agent drops it first', (t) => {
   const fencer = new FencerState()
   fencer.handle(request(1000, [db]), 0)
   fencer.takeActions(8000)

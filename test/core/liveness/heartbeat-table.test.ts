@@ -50,7 +50,7 @@ t.test('a new leader learns from the other voters which agents announced a silen
   t.end()
 })
 
-t.test('a heartbeat that arrives out of order shows only that the machine lives', (t) => {
+t.test('a heartbeat that arrives out of order shows only that the machine is alive', (t) => {
   const table = new HeartbeatTable()
   table.record(id(1), 100, status(1))
   table.record(id(1), 150, status(2, 15_000))
@@ -73,7 +73,7 @@ t.test('a heartbeat that arrives out of order shows only that the machine lives'
   t.end()
 })
 
-t.test('after an agent restart its heartbeats count anew, and old ones are ignored', (t) => {
+t.test('an agent restart resets the sequence, and older heartbeats are ignored', (t) => {
   const table = new HeartbeatTable()
   table.record(id(1), 100, status(90, 15_000))
   table.record(id(1), 5000, status(1, 0, 'second'))

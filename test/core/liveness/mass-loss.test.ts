@@ -19,7 +19,7 @@ t.test(
     t.notOk(isMassLoss([...lossesAt(20, 1000), ...lossesAt(20, -massLossWindowMs)], 100, 1000))
     t.notOk(
       isMassLoss(lossesAt(21, 86_401_000), 100, 1000),
-      'nor losses dated by a clock that was a day ahead',
+      'losses dated a day in the future do not count',
     )
   },
 )
@@ -61,7 +61,7 @@ t.test(
   },
 )
 
-t.test('a rate of one in two seconds allows one at a time', async (t) => {
+t.test('a rate of 0.5 per second allows one start every two seconds', async (t) => {
   const rate = new ReplacementBudget(0.5, 0)
   t.equal(rate.allowance(0.5, 0), 1)
   rate.take(1)

@@ -54,7 +54,7 @@ t.test('an unused file is kept until no boot can still need it', (t) => {
   t.end()
 })
 
-t.test('the progress of a node includes the file that it copies', (t) => {
+t.test('the progress of a node includes the file that it is copying', (t) => {
   const manifest = image(file('1', 100), file('2', 200), file('3', 400))
   t.equal(bytesOfImage(manifest, bootFilesOfNode('a', ['1'])), 100)
   const copying = { sha256: '3'.repeat(64), bytes: 50 }

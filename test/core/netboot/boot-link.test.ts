@@ -12,13 +12,17 @@ const office = link('eth0', 1, '192.168.0.5')
 const card = link('eth1', 2, '10.0.0.5')
 const vlan = link('vlan7', 2, '10.77.0.150')
 
-t.test('a machine boots others on the link over which it booted itself', (t) => {
+t.test('a netbooted machine uses the link that it booted from as its boot link', (t) => {
   const links = [office, card, vlan]
   const { mac } = card
   t.equal(findBootLink(links, { server: ip('10.77.0.10'), mac }), vlan, 'a VLAN on the card')
   t.equal(findBootLink(links, { server: undefined, mac }), card, 'it started from its disk')
   t.equal(findBootLink(links, { server: ip('10.99.0.1'), mac }), card, 'its address has changed')
   t.equal(findBootLink(links, { server: undefined, mac: undefined }), undefined)
-  t.equal(findBootLink([office], { server: undefined, mac }), undefined, 'not any other network')
+  t.equal(
+    findBootLink([office], { server: undefined, mac }),
+    undefined,
+    'no other network is chosen',
+  )
   t.end()
 })

@@ -133,7 +133,7 @@ t.test('the current stage is the download that has not ended', (t) => {
     stageText(currentStage(bootOf(wholeBoot.filter(([at]) => at <= seconds))))
   t.equal(until(100), 'firmware requests an address')
   t.equal(until(108), 'loads vmlinuz')
-  t.equal(until(120), 'loads root.squashfs', 'while jangada is complete')
+  t.equal(until(120), 'loads root.squashfs', 'jangada has finished downloading')
   t.equal(until(122), 'has loaded root.squashfs')
   t.end()
 })
@@ -161,7 +161,7 @@ t.test('a machine that takes no address for 30 s has found another DHCP server',
   t.end()
 })
 
-t.test('a machine that waits for its script asks again without a new boot', (t) => {
+t.test('retrying the request for the boot script does not count as a new boot', (t) => {
   const wait: BootStep = { kind: 'wait', reason: 'this node has no system image named "jangada"' }
   const boot = bootOf([
     ...exchange(0, 'pxe'),
@@ -181,7 +181,7 @@ t.test('a machine that waits for its script asks again without a new boot', (t) 
   t.end()
 })
 
-t.test('a machine that starts again and again has the problem in which each boot ended', (t) => {
+t.test('a boot loop is diagnosed by the stage at which each boot ended', (t) => {
   let boot: Boot | undefined
   for (const start of [0, 90, 180]) {
     boot = bootOf(
@@ -249,7 +249,7 @@ const stage = (
   earlierEnds: [],
 })
 
-t.test('a machine with an image that does not join is not stuck', (t) => {
+t.test('a machine is not stuck if its image is not meant to join the cluster', (t) => {
   const system = { client: 'os' } as const
   const steps: readonly BootStep[] = [
     { kind: 'discover', client: 'ipxe' },
@@ -285,28 +285,22 @@ t.test('a machine with an image that does not join is not stuck', (t) => {
   t.end()
 })
 
-t.test(
-  'a machine that its profile sends to its own disk is not stuck, unless it comes back',
-  (t) => {
-    const start = (boot: Boot | undefined, atMs: number): Boot | undefined => {
-      const asked = withStep(boot, mac, { kind: 'discover', client: 'ipxe' }, atMs)
-      return withStep(asked, mac, { kind: 'own-disk' }, atMs + 1000)
-    }
-    const first = start(undefined, 0) as Boot
-    t.equal(stageText(currentStage(first)), 'starts from its own disk')
-    t.equal(findProblem(first, 60 * minute), undefined)
-    const restarted = [1, 2, 3].reduce(
-      (boot, hour) => start(boot, hour * 60 * minute) as Boot,
-      first,
-    )
-    t.equal(findProblem(restarted, 190 * minute), undefined)
-    const looping = [1, 2, 3].reduce((boot, times) => start(boot, times * minute) as Boot, first)
-    t.match(findProblem(looping, 3 * minute), { cause: /no disk has a system/ })
-    t.end()
-  },
-)
+t.test('a machine told to boot from its own disk is not stuck, unless it keeps rebooting', (t) => {
+  const start = (boot: Boot | undefined, atMs: number): Boot | undefined => {
+    const asked = withStep(boot, mac, { kind: 'discover', client: 'ipxe' }, atMs)
+    return withStep(asked, mac, { kind: 'own-disk' }, atMs + 1000)
+  }
+  const first = start(undefined, 0) as Boot
+  t.equal(stageText(currentStage(first)), 'starts from its own disk')
+  t.equal(findProblem(first, 60 * minute), undefined)
+  const restarted = [1, 2, 3].reduce((boot, hour) => start(boot, hour * 60 * minute) as Boot, first)
+  t.equal(findProblem(restarted, 190 * minute), undefined)
+  const looping = [1, 2, 3].reduce((boot, times) => start(boot, times * minute) as Boot, first)
+  t.match(findProblem(looping, 3 * minute), { cause: /no disk has a system/ })
+  t.end()
+})
 
-t.test('each problem is found by a stage that lasts too long', (t) => {
+t.test('each problem is detected when its stage lasts too long', (t) => {
   const diskStart = stage('disk', 'done')
   const otherStart = stage('other-system', 'done', { subject: 'rescue' })
   const stuck: readonly Boot[] = [

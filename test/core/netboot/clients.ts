@@ -1,4 +1,4 @@
-/** Requests with the fields that real clients send and a server reads. */
+/** DHCP requests modelled on real clients, reduced to the fields that a server reads. */
 import { fromHex, utf8 } from '../../../src/base/bytes.ts'
 import { messageType, option } from '../../../src/core/netboot/dhcp/options.ts'
 import { decodePacket, encodePacket } from '../../../src/core/netboot/dhcp/packet.ts'

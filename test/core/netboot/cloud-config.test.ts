@@ -56,7 +56,7 @@ mounts: /data
   t.end()
 })
 
-t.test('a text that is no cloud-config is refused', (t) => {
+t.test('text that is not a cloud-config is refused', (t) => {
   const faultOf = (text: string): string | undefined => findCloudConfigFaults(text)[0]
   t.match(faultOf('runcmd: [date]\n'), /^line 1: the first line must be "#cloud-config"/)
   t.match(faultOf('#!/bin/sh\ndate\n'), /^line 1: /)

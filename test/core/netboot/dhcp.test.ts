@@ -113,7 +113,7 @@ t.test('UEFI PXE on x64, architecture 7 or 9, gets shim', (t) => {
     t.equal(
       offer.hexOfOption(option.vendorInformation),
       '060108ff',
-      'without it OVMF ends in PXE-E16',
+      'without option 43, OVMF fails with PXE-E16',
     )
   }
   t.end()
@@ -145,7 +145,7 @@ t.test('iPXE gets the script and is told not to wait for a proxy DHCP server', (
     t.equal(
       offer.hexOfOption(option.vendorClass),
       undefined,
-      'class PXEClient would make it wait longer',
+      'class PXEClient would make iPXE wait longer',
     )
     t.equal(offer.hexOfOption(option.ipxe), 'b00101')
   }
@@ -231,7 +231,7 @@ t.test('the reply to a REQUEST depends on the state of the client and on its bin
       'ack 255.255.255.255:68',
     ],
     [
-      'selecting another of our nodes: that one answers',
+      'selecting another boot node: that node replies',
       select({ more: [requested('10.77.0.150'), server('10.77.0.11')] }),
       'other-server-chosen',
     ],
@@ -246,7 +246,7 @@ t.test('the reply to a REQUEST depends on the state of the client and on its bin
       'ack 255.255.255.255:68',
     ],
     [
-      'after a restart, with another address than that of its binding: NAK',
+      'after a restart, with an address that differs from its binding: NAK',
       select({ more: [requested('10.77.0.151')] }),
       'nak 255.255.255.255:68',
     ],
@@ -262,12 +262,12 @@ t.test('the reply to a REQUEST depends on the state of the client and on its bin
       'unknown-machine',
     ],
     [
-      'renewing another address than that of its binding: NAK, by broadcast',
+      'renewing an address that differs from its binding: NAK, by broadcast',
       select({ ciaddr: ip('10.77.0.160') }),
       'nak 255.255.255.255:68',
     ],
     [
-      'after a restart, with an address of another network: NAK, also without a binding',
+      'after a restart, with an address of another network: NAK, even without a binding',
       select({ more: [requested('192.168.50.120')] }, unbound),
       'nak 255.255.255.255:68',
     ],
@@ -336,7 +336,7 @@ t.test('DECLINE quarantines only an address that the client itself was given', (
   t.end()
 })
 
-t.test('a machine that renews the address that it declined gets it back', (t) => {
+t.test('a machine gets a declined address back by renewing it', (t) => {
   const address = ip('10.77.0.150')
   const renewal = { type: 'request', ciaddr: address } as const
   const declined = { ...unbound, declined: address }
@@ -348,7 +348,7 @@ t.test('a machine that renews the address that it declined gets it back', (t) =>
     t.match(decisionFor(renewal, view), { kind: 'needs-binding', mac, address })
   }
   const restarted = decisionFor({ type: 'request', more: [requested('10.77.0.150')] }, declined)
-  t.match(restarted, { reason: 'unknown-machine' }, 'a starting machine does not use it yet')
+  t.match(restarted, { reason: 'unknown-machine' }, 'a booting machine is not using it yet')
   t.end()
 })
 
@@ -370,32 +370,35 @@ t.test('a client that chose another DHCP server reveals that server', (t) => {
   t.end()
 })
 
-t.test('a relay option is returned last, and replies fit the size that the client accepts', (t) => {
-  const relay = [option.relayAgent, fromHex('0104deadbeef')] as const
-  const offer = readReply(decisionFor({ type: 'discover', client: ovmfHttp, more: [relay] }))
-  t.same(offer.order.slice(-2), [option.bootFile, option.relayAgent])
-  t.equal(offer.hexOfOption(option.relayAgent), '0104deadbeef')
-  const longIdentifier = [option.clientIdentifier, new Uint8Array(250)] as const
-  const longRelayOption = [option.relayAgent, new Uint8Array(250)] as const
-  t.same(
-    decisionFor({
-      type: 'discover',
-      client: udhcpc.slice(1),
-      more: [longIdentifier, longRelayOption],
-    }),
-    {
-      kind: 'no-reply',
-      reason: 'does-not-fit',
-    },
-  )
-  const largeMaximumSize = [option.maximumMessageSize, new Uint8Array([0xff, 0])] as const
-  t.equal(
-    decisionFor({ type: 'discover', more: [longIdentifier, longRelayOption, largeMaximumSize] })
-      .kind,
-    'reply',
-  )
-  t.end()
-})
+t.test(
+  'the relay agent option is echoed last, and replies fit the size that the client accepts',
+  (t) => {
+    const relay = [option.relayAgent, fromHex('0104deadbeef')] as const
+    const offer = readReply(decisionFor({ type: 'discover', client: ovmfHttp, more: [relay] }))
+    t.same(offer.order.slice(-2), [option.bootFile, option.relayAgent])
+    t.equal(offer.hexOfOption(option.relayAgent), '0104deadbeef')
+    const longIdentifier = [option.clientIdentifier, new Uint8Array(250)] as const
+    const longRelayOption = [option.relayAgent, new Uint8Array(250)] as const
+    t.same(
+      decisionFor({
+        type: 'discover',
+        client: udhcpc.slice(1),
+        more: [longIdentifier, longRelayOption],
+      }),
+      {
+        kind: 'no-reply',
+        reason: 'does-not-fit',
+      },
+    )
+    const largeMaximumSize = [option.maximumMessageSize, new Uint8Array([0xff, 0])] as const
+    t.equal(
+      decisionFor({ type: 'discover', more: [longIdentifier, longRelayOption, largeMaximumSize] })
+        .kind,
+      'reply',
+    )
+    t.end()
+  },
+)
 
 t.test('a packet that is not DHCP is malformed, with a reason', (t) => {
   const good = request({ type: 'discover', client: biosRom })

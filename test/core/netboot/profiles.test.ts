@@ -62,7 +62,7 @@ t.test('a machine may send its UUID in either byte order', (t) => {
   t.end()
 })
 
-t.test('a setting that the profile lacks comes from the profile "default"', (t) => {
+t.test('a setting missing from a profile comes from the profile "default"', (t) => {
   const effectiveProfile = (...records: ProfileRecord[]) =>
     profileInForce(chooseProfile(records, machine))
   t.same(effectiveProfile(), defaultProfile)
@@ -81,7 +81,7 @@ t.test('a setting that the profile lacks comes from the profile "default"', (t) 
   t.end()
 })
 
-t.test('each setting is read as it was written, and removed by an empty text', (t) => {
+t.test('each setting round-trips, and an empty string removes it', (t) => {
   const texts = {
     'match-mac': '52:54:00:12:34:56,52:54:00:*',
     'match-uuid': 'c0ffee00-1122-3344-5566-778899aabbcc',
@@ -109,7 +109,7 @@ t.test('each setting is read as it was written, and removed by an empty text', (
   t.end()
 })
 
-t.test('values that have another form are refused', (t) => {
+t.test('malformed values are refused', (t) => {
   for (const [name, ...texts] of [
     ['match-mac', '52:54:00', 'x', `${mac},`, '01:00:5e:00:00:01', '52:54:00:*|'],
     ['match-uuid', 'x', '0'.repeat(32), 'c0ffee00*g'],

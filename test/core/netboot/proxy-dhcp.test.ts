@@ -1,4 +1,4 @@
-/** The answers beside another DHCP server, as measured with EDK2 and iPXE. */
+/** Replies in proxy mode, alongside another DHCP server, as measured with EDK2 and iPXE. */
 import t from 'tap'
 import { fromHex, fromUtf8, toHex } from '../../../src/base/bytes.ts'
 import { decide, decideBootServerRequest } from '../../../src/core/netboot/dhcp/decide.ts'
@@ -61,7 +61,7 @@ t.test('firmware and iPXE get a boot file, and no address', (t) => {
   t.end()
 })
 
-t.test('a request to port 4011 is answered to the port that it came from', (t) => {
+t.test('the reply to a request on port 4011 goes to the source port', (t) => {
   const ciaddr = ip('10.77.0.40')
   const ask = (port: number, fields: Partial<DhcpClientRequest> = {}) => {
     const packet = parse(request({ type: 'request', client: ovmf, ciaddr, ...fields }))
@@ -93,7 +93,7 @@ t.test('a proxy renews the leases of its cluster, and refuses nothing', (t) => {
   t.match(chosen, { kind: 'foreign-server', address: ip('10.77.0.40') })
   const more = [requested('10.77.0.40'), server('10.77.0.1')]
   const fromContainer = ask({ ciaddr: ip('10.77.0.41'), more })
-  t.match(fromContainer, { address: undefined }, 'a packet with an address claims no other address')
+  t.match(fromContainer, { address: undefined }, 'option 50 is ignored when ciaddr is set')
   t.end()
 })
 
@@ -114,7 +114,7 @@ t.test('a probe finds other DHCP servers, but no boot node of this cluster', (t)
   t.end()
 })
 
-t.test('a node gives addresses only after several probes without another server', (t) => {
+t.test('a node leaves proxy mode only after the other server misses several probes', (t) => {
   const unknown = initialOtherServer(undefined)
   t.equal(unknown.mode, 'proxy')
   t.equal(updateAfterProbe(unknown, undefined).mode, 'full', 'there has been no other server')

@@ -88,7 +88,7 @@ t.test('GRUB gives the kernel the same arguments, in quotes', (t) => {
   t.end()
 })
 
-t.test('the kernel gets as many other boot nodes as its command line has room for', (t) => {
+t.test('the kernel command line lists as many other boot nodes as fit', (t) => {
   const nonce = `N1.525400123456.${uuid}.0a4d0096.1700000600.${digestOf('6')}`
   const otherServers = [1, 2, 3, 4, 5].map((at) => `255.255.255.${at}:65535`)
   const commandLines: Readonly<Record<string, (script: string) => string>> = {

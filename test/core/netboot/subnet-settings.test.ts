@@ -23,7 +23,7 @@ function withSettings(values: Readonly<Record<string, string>>, subnetName = emp
   return record
 }
 
-/** The settings in force as texts, by name. */
+/** The effective settings as strings, keyed by name. */
 const effectiveTexts = (
   record: SubnetRecord | undefined,
   node: NodeNetwork,
@@ -47,7 +47,7 @@ t.test('without settings, machines get the gateway and the name servers of the n
   t.end()
 })
 
-t.test('machines get no gateway of another subnet, and only name servers that they reach', (t) => {
+t.test('a gateway on another subnet and unreachable name servers are not handed out', (t) => {
   const node = { router: ip('192.168.1.1'), nameServers: [ip('10.77.0.2'), ip('192.0.2.53')] }
   t.match(effectiveTexts(undefined, node), { router: '', 'name-servers': '10.77.0.2' })
   const record = withSettings({ router: '10.77.0.1' })
@@ -83,7 +83,7 @@ t.test('the settings of an operator replace the defaults, and `none` removes the
   t.end()
 })
 
-t.test('values that have another form are refused', (t) => {
+t.test('malformed values are refused', (t) => {
   for (const [name, ...texts] of [
     ['range', '10.77.0.1', '10.77.0.1-', '10.77.0.1-10.77.0.2-10.77.0.3', 'a-b'],
     ['router', '10.77.0', '10.77.0.1,10.77.0.2', 'off'],

@@ -1,4 +1,4 @@
-/** TFTP over links that lose packets, with the habits of real clients, as in their sources. */
+/** TFTP over lossy links. The behaviour of each client is modelled on its source code. */
 import t from 'tap'
 import { concat, utf8 } from '../../../src/base/bytes.ts'
 import { assertPresent } from '../../../src/base/assert.ts'
@@ -13,11 +13,11 @@ interface ClientHabits {
   readonly fileBytes: number
   readonly options: string
   readonly windowBlocks: number
-  /** The waits before the client repeats its last packet. After the last one it gives up. */
+  /** The client's successive retransmission timeouts. It gives up after the last timeout. */
   readonly waitsMs: readonly number[]
-  /** Whether the client repeats an ACK after a wait, or only its request. */
+  /** Whether the client retransmits ACKs on a timeout, or only its initial request. */
   readonly repeatsAcks: boolean
-  /** How many copies of a block the client acknowledges. It ignores the others, but they prolong its wait. */
+  /** How many copies of a block the client acknowledges. Further copies only reset its timeout. */
   readonly acknowledgedCopies?: number
 }
 
@@ -205,7 +205,7 @@ for (const habits of clients) {
     const sent = median(results.map(({ sentPerBlock }) => sentPerBlock))
     const ms = median(results.map((result) => result.ms))
     t.comment(`median: ${(ms / 1000).toFixed(1)} s, ${sent.toFixed(2)} packets for each block`)
-    t.ok(sent < 1.5, 'a lost packet does not make the server repeat all others')
+    t.ok(sent < 1.5, 'a lost packet does not make the server retransmit all the others')
     t.end()
   })
 }

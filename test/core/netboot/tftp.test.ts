@@ -99,18 +99,21 @@ t.test('EDK2 asks only for the size, and ends that transfer with ERROR 8', (t) =
   t.end()
 })
 
-t.test('without an answer, a packet is repeated after growing pauses until a timeout', (t) => {
-  const transfer = newTransfer(new Uint8Array(600))
-  const [first] = sentPackets(transfer.start())
-  let nowMs = 0
-  for (const waitMs of retransmitAfterMs.slice(0, -1)) {
-    t.same(transfer.step({ kind: 'tick' }, nowMs + waitMs - 1), [], 'not before its time')
-    nowMs += waitMs
-    t.same(sentPackets(transfer.step({ kind: 'tick' }, nowMs)), [first])
-  }
-  t.equal(outcome(transfer.step({ kind: 'tick' }, transfer.deadlineMs)), 'timed-out')
-  t.end()
-})
+t.test(
+  'an unacknowledged packet is retransmitted with backoff until the transfer times out',
+  (t) => {
+    const transfer = newTransfer(new Uint8Array(600))
+    const [first] = sentPackets(transfer.start())
+    let nowMs = 0
+    for (const waitMs of retransmitAfterMs.slice(0, -1)) {
+      t.same(transfer.step({ kind: 'tick' }, nowMs + waitMs - 1), [], 'not before the timeout')
+      nowMs += waitMs
+      t.same(sentPackets(transfer.step({ kind: 'tick' }, nowMs)), [first])
+    }
+    t.equal(outcome(transfer.step({ kind: 'tick' }, transfer.deadlineMs)), 'timed-out')
+    t.end()
+  },
+)
 
 t.test('a transfer whose last ACK is lost is complete', (t) => {
   for (const [acknowledged, expected] of [
@@ -127,14 +130,14 @@ t.test('a transfer whose last ACK is lost is complete', (t) => {
   t.end()
 })
 
-t.test('a client that answers quickly gets a lost block again soon', (t) => {
+t.test('a lost block is retransmitted sooner to a fast client', (t) => {
   const transfer = newTransfer(new Uint8Array(2000))
   transfer.start()
   receive(transfer, ack(1), 20)
   t.same(blocks(receive(transfer, ack(2), 40)), [3])
-  t.equal(transfer.deadlineMs, 120, 'four times the time of the last answer')
+  t.equal(transfer.deadlineMs, 120, 'four times the last round-trip time')
   t.same(blocks(transfer.step({ kind: 'tick' }, 120)), [3])
-  t.equal(transfer.deadlineMs, 620, 'then the client may be slow')
+  t.equal(transfer.deadlineMs, 620, 'the next timeout allows for a slow client')
   t.end()
 })
 
@@ -153,7 +156,7 @@ t.test('with a window, an ACK inside it shows which block was lost', (t) => {
   transfer.start()
   t.same(blocks(receive(transfer, ack(0))), [1, 2, 3, 4])
   t.same(blocks(receive(transfer, ack(2))), [3, 4, 5, 6], 'block 3 was lost')
-  t.same(receive(transfer, ack(2)), [], 'EDK2 repeats its ACK for each block behind the lost one')
+  t.same(receive(transfer, ack(2)), [], 'EDK2 repeats its ACK for each block after the lost one')
   t.same(blocks(receive(transfer, ack(6))), [7, 8, 9, 10])
   t.same(blocks(receive(transfer, ack(6))), [7, 8, 9, 10], 'block 7 was lost')
   t.same(receive(transfer, ack(6)), [], 'a flood of ACKs is not amplified')
@@ -182,18 +185,21 @@ t.test('block numbers wrap after 65535', (t) => {
   t.end()
 })
 
-t.test('every transfer over a lossy line that repeats packets delivers the whole file', (t) => {
-  for (let seed = 1; seed <= 60; seed += 1) {
-    const random = new SeededRandom(seed)
-    const content = random.bytes(random.integer(0, 20_000))
-    const window = random.integer(1, 6)
-    const transfer = newTransfer(content, `windowsize\x00${window}\0blksize\x00512\0`)
-    const received = lossyClient(transfer, random, window)
-    if (toHex(received) !== toHex(content)) t.fail(`seed ${seed}`)
-  }
-  t.pass('60 seeds')
-  t.end()
-})
+t.test(
+  'every transfer over a link that drops and duplicates packets delivers the whole file',
+  (t) => {
+    for (let seed = 1; seed <= 60; seed += 1) {
+      const random = new SeededRandom(seed)
+      const content = random.bytes(random.integer(0, 20_000))
+      const window = random.integer(1, 6)
+      const transfer = newTransfer(content, `windowsize\x00${window}\0blksize\x00512\0`)
+      const received = lossyClient(transfer, random, window)
+      if (toHex(received) !== toHex(content)) t.fail(`seed ${seed}`)
+    }
+    t.pass('60 seeds')
+    t.end()
+  },
+)
 
 /**
  * A client as RFC 7440 describes it, on a line that loses a tenth of the packets each way, and delivers a

@@ -25,7 +25,7 @@ function accept(
   )
 }
 
-t.test('a machine may change its key, get one and lose it', async (t) => {
+t.test('a machine may change, add or remove its key', async (t) => {
   const reports = { a: third, b: keyOf(4), c: plain }
   t.strictSame(accept(reports, { a: first, b: plain, c: second }), reports)
 })
@@ -42,14 +42,17 @@ t.test('a machine cannot take the key of another one', async (t) => {
   t.strictSame(accept({ owner: first, thief: first }), { owner: first })
 })
 
-t.test('a machine with a key sends in clear only to a peer that has reported no key', async (t) => {
-  t.strictSame(transportTo(second, first.publicKey), { kind: 'wireguard', ...second })
-  t.strictSame(transportTo(plain, first.publicKey), { kind: 'plain' })
-  t.strictSame(transportTo(undefined, first.publicKey), { kind: 'blocked' })
-  t.strictSame(transportTo(second, undefined), { kind: 'plain' })
-})
+t.test(
+  'a machine with a key sends cleartext only to a peer that has reported no key',
+  async (t) => {
+    t.strictSame(transportTo(second, first.publicKey), { kind: 'wireguard', ...second })
+    t.strictSame(transportTo(plain, first.publicKey), { kind: 'plain' })
+    t.strictSame(transportTo(undefined, first.publicKey), { kind: 'blocked' })
+    t.strictSame(transportTo(second, undefined), { kind: 'plain' })
+  },
+)
 
-t.test('a record has only the canonical text of a key', async (t) => {
+t.test('a record accepts only the canonical encoding of a key', async (t) => {
   for (let byte = 0; byte < 256; byte += 17) t.ok(Check(encryptionSchema, keyOf(byte)))
   const key = first.publicKey
   const wrong = [

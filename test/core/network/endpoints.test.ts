@@ -25,7 +25,7 @@ const web: PlacedOverlayUnit = {
 const decide = (change: Partial<PlacedOverlayUnit>) =>
   endpointsOf({ ...web, ...change }, new Map(), () => undefined)
 
-t.test('a container gets no traffic if its machine is lost or has rebooted since', async (t) => {
+t.test('a container gets no traffic if its machine is lost or has rebooted', async (t) => {
   t.match(decide({}), [{ address: '10.192.6.9', isReady: true, ports }])
   t.match(decide({ machine: { ...web.machine, status: 'lost' } }), [
     { isLost: true, isReady: false },
@@ -38,7 +38,7 @@ t.test('a machine cannot claim an address outside its subnet', async (t) => {
     t.same(decide({ state: running(address) }), [], address)
 })
 
-t.test('the earlier container of an update keeps the ports of its own file', async (t) => {
+t.test('during an update, the old container keeps the ports from the old unit file', async (t) => {
   const [earlier] = decide({})
   const changed = { ...web, settings: { networks: [], ports: [{ ...ports[0], target: 9000 }] } }
   t.same(
@@ -62,14 +62,17 @@ t.test(
   },
 )
 
-t.test('a port leads to the service that the files name, whether it runs or not', async (t) => {
-  const plain = (service: string) => ({ service, settings: undefined, forwardedPorts: ports })
-  t.equal(portOwners([plain('a'), plain('a')]).get('80/tcp'), 'a')
-  t.same([...portOwners([plain('a'), plain('b'), plain('a')])], [['80/tcp', undefined]])
-  t.equal(portOwners([web, plain('a')]).get('80/tcp'), 'web@.service')
-  const owners = portOwners([web, { ...web, service: 'api@.service' }])
-  t.match(
-    endpointsOf(web, owners, () => undefined),
-    [{ contestedPorts: ['80/tcp'] }],
-  )
-})
+t.test(
+  'the unit files decide which service owns a port, whether or not it is running',
+  async (t) => {
+    const plain = (service: string) => ({ service, settings: undefined, forwardedPorts: ports })
+    t.equal(portOwners([plain('a'), plain('a')]).get('80/tcp'), 'a')
+    t.same([...portOwners([plain('a'), plain('b'), plain('a')])], [['80/tcp', undefined]])
+    t.equal(portOwners([web, plain('a')]).get('80/tcp'), 'web@.service')
+    const owners = portOwners([web, { ...web, service: 'api@.service' }])
+    t.match(
+      endpointsOf(web, owners, () => undefined),
+      [{ contestedPorts: ['80/tcp'] }],
+    )
+  },
+)

@@ -7,7 +7,7 @@ const endpoint = (address: string, isReady: boolean, network = 'shop') => ({
   networks: [{ name: network, aliases: ['db'] }],
 })
 
-t.test('a name has the ready containers on the networks of the client', async (t) => {
+t.test('a name resolves to the ready containers on the client’s networks', async (t) => {
   const names = new NameTable([
     endpoint('a', true),
     endpoint('b', false),

@@ -28,10 +28,13 @@ const assign = (
     }),
   )
 
-t.test('a new machine gets the lowest free subnet that hides no machine', async (t) => {
-  const machines = [machine('a'), machine('b', { address: '10.192.5.9' })]
-  t.same(assign(machines, { b: '10.192.0.0/22' }), { a: '10.192.8.0/22', b: '10.192.0.0/22' })
-})
+t.test(
+  'a new machine gets the lowest free subnet that contains no machine’s address',
+  async (t) => {
+    const machines = [machine('a'), machine('b', { address: '10.192.5.9' })]
+    t.same(assign(machines, { b: '10.192.0.0/22' }), { a: '10.192.8.0/22', b: '10.192.0.0/22' })
+  },
+)
 
 t.test('a machine keeps its subnet while containers may run on it', async (t) => {
   const current = { a: '10.192.0.0/22', b: '10.192.4.0/22', c: '10.192.8.0/22' }

@@ -35,39 +35,36 @@ t.test('a port leads to the ready containers, unless the machine uses it', async
   t.same(backends(endpoints, { listeningPorts: new Set(['80/udp']) }), ['x', 'y'])
 })
 
-t.test('a port never mixes two services, also while its owner is not ready', async (t) => {
+t.test('a port never mixes two services, even while its owner is not ready', async (t) => {
   t.same(backends([endpoint('x'), endpoint('y', { service: 'api@.service' })]), ['y'])
   t.same(backends([endpoint('x'), endpoint('y', { service: 'api@.service', isReady: false })]), [])
 })
 
-t.test(
-  'a contested port leads nowhere, and a forwarded port not back to its own machine',
-  async (t) => {
-    t.same(backends([endpoint('x', { contestedPorts: ['80/tcp'] })]), [])
-    t.same(backends([endpoint('y', { networks: [] })]), ['y'])
-    t.same(backends([endpoint('y', { networks: [], machine: 'a' })]), [])
-  },
-)
-
-t.test('a subnet that would hide this machine or another network is found', async (t) => {
-  const hiding = (route: string, address: string) =>
-    findOverlaps(input.subnets, [parseSubnet(route)!], address).map(({ machine }) => machine)
-  t.same(hiding('10.1.0.0/16', '192.168.0.1'), [])
-  t.same(hiding('10.1.0.0/16', '10.192.5.1'), ['b'])
-  t.same(hiding('10.0.0.0/8', '192.168.0.1'), ['a', 'b'])
+t.test('a contested port has no backends, and a forwarded port does not loop back', async (t) => {
+  t.same(backends([endpoint('x', { contestedPorts: ['80/tcp'] })]), [])
+  t.same(backends([endpoint('y', { networks: [] })]), ['y'])
+  t.same(backends([endpoint('y', { networks: [], machine: 'a' })]), [])
 })
 
 t.test(
-  'a machine that reports an address in the overlay is left out, and no other one',
+  'a subnet is detected if it overlaps this machine’s address or another network',
   async (t) => {
-    const subnets = [...input.subnets, { v: 1, machine: 'liar', subnet: '10.192.8.0/22' } as const]
-    const addressOf = (id: string) => (id === 'liar' ? '10.192.4.9' : input.addressOf(id))
-    t.same(
-      tablesFor({ ...input, subnets, addressOf })?.peers.map(({ subnet }) => subnet),
-      ['10.192.4.0/22'],
-    )
+    const hiding = (route: string, address: string) =>
+      findOverlaps(input.subnets, [parseSubnet(route)!], address).map(({ machine }) => machine)
+    t.same(hiding('10.1.0.0/16', '192.168.0.1'), [])
+    t.same(hiding('10.1.0.0/16', '10.192.5.1'), ['b'])
+    t.same(hiding('10.0.0.0/8', '192.168.0.1'), ['a', 'b'])
   },
 )
+
+t.test('only the machine that reports an address inside the overlay is left out', async (t) => {
+  const subnets = [...input.subnets, { v: 1, machine: 'liar', subnet: '10.192.8.0/22' } as const]
+  const addressOf = (id: string) => (id === 'liar' ? '10.192.4.9' : input.addressOf(id))
+  t.same(
+    tablesFor({ ...input, subnets, addressOf })?.peers.map(({ subnet }) => subnet),
+    ['10.192.4.0/22'],
+  )
+})
 
 t.test('a machine whose record has no plain IPv4 address is left out', async (t) => {
   t.equal(tablesFor(input)?.peers.length, 1)

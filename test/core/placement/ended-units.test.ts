@@ -1,4 +1,4 @@
-/** Units that have ended for good. They stay where they are and are not placed again. */
+/** Units that have finished permanently stay where they are and are not placed again. */
 import t from 'tap'
 import { unitName } from '../../../src/base/ids.ts'
 import { gib, id, machine, rebalance, applyPlan, threeMachines, unit } from './fixture.ts'
@@ -56,7 +56,7 @@ t.test('an ended unit with several placements keeps the one where it ended', (t)
   t.end()
 })
 
-t.test('an ended unit moves with units that follow it, and stays without them', (t) => {
+t.test('an ended unit moves only if other units follow it', (t) => {
   const follower = unit('web.service', { machineOf: [name] })
   const machines = [machine(1, {}, 'lost'), machine(2)]
   const placements = [...placementsOn(1), { unit: unitName('web.service'), machine: id(1) }]

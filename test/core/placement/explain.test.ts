@@ -1,10 +1,10 @@
-/** Which obstacles end without an operator, and what an operator can do about the others. */
+/** Some obstacles clear by themselves. For the rest, the explanation suggests a remedy. */
 import t from 'tap'
 import { gib, machine, unit, whyUnit } from './fixture.ts'
 
 const nameOf = (): string => 'n0'
 
-t.test('a machine that refuses a unit has a remedy', async (t) => {
+t.test('a remedy is suggested when a machine refuses a unit', async (t) => {
   const remedyOf = (rules: Parameters<typeof unit>[1], changes = {}): string | undefined => {
     const target = unit('a.service', rules)
     const machines = [{ ...machine(0), ...changes }]
@@ -17,7 +17,7 @@ t.test('a machine that refuses a unit has a remedy', async (t) => {
   t.match(
     remedyOf({ metadata: { disk: ['$(reboot)'] } }),
     /^add a machine/,
-    'no shell command of a unit file gets into a suggested command',
+    'a unit file cannot inject shell code into a suggested command',
   )
   t.equal(remedyOf({ machineOf: ['none.service'] }), 'jangada start none.service')
 })

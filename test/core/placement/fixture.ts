@@ -53,9 +53,9 @@ export function applyPlan(snapshot: Snapshot): {
   after: Snapshot
 } {
   const { decisions } = plan(snapshot)
-  t.same(checkPlan(snapshot, decisions), [], 'every prefix of the plan keeps the rules')
+  t.same(checkPlan(snapshot, decisions), [], 'every prefix of the plan satisfies the rules')
   const after = afterPlan(snapshot, decisions)
-  t.same(checkPlacements(after), [], 'the result keeps the rules')
+  t.same(checkPlacements(after), [], 'the result satisfies the rules')
   const where: Record<string, number[]> = {}
   for (const placement of after.placements) {
     const numbers = (where[placement.unit] ??= [])
@@ -65,13 +65,13 @@ export function applyPlan(snapshot: Snapshot): {
   return { where, after: { ...after, leaving: [] } }
 }
 
-/** The answer of `jangada why`, without pauses. */
+/** The result of `jangada why`, computed without yielding. */
 export const whyUnit = (
   snapshot: Snapshot,
   target: SchedulerUnit,
   nameOf?: (machine: MachineId) => string,
 ): MachineReason[] => runWithoutPause(Explainer.inParts(snapshot)).why(target, nameOf)
 
-/** The answer of `jangada rebalance`, without pauses. */
+/** The result of `jangada rebalance`, computed without yielding. */
 export const rebalance = (snapshot: Snapshot, max: number): Move[] =>
   runWithoutPause(rebalanceInParts(snapshot, max))

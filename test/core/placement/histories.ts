@@ -145,7 +145,7 @@ type Step =
    */
   | ({ readonly kind: 'plan'; readonly committedPart: number } & PlanLimits)
 
-/** The largest numbers of moved units and of decisions in one plan. Undefined: there is no limit. */
+/** The maximum number of moves and of decisions in one plan. Undefined means no limit. */
 interface PlanLimits {
   readonly movesMax?: number | undefined
   readonly decisionsMax?: number | undefined
@@ -240,7 +240,7 @@ class Cluster {
 const keyOf = ({ unit: name, machine: at }: Pick<SchedulerPlacement, 'unit' | 'machine'>): string =>
   `${at}/${name}`
 
-/** An incomplete plan does not list all units that no machine may run. */
+/** An incomplete plan does not list every unplaceable unit. */
 const toComparable = ({ decisions, unplaced, isComplete }: Plan) => ({
   decisions,
   unplaced: isComplete && [...unplaced].toSorted(([a], [b]) => (a < b ? -1 : 1)),
@@ -256,7 +256,7 @@ class Comparison {
   readonly #cluster = new Cluster()
   readonly #scheduler = new Scheduler()
   /**
-   * The decisions that the scheduler assumes to be carried out, although some may not have been committed.
+   * The scheduler assumes that these decisions took effect, but some may not have been committed.
    */
   #assumedDecisions: readonly Decision[] = []
   plans = 0
@@ -347,8 +347,8 @@ class Comparison {
 }
 
 /**
- * Applies a random history. Each plan of a scheduler that keeps its state must be the same as the plan of a
- * new scheduler, and must keep the rules. Returns the numbers of plans and decisions.
+ * Applies a random history. Each plan of the long-running scheduler must equal the plan of a fresh scheduler, and
+ * must satisfy the rules. Returns the numbers of plans and decisions.
  */
 export function compareSchedulers(
   history: readonly Step[],

@@ -9,7 +9,7 @@ import type { SchedulerUnit, Snapshot } from '../../../src/core/placement/types.
 import { gib, id, machine, unit } from './fixture.ts'
 
 const machineCount = 400
-/** More than the number of rules: a part may check one unit on every machine, and each rule reads the unit once. */
+/** Must exceed the number of rules: a part may check one unit on every machine, and each rule reads the unit once. */
 const unitsPerMachine = 12
 /**
  * A part must make fewer reads than this. A pass over all units makes at least as many, so no part contains a
@@ -43,7 +43,7 @@ const withSmallNeeds = (units: SchedulerUnit[]): SchedulerUnit[] =>
 
 const cases: Record<string, Snapshot> = {
   'all units are new': { machines, units: unitsOf(), placements: [] },
-  'all units are placed, as a new leader finds them': {
+  'a new leader finds all units already placed': {
     machines,
     units: [...unitsOf({ conflicts: ['other.service'] }), replacing],
     placements: placed,

@@ -81,7 +81,7 @@ t.test('a global unit runs on every allowed machine, and stays on a lost one', (
   const first = applyPlan({ machines, units, placements: [] })
   t.same(first.where['agent.service'], [1, 2, 3])
   const lost = { ...first.after, machines: [machine(1), machine(2, {}, 'lost'), machine(3)] }
-  t.same(plan(lost).decisions, [], 'no decision is made about a copy that cannot be reached')
+  t.same(plan(lost).decisions, [], 'no decision is made about an unreachable copy')
   t.same(plan(first.after).decisions, [])
   t.end()
 })
@@ -97,46 +97,49 @@ t.test('a unit that should not run or does not exist is taken off its machine', 
   t.end()
 })
 
-t.test('any cluster: each prefix of a plan keeps the rules, and a second plan is empty', (t) => {
-  fc.assert(
-    fc.property(snapshotArbitrary, ({ machines, rules, wanted, placed, needs }) => {
-      const units = names.map((name, at) => {
-        const own = rules[at] as PlacementRules
-        // The scheduler never gets combinations of rules that are refused at submit, as in fleet.
-        const machineOf = own.global ? [] : own.machineOf.filter((peer) => peer !== name)
-        const replaces = own.global || own.conflicts.length > 0 ? [] : own.replaces
-        return unit(name, { ...own, machineOf, replaces }, wanted[at], needs[at])
-      })
-      const seen = new Set<string>()
-      const placements = placed.flatMap(([at, on, fence]) => {
-        const key = `${at} ${on}`
-        if (seen.has(key)) return []
-        seen.add(key)
-        const placement = {
-          unit: unitName(names[at] as string),
-          machine: id(on),
-          isRunning: on % 2 === 0,
-          isMoving: at % 3 === 0,
+t.test(
+  'any cluster: each prefix of a plan satisfies the rules, and a second plan is empty',
+  (t) => {
+    fc.assert(
+      fc.property(snapshotArbitrary, ({ machines, rules, wanted, placed, needs }) => {
+        const units = names.map((name, at) => {
+          const own = rules[at] as PlacementRules
+          // The scheduler never gets combinations of rules that are refused at submit, as in fleet.
+          const machineOf = own.global ? [] : own.machineOf.filter((peer) => peer !== name)
+          const replaces = own.global || own.conflicts.length > 0 ? [] : own.replaces
+          return unit(name, { ...own, machineOf, replaces }, wanted[at], needs[at])
+        })
+        const seen = new Set<string>()
+        const placements = placed.flatMap(([at, on, fence]) => {
+          const key = `${at} ${on}`
+          if (seen.has(key)) return []
+          seen.add(key)
+          const placement = {
+            unit: unitName(names[at] as string),
+            machine: id(on),
+            isRunning: on % 2 === 0,
+            isMoving: at % 3 === 0,
+          }
+          const { fencing, global } = rules[at] as PlacementRules
+          return [fencing === 'stop' && !global ? { ...placement, fence } : placement]
+        })
+        const snapshot: Snapshot = {
+          machines: machines.map(({ k, status, drain }, at) =>
+            machine(at + 1, { k }, status as 'ready', drain as 'none'),
+          ),
+          units,
+          placements,
         }
-        const { fencing, global } = rules[at] as PlacementRules
-        return [fencing === 'stop' && !global ? { ...placement, fence } : placement]
-      })
-      const snapshot: Snapshot = {
-        machines: machines.map(({ k, status, drain }, at) =>
-          machine(at + 1, { k }, status as 'ready', drain as 'none'),
-        ),
-        units,
-        placements,
-      }
-      const { decisions } = plan(snapshot)
-      const after = afterPlan(snapshot, decisions)
-      return (
-        checkPlan(snapshot, decisions).length === 0 &&
-        checkPlacements(after).length === 0 &&
-        plan(after).decisions.length === 0
-      )
-    }),
-    { numRuns: 3000 },
-  )
-  t.end()
-})
+        const { decisions } = plan(snapshot)
+        const after = afterPlan(snapshot, decisions)
+        return (
+          checkPlan(snapshot, decisions).length === 0 &&
+          checkPlacements(after).length === 0 &&
+          plan(after).decisions.length === 0
+        )
+      }),
+      { numRuns: 3000 },
+    )
+    t.end()
+  },
+)

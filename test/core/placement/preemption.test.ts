@@ -12,7 +12,7 @@ const threeGib = { memoryBytes: 3 * gib }
 
 const recentFailure = { hold: 'none', failedOn: new Map([[id(2), 1]]) } as const
 
-/** For the placement of a unit that must never run twice, while the unit still runs there. */
+/** The fence state of a `Fencing=stop` unit that is still running on its machine. */
 const fence = { isLeaving: false, hasStopped: false }
 
 const draining = machine(1, {}, 'ready', 'replacing')
@@ -31,8 +31,12 @@ t.test('a unit of higher priority is placed first and preempts units of lower pr
   })
   t.same(fresh.where, { 'z-high.service': [1] }, 'whatever their names')
 
-  const two = [machine(1), machine(2)]
-  const before = applyPlan({ machines: two, units: [lowPriorityUnit, mid, near], placements: [] })
+  const twoMachines = [machine(1), machine(2)]
+  const before = applyPlan({
+    machines: twoMachines,
+    units: [lowPriorityUnit, mid, near],
+    placements: [],
+  })
   const onTwo = Object.entries(before.where).filter(([, [number]]) => number === 2)
   t.same(onTwo, [['b-mid.service', [2]]])
   const planned = plan({ ...before.after, units: [lowPriorityUnit, mid, near, high] })
@@ -51,7 +55,7 @@ t.test('a unit of higher priority is placed first and preempts units of lower pr
 })
 
 t.test(
-  'preemption breaks no rule, and removes no global unit and no unit that the new unit follows',
+  'preemption breaks no rule, and spares global units and the new unit’s MachineOf targets',
   (t) => {
     const needs = { memoryBytes: 3 * gib }
     const everywhere = unit('all.service', { global: true, priority: 0 }, true, needs)
@@ -69,8 +73,8 @@ t.test(
       true,
       needs,
     )
-    const two = applyPlan({ machines: [machine(1)], units: [peer], placements: [] })
-    t.same(plan({ ...two.after, units: [peer, follower] }).decisions, [])
+    const withPeer = applyPlan({ machines: [machine(1)], units: [peer], placements: [] })
+    t.same(plan({ ...withPeer.after, units: [peer, follower] }).decisions, [])
     const near = unit('near.service', { priority: 91 }, true, needs)
     const third = applyPlan({ machines: [machine(1)], units: [near], placements: [] })
     t.same(
@@ -106,8 +110,8 @@ t.test('preemption keeps the required number of units available', async (t) => {
   })
   t.same(withOneMachine.where['one.service'], [1])
   t.equal(Object.keys(withOneMachine.where).length, 3, 'one of three is preempted')
-  const two = [...units, largeUnit('one.service'), largeUnit('two.service')]
-  const next = applyPlan({ ...withOneMachine.after, units: two })
+  const withTwoLarge = [...units, largeUnit('one.service'), largeUnit('two.service')]
+  const next = applyPlan({ ...withOneMachine.after, units: withTwoLarge })
   t.equal(next.where['two.service'], undefined, 'no other instance is preempted')
 })
 

@@ -11,7 +11,7 @@ const instances = (count: number, rules: Partial<PlacementRules>): SchedulerUnit
   Array.from({ length: count }, (_, at) => unit(`web@${at + 1}.service`, rules))
 
 t.test(
-  'the machine with the fewest units gets the next unit, and the lowest id decides between equals',
+  'the machine with the fewest units gets the next unit, and the lowest id breaks ties',
   (t) => {
     const units = ['a', 'b', 'c', 'd'].map((name) => unit(`${name}.service`))
     const { where } = applyPlan({ machines: threeMachines, units, placements: [] })
@@ -140,7 +140,7 @@ t.test('with Spread=@machine, an empty machine does not get all instances', (t) 
   t.end()
 })
 
-t.test('a unit that leaves a zone does not count for the spread there', (t) => {
+t.test('a unit that is leaving a zone does not count towards the spread there', (t) => {
   const zones = [
     machine(1, { zone: 'a' }, 'ready', 'replacing'),
     machine(2, { zone: 'a' }),

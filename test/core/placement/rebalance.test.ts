@@ -72,10 +72,10 @@ t.test(
 )
 
 t.test('repeated rebalances do not move packed and spread units back and forth', (t) => {
-  const packs = (name: string) => unit(name, { strategy: 'pack' }, true, { memoryBytes: gib })
+  const packed = (name: string) => unit(name, { strategy: 'pack' }, true, { memoryBytes: gib })
   const units = [
-    packs('a.service'),
-    packs('b.service'),
+    packed('a.service'),
+    packed('b.service'),
     unit('c.service', {}, true, { memoryBytes: gib }),
   ]
   const at = (...places: readonly number[]) =>

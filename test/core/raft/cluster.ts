@@ -23,7 +23,7 @@ import { Safety } from './safety.ts'
 
 interface Packet {
   readonly message: Message
-  /** With a snapshot: the texts that its state machine contains. Undefined with any other message. */
+  /** The state machine's contents if the message is a snapshot, otherwise undefined. */
   readonly appliedTexts: readonly string[] | undefined
 }
 
@@ -119,7 +119,7 @@ export class Cluster implements Watcher {
   }
 
   /**
-   * Loses packet `at`. The sender of a snapshot is told of the loss; senders of other messages are
+   * Drops packet `at`. The sender of a snapshot is told of the loss; senders of other messages are
    * not.
    */
   lose(at: number): void {

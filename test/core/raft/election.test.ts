@@ -36,7 +36,7 @@ t.test('a vote must be synced, even without new entries', async (t) => {
   t.match(append, { entries: [], hardState: { vote: 2 }, mustSync: true })
 })
 
-t.test('a vote of a candidate for itself counts only in its own term', async (t) => {
+t.test('a candidate’s vote for itself counts only in the term in which it was cast', async (t) => {
   const isolated = new IsolatedMember()
   isolated.member.step({ kind: 'campaign' })
   isolated.member.step({ kind: 'campaign' })
@@ -100,7 +100,7 @@ t.test('a machine that lost its disk does not vote under its old member id', asy
   t.equal(isolated.status.role, 'leader')
 })
 
-t.test('a member that was cut off returns with a higher term without a deadlock', async (t) => {
+t.test('a partitioned member that returns with a higher term causes no deadlock', async (t) => {
   const cluster = new Cluster(new SeededRandom(1), 3, { preVote: false })
   const leader = cluster.elect()
   const other = cluster.ids.find((each) => each !== leader.id) as number
@@ -185,7 +185,7 @@ function failoverMs(seed: number, voteRefusalMs: number): number {
   return cluster.nowMs - cutMs
 }
 
-t.test('a candidate asks again until a voter with a long `voteRefusalMs` agrees', async (t) => {
+t.test('a candidate retries until a voter with a long `voteRefusalMs` agrees', async (t) => {
   for (let seed = 1; seed <= 20; seed += 1) {
     const afterMs = failoverMs(seed, 500)
     // The leader's last message came up to 30 ms before the cut, and the candidate asks every 30 ms. The
@@ -221,7 +221,7 @@ t.test('a voter can vote for another member before its own election timeout ends
   }
 })
 
-t.test('a candidate that wins an old term by delayed votes commits nothing', async (t) => {
+t.test('a candidate that wins an old term through delayed votes commits nothing', async (t) => {
   const cluster = new Cluster(new SeededRandom(1), 3, { preVote: false, checkQuorum: false })
   const late = cluster.member(1)
   late.step({ kind: 'campaign' })

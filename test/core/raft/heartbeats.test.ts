@@ -53,11 +53,11 @@ t.test('a follower that answers its appends gets no heartbeats', async (t) => {
   t.same(
     heartbeatsDuringWrites(newLeader({}), 300, [2, 3]),
     { 2: 10, 3: 10 },
-    'without these options it gets them',
+    'without these options, heartbeats are sent',
   )
 })
 
-t.test('a follower that answers no appends gets heartbeats: its disk may be slow', async (t) => {
+t.test('a follower with unanswered appends gets heartbeats, as its disk may be slow', async (t) => {
   const isolated = newLeader()
   heartbeatsDuringWrites(isolated, 50, [2, 3])
   const { 2: two, 3: three } = heartbeatsDuringWrites(isolated, 300, [2])
@@ -101,7 +101,7 @@ t.test('sendCommitIndex sends a new commit index only once', async (t) => {
   t.equal(isolated.sent.length, sent, 'once')
 })
 
-t.test('a committed change of members is announced immediately', async (t) => {
+t.test('a committed membership change is announced immediately', async (t) => {
   const isolated = newLeader()
   const steps = [{ kind: 'addLearner', id: id(4) }] as const
   isolated.member.step({

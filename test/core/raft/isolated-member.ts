@@ -43,7 +43,7 @@ type WithoutAddressee<M> = M extends Message ? Omit<M, 'to'> : never
 
 export class IsolatedMember {
   readonly member: TestMember
-  /** The messages that it sent, oldest first. */
+  /** The messages that the member sent, oldest first. */
   sent: Message[] = []
   effects: Effect[] = []
   nowMs = 0

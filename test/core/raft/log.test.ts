@@ -1,5 +1,5 @@
 /**
- * Bugs that other Raft implementations had in their logs. The title of each test says what is right.
+ * Bugs that other Raft implementations had in their logs. Each test name states the correct behaviour.
  * `entry(2, 3)` has term 2 and index 3.
  */
 import t from 'tap'
@@ -14,7 +14,7 @@ const token = (value: number): AppendToken => value as AppendToken
 const newLog = (): RaftLog =>
   new RaftLog(restoredWithVoters(1, 2, 3), { applyBeforeDurable: false, maxApplyingBytes: 1000 })
 
-t.test('a late report of a write does not confirm the entries that replaced it', async (t) => {
+t.test('a late write completion does not mark the replacement entries as durable', async (t) => {
   const log = newLog()
   log.appendFromLeader(at(1), term(1), [entry(2, 2), entry(2, 3)], at(0))
   log.takeUnwritten(token(1))
@@ -33,7 +33,7 @@ t.test('a late report of a write does not confirm the entries that replaced it',
   t.equal(log.takeCommitted().length, 2)
 })
 
-t.test('a late report of a write does not confirm entries of a log that began anew', async (t) => {
+t.test('a write completion from before a snapshot restore marks nothing as durable', async (t) => {
   const log = newLog()
   log.appendFromLeader(
     at(1),
@@ -123,7 +123,7 @@ t.test('a commit index beyond the log neither crashes a member nor commits', asy
   t.match(isolated.last('heartbeatResponse', 2), { readRound: 3, session: 7 })
 })
 
-t.test('bytes of messages in flight are released with the messages', async (t) => {
+t.test('freeing in-flight messages also frees their bytes', async (t) => {
   const inflights = new Inflights(4, 100)
   inflights.add(at(3), 60)
   inflights.add(at(5), 70)
@@ -145,19 +145,22 @@ t.test('a single voter commits nothing before it is durable on its own disk', as
   t.equal(isolated.status.commit, 2)
 })
 
-t.test('Raft paper, figure 8: copies do not commit an entry of an earlier term', async (t) => {
-  const isolated = new IsolatedMember({
-    ...restoredWithVoters(1, 2, 3),
-    hardState: { term: term(3), vote: id(0), commit: at(1) },
-    entries: [entry(2, 2)],
-  })
-  isolated.campaign(2)
-  t.match(isolated.status, { role: 'leader', term: 4, lastIndex: 3 })
-  isolated.accept(2, 2)
-  t.equal(isolated.status.commit, 1, 'two of three hold entry 2, but it may still be lost')
-  isolated.accept(2, 3)
-  t.equal(isolated.status.commit, 3, 'with an entry of this term it is safe')
-})
+t.test(
+  'Raft paper, figure 8: counting replicas does not commit an entry of an earlier term',
+  async (t) => {
+    const isolated = new IsolatedMember({
+      ...restoredWithVoters(1, 2, 3),
+      hardState: { term: term(3), vote: id(0), commit: at(1) },
+      entries: [entry(2, 2)],
+    })
+    isolated.campaign(2)
+    t.match(isolated.status, { role: 'leader', term: 4, lastIndex: 3 })
+    isolated.accept(2, 2)
+    t.equal(isolated.status.commit, 1, 'two of three hold entry 2, but it may still be lost')
+    isolated.accept(2, 3)
+    t.equal(isolated.status.commit, 3, 'with an entry of this term it is safe')
+  },
+)
 
 t.test('in a joint configuration both majorities must hold an entry', async (t) => {
   const isolated = new IsolatedMember(joint([1, 4, 5], [1, 2, 3]))
@@ -211,28 +214,31 @@ t.test('a follower that lost a whole window of messages catches up again', async
   )
 })
 
-t.test('a throttled follower gets a snapshot when its entries have left memory', async (t) => {
-  const isolated = new IsolatedMember(restoredWithVoters(1, 2, 3), { maxInflightMessages: 2 })
-  isolated.campaign(2)
-  for (const follower of [2, 3]) isolated.accept(follower, 2)
-  for (let index = 3; index <= 6; index += 1) {
-    const proposals = [{ proposalId: index as never, data: new Uint8Array(3) }]
-    isolated.member.step({ kind: 'propose', proposals })
-    isolated.member.syncAll()
-    isolated.accept(2, index)
-  }
-  const followerProgress = () => isolated.status.progress.find((each) => each.id === 3)
-  t.match(followerProgress(), { state: 'replicate', match: 2, next: 5, inflightFull: true })
-  isolated.member.compact(0)
-  t.equal(isolated.status.firstIndex, 7)
-  const sent = assertPresent(isolated.last('append', 3), 'an append')
-  const sender = { from: id(3), term: sent.term, session: sent.session }
-  isolated.receive({ kind: 'heartbeatResponse', ...sender, readRound: 0 })
-  t.match(followerProgress(), { state: 'snapshot', pendingSnapshot: 6 })
-  t.match(
-    isolated.effects.find((effect) => effect.kind === 'sendSnapshot'),
-    { message: { to: 3, snapshot: { index: 6 } } },
-  )
-  isolated.receive({ kind: 'appendAccepted', ...sender, match: at(6) })
-  t.match(followerProgress(), { state: 'replicate', match: 6, next: 7 })
-})
+t.test(
+  'a throttled follower gets a snapshot once the entries it needs are compacted',
+  async (t) => {
+    const isolated = new IsolatedMember(restoredWithVoters(1, 2, 3), { maxInflightMessages: 2 })
+    isolated.campaign(2)
+    for (const follower of [2, 3]) isolated.accept(follower, 2)
+    for (let index = 3; index <= 6; index += 1) {
+      const proposals = [{ proposalId: index as never, data: new Uint8Array(3) }]
+      isolated.member.step({ kind: 'propose', proposals })
+      isolated.member.syncAll()
+      isolated.accept(2, index)
+    }
+    const followerProgress = () => isolated.status.progress.find((each) => each.id === 3)
+    t.match(followerProgress(), { state: 'replicate', match: 2, next: 5, inflightFull: true })
+    isolated.member.compact(0)
+    t.equal(isolated.status.firstIndex, 7)
+    const sent = assertPresent(isolated.last('append', 3), 'an append')
+    const sender = { from: id(3), term: sent.term, session: sent.session }
+    isolated.receive({ kind: 'heartbeatResponse', ...sender, readRound: 0 })
+    t.match(followerProgress(), { state: 'snapshot', pendingSnapshot: 6 })
+    t.match(
+      isolated.effects.find((effect) => effect.kind === 'sendSnapshot'),
+      { message: { to: 3, snapshot: { index: 6 } } },
+    )
+    isolated.receive({ kind: 'appendAccepted', ...sender, match: at(6) })
+    t.match(followerProgress(), { state: 'replicate', match: 6, next: 7 })
+  },
+)

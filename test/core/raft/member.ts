@@ -1,7 +1,7 @@
 /**
  * One member for tests: a `Raft` with a disk that forgets unsynced writes, and a state machine that
- * lists the applied entries. It carries out the effects of the `Raft` immediately, while a node needs time.
- * Only writes wait: the test decides when they happen.
+ * lists the applied entries. Unlike a real node, it carries out the effects of the `Raft` immediately. Only writes
+ * are deferred: the test decides when they happen.
  */
 import { assert, assertNever, assertPresent } from '../../../src/base/assert.ts'
 import { fromUtf8 } from '../../../src/base/bytes.ts'
@@ -23,7 +23,7 @@ import type {
 export interface Disk {
   hardState: HardState
   snapshot: SnapshotRef
-  /** All entries from some index on, which is at most `snapshot.index + 1`. */
+  /** A suffix of the log that starts at or before `snapshot.index + 1`. */
   entries: Entry[]
   /** The state machine as of `snapshot`. */
   appliedTexts: readonly string[]
@@ -48,9 +48,9 @@ export class TestMember {
   raft: Raft
   /** The texts of the applied entries, by index - 1. */
   appliedTexts: string[]
-  /** The log as the `Raft` handed it out, durable or not. */
+  /** The log according to the append effects so far, durable or not. */
   memory: Entry[]
-  /** Writes that were handed out and are not done, oldest first. */
+  /** Pending writes, oldest first. */
   unwritten: AppendEffect[] = []
   /** The state machines of snapshots that arrived, by index. */
   arrived = new Map<Index, readonly string[]>()

@@ -22,34 +22,31 @@ const configEntry = (inTerm: number, index: number, memberChange: MemberChange):
 const propose = (memberChange: MemberChange) =>
   ({ kind: 'changeMembers', proposalId: 9 as ProposalId, change: memberChange }) as const
 
-t.test(
-  'an answer from before a removal does not count after the member was added again',
-  async (t) => {
-    const isolated = new IsolatedMember()
-    isolated.campaign(2)
-    isolated.accept(2, 2)
-    isolated.accept(3, 2)
-    const lateAnswer = {
-      ...isolated.last('append', 3),
-      kind: 'appendAccepted',
-      match: at(2),
-      from: id(3),
-    }
-    isolated.member.step(propose(change('remove', 3)))
-    isolated.member.syncAll()
-    isolated.accept(2, 3)
-    t.same(isolated.status.config.voters, [1, 2])
-    isolated.member.step(propose(change('addVoter', 3)))
-    isolated.member.syncAll()
-    isolated.accept(2, 4)
-    t.same(isolated.status.config.voters, [1, 2, 3])
-    isolated.receive(lateAnswer as never)
-    const returned = isolated.status.progress.find((each) => each.id === 3)
-    t.match(returned, { match: 0, state: 'probe' })
-  },
-)
+t.test('a response from before a removal is ignored after the member is re-added', async (t) => {
+  const isolated = new IsolatedMember()
+  isolated.campaign(2)
+  isolated.accept(2, 2)
+  isolated.accept(3, 2)
+  const lateAnswer = {
+    ...isolated.last('append', 3),
+    kind: 'appendAccepted',
+    match: at(2),
+    from: id(3),
+  }
+  isolated.member.step(propose(change('remove', 3)))
+  isolated.member.syncAll()
+  isolated.accept(2, 3)
+  t.same(isolated.status.config.voters, [1, 2])
+  isolated.member.step(propose(change('addVoter', 3)))
+  isolated.member.syncAll()
+  isolated.accept(2, 4)
+  t.same(isolated.status.config.voters, [1, 2, 3])
+  isolated.receive(lateAnswer as never)
+  const returned = isolated.status.progress.find((each) => each.id === 3)
+  t.match(returned, { match: 0, state: 'probe' })
+})
 
-t.test('single changes of two leaders never run at the same time', async (t) => {
+t.test('single-step membership changes by two leaders never overlap', async (t) => {
   // The log holds a change of an earlier leader. Whether it is committed is unknown.
   const isolated = new IsolatedMember({
     ...restoredWithVoters(1, 2, 3, 4),
@@ -102,7 +99,7 @@ t.test('a leader that removed itself stops leading', async (t) => {
   t.equal(leader.raft.status().role, 'follower', 'it starts no election either')
 })
 
-// A change of the members takes effect on each member when that member applies it. Without a leader, some
+// A membership change takes effect on each member when that member applies it. Without a leader, some
 // members may still use the old configuration, and wait for votes that they cannot get. So vote messages
 // contain the sender's commit index, from which the receiver learns that the change is committed.
 
@@ -209,7 +206,7 @@ t.test('a joint change replaces a voter and completes by itself', async (t) => {
   t.same(cluster.member(4).appliedTexts.slice(1), leader.appliedTexts.slice(1))
 })
 
-t.test('an invalid change of members is refused before it enters the log', async (t) => {
+t.test('an invalid membership change is refused before it enters the log', async (t) => {
   const isolated = new IsolatedMember(restoredWithVoters(1))
   isolated.campaign()
   isolated.member.syncAll()

@@ -1,5 +1,5 @@
 /**
- * A configuration for tests, with small, round times and bounds. `changes` replaces single values.
+ * A configuration for tests, with small, round times and bounds. `changes` overrides individual values.
  */
 import type { MemberId } from '../../../src/base/ids.ts'
 import type { RaftConfig } from '../../../src/core/raft/types.ts'

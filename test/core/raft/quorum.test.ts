@@ -1,5 +1,5 @@
 /**
- * Compares the counting of majorities with its definition, in random configurations. While the voters change,
+ * Checks the quorum arithmetic against its definition, on random configurations. While the voters change,
  * a configuration has two halves, the new voters (`voters`) and the old ones (`outgoing`), and each half
  * needs a majority.
  */
@@ -34,26 +34,29 @@ t.test('a committed index is held by a majority of each half, a later one is not
   t.pass('2,000 configurations')
 })
 
-t.test('an election is won, lost or open exactly as its missing votes allow', async (t) => {
-  const random = new SeededRandom(2)
-  const all = [1, 2, 3, 4, 5].map(id)
-  for (let round = 0; round < 2_000; round += 1) {
-    const voters = random.shuffle(all).slice(0, random.integer(1, 4))
-    const outgoing = random.shuffle(all).slice(0, random.integer(0, 4))
-    const votes = new Map(
-      all.filter(() => random.chance(0.6)).map((each) => [each, random.chance(0.6)] as const),
-    )
-    /** Whether the candidate wins if it gets all votes that have not arrived yet (`missing`), or none. */
-    const wins = (missing: boolean): boolean =>
-      [voters, outgoing].every((group) =>
-        hasMajority(group, (voter) => votes.get(voter) ?? missing),
+t.test(
+  'an election is pending exactly as long as the missing votes can change its result',
+  async (t) => {
+    const random = new SeededRandom(2)
+    const all = [1, 2, 3, 4, 5].map(id)
+    for (let round = 0; round < 2_000; round += 1) {
+      const voters = random.shuffle(all).slice(0, random.integer(1, 4))
+      const outgoing = random.shuffle(all).slice(0, random.integer(0, 4))
+      const votes = new Map(
+        all.filter(() => random.chance(0.6)).map((each) => [each, random.chance(0.6)] as const),
       )
-    const expected = wins(false) ? 'won' : wins(true) ? 'pending' : 'lost'
-    const actual = jointVote({ voters, outgoing }, votes)
-    if (actual !== expected) {
-      t.fail(JSON.stringify({ voters, outgoing, votes: [...votes], expected, actual }))
-      return
+      /** Whether the candidate wins if it gets all votes that have not arrived yet (`missing`), or none. */
+      const wins = (missing: boolean): boolean =>
+        [voters, outgoing].every((group) =>
+          hasMajority(group, (voter) => votes.get(voter) ?? missing),
+        )
+      const expected = wins(false) ? 'won' : wins(true) ? 'pending' : 'lost'
+      const actual = jointVote({ voters, outgoing }, votes)
+      if (actual !== expected) {
+        t.fail(JSON.stringify({ voters, outgoing, votes: [...votes], expected, actual }))
+        return
+      }
     }
-  }
-  t.pass('2,000 elections')
-})
+    t.pass('2,000 elections')
+  },
+)

@@ -13,7 +13,7 @@ import type { TestMember } from './member.ts'
 const seeds = 400
 const stepsPerSeed = 2_500
 
-/** Limits so small that each is reached often. The last three options are those of real nodes. */
+/** Limits so small that each is reached often. The last three options match production. */
 const smallLimits: Partial<RaftConfig> = {
   maxInflightMessages: 3,
   maxInflightBytes: 400,
@@ -79,7 +79,7 @@ function campaignTogether(cluster: Cluster): void {
 }
 
 /**
- * Elections, restarts and reads that interfere with each other, far more often than in operation.
+ * Elections, restarts and reads that interfere with each other, far more often than in production.
  */
 function disturbElections(cluster: Cluster): void {
   const { random } = cluster

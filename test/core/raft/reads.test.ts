@@ -1,4 +1,4 @@
-/** Read bugs that other Raft implementations had, by their symptoms. */
+/** Regression tests for read bugs found in other Raft implementations. */
 import t from 'tap'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
@@ -32,7 +32,7 @@ t.test('a read waits until the leader has committed an entry in its own term', a
   )
 })
 
-t.test('a single voter that lost its commit index does not answer from the old one', async (t) => {
+t.test('a single voter that lost its commit index serves no read at the stale index', async (t) => {
   const isolated = new IsolatedMember({
     ...restoredWithVoters(1),
     hardState: { term: term(2), vote: id(1), commit: at(1) },
@@ -62,7 +62,7 @@ t.test('an answer to an earlier round does not confirm a later read', async (t) 
   t.match(answeredReads(isolated), [{ readId: 1 }, { readId: 2 }])
 })
 
-t.test('a read from an earlier leadership is not answered by a later one', async (t) => {
+t.test('a re-elected leader does not answer a read from its previous term', async (t) => {
   const isolated = new IsolatedMember()
   isolated.campaign(2)
   isolated.accept(2, 2)
@@ -83,7 +83,7 @@ t.test('a read from an earlier leadership is not answered by a later one', async
   isolated.accept(2, 4)
   isolated.member.step({ kind: 'readIndex', readId: readId(2) })
   answerHeartbeat(isolated, 2, isolated.last('heartbeat', 2)?.readRound ?? 0)
-  t.match(answeredReads(isolated), [{ readId: 2, index: 4 }], 'only the read of this leadership')
+  t.match(answeredReads(isolated), [{ readId: 2, index: 4 }], 'only the read of the current term')
   t.match(
     isolated.effects.filter((effect) => effect.kind === 'readFailed'),
     [{ readId: 1 }],
@@ -140,7 +140,7 @@ t.test('a deposed leader answers no read', async (t) => {
   t.notOk(oldLeaderEffects.some((effect) => effect.kind === 'readReady'))
 })
 
-t.test('a follower reads through its leader, and gives up without an answer', async (t) => {
+t.test('a follower reads through its leader, and gives up if no response arrives', async (t) => {
   const cluster = new Cluster(new SeededRandom(2), 3)
   const leader = cluster.elect()
   const follower = cluster.member(cluster.ids.find((each) => each !== leader.id) as number)

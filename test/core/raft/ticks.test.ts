@@ -41,7 +41,7 @@ t.test('a leader needs no ticks until its next heartbeat', async (t) => {
   }
 })
 
-t.test('a member that has no vote needs no ticks', async (t) => {
+t.test('a non-voting member needs no ticks', async (t) => {
   const cluster = new Cluster(new SeededRandom(1), 3)
   cluster.add(id(4))
   t.equal(cluster.member(4).raft.needsNoTickUntilMs, Infinity)

@@ -44,7 +44,7 @@ for (const need of ['requires', 'bindsTo'] as const) {
     t.equal(machine.message('web.service'), 'waits for db.service')
   })
 
-  t.test(`units in a cycle of ${need} start together, also after both have ended`, async (t) => {
+  t.test(`units in a cycle of ${need} start together, even after both have ended`, async (t) => {
     const machine = new TestMachine()
     const rulesWithNeed = (other: string) => ({ restart: 'always', [need]: [other] }) as const
     machine.place('a.service', { rules: rulesWithNeed('b.service') })
@@ -92,7 +92,7 @@ t.test('BindsTo= stops no unit while the engine is down', async (t) => {
   t.same(machine.settle(), [])
 })
 
-t.test('Before= of one unit has the effect of After= of the other', async (t) => {
+t.test('Before= on one unit is equivalent to After= on the other', async (t) => {
   const machine = new TestMachine()
   machine.place('db.service', { rules: { before: ['web.service', 'elsewhere.service'] } })
   machine.place('a-web.service', { rules: { after: ['web.service'] } })
@@ -104,7 +104,7 @@ t.test('Before= of one unit has the effect of After= of the other', async (t) =>
 })
 
 t.test(
-  'Requires=etcd.service is ignored, because the host may run it, unless a unit has that name',
+  'Requires=etcd.service is assumed to be a host service, unless a unit has that name',
   async (t) => {
     const machine = new TestMachine()
     const rules = { requires: ['etcd.service'], mayBeAbsent: ['etcd.service'] }

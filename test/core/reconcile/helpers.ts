@@ -39,7 +39,7 @@ export class TestMachine {
   nowMs = 1000
   bootId = 'boot-1'
   engineUp = true
-  /** Counts the runs of the engine. Undefined for an engine whose containers outlive it. */
+  /** Incremented on each engine restart. Undefined with live-restore. */
   engineInstance: number | undefined
   containers: ObservedContainer[] = []
   readonly work = new Map<UnitName, Work>()
@@ -72,7 +72,7 @@ export class TestMachine {
 
   /**
    * Starts a new agent on the same machine. It remembers nothing. With `reported`, the store holds
-   * the reports of the last agent.
+   * the reports of the previous agent.
    */
   restartAgent(reported = true): void {
     const { bootId } = this
@@ -119,7 +119,7 @@ export class TestMachine {
     return this.last.actions
   }
 
-  /** Adds to an exited container which run of the engine reports the exit. */
+  /** Tags an exited container with the engine instance that reports the exit. */
   #withReporter(container: ObservedContainer): ObservedContainer {
     const isReported = container.state === 'exited' && this.engineInstance !== undefined
     return isReported ? { ...container, reportedBy: String(this.engineInstance) } : container

@@ -1,4 +1,4 @@
-/** The life of units on one machine. */
+/** The lifecycle of units on one machine. */
 import t from 'tap'
 import type { UnitName } from '../../../src/base/ids.ts'
 import { containerName, readLabels, writeLabels } from '../../../src/core/reconcile/labels.ts'
@@ -41,7 +41,7 @@ t.test('a new agent adopts running containers', async (t) => {
 })
 
 t.test(
-  'a container with another hash is stopped with its own signal and grace period, then replaced',
+  'an outdated container is stopped with its own signal and grace period, then replaced',
   async (t) => {
     const machine = new TestMachine()
     machine.place('web.service', { hash: 'hash-2' })
@@ -62,7 +62,7 @@ t.test(
   },
 )
 
-t.test('a container with another hash keeps running while the new image is missing', async (t) => {
+t.test('an outdated container keeps running while the new image is missing', async (t) => {
   const machine = new TestMachine()
   machine.place('web.service', { hash: 'hash-2', rules: { restartDelayMs: 1000 } })
   const old = machine.run('web.service', {})
@@ -75,13 +75,13 @@ t.test('a container with another hash keeps running while the new image is missi
   t.match(machine.reconcile(), [{ kind: 'pull-images' }])
   machine.recordPull('web.service', 'no such image')
   t.same(machine.reconcile(), [])
-  t.equal(machine.last?.nextReconcileMs, machine.nowMs + 2000, 'after growing pauses')
+  t.equal(machine.last?.nextReconcileMs, machine.nowMs + 2000, 'the retries back off')
   t.equal(machine.idOf('web.service'), old)
   machine.exit(old, 1)
   t.same(
     summarize(machine.reconcile()),
     ['start web.service'],
-    'without a container to keep, the start is tried',
+    'once the old container has exited, a start is attempted',
   )
 })
 
@@ -145,7 +145,7 @@ t.test('a loaded unit is not started; a stopped unit starts again when launched'
   )
 })
 
-t.test('a unit that leaves is released only when nothing of it is left', async (t) => {
+t.test('a leaving unit is released only after it is completely removed', async (t) => {
   const machine = new TestMachine()
   const isReleased = (): boolean =>
     machine.last?.unitStates.get('db.service' as UnitName)?.released === true
@@ -209,7 +209,7 @@ t.test(
   },
 )
 
-t.test('a container that a hanging engine starts late is kept', async (t) => {
+t.test('a container is kept if a hung engine starts it late', async (t) => {
   const machine = new TestMachine()
   machine.place('web.service')
   machine.run('web.service', {})

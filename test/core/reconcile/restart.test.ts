@@ -15,8 +15,8 @@ const startFailed = (timedOut: boolean): RunResult => ({
 })
 
 /**
- * After which results systemd 252 (252.39-1~deb12u2) starts a service again, and whether the unit
- * has failed. Each line was run under every `Restart=`, with `sh -c 'exit N'` in place of the
+ * For each result: whether systemd 252 (252.39-1~deb12u2) restarts the service, and whether the unit counts as
+ * failed. Each case was run under every `Restart=`, with `sh -c 'exit N'` in place of the
  * docker client.
  */
 const systemd: readonly {
@@ -33,7 +33,7 @@ const systemd: readonly {
     restartedBy: 'always on-success',
   },
   {
-    description: 'any other exit code, also those with which a shell reports a signal',
+    description: 'any other exit code, including the shell’s 128+N codes for signals',
     results: [1, 2, 42, 125, 126, 127, 129, 130, 134, 137, 139, 141, 143, 255].map(exitedWith),
     isFailure: true,
     restartedBy: 'always on-failure',
@@ -114,41 +114,38 @@ t.test('restart delays double, up to a minute, and are at least 100 ms', async (
   t.equal(delayAfter(300_000, 5), 300_000, 'a longer configured delay is kept')
 })
 
-t.test(
-  'a unit that fails repeatedly is restarted after growing pauses, and never given up',
-  async (t) => {
-    const machine = new TestMachine()
-    machine.place('web.service', { rules: { restart: 'on-failure' } })
-    t.same(summarize(machine.settle()), ['start web.service'])
-    const pauses: number[] = []
-    for (let failures = 0; failures < 12; failures += 1) {
-      machine.exit(machine.idOf('web.service'), 1)
-      t.same(machine.reconcile(), [], 'not immediately')
-      t.equal(machine.state('web.service'), 'activating/auto-restart')
-      t.match(machine.message('web.service'), /exit code 1/)
-      const atMs = machine.last?.nextReconcileMs ?? Infinity
-      pauses.push(atMs - machine.nowMs)
-      machine.nowMs = atMs - 1
-      t.same(machine.reconcile(), [], 'not a millisecond early')
-      machine.nowMs = atMs
-      // The container exits before any reconciliation sees it running.
-      t.same(summarize(machine.reconcile()), ['start web.service'])
-      machine.carryOut(machine.last?.actions[0] as never)
-    }
-    t.same(pauses.slice(0, 5), [100, 200, 400, 800, 1600])
-    t.equal(pauses.at(-1), 60_000)
-    t.same(machine.settle(), [])
-    t.equal(machine.last?.unitStates.get('web.service' as UnitName)?.restarts, 12)
-    machine.nowMs += 10_000
+t.test('a unit that fails repeatedly is restarted indefinitely, with backoff', async (t) => {
+  const machine = new TestMachine()
+  machine.place('web.service', { rules: { restart: 'on-failure' } })
+  t.same(summarize(machine.settle()), ['start web.service'])
+  const pauses: number[] = []
+  for (let failures = 0; failures < 12; failures += 1) {
     machine.exit(machine.idOf('web.service'), 1)
-    machine.reconcile()
-    t.equal(
-      (machine.last?.nextReconcileMs ?? 0) - machine.nowMs,
-      100,
-      'a steady run resets the delay',
-    )
-  },
-)
+    t.same(machine.reconcile(), [], 'not immediately')
+    t.equal(machine.state('web.service'), 'activating/auto-restart')
+    t.match(machine.message('web.service'), /exit code 1/)
+    const atMs = machine.last?.nextReconcileMs ?? Infinity
+    pauses.push(atMs - machine.nowMs)
+    machine.nowMs = atMs - 1
+    t.same(machine.reconcile(), [], 'not a millisecond early')
+    machine.nowMs = atMs
+    // The container exits before any reconciliation sees it running.
+    t.same(summarize(machine.reconcile()), ['start web.service'])
+    machine.carryOut(machine.last?.actions[0] as never)
+  }
+  t.same(pauses.slice(0, 5), [100, 200, 400, 800, 1600])
+  t.equal(pauses.at(-1), 60_000)
+  t.same(machine.settle(), [])
+  t.equal(machine.last?.unitStates.get('web.service' as UnitName)?.restarts, 12)
+  machine.nowMs += 10_000
+  machine.exit(machine.idOf('web.service'), 1)
+  machine.reconcile()
+  t.equal(
+    (machine.last?.nextReconcileMs ?? 0) - machine.nowMs,
+    100,
+    'a steady run resets the delay',
+  )
+})
 
 t.test('a crash loop is reported; a long run or a clean end resets the count', async (t) => {
   const machine = new TestMachine()
@@ -176,7 +173,7 @@ t.test('a crash loop is reported; a long run or a clean end resets the count', a
   t.equal(crashLoop(), 'run')
 })
 
-t.test('a unit that the policy does not restart stays stopped under the next agent', async (t) => {
+t.test('a unit that Restart= leaves stopped stays stopped after an agent restart', async (t) => {
   const machine = new TestMachine()
   machine.place('job.service')
   machine.place('bad.service')
@@ -217,7 +214,7 @@ for (const next of [
     t.same(
       summarize(machine.settle()),
       expected,
-      'containers that the engine may have ended run again',
+      'containers run again if the engine restart may have stopped them',
     )
     if (!isKnown) return
     machine.nowMs += 60_000
@@ -240,7 +237,7 @@ t.test('a job that ends while no agent runs stays ended', async (t) => {
   t.equal(machine.state('job.service'), 'inactive/dead')
 })
 
-t.test('a container that the engine ended does not count as a failure', async (t) => {
+t.test('an exit caused by an engine restart does not count as a failure', async (t) => {
   const machine = new TestMachine()
   machine.engineInstance = 1
   machine.place('web.service', { rules: { restart: 'always' } })

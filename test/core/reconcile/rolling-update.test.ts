@@ -11,7 +11,7 @@ const delayMs = 5000
 class Service extends TestMachine {
   readonly #parallelism: number
 
-  /** All instances have run the file `a` for long enough. */
+  /** Initially, all instances have been running the file `a` for the full update delay. */
   constructor(parallelism: number) {
     super()
     this.#parallelism = parallelism
@@ -60,7 +60,7 @@ t.test('the next instances are replaced when the new ones have run for the delay
   t.equal(service.files, 'bbbb')
 })
 
-t.test('an update waits for the health check, also across a restart of the agent', async (t) => {
+t.test('an update waits for the health check, even across an agent restart', async (t) => {
   const service = new Service(1)
   service.deploy('b')
   service.setHealth('web@1.service', 'starting')
@@ -96,8 +96,8 @@ t.test('an unhealthy container is replaced immediately, and holds the others bac
   t.equal(service.files, 'aaba')
 })
 
-t.test('an update never takes more instances away than its parallelism', async (t) => {
-  // The changes of the instances, the actions and the time come in any order.
+t.test('an update never takes down more instances than its parallelism allows', async (t) => {
+  // Instance changes, actions and clock advances are interleaved at random.
   const steps = fc.array(fc.tuple(fc.constantFrom('change', 'act', 'wait'), fc.nat(3)), {
     maxLength: 60,
     size: 'max',

@@ -1,4 +1,4 @@
-/** `DependsOn=`: a unit waits with its first start for other units on its machine. */
+/** `DependsOn=`: a unit's first start waits for other units on its machine. */
 import t from 'tap'
 import type { StartCondition } from '../../../src/base/placement-rules.ts'
 import type { Health } from '../../../src/core/reconcile/types.ts'
@@ -53,7 +53,7 @@ t.test('a unit waits until its dependency has completed without an error', async
   }
 })
 
-t.test('an error that the dependency ignores counts as completed', async (t) => {
+t.test('a dependency that ignores its failure counts as completed', async (t) => {
   const machine = machineWith('completed')
   machine.place('db.service', { rules: { ignoreFailure: true, remainsAfterExit: true } })
   machine.exit(machine.idOf('db.service'), 1)
@@ -79,7 +79,7 @@ t.test('a dependency that has completed on another machine does not run again', 
   t.same(summarize(machine.settle()), ['start a.service', 'start b.service'])
 })
 
-t.test('a unit names the command that starts its failed dependency again', async (t) => {
+t.test('the status message suggests how to restart a failed dependency', async (t) => {
   const machine = new TestMachine()
   machine.place('job.service', { ended: { active: 'failed', message: 'exit code 1' } })
   machine.place('web.service', dependsOn('job.service', 'completed'))

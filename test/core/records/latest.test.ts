@@ -4,8 +4,7 @@ import { eventKey } from '../../../src/core/records/keyspace.ts'
 import { latestRanges, oldestRanges } from '../../../src/core/records/latest.ts'
 
 /**
- * In the order of their keys, which begin with a date in the store. `c` was written first, with a date that
- * was too late.
+ * The items are in key order; real keys begin with a date. `c` was written first, but with a date in the future.
  */
 const items = [
   { key: 'a', createRevision: revision(2) },

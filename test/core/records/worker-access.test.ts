@@ -94,7 +94,7 @@ const transaction = (then: readonly Operation[], compare: readonly Compare[] = [
   transaction: { compare, then, otherwise: [] },
 })
 
-/** The operation, with the comparison that the record has not changed. */
+/** Wraps the operations in a transaction that checks that their records have not changed. */
 const guarded = (localStore: LocalStore, ...operations: readonly Operation[]): Command =>
   transaction(
     operations,
@@ -124,8 +124,8 @@ t.test('a worker registers itself, and cannot give itself another role', (t) => 
   const refused: Record<string, Partial<MachineRecord>> = {
     'another role': { roleCeiling: 'voter' },
     'another key': { keyHash: keyHash(other) },
-    'without the label of an operator': { overrides: {} },
-    'with another value for the label of an operator': { metadata: { disk: 'ssd', zone: 'b' } },
+    'without a label set by an operator': { overrides: {} },
+    'with another value for a label set by an operator': { metadata: { disk: 'ssd', zone: 'b' } },
     drained: { drain: { sinceMs: 1 } },
     'marked as left': { status: 'left' },
     'with an invented condition': {
@@ -155,7 +155,7 @@ t.test('only an operator gives a worker a restricted label', (t) => {
   localStore.put(
     keyspace.machines.put({ ...machineOf(worker), cpus: 2, metadata, overrides }, worker),
   )
-  t.ok(may({ metadata, overrides }), 'the label of an operator stays when the worker restarts')
+  t.ok(may({ metadata, overrides }), 'a label set by an operator stays when the worker restarts')
   t.notOk(may({ metadata: { ...metadata, 'restricted.zone': 'open' }, overrides }))
   t.notOk(may({ metadata: { ...metadata, 'restricted.disk': 'ssd' }, overrides }))
   t.notOk(may({ overrides }), 'the worker cannot remove it')
@@ -207,11 +207,11 @@ t.test('a worker reads the labels of other containers only while it runs a proxy
   )
   t.ok(mayRead(worker, range, store))
   t.notOk(mayRead(other, range, store))
-  t.notOk(mayWatch(worker, range, store), 'a watch would outlast the right')
+  t.notOk(mayWatch(worker, range, store), 'a watch would outlive the permission')
   t.notOk(mayRead(worker, keyspace.descriptions.range, store))
 })
 
-t.test('a worker reads its own units, and no keys of users', (t) => {
+t.test('a worker reads its own units, but not users’ keys', (t) => {
   const { store } = cluster()
   const may = (range: { key: string; rangeEnd?: string }): boolean => mayRead(worker, range, store)
   t.ok(may(keyspace.machines.range))
@@ -284,7 +284,7 @@ function allItems({ store }: LocalStore): ReadonlyMap<string, KeyValue> {
 }
 
 /**
- * All that a worker must never change: the records of others, and some fields of its own record. Its key in
+ * The state that a worker must never change: all other records, and some fields of its own record. Its key in
  * `labels` is left out, because the worker deletes that key when it registers.
  */
 function protectedState(localStore: LocalStore): unknown {
@@ -299,7 +299,7 @@ function protectedState(localStore: LocalStore): unknown {
   })
 }
 
-t.test('no allowed write changes records of others or protected fields of the own record', (t) => {
+t.test('no allowed write changes other records or the worker’s protected fields', (t) => {
   let allowed = 0
   const localStore = cluster()
   fc.assert(

@@ -35,7 +35,7 @@ const unit = (name: string, more: Partial<OrderedUnit> = {}): OrderedUnit => ({
 })
 const permit = (name: string, hash: string, machine = 'a') =>
   ({ v: 1, unit: name, machine, hash }) as const
-const waits = (service: readonly OrderedUnit[], others: readonly OrderedUnit[] = []) =>
+const outcomesOf = (service: readonly OrderedUnit[], others: readonly OrderedUnit[] = []) =>
   decidePermits(service, new Dependencies(() => others)).map(
     ({ wait }) => wait?.message ?? 'starts',
   )
@@ -43,23 +43,25 @@ const waits = (service: readonly OrderedUnit[], others: readonly OrderedUnit[] =
 const app = unit('app', { startConditions: [{ unit: 'db', kind: 'healthy' }] })
 const db = (reported: UnitStateRecord) => unit('db', { instances: [on('b', { state: reported })] })
 
-t.test('a unit waits for the current file of its dependency', async (t) => {
-  t.same(waits([app]), ['needs db, which is not launched'])
+t.test('a unit waits until its dependency runs the current unit file', async (t) => {
+  t.same(outcomesOf([app]), ['needs db, which is not launched'])
   const serving = { ...app, instances: [on('a', { state: state('old') })] }
-  t.same(waits([serving], [db(state('old', { health: 'healthy' }))]), ['waits until db is healthy'])
+  t.same(outcomesOf([serving], [db(state('old', { health: 'healthy' }))]), [
+    'waits until db is healthy',
+  ])
   t.same(
-    waits([app], [db(state('old'))]),
+    outcomesOf([app], [db(state('old'))]),
     ['starts'],
-    'unless it has no container, and the earlier one runs',
+    'a unit without a container accepts the old version of its dependency',
   )
-  t.match(waits([app], [db(state('new'))]), [/has no health check/])
-  t.same(waits([app], [db(state('new', { health: 'healthy' }))]), ['starts'])
+  t.match(outcomesOf([app], [db(state('new'))]), [/has no health check/])
+  t.same(outcomesOf([app], [db(state('new', { health: 'healthy' }))]), ['starts'])
 })
 
 t.test('a unit that moves does not wait for its dependencies again', async (t) => {
   const permits = [permit('app', 'new', 'lost')]
   t.same(decidePermits([{ ...app, instances: [], permits }], new Dependencies(() => [])), permits)
-  t.same(waits([{ ...app, permits }]), ['starts'])
+  t.same(outcomesOf([{ ...app, permits }]), ['starts'])
 })
 
 const update = { parallelism: 1, delayMs: 5000, startsFirst: false }
@@ -73,23 +75,26 @@ const updated = (name: string, readyForMs: number) =>
   })
 
 t.test('instances take turns in the order of their numbers, each after the delay', async (t) => {
-  t.same(waits([old('web@10'), old('web@2')]), ['starts', 'waits until web@2 is ready'])
-  t.same(waits([updated('web@2', 4999), old('web@10')]), ['starts', 'waits until web@2 is ready'])
-  t.same(waits([updated('web@2', 5000), old('web@10')]), ['starts', 'starts'])
+  t.same(outcomesOf([old('web@10'), old('web@2')]), ['starts', 'waits until web@2 is ready'])
+  t.same(outcomesOf([updated('web@2', 4999), old('web@10')]), [
+    'starts',
+    'waits until web@2 is ready',
+  ])
+  t.same(outcomesOf([updated('web@2', 5000), old('web@10')]), ['starts', 'starts'])
 })
 
 t.test('an unhealthy instance is updated first, and the healthy ones wait for it', async (t) => {
   const broken = old('web@2', state('old', { health: 'unhealthy' }))
-  t.same(waits([old('web@1'), broken]), ['waits until web@2 is ready', 'starts'])
+  t.same(outcomesOf([old('web@1'), broken]), ['waits until web@2 is ready', 'starts'])
 })
 
 t.test(
   'an instance without a permit takes its turn too, and a canary waits only for canaries',
   async (t) => {
     const returned = { ...old('web@2'), permits: [] }
-    t.same(waits([updated('web@1', 0), returned]), ['starts', 'waits until web@1 is ready'])
+    t.same(outcomesOf([updated('web@1', 0), returned]), ['starts', 'waits until web@1 is ready'])
     const broken = { ...old('web@2', state('old', { health: 'unhealthy' })), hash: 'old' }
-    t.same(waits([old('web@1'), broken]), ['starts', 'starts'])
+    t.same(outcomesOf([old('web@1'), broken]), ['starts', 'starts'])
   },
 )
 
@@ -103,5 +108,8 @@ t.test('a dependency is checked once for all instances', async (t) => {
 t.test('a global unit is updated one machine at a time', async (t) => {
   const instances = ['a', 'b'].map((machine) => on(machine, { state: state('old') }))
   const permits = ['a', 'b'].map((machine) => permit('agent', 'old', machine))
-  t.match(waits([unit('agent', { update, instances, permits })]), ['starts', /on another machine/])
+  t.match(outcomesOf([unit('agent', { update, instances, permits })]), [
+    'starts',
+    /on another machine/,
+  ])
 })

@@ -35,7 +35,7 @@ t.test(
 )
 
 t.test(
-  'an exit, a restart or a failed health check within that time fails the update',
+  'an exit, a restart or a failed health check during the monitoring time fails the update',
   async (t) => {
     for (const change of [
       { active: 'failed' },
@@ -51,14 +51,11 @@ t.test(
   },
 )
 
-t.test(
-  'an update that cannot finish is not rolled back for a failure long afterwards',
-  async (t) => {
-    const watch = new UpdateWatch(0)
-    const unplaced = { ...unit('b'), states: [] }
-    watch.observe([unit('a'), unplaced], 0)
-    const moved = unit('a', { machine: 'other', active: 'failed' })
-    t.match(watch.observe([moved, unplaced], 1000), { kind: 'running' })
-    t.match(watch.observe([moved, unplaced], 3_600_001), { kind: 'stalled' })
-  },
-)
+t.test('a much later failure does not roll back a stalled update', async (t) => {
+  const watch = new UpdateWatch(0)
+  const unplaced = { ...unit('b'), states: [] }
+  watch.observe([unit('a'), unplaced], 0)
+  const moved = unit('a', { machine: 'other', active: 'failed' })
+  t.match(watch.observe([moved, unplaced], 1000), { kind: 'running' })
+  t.match(watch.observe([moved, unplaced], 3_600_001), { kind: 'stalled' })
+})

@@ -1,5 +1,5 @@
 /**
- * Compares every answer of the store with that of the plain model: results of random commands,
+ * Checks every response of the store against the reference model: results of random commands,
  * random ranges at random revisions, and watches from any revision.
  */
 import fc from 'fast-check'

@@ -1,4 +1,4 @@
-/** Bounds on the answer of one transaction or range, whatever the keys. */
+/** Limits on the response to one transaction or range, whatever keys the store holds. */
 import t from 'tap'
 import type { Operation, RangeResult } from '../../../src/core/store/types.ts'
 import {
@@ -78,7 +78,7 @@ function keysScannedBy(work: () => void): number {
 const repeated = (n: number, operation: Operation): Operation[] =>
   Array.from({ length: n }, () => operation)
 
-t.test('keys that a read at an old revision skips count toward the common bound', async (t) => {
+t.test('keys skipped by a read at an old revision count toward the shared bound', async (t) => {
   const log = new Log()
   log.write(put('a'), put('z'))
   fill(log, maxKeysExamined + 1000)
@@ -97,7 +97,7 @@ t.test('keys that a read at an old revision skips count toward the common bound'
   t.match(readIn(log, get(keyAt(1500), 'zz', 1)), [{ items: [{ key: 'z' }], more: false }])
 })
 
-t.test('versions that a read at an old revision skips count toward the bound too', async (t) => {
+t.test('versions skipped by a read at an old revision count toward the bound too', async (t) => {
   const log = new Log()
   log.write(put('a', 'first'), put('b', 'first'))
   for (let n = 0; n <= maxKeysExamined; n += 1) log.write(put('a', String(n)))

@@ -140,21 +140,18 @@ t.test(
   },
 )
 
-t.test(
-  'a value that is too long but already in a log is refused and crashes no member',
-  async (t) => {
-    const value = new Uint8Array(maxValueBytes + 1)
-    const transactions = [
-      { compare: [], then: [{ kind: 'put', key: 'k', value }] },
-      { compare: [{ target: 'value', key: 'k', is: '=', to: value }], then: [] },
-    ] as const
-    for (const each of transactions) {
-      const long = { kind: 'transaction', transaction: { ...each, otherwise: [] } } as const
-      const decoded = decodeCommand(encodeCommand(long))
-      if (decoded.kind !== 'command') throw new Error(JSON.stringify(decoded))
-      const store = new Store()
-      const { result } = store.apply(decoded.command, { index: index(1), term: term(1) })
-      t.match(result, { kind: 'refused', reason: 'malformed' })
-    }
-  },
-)
+t.test('an oversized value that is already in the log is refused without a crash', async (t) => {
+  const value = new Uint8Array(maxValueBytes + 1)
+  const transactions = [
+    { compare: [], then: [{ kind: 'put', key: 'k', value }] },
+    { compare: [{ target: 'value', key: 'k', is: '=', to: value }], then: [] },
+  ] as const
+  for (const each of transactions) {
+    const long = { kind: 'transaction', transaction: { ...each, otherwise: [] } } as const
+    const decoded = decodeCommand(encodeCommand(long))
+    if (decoded.kind !== 'command') throw new Error(JSON.stringify(decoded))
+    const store = new Store()
+    const { result } = store.apply(decoded.command, { index: index(1), term: term(1) })
+    t.match(result, { kind: 'refused', reason: 'malformed' })
+  }
+})

@@ -82,7 +82,7 @@ export function eventsOf(batches: readonly EventBatch[]): string[] {
   )
 }
 
-/** Everything that can be read of a store, to compare two stores. */
+/** The complete observable state of a store, for comparing two stores. */
 export function readableStateOf(store: Store): unknown {
   const pastStates: unknown[] = []
   for (let at = Math.max(1, store.floor); at <= store.revision; at += 1) {

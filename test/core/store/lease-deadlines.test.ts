@@ -72,7 +72,7 @@ t.test(
     deadlines.expireNow('a', 20)
     deadlines.expireNow('unknown', 20)
     t.equal(deadlines.nextWakeMs(), 10)
-    t.same(deadlines.expired(20, 9), ['a', 'unknown'], 'also a lease that was never granted here')
+    t.same(deadlines.expired(20, 9), ['a', 'unknown'], 'even a lease that was never granted here')
     t.same(deadlines.expired(20, 9).toSorted(), ['a', 'unknown'], 'reported again, each once')
     t.notOk(deadlines.keepAlive('a', 20))
     t.ok(deadlines.keepAlive('b', 20))

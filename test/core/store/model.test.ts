@@ -1,6 +1,6 @@
 /**
- * Compares the store with a naive store that keeps a full copy for each revision; and with itself,
- * restored from snapshots taken at any moment and read while commands go on.
+ * Compares the store with a naive store that keeps a full copy for each revision. Also checks that a snapshot
+ * restores the same state, even if commands are applied while it is being read.
  */
 import t from 'tap'
 import fc from 'fast-check'
@@ -133,7 +133,7 @@ t.test('the store equals the plain model at every revision that can be read', as
         const expected = at < model.floor ? 'compacted' : show(model.states[at]!)
         t.same(read(log.store, '\0', '\uffff', at), expected)
       }
-      // The events from the floor on lead from the state before the floor to the current state.
+      // Replaying the retained events on the state just before the floor must produce the current state.
       const replayed = new Map(model.states[Math.max(0, model.floor - 1)])
       const answer = log.store.history(revision(model.floor), '\0', '\uffff')
       if (answer.kind !== 'history') throw new Error('cannot read from the floor on')
@@ -153,40 +153,37 @@ t.test('the store equals the plain model at every revision that can be read', as
   )
 })
 
-t.test(
-  'a snapshot that is read in slices while commands go on has the state from its beginning',
-  async (t) => {
-    const limits: HistoryLimits = { maxRevisions: 12, maxBytes: 100_000 }
-    const setup = fc.record({
-      before: fc.array(anyCommand, { maxLength: 50, size: 'max' }),
-      during: fc.array(anyCommand, { maxLength: 50, size: 'max' }),
-      chunkBytes: fc.integer({ min: 1, max: 200 }),
-      pieceBytes: fc.integer({ min: 1, max: 100 }),
-    })
-    fc.assert(
-      fc.property(setup, ({ before, during, chunkBytes, pieceBytes }) => {
-        const log = new Log(limits)
-        for (const command of before) log.apply(command)
-        const stateAtStart = readableStateOf(log.store)
-        const reader = log.store.snapshotChunks(chunkBytes)
-        const restore = new SnapshotRestore(limits)
-        const rest = during[Symbol.iterator]()
-        for (const chunk of reader) {
-          for (let at = 0; at < chunk.length; at += pieceBytes) {
-            t.equal(restore.push(chunk.subarray(at, at + pieceBytes)), undefined)
-          }
-          const next = rest.next()
-          if (next.done !== true) log.apply(next.value)
-          log.store.sweep(1000)
+t.test('a snapshot is point-in-time, even if commands are applied while it is read', async (t) => {
+  const limits: HistoryLimits = { maxRevisions: 12, maxBytes: 100_000 }
+  const setup = fc.record({
+    before: fc.array(anyCommand, { maxLength: 50, size: 'max' }),
+    during: fc.array(anyCommand, { maxLength: 50, size: 'max' }),
+    chunkBytes: fc.integer({ min: 1, max: 200 }),
+    pieceBytes: fc.integer({ min: 1, max: 100 }),
+  })
+  fc.assert(
+    fc.property(setup, ({ before, during, chunkBytes, pieceBytes }) => {
+      const log = new Log(limits)
+      for (const command of before) log.apply(command)
+      const stateAtStart = readableStateOf(log.store)
+      const reader = log.store.snapshotChunks(chunkBytes)
+      const restore = new SnapshotRestore(limits)
+      const rest = during[Symbol.iterator]()
+      for (const chunk of reader) {
+        for (let at = 0; at < chunk.length; at += pieceBytes) {
+          t.equal(restore.push(chunk.subarray(at, at + pieceBytes)), undefined)
         }
-        const result = restore.finish()
-        if (result.kind === 'fault') throw new Error(result.reason)
-        t.same(readableStateOf(result.store), stateAtStart)
-      }),
-      { numRuns: 150 },
-    )
-  },
-)
+        const next = rest.next()
+        if (next.done !== true) log.apply(next.value)
+        log.store.sweep(1000)
+      }
+      const result = restore.finish()
+      if (result.kind === 'fault') throw new Error(result.reason)
+      t.same(readableStateOf(result.store), stateAtStart)
+    }),
+    { numRuns: 150 },
+  )
+})
 
 t.test('a restored store continues exactly like the store that it came from', async (t) => {
   const limits: HistoryLimits = { maxRevisions: 12, maxBytes: 3000 }
@@ -213,7 +210,7 @@ t.test('a restored store continues exactly like the store that it came from', as
   )
 })
 
-t.test('a corrupted snapshot gives a fault, or a store that can still be read', async (t) => {
+t.test('a corrupted snapshot is either rejected or restores a readable store', async (t) => {
   let faults = 0
   const change = fc.tuple(fc.nat(), fc.integer({ min: 1, max: 255 }))
   fc.assert(

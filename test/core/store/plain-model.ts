@@ -1,6 +1,6 @@
 /**
  * A simple reference model of the store. It keeps a copy of all items for each revision, and scans
- * all of them for each request. It is slow and small, and uses no code of the store.
+ * all of them for each request. It is slow and small, and shares no code with the store.
  */
 import { bytesEqual } from '../../../src/base/bytes.ts'
 import { revision as toRevision } from '../../../src/base/ids.ts'

@@ -1,4 +1,4 @@
-/** Which commands a nearly full store accepts. The figures are small, so that readers can check them. */
+/** Admission of commands to a nearly full store. The numbers are small enough to check by hand. */
 import t from 'tap'
 import { term } from '../../../src/base/ids.ts'
 import {

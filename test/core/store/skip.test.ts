@@ -47,7 +47,7 @@ for (const writes of [0, 1, 300]) {
       )
       restoredStore.apply(revoke('lease'), position)
       t.same(restoredStore.history(revision(newRevision + 2), 'new', undefined).kind, 'history')
-      t.equal(restoredStore.get('on'), undefined, 'the lease took its key with it')
+      t.equal(restoredStore.get('on'), undefined, 'revoking the lease deleted its key')
       t.equal(restored(restoredStore).revision, restoredStore.revision)
     },
   )

@@ -215,7 +215,7 @@ t.test('a watch catches up in parts, without gaps or repeats', async (t) => {
   t.same(log.store.history(revision(9999), 'a', 'b'), { kind: 'history', batches: [], next: 9999 })
 })
 
-t.test('a long range is cut, and can be continued', async (t) => {
+t.test('a long range is truncated, and can be continued', async (t) => {
   const log = new Log()
   const value = 'x'.repeat(1_000_000)
   for (let at = 0; at < 7; at += 1) log.write(put(`k${at}`, value))
@@ -233,7 +233,7 @@ t.test('a long range is cut, and can be continued', async (t) => {
   t.match(keys, { result: { more: false, items: { length: 7 } } })
 })
 
-t.test('all reads of a transaction share one bound on the answer', async (t) => {
+t.test('all reads of a transaction share one limit on the response size', async (t) => {
   const log = new Log()
   log.write(put('big', 'x'.repeat(1_000_000)))
   const gets = Array.from(
@@ -253,7 +253,7 @@ t.test('all reads of a transaction share one bound on the answer', async (t) => 
   t.match(
     result.results.at(-1),
     { result: { items: [], more: true } },
-    'a read that is cut off reports that there is more',
+    'a truncated read reports that there is more',
   )
 })
 

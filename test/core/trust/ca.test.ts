@@ -25,7 +25,7 @@ t.test('each certificate in the chain is signed by the next one, back to the old
   t.end()
 })
 
-t.test('a rotation goes on until every machine that runs has a new certificate', (t) => {
+t.test('a rotation continues until every ready machine has a new certificate', (t) => {
   const random = new SeededRandom(1)
   const rotated = afterRotations(1)
   const { secretsOutdated, ...encrypted } = rotated
@@ -37,7 +37,7 @@ t.test('a rotation goes on until every machine that runs has a new certificate',
     }))
     const isWaiting = machines.some((each) => each.status === 'ready' && each.caKeyHash !== 'new')
     t.equal(isRotating(encrypted, 'new', machines), isWaiting)
-    t.equal(isRotating(rotated, 'new', machines), true, 'secrets are not encrypted again yet')
+    t.equal(isRotating(rotated, 'new', machines), true, 'secrets have not been re-encrypted yet')
     t.equal(isRotating(first, 'new', machines), false, 'there was no rotation')
   }
   t.end()

@@ -22,7 +22,7 @@ t.test('a copied disk in another machine is distinguished from a repaired machin
   t.equal(
     isOtherHardware(original, facts(otherUuid, card)),
     false,
-    'a new board under the same card',
+    'a new mainboard with the same card',
   )
   t.end()
 })

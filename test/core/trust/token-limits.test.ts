@@ -20,7 +20,7 @@ const unit = (changes: object = {}) => ({
   blobs: [],
 })
 
-t.test('a pattern without a wildcard at its end is the name of a service', async (t) => {
+t.test('a pattern without a trailing wildcard gets the .service suffix', async (t) => {
   t.equal(parseUnitPattern('web'), 'web.service')
   t.equal(parseUnitPattern('web-*'), 'web-*')
   t.equal(parseUnitPattern('*-web'), '*-web.service')
@@ -29,7 +29,7 @@ t.test('a pattern without a wildcard at its end is the name of a service', async
   }
 })
 
-t.test('a token for machines covers those with an allowed value for every label', async (t) => {
+t.test('a limited token covers only machines with an allowed value for every label', async (t) => {
   const limits = { machines: { disk: ['ssd', 'nvme'], zone: ['a'] } }
   t.ok(coversMachine(limits, { disk: 'nvme', zone: 'a', more: '' }))
   t.notOk(coversMachine(limits, { disk: 'ssd' }))
@@ -42,9 +42,9 @@ t.test('a token for machines covers those with an allowed value for every label'
   t.notOk(coversVolume(limits, 'data'), 'a token without unit names covers no volume')
 })
 
-t.test('a unit cannot name units outside the limits of its token by any pattern', async (t) => {
+t.test('no pattern lets a unit refer to units outside the limits of its token', async (t) => {
   const random = new SeededRandom(7)
-  /** A short text of few different characters, so that many texts match each other. */
+  /** A short string over a small alphabet, so that patterns often match. */
   const randomText = (characters: string): string =>
     Array.from({ length: random.integer(0, 4) }, () => random.pick([...characters])).join('')
   let accepted = 0
@@ -61,17 +61,20 @@ t.test('a unit cannot name units outside the limits of its token by any pattern'
   t.ok(accepted > 1000, `${accepted} patterns were accepted`)
 })
 
-t.test('a limited token uses only groups and networks with its names, and no blobs', async (t) => {
-  const problemOf = (group: string, more: object = {}) =>
-    findLimitProblem({ units: ['a.service', 'a-*'] }, { ...unit({ group }), ...more })?.message
-  t.equal(problemOf('a', { networks: ['a', 'a-back'] }), undefined)
-  t.match(problemOf('b'), /the group b may have other units/)
-  t.match(problemOf('a', { networks: ['a-back', 'b-back'] }), /the network b-back may have/)
-  t.match(problemOf('a', { blobs: ['0'.repeat(64)] }), /a blob may hold the files of other units/)
-  t.ok(findLimitProblem({ machines: {} }, unit({ group: 'a' })), 'a token without unit names')
-})
+t.test(
+  'a limited token may use only groups and networks matching its patterns, and no blobs',
+  async (t) => {
+    const problemOf = (group: string, more: object = {}) =>
+      findLimitProblem({ units: ['a.service', 'a-*'] }, { ...unit({ group }), ...more })?.message
+    t.equal(problemOf('a', { networks: ['a', 'a-back'] }), undefined)
+    t.match(problemOf('b'), /the group b may have other units/)
+    t.match(problemOf('a', { networks: ['a-back', 'b-back'] }), /the network b-back may have/)
+    t.match(problemOf('a', { blobs: ['0'.repeat(64)] }), /a blob may hold the files of other units/)
+    t.ok(findLimitProblem({ machines: {} }, unit({ group: 'a' })), 'a token without unit names')
+  },
+)
 
-t.test('the rights of a token have one form in lists and events', async (t) => {
+t.test('token rights have the same format in lists and events', async (t) => {
   t.equal(rightsText({}), '')
   t.equal(
     rightsText({ privileged: true, units: ['a*', 'b*'], machines: { disk: ['ssd', 'nvme'] } }),

@@ -109,7 +109,7 @@ t.test('the machine id is the SMBIOS UUID, unless that is unusable', async (t) =
   }
   t.same(machineIdCandidates({ smbiosUuid: undefined, macs: [] }), [])
   const cards = ['52:54:00:00:00:09', '00:00:00:00:00:00', '01:00:5e:00:00:01', '02:00:00:00:00:01']
-  t.equal(lowestMac(cards), '02:00:00:00:00:01', 'zero and group addresses are not network cards')
+  t.equal(lowestMac(cards), '02:00:00:00:00:01', 'all-zero and multicast addresses are ignored')
 })
 
 t.test('a token can be copied as text, and other text is rejected', async (t) => {
@@ -183,7 +183,7 @@ t.test('each API scope includes the smaller ones', async (t) => {
   t.same(table('machine'), [false, false, false])
 })
 
-t.test('one key redeems a nonce, and may repeat it when an answer was lost', async (t) => {
+t.test('only one key can redeem a nonce, and it may retry if the response was lost', async (t) => {
   const redeemed: NonceRecord = {
     v: 1,
     keyHash: key('1'),
@@ -212,7 +212,7 @@ t.test('one key redeems a nonce, and may repeat it when an answer was lost', asy
   t.same(
     decisionFor({ expiresMs: nowMs, isKnownKey: true }),
     { kind: 'repeated' },
-    'and after the record was trimmed',
+    'the machine polls after the record was trimmed',
   )
 })
 
@@ -256,24 +256,21 @@ t.test('a worker that claims an empty disk does not become a voter', async (t) =
   t.same(grantDisk(joinedAdmission(), undefined, disks, byDefault), {})
 })
 
-t.test(
-  'a machine whose disk is missing at one boot does not begin with another disk',
-  async (t) => {
-    const disks = [{ name: 'sdb', bytes: 8e9, status: 'empty', reason: '' } as const]
-    const before = { ...machine('lost', key('1')), durable: true }
-    const ownDiskOnly = { diskPermission: { ownDiskOnly: true } } as const
-    const allowed = joinedAdmission({ diskPermission: {} })
-    t.same(grantDisk(allowed, before, disks, byDefault), ownDiskOnly)
-    t.same(grantDisk(joinedAdmission(), before, disks, forAll), ownDiskOnly)
-    const inMemory = { ...before, durable: false }
-    const nextAdmission = joinedAdmission(ownDiskOnly)
-    t.same(grantDisk(nextAdmission, inMemory, disks, forAll), ownDiskOnly, 'nor at the next boot')
-    const approved = joinedAdmission({ state: 'approved', diskPermission: {} })
-    t.same(grantDisk(approved, before, disks, byDefault), { diskPermission: {} }, 'an operator may')
-  },
-)
+t.test('a machine that boots without its disk does not claim another disk', async (t) => {
+  const disks = [{ name: 'sdb', bytes: 8e9, status: 'empty', reason: '' } as const]
+  const before = { ...machine('lost', key('1')), durable: true }
+  const ownDiskOnly = { diskPermission: { ownDiskOnly: true } } as const
+  const allowed = joinedAdmission({ diskPermission: {} })
+  t.same(grantDisk(allowed, before, disks, byDefault), ownDiskOnly)
+  t.same(grantDisk(joinedAdmission(), before, disks, forAll), ownDiskOnly)
+  const inMemory = { ...before, durable: false }
+  const nextAdmission = joinedAdmission(ownDiskOnly)
+  t.same(grantDisk(nextAdmission, inMemory, disks, forAll), ownDiskOnly, 'nor at the next boot')
+  const approved = joinedAdmission({ state: 'approved', diskPermission: {} })
+  t.same(grantDisk(approved, before, disks, byDefault), { diskPermission: {} }, 'unless approved')
+})
 
-t.test('a stranger cannot take the place of a machine that may vote and is off', async (t) => {
+t.test('an unknown key cannot take over an offline machine that may vote', async (t) => {
   const admission = joinedAdmission({ roleCeiling: 'voter' })
   for (const policy of ['sticky', 'approve', 'auto'] as const) {
     const proof = { kind: 'nonce', policy, mayVote: false } as const
@@ -301,7 +298,7 @@ t.test('two machines with one UUID: the second gets its id from its MAC address'
   t.same(decideAdmission(requestWithToken(other)), { kind: 'otherHardware' })
 })
 
-t.test('a key that waits to replace another key does so only when approved', async (t) => {
+t.test('a pending key replaces the admitted key only after approval', async (t) => {
   const admitted = joinedAdmission({ sticky: false })
   const other = { ...applicant, keyHash: key('2') }
   const waiting = pendingRecord(admitted, other, nowMs)

@@ -64,9 +64,9 @@ t.test('an error quotes only a part of a long line', async (t) => {
 
 t.test('every file of the permitted size is read in a fraction of a second', async (t) => {
   for (const [what, piece] of [
-    ['dollars in a word', '$a'],
-    ['bytes that are no text', '\\xc3'],
-    ['octal bytes that are no text', '\\303'],
+    ['dollar signs in a word', '$a'],
+    ['bytes that are not UTF-8', '\\xc3'],
+    ['octal bytes that are not UTF-8', '\\303'],
   ] as const) {
     const text = serviceFile(`ExecStart=docker run b x${piece.repeat(250_000 / piece.length)}`)
     const before = process.cpuUsage()

@@ -22,7 +22,7 @@ export const withoutBackquotes = (cell: string | undefined): string =>
 /** Rows with a section, a key, an example and what the key does. */
 export const keyRows = rows.filter(([section]) => section !== undefined && section in acceptedKeys)
 
-/** A unit that holds `line` in `section` and is complete without it. */
+/** An otherwise valid unit file with `line` in `section`. */
 export function unitWith(section: string, line: string): string {
   if (line.startsWith('ExecStart=')) return `[Service]\n${line}`
   if (section === 'Container') return withContainer(line)

@@ -12,7 +12,10 @@ const listed = readFileSync(new URL('docker-run-20.10-flags.txt', import.meta.ur
     return { short: match?.[1], name: match?.[2] ?? line, takes: match?.[3] }
   })
 
-/** A sample value for each flag that is passed through to the container. Each value changes its configuration. */
+/**
+ * A sample value for each flag that is passed through to the container. Each value changes the container's
+ * configuration.
+ */
 const values: Readonly<Record<string, string>> = {
   'add-host': 'db:10.0.0.1',
   'blkio-weight': '300',
@@ -106,7 +109,7 @@ t.test('the table has each flag of `docker run` once, and no other flag', async 
     t.equal(
       flag?.takes,
       takes === undefined ? 'boolean' : 'value',
-      `--${name} takes a value exactly if Docker's does`,
+      `--${name} takes a value if and only if Docker's flag does`,
     )
     if (short !== undefined) t.equal(shortFlag(short), flag)
   }
@@ -136,7 +139,7 @@ t.test('understood flags are accepted and do not change the container', async (t
   ])
 })
 
-t.test('values that depend on one machine, cannot work or are reserved are refused', async (t) => {
+t.test('machine-specific, invalid and reserved values are refused', async (t) => {
   for (const args of [
     ['--network', 'container:'],
     ['--network', 'container:db', '--publish', '80:80'],

@@ -1,7 +1,6 @@
 /**
- * Every accepted setting has an effect, or its author is warned. An effect is a change of the
- * container that the engine is asked for, or of something that the agent, the scheduler or the API
- * reads of a parsed unit.
+ * Every accepted setting has an effect, or its author is warned. A setting has an effect if it changes the container
+ * spec sent to the engine, or a field of the parsed unit that the agent, the scheduler or the API reads.
  */
 import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
@@ -47,7 +46,8 @@ const readFields = new Set(
 )
 
 /**
- * Whether code that decides something names the field. Code that only passes on the whole object, such as
+ * Whether placement, reconcile or node code refers to the field by name. Code that only passes on the whole object,
+ * such as
  * `spec.placement`, does not count.
  */
 const isNamed = (field: string): boolean =>
@@ -56,7 +56,7 @@ const isNamed = (field: string): boolean =>
     return decides && new RegExp(`\\b${field}\\b`).test(source)
   })
 
-/** Everything that other code can read of a unit, as text. */
+/** Serializes all parts of a unit that other code reads. */
 function effectsOf(result: ParseResult): string {
   if (!result.ok) return JSON.stringify(result.problems)
   const { spec, warnings } = result

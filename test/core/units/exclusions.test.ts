@@ -18,7 +18,7 @@ t.test('the values of all lines are excluded', async (t) => {
   t.same(read('ExcludeMachineID=%i', 'web@.service'), ['%i'])
 })
 
-t.test('a value that can match no machine is refused', async (t) => {
+t.test('a value that could never match a machine is refused', async (t) => {
   t.match(read('ExcludeMachineID=n1'), /^4: ExcludeMachineID=n1: expected 32 lower-case hex/)
   for (const label of ['zone', 'zone=', '=a', 'zone=a=b'])
     t.equal(read(`ExcludeMetadata=${label}`), `4: ExcludeMetadata=${label}: expected key=value`)

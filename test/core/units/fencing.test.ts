@@ -1,4 +1,4 @@
-/** `Fencing=` and `FencingGrace=`: what a unit does when its machine is cut off. */
+/** `Fencing=` and `FencingGrace=`: what a unit does when its machine is partitioned. */
 import t from 'tap'
 import { parseUnit } from '../../../src/core/units/unit.ts'
 

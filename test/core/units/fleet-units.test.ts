@@ -67,7 +67,7 @@ t.test('a docker run line inside a shell or env is read as the line itself', asy
   t.equal(containerOf(specOf(quoted)).Hostname, 'alpha')
 })
 
-t.test('lines that need a shell are refused with what to write instead', async (t) => {
+t.test('lines that need a shell are refused with a suggested alternative', async (t) => {
   const refusalOfScript = (script: string): string =>
     refusals(serviceFile(`ExecStart=/bin/sh -c '${script}'`)).join('\n')
   t.match(refusalOfScript('docker run -e A=$(date) b'), /\$\(…\).*Environment= or EnvironmentFile=/)
@@ -94,7 +94,7 @@ t.test('lines that need a shell are refused with what to write instead', async (
   t.match(refusals(serviceFile('ExecStart=docker logs -f web')), [/jangada logs/])
 })
 
-t.test('a container that ExecStartPre= starts belongs in ExecStart=', async (t) => {
+t.test('starting the container in ExecStartPre= is refused in favour of ExecStart=', async (t) => {
   const text = serviceFile(
     'ExecStartPre=docker run -d --name web b',
     'ExecStart=docker logs -f web',
@@ -191,7 +191,7 @@ t.test('--volumes-from warns about the data that a restart would lose', async (t
   t.match(refusals(run('data:z')), [/data:z is not name, name:ro or name:rw/])
 })
 
-t.test('shell syntax in a line that no shell reads causes a warning', async (t) => {
+t.test('shell syntax outside a shell causes a warning', async (t) => {
   for (const end of ['2>&1', '&', '| logger', '> /dev/null', '&& true']) {
     const text = serviceFile(`ExecStart=docker run b serve ${end}`)
     t.same(refusals(text), [], end)
@@ -207,14 +207,14 @@ t.test('shell syntax in a line that no shell reads causes a warning', async (t) 
   t.match(refusals(id), [/-e: ID=…: only a shell replaces/])
 })
 
-t.test('a variable that is set nowhere causes a warning', async (t) => {
+t.test('an undefined variable causes a warning', async (t) => {
   const start = 'ExecStart=docker run b rm -r $CACHE $HOME_DIR $COREOS_PRIVATE_IPV4'
   t.match(warnings(serviceFile(start)), [/CACHE. is not set/, /HOME_DIR. is not set/])
   t.same(warnings(serviceFile('Environment=CACHE=/c HOME_DIR=/h', start)), [])
   t.same(warnings(serviceFile('EnvironmentFile=/x.env', start)), [], 'the file may set it')
 })
 
-t.test('backquotes and dollars for the program itself are not shell syntax', async (t) => {
+t.test('backquotes and dollar signs meant for the program are not shell syntax', async (t) => {
   for (const flags of [
     "--label 'traefik.http.routers.web.rule=Host(`a.example`) && PathPrefix(`/x`)'",
     "-e 'DEFAULT_RULE=Host(`{{ trimPrefix `/` .Name }}.example`)'",
@@ -227,7 +227,7 @@ t.test('backquotes and dollars for the program itself are not shell syntax', asy
   }
 })
 
-t.test('services that CoreOS had on every host delay no unit', async (t) => {
+t.test('dependencies on standard CoreOS host services do not delay a unit', async (t) => {
   const text =
     '[Unit]\nRequires=etcd.service docker.service\nBindsTo=flanneld.service\n' + withService()
   const { dependencies } = specOf(text)
@@ -293,7 +293,7 @@ t.test('every machine has the addresses that CoreOS kept in /etc/environment', a
 })
 
 /** With an empty `X`, `-p ${X}:80:80` would publish the port on all addresses of the machine. */
-t.test('an empty variable does not make a flag allow more', async (t) => {
+t.test('an empty variable cannot make a flag more permissive', async (t) => {
   const refusedWords = [
     ['-p ${X}:5432:5432 b', /-p: \$\{X\} is empty/],
     ['-p ${X}::80 b', /\$\{X\} is empty/],
@@ -324,7 +324,7 @@ t.test('an empty variable does not make a flag allow more', async (t) => {
   t.match(
     attached,
     { Image: 'b', Cmd: ['c'], Env: ['A=1'] },
-    'an empty variable after a letter adds nothing',
+    'an empty variable after a short flag adds nothing',
   )
   const harmless = serviceFile(
     'ExecStart=docker run --pid=${X} -e A=${X} -v /srv/web${X}:/data -p 80${X}:80 $X b ${X} $X c',

@@ -55,7 +55,7 @@ export function containerOf(
 }
 
 /**
- * The container for these words, or the reasons against them. Every file that is read holds
+ * Parses `docker run` arguments into a container, or returns why they are refused. Every file that is read contains
  * `NAME=value`.
  */
 export function dockerRun(words: readonly string[]): ContainerSpec | readonly string[] {

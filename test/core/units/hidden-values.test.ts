@@ -45,7 +45,7 @@ function reasonsAgainst(words: string, environment: string): string | undefined 
   return result.kind === 'problem' ? JSON.stringify(result.problems) : undefined
 }
 
-t.test('no reason against a start quotes a value from an environment file', async (t) => {
+t.test('start errors never quote a value from an environment file', async (t) => {
   const flags = dockerFlags.flatMap(({ name, short }) => [
     ...[`--${name} \${A}`, `--${name}=\${A}`, `--${name} x\${A}y`],
     ...(short === undefined ? [] : [`-${short}\${A}`, `-${short} \${A}`]),
@@ -64,7 +64,7 @@ t.test('no reason against a start quotes a value from an environment file', asyn
   )
 })
 
-t.test('an error in a file of variables names its line', async (t) => {
+t.test('an error in an env or label file names its line', async (t) => {
   for (const flag of ['--env-file', '--label-file']) {
     const reasons = reasonsAgainst(`${flag} /f busybox`, `A=1\n=${secret}\n`)
     t.match(reasons, /\/f: line 2 has no name before the =/)

@@ -1,4 +1,4 @@
-/** The settings with which the units of a group find each other: networks, shared namespaces and the order of starts. */
+/** Settings that connect the units of a group: networks, shared namespaces and start order. */
 import t from 'tap'
 import { createdNetworks } from '../../../src/core/units/network-create.ts'
 import { dockerRun, refusals, specOf, withFleet, withService } from './helpers.ts'
@@ -58,7 +58,7 @@ t.test('a container may use the namespaces of another one', async (t) => {
   })
 })
 
-t.test('a health command in JSON needs no shell, but a shell test stays one', async (t) => {
+t.test('a JSON health command runs without a shell, but `[ … ]` stays a shell test', async (t) => {
   const cases = {
     '["CMD", "/check", "-q"]': ['CMD', '/check', '-q'],
     '[ "CMD" = "$MODE" ]': ['CMD-SHELL', '[ "CMD" = "$MODE" ]'],
@@ -68,7 +68,7 @@ t.test('a health command in JSON needs no shell, but a shell test stays one', as
   }
 })
 
-t.test('a group and the order of starts are checked at submit', async (t) => {
+t.test('Group= and DependsOn= are checked at submit', async (t) => {
   t.equal(specOf(withFleet('Group=shop-%i'), 'web@eu.service').placement.group, 'shop-eu')
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
     [['Group=a/b'], /use up to 128 letters/],

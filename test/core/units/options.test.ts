@@ -70,7 +70,7 @@ t.test('the hash equals that of fleet', async (t) => {
   if (parsed.ok) t.equal(unitHash(parsed.options), '1c6fb6f3684bafb0c173d8b8b957ceff031180c1')
 })
 
-t.test('the hash of a file in the form that `formatOptions` writes is its SHA-1', async (t) => {
+t.test('the hash of a canonically formatted file is its SHA-1', async (t) => {
   const text = `[Unit]
 Description=Browsers
 

@@ -91,7 +91,7 @@ for (const flags of harmless) {
   )
 }
 
-t.test('no flag is missing in the lists of privileged and harmless flags', async (t) => {
+t.test('no flag is missing from the lists of privileged and harmless flags', async (t) => {
   const text = [...privileged, ...harmless].join(' ')
   // Flags that need no example: they only limit resources or describe the program.
   const withoutExample =
@@ -132,19 +132,16 @@ t.test('a privileged setting is found in every notation', async (t) => {
   ])
 })
 
-t.test(
-  'a variable from a file of the machine needs the right "privileged", whatever its use',
-  async (t) => {
-    const file = 'EnvironmentFile=-/etc/%H.env'
-    t.same(settingsOf(withFlags('$OPTIONS -v ${DIR}:/data', file)), [`2: ${file}`])
-    t.same(settingsOf(withFlags('-e A --env-file /etc/b', file)), [
-      `2: ${file}`,
-      '3: --env-file=/etc/b',
-    ])
-  },
-)
+t.test('a variable from a host file needs the right "privileged", whatever its use', async (t) => {
+  const file = 'EnvironmentFile=-/etc/%H.env'
+  t.same(settingsOf(withFlags('$OPTIONS -v ${DIR}:/data', file)), [`2: ${file}`])
+  t.same(settingsOf(withFlags('-e A --env-file /etc/b', file)), [
+    `2: ${file}`,
+    '3: --env-file=/etc/b',
+  ])
+})
 
-t.test('a file of the host is reported, whatever other flags say about its path', async (t) => {
+t.test('a host file is reported even if another flag mentions its path', async (t) => {
   for (const flag of ['--env-file', '--label-file']) {
     t.same(settingsOf(withFlags(`${flag} /etc/a -e NOTE=seccomp=/etc/a`)), [`2: ${flag}=/etc/a`])
   }

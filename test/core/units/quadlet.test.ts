@@ -62,7 +62,7 @@ t.test("systemd's variables are expanded, as in the line that Quadlet writes", a
   t.ok(specOf(container('Environment=PASS=a$b')), 'a stored unit is still accepted')
 })
 
-t.test('a variable that is set nowhere is left to the container', async (t) => {
+t.test('an undefined variable is passed to the container unexpanded', async (t) => {
   const text = container('Environment=CACHE=/cache', "Exec=sh -c 'rm -rf ${CACHE}/*' $CACHE")
   t.same(
     containerOf(specOf(text)).Cmd,
@@ -94,7 +94,7 @@ t.test('the rest of an entry point list comes before the command', async (t) => 
   ])
 })
 
-t.test('the sections [Service] and [X-Fleet] apply beside [Container]', async (t) => {
+t.test('the sections [Service] and [X-Fleet] apply alongside [Container]', async (t) => {
   const spec = specOf(
     `${container('ContainerName=web')}\n[Service]\nRestart=on-failure\nExecStop=docker stop -t 5 web\n[X-Fleet]\nGlobal=true`,
   )

@@ -200,7 +200,7 @@ Memory=lots`
   t.equal(
     refusals(withoutRun).length,
     2,
-    '"docker stop web" is no error, because the container may be named web',
+    '"docker stop web" is not an error, because the container may be named web',
   )
 })
 
@@ -220,7 +220,7 @@ t.test('stop commands and timeouts determine how a container is stopped', async 
   t.same(
     longStop,
     { ...ownSignal, graceMs: 60_000 },
-    'the timeout would end only the docker client, and the engine would wait on',
+    'the timeout would end only the docker client, and the engine would keep waiting',
   )
   const kill = { before: [], signal: 'SIGKILL', graceMs: 90_000 }
   t.same(stop('ExecStop=docker kill web'), kill)
@@ -355,7 +355,7 @@ t.test('the number of rules and the length of a pattern are bounded', async (t) 
 })
 
 t.test(
-  'a name that no unit can have is refused in a new file; a stored unit is still accepted',
+  'an invalid unit name is refused in a new file; a stored unit is still accepted',
   async (t) => {
     for (const [line, reason] of [
       ['Conflicts=db', /^4: Conflicts=db: this is not a unit name; write db\.service/],
@@ -458,7 +458,7 @@ t.test('the reservations of a unit are read from its docker run line', async (t)
   t.same(
     needs('-m 1g --memory-reservation 256m').memoryBytes,
     2 ** 28,
-    'the guaranteed memory counts',
+    '--memory-reservation takes precedence over -m',
   )
   t.equal(needs('--cpu-quota 50000').nanoCpus, 0.5e9)
   t.equal(needs('--cpu-quota 50000 --cpu-period 25000').nanoCpus, 2e9)
@@ -475,7 +475,7 @@ t.test('the reservations of a unit are read from its docker run line', async (t)
   t.equal(
     needs('-m 512m -e A=${LATER}').memoryBytes,
     2 ** 29,
-    'known, although other values are not yet',
+    'the memory is known even while other values are unresolved',
   )
   const section = specOf('[Container]\nImage=busybox\nMemory=512m\nCpus=2\nPublishPort=80:80')
   t.same(section.needs, {
@@ -511,7 +511,7 @@ t.test('an empty assignment resets the same keys as in systemd', async (t) => {
   t.same(spec.environment, [])
 })
 
-t.test('ports that the engine does not publish are not reserved', async (t) => {
+t.test('ports are not reserved if the engine does not publish them', async (t) => {
   for (const network of ['host', 'none']) {
     const text = `[Service]\nExecStart=docker run --network ${network} -p 8080:80 busybox`
     t.same(specOf(text).needs.ports, [], network)

@@ -73,7 +73,7 @@ t.test('variables follow the rules of systemd', async (t) => {
   t.same(commandOf('$$ONE $${ONE} a$$ $ a$', ...lines), ['x', '$ONE', '${ONE}', 'a$', '$', 'a$'])
 })
 
-t.test('the value of a variable is split by rules of its own', async (t) => {
+t.test('the value of a variable is split by different rules than the command line', async (t) => {
   const wordsOf = (value: string) => commandOf('$F', `Environment='F=${value}'`)
   t.same(wordsOf('^web\\\\.example'), ['x', '^web.example'], 'every backslash is removed')
   t.same(
@@ -83,7 +83,7 @@ t.test('the value of a variable is split by rules of its own', async (t) => {
   )
 })
 
-t.test('dollars and semicolons for the shell in the container reach it', async (t) => {
+t.test('dollar signs and semicolons reach the shell in the container', async (t) => {
   t.same(commandOf("sh -c 'echo $HOME'"), ['x', 'sh', '-c', 'echo $HOME'])
   t.same(commandOf("sh -c 'echo ${A:-b} c'"), ['x', 'sh', '-c', 'echo ${A:-b} c'])
   t.same(commandOf("find / -exec ls {} ';'"), ['x', 'find', '/', '-exec', 'ls', '{}', ';'])
@@ -139,7 +139,7 @@ t.test('environment files are read as systemd reads them', async (t) => {
   ])
 })
 
-t.test('in an environment file, quotes after plain text are text too', async (t) => {
+t.test('in an environment file, quotes after unquoted text are literal', async (t) => {
   for (const [text, ...variables] of [
     ['CONF={"port":80}\n', ['CONF', '{"port":80}']],
     ["GREETING=it's me\nPORT=80\n", ['GREETING', "it's me"], ['PORT', '80']],

@@ -37,40 +37,34 @@ t.test('a machine reboots only when it will get the image', async (t) => {
   t.equal(findBootObstacle({ id: 'n1', startsFromDisk: true }, manifest, [node], []), undefined)
 })
 
-t.test(
-  'a reboot waits for capacity, but not for a unit that no other machine may run',
-  async (t) => {
-    const refused = (kind: string) => ({ verdict: 'refused', obstacle: { kind } }) as const
-    t.notOk(mustMoveBeforeReboot([refused('volume'), refused('conflict')]))
-    t.ok(mustMoveBeforeReboot([refused('conflict'), refused('memoryBytes')]))
-    t.ok(
-      mustMoveBeforeReboot([{ verdict: 'placed', obstacle: undefined }]),
-      'the replacement does not run yet',
-    )
-  },
-)
+t.test('a reboot waits for capacity, but not for a unit that can run nowhere else', async (t) => {
+  const refused = (kind: string) => ({ verdict: 'refused', obstacle: { kind } }) as const
+  t.notOk(mustMoveBeforeReboot([refused('volume'), refused('conflict')]))
+  t.ok(mustMoveBeforeReboot([refused('conflict'), refused('memoryBytes')]))
+  t.ok(
+    mustMoveBeforeReboot([{ verdict: 'placed', obstacle: undefined }]),
+    'the replacement does not run yet',
+  )
+})
 
-t.test(
-  'a reboot waits while a fault keeps a unit from moving, unless it has a volume',
-  async (t) => {
-    const mustMove = (target: SchedulerUnit, other: Partial<SchedulerMachine>): boolean => {
-      const snapshot = withoutFaults({
-        machines: [machineWith(1, {}, 'ready', 'replacing'), { ...machineWith(2), ...other }],
-        units: [target],
-        placements: [{ unit: target.name, machine: id(1) }],
-      })
-      const reasons = whyUnit(snapshot, snapshot.units[0]!)
-      return mustMoveBeforeReboot(reasons.filter((each) => each.machine !== id(1)))
-    }
-    const [web, data] = [unit('web.service'), unit('data.service', {}, true, { volumes: ['data'] })]
-    for (const fault of [{ engineDown: true }, { diskReadOnly: true }, { drain: 'now' }] as const) {
-      t.ok(mustMove(web, fault))
-      t.notOk(mustMove(data, fault))
-    }
-    for (const hold of ['pause', 'startLimitHit'] as const) {
-      const crashes = { hold, failedOn: new Map() }
-      t.ok(mustMove({ ...web, crashes }, {}))
-      t.notOk(mustMove({ ...data, crashes }, {}))
-    }
-  },
-)
+t.test('a reboot waits while a fault blocks a move, unless the unit has a volume', async (t) => {
+  const mustMove = (target: SchedulerUnit, other: Partial<SchedulerMachine>): boolean => {
+    const snapshot = withoutFaults({
+      machines: [machineWith(1, {}, 'ready', 'replacing'), { ...machineWith(2), ...other }],
+      units: [target],
+      placements: [{ unit: target.name, machine: id(1) }],
+    })
+    const reasons = whyUnit(snapshot, snapshot.units[0]!)
+    return mustMoveBeforeReboot(reasons.filter((each) => each.machine !== id(1)))
+  }
+  const [web, data] = [unit('web.service'), unit('data.service', {}, true, { volumes: ['data'] })]
+  for (const fault of [{ engineDown: true }, { diskReadOnly: true }, { drain: 'now' }] as const) {
+    t.ok(mustMove(web, fault))
+    t.notOk(mustMove(data, fault))
+  }
+  for (const hold of ['pause', 'startLimitHit'] as const) {
+    const crashes = { hold, failedOn: new Map() }
+    t.ok(mustMove({ ...web, crashes }, {}))
+    t.notOk(mustMove({ ...data, crashes }, {}))
+  }
+})

@@ -31,7 +31,7 @@ const rebooting: TurnFacts = {
   machine: drained,
   turn: { stage: 'reboot', bootId: 'first', units: ['db.service'] },
 }
-const back = {
+const rebooted = {
   ...rebooting,
   machine: { ...drained, bootId: 'second', rootImage: 'new' },
   report: { ...report, bootId: 'second' },
@@ -58,12 +58,12 @@ t.test('the reboot is recorded after the drain, with the units that must come ba
 })
 
 t.test(
-  'the leader asks for the reboot only while the recorded boot lasts, and the cluster is healthy',
+  'a reboot is requested only while the boot id is unchanged and the cluster is healthy',
   async (t) => {
     t.same(nextTurnStep(rebooting), { kind: 'reboot', bootId: 'first' })
     t.match(nextTurnStep({ ...rebooting, obstacle: 'n3 is lost' }), { kind: 'wait' })
     t.match(
-      nextTurnStep({ ...rebooting, report: back.report }),
+      nextTurnStep({ ...rebooting, report: rebooted.report }),
       { kind: 'wait' },
       'it has not registered yet',
     )
@@ -78,7 +78,7 @@ t.test('a machine that does not come back with the image stops the upgrade', asy
     kind: 'fail',
     reason: 'n2 is not back from its reboot after 15 minutes',
   })
-  t.match(nextTurnStep({ ...back, machine: { ...back.machine, rootImage: 'old' } }), {
+  t.match(nextTurnStep({ ...rebooted, machine: { ...rebooted.machine, rootImage: 'old' } }), {
     kind: 'fail',
     reason: /without the new image/,
   })
@@ -87,12 +87,12 @@ t.test('a machine that does not come back with the image stops the upgrade', asy
 t.test(
   'a machine is upgraded when its engine answers and its units are active again',
   async (t) => {
-    t.same(nextTurnStep(back), { kind: 'complete' })
-    t.match(nextTurnStep({ ...back, report: { ...back.report, hasEngine: false } }), {
+    t.same(nextTurnStep(rebooted), { kind: 'complete' })
+    t.match(nextTurnStep({ ...rebooted, report: { ...rebooted.report, hasEngine: false } }), {
       kind: 'wait',
       why: /engine/,
     })
-    const withoutUnit = { ...back, report: { ...back.report, activeUnits: [] } }
+    const withoutUnit = { ...rebooted, report: { ...rebooted.report, activeUnits: [] } }
     t.match(nextTurnStep(withoutUnit), { kind: 'wait', why: 'db.service is not active on n2' })
     t.match(nextTurnStep({ ...withoutUnit, waitedMs: rebootMsMax }), { kind: 'fail' })
     t.same(

@@ -25,7 +25,7 @@ const upgrade = startUpgrade(
   { featureLevel: 5, lost: [] },
 )
 
-t.test('a machine boots the new image only from its turn on', async (t) => {
+t.test('a machine boots the new image only once its turn has come', async (t) => {
   const machine = { id: 'n2', rootImage: upgrade.from.sha256 }
   t.notOk(bootsNextImage(upgrade, next, machine))
   const atItsTurn = { ...upgrade, machine: 'n2', turn: { stage: 'drain' } } as const
@@ -33,23 +33,23 @@ t.test('a machine boots the new image only from its turn on', async (t) => {
   t.notOk(bootsNextImage(atItsTurn, undefined, machine), 'an operator has deleted the image')
   const upgraded = { ...machine, rootImage: upgrade.to.sha256 }
   t.ok(bootsNextImage({ ...upgrade, state: 'failed' }, next, upgraded))
-  t.notOk(bootsNextImage({ ...upgrade, to: upgrade.from }, next, upgraded), 'on the way back')
+  t.notOk(bootsNextImage({ ...upgrade, to: upgrade.from }, next, upgraded), 'during a rollback')
 })
 
-t.test('an upgrade that is repeated with the same file keeps the earlier image', async (t) => {
+t.test('repeating an upgrade with the same file keeps the previous image', async (t) => {
   const keepsCurrent = (current: typeof old): boolean =>
     renamesAtCompletion(upgrade, { ...none, current, next }).some(({ to }) => to === 'previous')
   t.ok(keepsCurrent(old))
   t.notOk(keepsCurrent(next))
 })
 
-t.test('the way back needs the earlier image', async (t) => {
+t.test('a rollback needs the previous image', async (t) => {
   const reverted = { to: upgrade.from }
   t.same(renamesForWayBack(reverted, { ...none, current: old, next }), [])
   t.throws(() => renamesForWayBack(reverted, { ...none, current: next }), { code: 'JGD_NOT_FOUND' })
 })
 
-t.test('another system cannot be the target of an upgrade', async (t) => {
+t.test('an image that does not join the cluster cannot be the target of an upgrade', async (t) => {
   t.throws(() => toRelease({ ...next, joins: false }), { code: 'JGD_IMAGE_FORMAT' })
 })
 

@@ -32,8 +32,8 @@ const changed = (changedMachine: UpgradeMachine, changes: Partial<UpgradeMachine
 t.test('voters come first, the leader after the other voters, and workers last', async (t) => {
   const names = sortForUpgrade(all, {}).map(({ name }) => name)
   t.same(names, ['n2', 'n3', 'n1', 'n4', 'n5', 'n10'])
-  const orderOfReturn = sortForUpgrade(all, { isBack: true }).map(({ name }) => name)
-  t.same(orderOfReturn, ['n5', 'n10', 'n4', 'n2', 'n3', 'n1'], 'on the way back, voters come last')
+  const rollbackOrder = sortForUpgrade(all, { isBack: true }).map(({ name }) => name)
+  t.same(rollbackOrder, ['n5', 'n10', 'n4', 'n2', 'n3', 'n1'], 'in a rollback, voters come last')
 })
 
 t.test('the machine whose turn it is comes before all others, whatever its status', async (t) => {
@@ -42,7 +42,7 @@ t.test('the machine whose turn it is comes before all others, whatever its statu
   t.match(step, { kind: 'upgrade', machine: { name: 'n5' } })
 })
 
-t.test('no other machine is touched while one is not healthy', async (t) => {
+t.test('the upgrade waits while any machine is unhealthy', async (t) => {
   const step = (machines: readonly UpgradeMachine[]) => nextUpgradeStep(running, machines)
   t.match(step(changed(last, { status: 'lost' })), { kind: 'wait', why: 'n10 is lost' })
   t.match(step(changed(third, { isBehind: true })), { kind: 'wait', why: /n3 does not have/ })
@@ -61,7 +61,7 @@ t.test('the only voter restarts too', async (t) => {
 })
 
 t.test(
-  'an upgrade is complete without machines that were lost, and continues for them',
+  'an upgrade completes without lost machines, and upgrades them when they return',
   async (t) => {
     const withAbsentLast = { ...running, absent: [last.id] }
     const others = upgraded(leader, second, third, standby, worker)

@@ -26,14 +26,18 @@ const upgrade = start(undefined, second)
 t.test('a second upgrade must wait until the first one ends or is paused', async (t) => {
   t.throws(() => start(upgrade, third), { code: 'JGD_CONFLICT' })
   const corrected = start({ ...upgrade, state: 'failed' }, third, second)
-  t.match(corrected, { to: third, from: first, state: 'running' }, 'the way back skips both')
+  t.match(
+    corrected,
+    { to: third, from: first, state: 'running' },
+    'a rollback skips both new releases',
+  )
   t.match(start({ ...upgrade, state: 'done' }, third, second), { from: second })
 })
 
-t.test('the way back is closed once the cluster uses newer features', async (t) => {
+t.test('a rollback is refused once the cluster uses newer features', async (t) => {
   const reverted = revertUpgrade(upgrade, conditions, 2)
   t.match(reverted, { to: first, from: second, isBack: true, attempt: upgrade.attempt + 1 })
-  t.notOk(revertUpgrade(reverted, conditions, 3).isBack, 'back from back is forward')
+  t.notOk(revertUpgrade(reverted, conditions, 3).isBack, 'reverting a rollback upgrades again')
   const newer = { ...conditions, featureLevel: 6 }
   t.throws(() => revertUpgrade(upgrade, newer, 2), { code: 'JGD_FEATURE_LEVEL' })
   t.throws(() => startUpgrade(undefined, { to: first, running: second, ...times }, newer), {
@@ -66,7 +70,7 @@ t.test('pause and resume', async (t) => {
 })
 
 t.test(
-  'an upgrade of an image neither replaces nor shortens the way back of a binary',
+  'an image upgrade neither replaces nor shortens the rollback window of a binary upgrade',
   async (t) => {
     const startImage = (current: UpgradeRecord | undefined): UpgradeRecord =>
       startUpgrade(
@@ -80,7 +84,7 @@ t.test(
     t.notOk(keepsWayBack(afterBinary, 90_000_000))
     t.notOk(
       keepsWayBack(startImage(undefined), 1),
-      'the image itself does not hold the feature level',
+      'the image itself does not hold back the feature level',
     )
   },
 )
@@ -89,7 +93,7 @@ const rebooting = 'c'.repeat(32)
 const turn = { stage: 'reboot' as const, bootId: 'first', units: ['db.service'] }
 const duringReboot: UpgradeRecord = { ...upgrade, image: 'jangada', machine: rebooting, turn }
 
-t.test('no request makes the upgrade continue without a machine that reboots', async (t) => {
+t.test('no request makes the upgrade skip a rebooting machine', async (t) => {
   const whileOff = { ...conditions, lost: [rebooting] }
   const paused = pauseUpgrade(duringReboot)
   const corrected = { image: 'jangada', to: third, running: first, ...times }

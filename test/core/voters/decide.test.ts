@@ -136,7 +136,7 @@ t.test(
   },
 )
 
-t.test('a learner that dies while it catches up is not waited for', (t) => {
+t.test('the leader does not wait for a learner that dies while catching up', (t) => {
   const lost = machine(4, { status: 'lost', sinceMs: 1000 })
   const wiped = [machine(1), machine(2), machine(3, { reportedMemberId: 0, eligible: false })]
   const members = [...three.members, member(12, 4, { caughtUp: false })]
@@ -154,13 +154,13 @@ t.test('a learner that does not catch up is removed, although its machine is rea
   t.end()
 })
 
-t.test('a member record without a place in the configuration is deleted', (t) => {
+t.test('a member record is deleted if the member is not in the configuration', (t) => {
   const members = [...three.members, member(12, 3)]
   t.same(decideVoters({ ...three, members }), { kind: 'deleteRecord', member: memberId(12) })
   t.end()
 })
 
-t.test('a lower target makes the youngest voters standbys, and the leader stays', (t) => {
+t.test('a lower target demotes the newest voters to standbys, and the leader stays', (t) => {
   const fewer = decideVoters({ ...three, target: 1 })
   t.match(fewer, { kind: 'change', add: [], demote: ids(3, 2), remove: [] })
   t.end()
@@ -178,7 +178,7 @@ t.test('voters are chosen by durable disk, then by failure domain, then by id', 
   t.end()
 })
 
-t.test('a new machine replaces one voter of a failure domain that has several', (t) => {
+t.test('a new machine replaces one of the voters that share a failure domain', (t) => {
   const machines = [1, 2].map((n) => machine(n, { domain: 'a' })).concat(machine(3), machine(4))
   const view = viewOf([1, 2, 3], machines)
   const steps: VotersStep[] = []
@@ -190,7 +190,7 @@ t.test('a new machine replaces one voter of a failure domain that has several', 
   t.end()
 })
 
-t.test('a machine that an operator excludes from voting is replaced and not asked again', (t) => {
+t.test('a machine excluded from voting is replaced and not asked again', (t) => {
   const demoted = [machine(1), machine(2), machine(3, { preference: 'worker' }), machine(4)]
   t.match(decideVoters({ ...three, machines: demoted }), addLearner(4))
   const settled = settle({ ...three, machines: demoted })
@@ -199,7 +199,7 @@ t.test('a machine that an operator excludes from voting is replaced and not aske
   t.end()
 })
 
-t.test('a leader that an operator excludes from voting first transfers its leadership', (t) => {
+t.test('a leader excluded from voting first transfers its leadership', (t) => {
   const machines = [machine(1, { preference: 'worker' }), machine(2), machine(3), machine(4)]
   const members = [member(1, 1), member(2, 2, { match: 90 }), member(3, 3), member(4, 4)]
   const view = { ...three, machines, members, learners: ids(4) }
@@ -243,7 +243,7 @@ t.test('an excluded lost voter leaves immediately, and the number of voters stay
   t.end()
 })
 
-t.test('a machine that an operator wants as a voter replaces one without a preference', (t) => {
+t.test('a preferred voter replaces a voter without a preference', (t) => {
   const machines = [1, 2, 3, 4].map((n) => machine(n, n === 4 ? { preference: 'voter' } : {}))
   const settled = settle({ ...three, machines })
   const voting = settled.members.filter(({ id }) => settled.voters.includes(id))

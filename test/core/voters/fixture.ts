@@ -39,7 +39,7 @@ export const member = (id: number, on: number, extra: Partial<VoterMember> = {})
 
 export const ids = (...list: readonly number[]): MemberId[] => list.map((id) => memberId(id))
 
-/** Member n on machine n for each of `voters`, of which the first leads. */
+/** Builds a view with member n on machine n for each n in `voters`. The first voter is the leader. */
 export function viewOf(
   voters: readonly number[],
   machines: readonly VoterMachine[],

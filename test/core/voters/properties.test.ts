@@ -10,7 +10,7 @@ const anyMachine = fc.record({
   durable: fc.boolean(),
   domain: fc.constantFrom('a', 'b', 'c'),
   preference: fc.constantFrom('auto', 'auto', 'auto', 'voter', 'worker' as const),
-  /** If the machine votes: it has lost its disk, and reports that it runs no member. */
+  /** Applies only to voters: the machine has lost its disk, and reports that it runs no member. */
   isWiped: fc.boolean(),
 })
 

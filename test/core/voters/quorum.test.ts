@@ -26,7 +26,7 @@ const member = (name: string, extra: Partial<QuorumMember> = {}): QuorumMember =
 
 for (const row of table) {
   t.test(
-    `${row.voters} voters: ${row.majority} decide, ${row.toleratedFailures} may be lost`,
+    `${row.voters} voters: quorum is ${row.majority}, ${row.toleratedFailures} may be lost`,
     (t) => {
       t.equal(majorityOf(row.voters), row.majority)
       t.equal(toleratedFailures(row.voters), row.toleratedFailures)
@@ -42,7 +42,7 @@ for (const row of table) {
         t.equal(
           hasQuorumWithout(row.voters, lost),
           canLose >= 0,
-          `consensus with ${lost} away agrees`,
+          `Raft gives the same result with ${lost} lost`,
         )
       }
       t.end()
@@ -53,7 +53,7 @@ for (const row of table) {
 /** Whether the protocol itself commits anything with `lost` of `voters` cut off. */
 function hasQuorumWithout(voters: number, lost: number): boolean {
   const cluster = new Cluster(new SeededRandom(voters * 10 + lost), voters)
-  // Each lost voter is alone, so that the lost voters cannot form a majority.
+  // Each lost voter is isolated, so that the lost voters cannot form a majority.
   const lostIds = new Set(cluster.ids.slice(0, lost))
   for (const a of cluster.ids) {
     for (const b of cluster.ids)
@@ -91,7 +91,7 @@ t.test('the quorum is described in words', (t) => {
   t.end()
 })
 
-t.test('a follower is behind by the age of the entries that it lacks', (t) => {
+t.test('a follower’s lag is the age of its oldest missing entry', (t) => {
   const times = new CommitTimes()
   t.same(times.behind(500, 0), { ms: 0, isLowerBound: false }, 'nothing is known yet')
   // Ten entries are committed every 100 ms: index 10 at 100 ms, and index 50 at 500 ms.
@@ -104,7 +104,7 @@ t.test('a follower is behind by the age of the entries that it lacks', (t) => {
   t.same(
     times.behind(1000, 5),
     { ms: 900, isLowerBound: true },
-    'or longer: nothing was recorded before',
+    'a lower bound, because nothing earlier was recorded',
   )
   for (let at = 6; at <= 2000; at += 1) times.record(at * 100, at * 10)
   t.same(times.behind(200_000, 0).isLowerBound, true)

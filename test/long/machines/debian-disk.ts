@@ -1,5 +1,5 @@
 /**
- * An ordinary Debian with Docker on a disk, as an operator has it before Jangada is installed. It has a fixed
+ * An ordinary Debian with Docker on a disk, as an operator would have it before installing Jangada. It has a fixed
  * address, and the only addition is a way for the test to run commands.
  */
 import path from 'node:path'

@@ -1,6 +1,6 @@
 /**
  * Runs in the virtual machine of `boot-slots.ts`: stores one version after another on its disk, until the power
- * is cut. Another process would use the same file system, so this one writes other files at the same time.
+ * is cut. It also writes unrelated files concurrently, because other processes share the file system in production.
  *
  *     slot-writer.ts FIRST-VERSION DIRECTORY-WITH-KERNEL-AND-INITRAMFS
  */
@@ -23,7 +23,7 @@ const binaryBlocks = 32
 
 const [, , firstVersion = '1', files = ''] = process.argv
 
-/** A file that repeats one random block, for each version another one. */
+/** Generates a file that repeats a random block. Each version uses a different block. */
 async function generatedFile(seed: number, blocks: number) {
   const block = new SeededRandom(seed).bytes(blockBytes)
   const digest = newSha256()

@@ -35,7 +35,7 @@ function createFixture() {
   return { limit, start, countConcurrent }
 }
 
-t.test('a slow start halves a limit of N starts; N quick starts raise it by one', async (t) => {
+t.test('a slow start halves the limit N, and N quick starts raise it by one', async (t) => {
   const { start, countConcurrent } = createFixture()
   t.equal(await countConcurrent(), concurrentStartsMax)
   await start(10_000)

@@ -6,7 +6,7 @@ import { machineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import { AgentFixture, cluster, ownId, sleeping } from './fixture.ts'
 
-t.test('a placed unit runs within the time that its engine needs', async (t) => {
+t.test('the agent adds no delay to the time that the engine needs to start a unit', async (t) => {
   const fixture = new AgentFixture()
   fixture.agent.start()
   await fixture.time.runFor(2_000)
@@ -114,7 +114,7 @@ t.test('each container gets the name of its unit, its generation and its machine
   ])
 })
 
-t.test('an agent that restarts touches no healthy container', async (t) => {
+t.test('an agent restart leaves healthy containers alone', async (t) => {
   const fixture = new AgentFixture()
   for (const name of ['a.service', 'b.service', 'c.service']) fixture.place(name, sleeping)
   fixture.agent.start()
@@ -206,7 +206,7 @@ t.test(
 
 for (const agent of ['the same agent', 'a new agent']) {
   t.test(
-    `an engine without live-restore stops its containers when it restarts; ${agent} starts them again`,
+    `without live-restore, an engine restart stops the containers; ${agent} starts them again`,
     async (t) => {
       const fixture = new AgentFixture({ liveRestore: false })
       const run = (program: string): string[] => [

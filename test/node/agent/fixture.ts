@@ -1,6 +1,5 @@
 /**
- * One machine in simulated time: its agent, its engine, a store, and voters with answers that the
- * test sets.
+ * One machine in simulated time: its agent, its engine, a store, and voters whose responses the test controls.
  */
 import { SeededRandom } from '../../../src/base/random.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
@@ -73,7 +72,7 @@ export class AgentFixture {
   engineDiskHangs = false
   readonly networks = new SimulatedNetworks()
   readonly secretFiles = new SimulatedSecretFiles()
-  /** A voter's answer to a request for a secret. */
+  /** The voter's response to a request for a secret. */
   openSecret: AgentOptions['openSecret'] = () =>
     Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no voter answers'))
   readonly heartbeats: SentHeartbeat[] = []
@@ -176,7 +175,7 @@ export class AgentFixture {
     return this.engineDiskHangs ? new Promise(() => undefined) : Promise.resolve(answer)
   }
 
-  /** Stops the agent and starts a new one, as an update of the program does. */
+  /** Stops the agent and starts a new one, as an upgrade of the binary does. */
   async restartAgent(): Promise<void> {
     await this.agent.stop()
     this.agent = this.makeAgent()

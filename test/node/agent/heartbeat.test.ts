@@ -11,7 +11,7 @@ import { AgentFixture, ownId, sleeping } from './fixture.ts'
 const ids = [1, 2, 3, 4, 5].map((digit) => machineId(String(digit).repeat(32)))
 const targets = ids.map((machine) => ({ machine }))
 
-t.test('each heartbeat goes to two voters, one of them on another machine', async (t) => {
+t.test('each heartbeat goes to two voters, at least one of them on another machine', async (t) => {
   const avoidsNone = (): boolean => false
   for (const id of ids) {
     const chosen = chooseTargets(targets, id, avoidsNone)
@@ -41,7 +41,7 @@ t.test('each heartbeat goes to two voters, one of them on another machine', asyn
   t.same(chooseTargets([], worker, avoidsNone), [])
 })
 
-t.test('the first heartbeat waits for neither engine nor store', async (t) => {
+t.test('the first heartbeat does not wait for the engine or the store', async (t) => {
   const fixture = new AgentFixture()
   fixture.engine.crash()
   fixture.store.isReachable = false
@@ -223,7 +223,7 @@ t.test(
   },
 )
 
-t.test('answers of a deposed leader are ignored', async (t) => {
+t.test('responses from a deposed leader are ignored', async (t) => {
   const fixture = new AgentFixture()
   fixture.answer = () => Promise.resolve({ term: 5, verdict: 'ok' })
   fixture.agent.start()
@@ -298,7 +298,7 @@ t.test('the last heartbeat announces a planned silence, of one minute at most', 
   t.equal(fixture.heartbeats.length, length)
 })
 
-t.test('states that an earlier agent left in the store are reported gone', async (t) => {
+t.test('unit states left in the store by a previous agent are reported as gone', async (t) => {
   const fixture = new AgentFixture()
   const state = runningState('old.service', ownId)
   fixture.store.put(keyspace.states.put(state, ownId, 'old.service'))

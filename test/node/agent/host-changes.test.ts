@@ -1,6 +1,6 @@
 /**
- * What happens to units when their machine changes: a disk that is not mounted after a boot
- * (moby/moby#17485), ports, name servers.
+ * How units cope with changes on their machine: a disk that is not mounted after a boot (moby/moby#17485), ports that
+ * outgoing connections could take, and new name servers.
  */
 import t from 'tap'
 import { checkHeartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
@@ -153,7 +153,7 @@ t.test(
     ])
 
     const file = new TextDecoder().decode(fixture.disk.contentOf('data-mounts.json'))
-    // The blanks keep the length of the file, because `overwrite` does not truncate it.
+    // The trailing spaces preserve the length of the file, because `overwrite` does not truncate it.
     const edited = file.replaceAll('"/old"', '"/"   ')
     fixture.disk.overwrite('data-mounts.json', 0, new TextEncoder().encode(edited))
     await fixture.untilState('new.service', 'active/running')
@@ -164,12 +164,12 @@ t.test(
     t.match(
       fixture.state('other.service')?.message,
       /\/data is mounted/,
-      'other disks stay guarded',
+      'units still wait for other missing disks',
     )
   },
 )
 
-t.test('a heartbeat is accepted however long the paths of missing disks are', async (t) => {
+t.test('a heartbeat stays valid even if the missing disks have very long paths', async (t) => {
   const points = ['a', 'b', 'c', 'd', 'e'].map((letter) => `/${letter.repeat(250)}`)
   const fixture = await afterReboot(points.map((point) => `-v ${point}:${point}`).join(' '), points)
   fixture.mountPoints = ['/']

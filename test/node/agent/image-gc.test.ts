@@ -1,6 +1,6 @@
 /**
  * Image garbage collection on a simulated disk that fills with images. By default it begins when more than
- * 85 % of the disk are in use (the ceiling), and ends at 75 % (the floor).
+ * 85 % of the disk is in use (the ceiling), and ends at 75 % (the floor).
  */
 import t from 'tap'
 import { clusterSettings } from '../../../src/core/records/keyspace.ts'
@@ -55,7 +55,7 @@ class FillingDiskFixture extends AgentFixture {
   }
 }
 
-t.test('above the ceiling images are removed, the longest unused first', async (t) => {
+t.test('above the ceiling, the least recently used images are removed first', async (t) => {
   const fixture = new FillingDiskFixture()
   await fixture.runEach(1, 8)
   t.equal(fixture.images.length, 8, '80 % is below the ceiling')
@@ -127,7 +127,7 @@ t.test('an image is kept if a user gave it another name', async (t) => {
   t.notOk(fixture.images.includes('app:2'))
 })
 
-t.test('images whose names now belong to newer images are removed too', async (t) => {
+t.test('dangling images are removed too', async (t) => {
   const fixture = new FillingDiskFixture()
   for (let version = 1; version <= 9; version += 1) {
     fixture.engine.publish('app:latest', 100 * mebibyte)
@@ -155,7 +155,7 @@ t.test('a new agent knows the images that earlier agents recorded', async (t) =>
   t.same(fixture.images, ['app:3', 'app:4', 'app:5', 'app:6', 'app:7', 'app:8', 'app:9'])
 })
 
-t.test('an image is recorded even if no agent saw the end of its pull', async (t) => {
+t.test('an image is recorded even if no agent saw its pull finish', async (t) => {
   const fixture = new FillingDiskFixture()
   fixture.engine.publish('app:1', 100 * mebibyte)
   fixture.place('app.service', ['ExecStart=/usr/bin/docker run app:1 sleep 100000'])
@@ -207,7 +207,7 @@ t.test('no image is removed while image-gc is off, or before the setting is read
   t.same(fixture.images, ['app:7', 'app:8', 'app:9'])
 })
 
-t.test('a removal that the engine refuses is tried again later, and reported once', async (t) => {
+t.test('a refused removal is retried later, and reported once', async (t) => {
   const fixture = new FillingDiskFixture()
   fixture.engine.imageStore.refusesRemoval = true
   await fixture.runEach(1, 9)
@@ -220,7 +220,7 @@ t.test('a removal that the engine refuses is tried again later, and reported onc
   t.equal((await fixture.eventsOf('images.no-space')).length, 1)
 })
 
-t.test('a cleanup that an engine crash interrupts continues afterwards', async (t) => {
+t.test('a cleanup resumes after an engine crash', async (t) => {
   const fixture = new FillingDiskFixture()
   await fixture.runEach(1, 9)
   fixture.engine.imageStore.otherBytes = 600 * mebibyte

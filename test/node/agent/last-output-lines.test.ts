@@ -68,7 +68,7 @@ t.test('a failure is reported with the last line of output, once that is known',
   t.equal(
     explain('c3', 'exit code 3', {}, 'other'),
     'exit code 3',
-    'a unit with other content has no output yet',
+    'a changed unit has no output yet',
   )
 })
 
@@ -81,25 +81,35 @@ t.test('messages that report no failure stay as they are', async (t) => {
   t.same(readIds, [])
 })
 
-t.test('long output is cut, and output before an engine failure is still shown', async (t) => {
-  const fixtureWithLongOutput = createFixture(() =>
-    outputOf('x'.repeat(100_000), 'y'.repeat(100_000)),
-  )
-  fixtureWithLongOutput.explain('c1', 'exit code 3')
-  await fixtureWithLongOutput.settle()
-  t.equal(fixtureWithLongOutput.explain('c1', 'exit code 3'), `exit code 3: "${'x'.repeat(200)}…"`)
-  const broken = createFixture(async function* () {
-    yield utf8('half a li')
-    throw new Error('the engine is gone')
-  })
-  broken.explain('c1', 'exit code 3')
-  await broken.settle()
-  t.equal(broken.explain('c1', 'exit code 3'), 'exit code 3: "half a li"', 'the part that arrived')
-  broken.lastOutput.keepOnly(new Map<UnitName, unknown>())
-  broken.explain('c1', 'exit code 3')
-  t.equal(
-    broken.readIds.length,
-    2,
-    'the output of a unit that was removed and placed again is read again',
-  )
-})
+t.test(
+  'long output is truncated, and output before an engine failure is still shown',
+  async (t) => {
+    const fixtureWithLongOutput = createFixture(() =>
+      outputOf('x'.repeat(100_000), 'y'.repeat(100_000)),
+    )
+    fixtureWithLongOutput.explain('c1', 'exit code 3')
+    await fixtureWithLongOutput.settle()
+    t.equal(
+      fixtureWithLongOutput.explain('c1', 'exit code 3'),
+      `exit code 3: "${'x'.repeat(200)}…"`,
+    )
+    const broken = createFixture(async function* () {
+      yield utf8('half a li')
+      throw new Error('the engine is gone')
+    })
+    broken.explain('c1', 'exit code 3')
+    await broken.settle()
+    t.equal(
+      broken.explain('c1', 'exit code 3'),
+      'exit code 3: "half a li"',
+      'the part that arrived',
+    )
+    broken.lastOutput.keepOnly(new Map<UnitName, unknown>())
+    broken.explain('c1', 'exit code 3')
+    t.equal(
+      broken.readIds.length,
+      2,
+      'the output of a unit that was removed and placed again is read again',
+    )
+  },
+)

@@ -21,7 +21,7 @@ const read = async (fixture: AgentFixture, body: unknown): Promise<string> => {
   return fixture.time.runUntilSettled(collect(), 600_000)
 }
 
-t.test('output of a unit that runs, has ended, or does not exist', async (t) => {
+t.test('logs are returned for running and ended units, but not for unknown ones', async (t) => {
   const fixture = new AgentFixture()
   fixture.place('talk.service', [
     "ExecStart=/usr/bin/docker run busybox:jangada sh -c 'echo one; sleep 60; echo two'",

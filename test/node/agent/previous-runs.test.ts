@@ -53,7 +53,7 @@ t.test('the output of a crashed run is kept when its container is replaced', asy
   )
 })
 
-t.test('size and number of kept outputs are bounded, and the newest stay', async (t) => {
+t.test('saved outputs are limited in size and number, and the newest are kept', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const runs = make(disk, (id) => `${id}\n${'x'.repeat(300_000)}\nlast words of ${id}\n`)
   for (let unit = 0; unit < 140; unit += 1) await runs.save(`u${unit}.service`, `c${unit}`)

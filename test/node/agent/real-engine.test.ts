@@ -28,7 +28,7 @@ import { SimulatedSocketServer } from '../../sim/socket-server.ts'
 import { rackDependencies } from '../../tools/rack/dependencies.ts'
 
 t.setTimeout(600_000)
-/** The limit of each wait. No test here is about speed. */
+/** The timeout for each wait. No test here is about speed. */
 const timeoutMs = 60_000
 const ownId = machineId('1'.repeat(32))
 const deps = rackDependencies()
@@ -205,14 +205,15 @@ await t.test('a command runs in the container of a unit', async (t) => {
   t.equal(
     slowReader.out.trim(),
     '2000000',
-    'a slow command gets all its input, although it is longer than the window',
+    'a slow command gets all its input, even if the input exceeds the flow control window',
   )
 })
 
 await t.test('the unit state shows a failing health check and a lack of memory', async (t) => {
   const check = "--health-cmd 'echo no answer; exit 1' --health-interval 1s --health-retries 1"
   place('sick.service', `${check} busybox:jangada sleep 1000`)
-  // The engine may report a kill in the first moments of a container without its cause, so these two wait first.
+  // If a container is OOM-killed right after it starts, the engine may not report the cause. So the next two units
+  // wait before they allocate memory.
   const whenReleased = (script: string): string =>
     `--memory 8m -v /run/gate:/gate busybox:jangada sh -c 'until [ -e /gate/open ]; do sleep 0.1; done; sleep 1; ${script}'`
   place('greedy.service', whenReleased('exec tail /dev/zero'))
@@ -257,17 +258,17 @@ await t.test('the unit state shows a failing health check and a lack of memory',
     const recorded = await events()
     return expected.every((event) => recorded.includes(event)) || undefined
   }
-  const what = 'the events are recorded, also if the main process continues'
+  const what = 'the events are recorded, even if the main process continues'
   await until(deps.clock, { what, timeoutMs, errorDetails }, allRecorded)
   t.equal(subState('parent.service'), 'active/running')
   const restarted = {
-    what: 'a container that its health check kills is restarted',
+    what: 'a container killed by its health check is restarted',
     timeoutMs,
   }
   const restarts = (): number => find('exits.service')?.restarts ?? 0
   await until(deps.clock, restarted, async () => restarts() > 0 || undefined)
   store.put({ kind: 'delete', key: keyspace.placements.key(ownId, 'exits.service') })
-  // Wait for this, because the agent may just be starting the container again.
+  // Wait for the removal, because the agent may be in the middle of restarting the container.
   const removed = { what: 'the restarting unit is removed', timeoutMs, errorDetails }
   await until(deps.clock, removed, async () => find('exits.service') === undefined || undefined)
 })
@@ -352,7 +353,7 @@ await t.test('a read-only container can write only to its tmpfs', async (t) => {
 })
 
 await t.test(
-  '--volumes-from shares the volumes of another unit, and deletes no named one',
+  '--volumes-from shares the volumes of another unit, and named volumes are kept',
   async (t) => {
     const run = (flags: string): string[] => [
       '[Service]',
@@ -387,7 +388,7 @@ await t.test(
 // The next four tests mostly wait, so they run at the same time.
 t.jobs = 4
 
-t.test('the VOLUME of an image survives a crash and an update, but not its unit', async (t) => {
+t.test('the VOLUME of an image survives a crash and an update, but not a destroy', async (t) => {
   const unit = 'store.service'
   const docker = async (...words: string[]) => (await rack.sh('n1', ['docker', ...words])).trim()
   const base = await docker('create', 'busybox:jangada')
@@ -441,15 +442,15 @@ t.test('a cancelled pull releases the download slots of the engine', async (t) =
   await until(deps.clock, { what: 'the registry listens', timeoutMs }, () =>
     rack.sh('n1', ['grep', ' 0100007F:1388 ', '/proc/net/tcp']),
   )
-  // Four layers that stop in the middle. Docker downloads three at a time.
+  // The image has four layers, whose downloads stall midway. Docker downloads three at a time.
   place('stalled.service', '127.0.0.1:5000/stalled/app', ['Restart=always'])
-  const isStalled = { what: 'the pull has begun', timeoutMs }
-  await until(deps.clock, isStalled, async () => {
+  const firstPull = { what: 'the pull has begun', timeoutMs }
+  await until(deps.clock, firstPull, async () => {
     return /0 of 4 layers/.test(stateOf('stalled.service')?.message ?? '') || undefined
   })
   place('whole.service', '127.0.0.1:5000/whole/app', ['Restart=always'])
-  const waits = { what: 'the other pull has begun', timeoutMs }
-  await until(deps.clock, waits, async () => {
+  const secondPull = { what: 'the other pull has begun', timeoutMs }
+  await until(deps.clock, secondPull, async () => {
     return /0 of 1 layers/.test(stateOf('whole.service')?.message ?? '') || undefined
   })
   const images = ['docker', 'images', '--quiet', '127.0.0.1:5000/whole/app']
@@ -476,7 +477,7 @@ t.test('a container is stopped as ExecStop= in its unit file says', async (t) =>
     await untilSubState(unit, '')
     return rack.sh('n1', ['cat', `/run/${unit}/log`])
   }
-  // Longer than the 10 s that `docker stop` waits for a container without a stop timeout.
+  // The flush takes 11 s, longer than the default `docker stop` timeout of 10 s.
   place('flushes.service', program('--stop-timeout 60 -v /run/flushes.service:/output', 11), [
     'ExecStop=docker stop main',
   ])
@@ -510,8 +511,8 @@ t.test('a unit runs again even if its old container cannot be removed', async (t
   } finally {
     await rack.sh('n1', ['chattr', '-i', file])
   }
-  const isRemoved = { what: 'it is removed later', timeoutMs }
-  await until(deps.clock, isRemoved, async () => {
+  const laterRemoval = { what: 'it is removed later', timeoutMs }
+  await until(deps.clock, laterRemoval, async () => {
     const remaining = await rack.sh('n1', [
       'docker',
       'ps',

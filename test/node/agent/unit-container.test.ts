@@ -11,7 +11,10 @@ function resolve(image: string): ReturnType<typeof resolveContainer> {
   return resolveContainer({ host, machineId: ids.n1, address: () => '10.77.0.1' }, spec)
 }
 
-t.test('a unit gets no blob that was not visible when its file was checked', async (t) => {
-  await t.resolves(resolve(`blob.jangada.invalid/web:${digest}`))
-  await t.rejects(resolve(`%H.jangada.invalid/web:${digest}`), { code: 'JGD_UNIT_UNSUPPORTED' })
-})
+t.test(
+  'a unit cannot use a specifier to hide a blob from the validation of its file',
+  async (t) => {
+    await t.resolves(resolve(`blob.jangada.invalid/web:${digest}`))
+    await t.rejects(resolve(`%H.jangada.invalid/web:${digest}`), { code: 'JGD_UNIT_UNSUPPORTED' })
+  },
+)

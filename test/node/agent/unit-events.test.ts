@@ -1,6 +1,5 @@
 /**
- * Health checks and lack of memory, from the engine to the unit state and the events of the
- * cluster.
+ * How health checks and OOM kills in the engine show up in the unit state and in the cluster's events.
  */
 import t from 'tap'
 import { AgentFixture } from './fixture.ts'
@@ -52,7 +51,7 @@ t.test('an unhealthy container keeps running, and the unit state says why', asyn
 })
 
 t.test(
-  'after a lack of memory the state names the limit, and stays marked when the unit runs again',
+  'after an OOM kill the state names the limit, and keeps outOfMemory set after the restart',
   async (t) => {
     const { fixture, id } = await startUnit(['Restart=always', 'RestartSec=5'])
     fixture.engine.runOutOfMemory(id, 'main')
@@ -75,7 +74,7 @@ t.test(
   },
 )
 
-t.test('a process killed for lack of memory is reported in an event', async (t) => {
+t.test('an OOM-killed process is reported in an event', async (t) => {
   const { fixture, id } = await startUnit(['Restart=no'])
   fixture.engine.runOutOfMemory(id, 'other')
   await fixture.time.runFor(1000)

@@ -32,7 +32,7 @@ t.test('a network is created once, and removed after its last unit and container
   t.same(names(), [])
 })
 
-t.test('a network stays for a stopped unit that only joins it', async (t) => {
+t.test('a network is kept for a stopped unit that joins it without creating it', async (t) => {
   const { agent, placed, names } = setUp()
   await agent.create(creating('shop'))
   placed.specs = [specOf(unitFile('--network shop busybox'))]
@@ -50,7 +50,7 @@ t.test('a network with new settings is replaced when no container uses it', asyn
   t.ok(networks.specs.get('shop')?.Internal)
 })
 
-t.test('a network of somebody else is neither changed nor removed', async (t) => {
+t.test('a network of another cluster is neither changed nor removed', async (t) => {
   const { agent, networks, placed } = setUp()
   await setUp(networks, 'theirs').agent.create(creating('shop'))
   placed.specs = []

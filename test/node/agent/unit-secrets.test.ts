@@ -66,7 +66,7 @@ t.test('a unit waits for a secret that does not exist, and says how to create it
       'waits for its secrets: the secret password does not exist. Next: jangada secret set password',
   })
   await fixture.time.runFor(300_000)
-  t.match(fixture.state(unit), { active: 'activating', restarts: 0 }, 'waiting is no failure')
+  t.match(fixture.state(unit), { active: 'activating', restarts: 0 }, 'waiting is not a failure')
   secrets.set('password', 'hunter2')
   await fixture.untilState(unit, 'active/running')
   t.match(secretsAndVariables(fixture), { '/run/secrets/password': 'hunter2' })
@@ -93,7 +93,7 @@ t.test('a partitioned machine restarts a container with the last known secret', 
   const fixture = withSecrets(new Map([['password', 'hunter2']]))
   fixture.place(unit, [run('--secret password'), 'Restart=always'])
   await fixture.untilState(unit, 'active/running')
-  // An agent that has not opened the secret itself must know it too.
+  // A restarted agent must know the secret too, although it never opened it.
   await fixture.restartAgent()
   await fixture.untilState(unit, 'active/running')
   fixture.openSecret = neverAnswers

@@ -1,4 +1,4 @@
-/** Named volumes on an engine that starts without the disk of its volumes. */
+/** Named volumes when the engine starts without the disk that holds them. */
 import t from 'tap'
 import { binaryFeatureLevel, features } from '../../../src/core/records/features.ts'
 import { clusterSettings, volumes } from '../../../src/core/records/keyspace.ts'
@@ -53,15 +53,18 @@ async function restartWithoutDisk(fixture: AgentFixture): Promise<void> {
 const alarms = async (fixture: AgentFixture): Promise<number> =>
   (await fixture.events()).filter(({ kind }) => kind === 'volume.missing').length
 
-t.test('a unit waits for the disk with its volume, and gets no empty volume', async (t) => {
-  const fixture = await withVolume()
-  await restartWithoutDisk(fixture)
-  await fixture.time.runFor(60_000)
-  t.same(fixture.engine.all, [])
-  t.equal(await alarms(fixture), 1)
-  fixture.engine.restartOnDisk('first')
-  await fixture.untilState(unit, 'active/running')
-})
+t.test(
+  'a unit waits for the disk that holds its volume, rather than start with an empty one',
+  async (t) => {
+    const fixture = await withVolume()
+    await restartWithoutDisk(fixture)
+    await fixture.time.runFor(60_000)
+    t.same(fixture.engine.all, [])
+    t.equal(await alarms(fixture), 1)
+    fixture.engine.restartOnDisk('first')
+    await fixture.untilState(unit, 'active/running')
+  },
+)
 
 t.test('a volume that the leader records after its unit started is guarded', async (t) => {
   const fixture = new AgentFixture()

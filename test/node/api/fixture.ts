@@ -1,6 +1,6 @@
 /**
- * The API of one node over a real store with the first records of a real cluster. Requests go through
- * fastify, but through no socket.
+ * The API of one node, backed by a real store with the initial records of a new cluster. Requests are injected into
+ * fastify without a socket.
  */
 import { Readable } from 'node:stream'
 import type { FastifyInstance } from 'fastify'
@@ -97,7 +97,7 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
   )
   store.put(...init.operations)
   const disk = new SimulatedDisk(new SeededRandom(1)).mount()
-  // Without timers, which would keep the process of the test alive.
+  // Timers are disabled because they would keep the test process alive.
   const clockWithoutTimers = { ...clock, after: () => ({ cancel: () => undefined }) }
   const audit = new AuditLog({ disk, clock: clockWithoutTimers, log: silentLog })
   const context: ApiContext = {

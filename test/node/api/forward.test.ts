@@ -6,7 +6,7 @@ import { ApiForwarder } from '../../../src/node/api/forward.ts'
 import { callApi } from '../../support/call-api.ts'
 import { entropy, makeNode } from './fixture.ts'
 
-t.test('concurrent requests for /status on a worker share one answer of a voter', async (t) => {
+t.test('concurrent requests for /status on a worker share one response from a voter', async (t) => {
   const { promise: isReleased, resolve: release } = Promise.withResolvers<void>()
   const { promise: isCalled, resolve: call } = Promise.withResolvers<void>()
   let calls = 0
@@ -35,6 +35,6 @@ t.test('concurrent requests for /status on a worker share one answer of a voter'
   await isCalled
   release()
   t.same(new Set(await answers), new Set(['{"term":1}']))
-  t.equal(await read(0), '{"term":2}', 'the next request gets a new answer')
+  t.equal(await read(0), '{"term":2}', 'the next request gets a new response')
   t.equal(calls, 2)
 })

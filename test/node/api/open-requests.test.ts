@@ -1,4 +1,4 @@
-/** A long answer ends when its client loses the access. */
+/** A streaming response ends when its client loses access. */
 import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
 import { encodeExecJson } from '../../../src/base/exec-frames.ts'
@@ -8,7 +8,7 @@ import { createToken, deleteToken } from '../../../src/node/enrol/tokens.ts'
 import { callApi } from '../../support/call-api.ts'
 import { crypto, ids, machine, makeNode, type Node, placement, unitFile } from './fixture.ts'
 
-/** Output without an end, as `jangada logs --follow` shows it. */
+/** Output that never ends, like that of `jangada logs --follow`. */
 async function* untilStopped(signal: AbortSignal): AsyncGenerator<Uint8Array> {
   yield utf8('started\n')
   await new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
@@ -32,11 +32,11 @@ async function newToken({ context, init }: Node, lifetimeMs = 60_000) {
 }
 
 interface Followed {
-  /** The code of the error that ends the answer. */
+  /** The code of the error that ends the response. */
   readonly end: Promise<string>
 }
 
-/** Opens the answer, and reads its beginning. */
+/** Sends the request, and reads the first chunk of the response. */
 async function follow({ api }: Node, url: string, client: Partial<ApiClient>): Promise<Followed> {
   async function* input(): AsyncGenerator<Uint8Array> {
     yield* encodeExecJson('open', { command: ['sh'] })
@@ -63,17 +63,17 @@ async function follow({ api }: Node, url: string, client: Partial<ApiClient>): P
   return { end: readToEnd() }
 }
 
-const longAnswers = [
+const streamingPaths = [
   '/v1/kv/watch?prefix=a',
   '/v1/units/web.service/logs?follow',
   '/v1/units/web.service/exec',
 ]
 
-t.test('a revoked token ends its long answers, and no answers to other tokens', async (t) => {
+t.test('revoking a token ends its streams, but not the streams of other tokens', async (t) => {
   const node = await startNode()
   const [revoked, other] = [await newToken(node), await newToken(node)]
   const opened = await Promise.all(
-    longAnswers.map((url) => follow(node, url, { bearer: revoked.text })),
+    streamingPaths.map((url) => follow(node, url, { bearer: revoked.text })),
   )
   const stop = new AbortController()
   const client = { bearer: other.text, disconnectSignal: stop.signal }
@@ -85,7 +85,7 @@ t.test('a revoked token ends its long answers, and no answers to other tokens', 
   t.equal(await continued, 'it ended without an error')
 })
 
-t.test('long answers end when their token expires', async (t) => {
+t.test('streams end when their token expires', async (t) => {
   const node = await startNode()
   const { text: bearer, record } = await newToken(node)
   const { end } = await follow(node, '/v1/kv/watch?prefix=a', { bearer })
@@ -93,7 +93,7 @@ t.test('long answers end when their token expires', async (t) => {
   t.equal(await end, 'JGD_TOKEN_EXPIRED')
 })
 
-t.test('long answers end when their user is removed or gets a new certificate', async (t) => {
+t.test('streams end when their user is removed or gets a new certificate', async (t) => {
   const node = await startNode()
   const add = async (name: string): Promise<Partial<ApiClient>> => {
     const key = await crypto.generateKey()
@@ -132,7 +132,7 @@ t.test('a request whose token is revoked before its last byte arrives does nothi
   t.equal((await node.ask('GET', '/v1/tokens')).value.tokens.length, tokensBefore - 1)
 })
 
-t.test('long answers end when the rights of their client change', async (t) => {
+t.test('streams end when the rights of their client change', async (t) => {
   const node = await startNode()
   const { text: bearer, record } = await newToken(node)
   const { end } = await follow(node, '/v1/units/web.service/logs?follow', { bearer })

@@ -75,24 +75,21 @@ t.test('a deploy token submits host mounts only if it is privileged', async (t) 
   )
 })
 
-t.test(
-  'a privileged unit is started and stopped by every deploy token, but not changed',
-  async (t) => {
-    const node = await withMachines()
-    const deploy = await clientWith(node, 'deploy')
-    await node.ask('PUT', '/v1/units/web.service', { file: withHostMount })
-    t.equal((await deploy('POST', '/v1/units/web.service/state', launched)).status, 200)
-    t.equal(
-      (await deploy('PUT', '/v1/units/web.service', { file: withHostMount })).status,
-      200,
-      'the same file',
-    )
-    const other = { file: unitFile('-v /etc:/data busybox true'), replace: true }
-    t.equal(codeOf(await deploy('PUT', '/v1/units/web.service', other)), 'JGD_FORBIDDEN')
-    const harmless = await deploy('PUT', '/v1/units/web.service', { file: plain, replace: true })
-    t.equal(harmless.status, 200, 'a file without host mounts may replace it')
-  },
-)
+t.test('any deploy token may start and stop a privileged unit, but not change it', async (t) => {
+  const node = await withMachines()
+  const deploy = await clientWith(node, 'deploy')
+  await node.ask('PUT', '/v1/units/web.service', { file: withHostMount })
+  t.equal((await deploy('POST', '/v1/units/web.service/state', launched)).status, 200)
+  t.equal(
+    (await deploy('PUT', '/v1/units/web.service', { file: withHostMount })).status,
+    200,
+    'the same file',
+  )
+  const other = { file: unitFile('-v /etc:/data busybox true'), replace: true }
+  t.equal(codeOf(await deploy('PUT', '/v1/units/web.service', other)), 'JGD_FORBIDDEN')
+  const harmless = await deploy('PUT', '/v1/units/web.service', { file: plain, replace: true })
+  t.equal(harmless.status, 200, 'a file without host mounts may replace it')
+})
 
 t.test('a new instance of a privileged template counts as a new file', async (t) => {
   const node = await withMachines()
@@ -190,7 +187,7 @@ t.test('a token limited to machines submits only units that cannot run elsewhere
   t.equal((await client('DELETE', '/v1/units/web.service')).status, 403, 'it may run anywhere now')
 })
 
-/** This word is in every record that a limited token must not see. An answer with this word is a leak. */
+/** This word is in every record that a limited token must not see. A response that contains it is a leak. */
 const foreign = 'foreign'
 const foreignUnit = `${foreign}.service`
 

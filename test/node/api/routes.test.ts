@@ -103,7 +103,7 @@ t.test('a machine may renew its certificate, but gets no other access with it', 
     'JGD_KEY_UNKNOWN',
   )
   const user = { name: 'alice', keyHash }
-  t.equal(codeOf(await renew({ ...tls, user })), 'JGD_UNAUTHENTICATED', 'a user is no machine')
+  t.equal(codeOf(await renew({ ...tls, user })), 'JGD_UNAUTHENTICATED', 'a user is not a machine')
   const foreign = { ...tls, peerRefusal: { code: 'JGD_WRONG_CLUSTER', message: 'no' } as const }
   t.equal(codeOf(await node.ask('GET', '/v1/units', undefined, foreign)), 'JGD_WRONG_CLUSTER')
   node.store.put({ kind: 'delete', key: admissions.key(ids.n1) })
@@ -128,7 +128,7 @@ t.test('tokens are created, listed without secrets, and revoked', async (t) => {
   t.equal(codeOf(await ask('DELETE', `/v1/tokens/${created.value.id}`)), 'JGD_NOT_FOUND')
 })
 
-t.test('machines get labels, and an unambiguous part of a name or id names them', async (t) => {
+t.test('machines get labels, and an unambiguous name or id prefix selects a machine', async (t) => {
   const { ask, store } = await makeNode()
   store.put(machine(ids.n1, 'n1', { metadata: { a: '1', b: '2' } }), machine(ids.n2, 'n2'))
   const patched = await ask('PATCH', '/v1/machines/1111', {
@@ -190,7 +190,7 @@ t.test('an image is imported from a stream; an invalid request is refused unread
   t.equal(codeOf(refused), 'JGD_NOT_FOUND')
 })
 
-t.test('events are returned with the oldest first, limited to the latest', async (t) => {
+t.test('the most recent events are returned, oldest first', async (t) => {
   const { ask, store } = await makeNode()
   for (let n = 1; n <= 5; n += 1) {
     const message = `number ${n}`
@@ -207,7 +207,7 @@ t.test('events are returned with the oldest first, limited to the latest', async
   t.equal(codeOf(await ask('GET', '/v1/events?limit=0')), 'JGD_BAD_REQUEST')
 })
 
-t.test('an internal error is answered without its details, and logged', async (t) => {
+t.test('an internal error is logged, and the response omits its details', async (t) => {
   const logged: string[] = []
   const { ask, context } = await makeNode({
     metricsText: async () => {

@@ -1,6 +1,5 @@
 /**
- * Requests about a large cluster must not delay the elections of a node, so their work is done in time
- * slices.
+ * Expensive requests in a large cluster must not delay Raft elections, so the node processes them in time slices.
  */
 import t from 'tap'
 import { units } from '../../../src/core/records/keyspace.ts'
@@ -10,7 +9,7 @@ import { slowClock } from './slow-clock.ts'
 
 const count = 1500
 
-t.test('why, plan and rebalance release the event loop again and again', async (t) => {
+t.test('why, plan and rebalance release the event loop repeatedly', async (t) => {
   const clock = slowClock(1)
   const node = await makeNode({ clock })
   node.store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2'))

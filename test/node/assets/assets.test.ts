@@ -36,7 +36,7 @@ async function bytesOf(assets: Assets, sha256: string, range = {}): Promise<Buff
   const stream = await assets.open(sha256, range)
   const parts: Uint8Array[] = []
   for await (const part of stream.chunks) {
-    t.ok(part.length <= chunkBytesMax, 'a piece is bounded')
+    t.ok(part.length <= chunkBytesMax, 'the chunk size is bounded')
     parts.push(part)
   }
   return Buffer.concat(parts)
@@ -70,7 +70,7 @@ t.test('an image is imported, found after a restart, and read in ranges', async 
   await t.rejects(assets.open(sha256, { start: 9, end: 5 }), { code: 'JGD_BAD_REQUEST' })
 })
 
-t.test('an import of a wrong image leaves nothing behind', async (t) => {
+t.test('a refused import leaves nothing behind', async (t) => {
   const { disk, directory } = makeDirectories(t)
   const assets = await openAssets(disk)
   const good = await smallImage(directory, contents)
@@ -144,13 +144,13 @@ t.test(
 const root = contents['root.squashfs']
 const rootFile = { name: 'root.squashfs', sha256: sha256Of(root), size: root.length }
 
-/** Sends `bytes` from the offset on, and fails after `limit` bytes of the file. */
+/** Sends `bytes` from `offset` up to `limit`. Fails if `limit` is before the end of the file. */
 async function* sendUpTo(limit: number, offset: number, bytes = root): AsyncGenerator<Uint8Array> {
   for (let at = offset; at < limit; at += 1000) yield bytes.subarray(at, Math.min(limit, at + 1000))
   if (limit < bytes.length) throw new Error('the other node lost its power')
 }
 
-t.test('a copy from another node continues where it was interrupted', async (t) => {
+t.test('a copy from another node resumes where it was interrupted', async (t) => {
   const { disk } = makeDirectories(t)
   const offsets: number[] = []
   const receive = async (limit: number): Promise<void> =>
@@ -169,7 +169,7 @@ t.test('a copy from another node continues where it was interrupted', async (t) 
   t.ok((await bytesOf(await openAssets(disk), rootFile.sha256)).equals(root))
 })
 
-t.test('an image is refused when the disk has no room for it and for the log', async (t) => {
+t.test('an image is refused if it would leave no room for the log', async (t) => {
   const medium = new SimulatedDisk(new SeededRandom(1), { capacityBytes: 256 * 1024 * 1024 })
   const assets = await openAssets(medium.mount())
   const image = await smallImage(t.testdir(), contents)
@@ -196,17 +196,24 @@ t.test('a copy that was interrupted after its last byte needs no other node', as
   t.same(await assets.files(), [rootFile.sha256])
 })
 
-t.test('an image of an earlier build counts as new, so that it is not deleted', async (t) => {
-  const { disk, directory } = makeDirectories(t)
-  const assets = await openAssets(disk)
-  const { manifest, sha256 } = await smallImage(directory, contents)
-  await replaceFile(disk, 'assets/images/jangada.json', utf8(JSON.stringify({ sha256, manifest })))
-  t.match(await assets.images(), [{ sha256, isNew: true, importedMs: 0 }])
-  await assets.putImage({ sha256, manifest })
-  t.same(await assets.images(), [{ sha256, manifest }])
-})
+t.test(
+  'an image stored by an earlier release counts as new, so that it is not deleted',
+  async (t) => {
+    const { disk, directory } = makeDirectories(t)
+    const assets = await openAssets(disk)
+    const { manifest, sha256 } = await smallImage(directory, contents)
+    await replaceFile(
+      disk,
+      'assets/images/jangada.json',
+      utf8(JSON.stringify({ sha256, manifest })),
+    )
+    t.match(await assets.images(), [{ sha256, isNew: true, importedMs: 0 }])
+    await assets.putImage({ sha256, manifest })
+    t.same(await assets.images(), [{ sha256, manifest }])
+  },
+)
 
-t.test('a copy with wrong bytes begins again', async (t) => {
+t.test('a corrupt copy restarts from the beginning', async (t) => {
   const { disk } = makeDirectories(t)
   const assets = await openAssets(disk)
   const wrong = new Uint8Array(root.length)

@@ -77,7 +77,7 @@ t.test('the files of a deleted image are removed when no boot can still need the
   t.same(disk.names('assets/sha256'), [])
 })
 
-t.test('a node that boots no machines stores all images if it is told to', async (t) => {
+t.test('a node that is not a boot node can be told to store all images', async (t) => {
   const { access, assets, copies, disk, time } = await startNode()
   await time.runUntilSettled(copies.import(archive(), image.sha256), 1000)
   const newer = plainImage({ ...files, vmlinuz: new Uint8Array(101) })
@@ -126,11 +126,11 @@ t.test('an old import does not replace a newer image when its node comes back', 
   t.match(
     replaced && systemImages.read(replaced)?.value,
     { sha256: image.sha256 },
-    'an operator may',
+    'an operator may import the old image again',
   )
 })
 
-t.test('an image that was imported while no node ran is announced by the next node', async (t) => {
+t.test('an image imported while the node was stopped is announced when it starts', async (t) => {
   const { assets, copies, isListed, time } = await startNode()
   await assets.importImage(archive(), image.sha256)
   await copies.start()

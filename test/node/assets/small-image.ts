@@ -22,7 +22,7 @@ export interface SmallImage {
   read(): AsyncIterable<Uint8Array>
 }
 
-/** `change` may modify what is about to be packed. */
+/** `change` may modify the list of files before they are packed. */
 export async function smallImage(
   directory: string,
   contents: Readonly<Record<string, Uint8Array>>,

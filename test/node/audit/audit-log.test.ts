@@ -44,7 +44,7 @@ const change: AuditEntry = {
   result: 'ok',
 }
 
-t.test('a recorded change is there after the process was killed', async (t) => {
+t.test('a recorded change survives when the process is killed', async (t) => {
   const disk = newDisk()
   const { clock } = manualClock()
   const open = (): AuditLog => new AuditLog({ disk: disk.mount(), clock, log: silentLog })
@@ -57,7 +57,7 @@ t.test('a recorded change is there after the process was killed', async (t) => {
   t.same(revisions, [1, 2, 3, 4])
 })
 
-t.test('a loss of power costs at most the last second', async (t) => {
+t.test('a power cut loses at most the last second of entries', async (t) => {
   for (let seed = 0; seed < 20; seed += 1) {
     const disk = new SimulatedDisk(new SeededRandom(seed))
     const { clock, advance } = manualClock()
@@ -74,7 +74,7 @@ t.test('a loss of power costs at most the last second', async (t) => {
   }
 })
 
-t.test('refused requests are counted, and cannot displace a change', async (t) => {
+t.test('refused requests are counted, and cannot push a change out of the log', async (t) => {
   const { clock, advance } = manualClock()
   const log = new AuditLog({ disk: newDisk().mount(), clock, log: silentLog })
   await log.record(change)
@@ -109,7 +109,7 @@ t.test('entries are found by time, token and unit, the newest last', async (t) =
   t.same(await readTimes({ unit: 'web.service' }), [10, 20, 30], 'not the key of the same name')
 })
 
-t.test('the time of the last use of a token survives a restart', async (t) => {
+t.test('the last-used time of a token survives a restart', async (t) => {
   const disk = newDisk()
   const { clock, advance } = manualClock()
   const first = new AuditLog({ disk: disk.mount(), clock, log: silentLog })
@@ -140,7 +140,7 @@ t.test('the files never use more than their quota, and the oldest lines go first
   )
 })
 
-t.test('a disk that fails delays no request, and the log continues afterwards', async (t) => {
+t.test('a failing disk does not delay requests, and the log continues afterwards', async (t) => {
   const disk = newDisk()
   const { clock } = manualClock()
   const log = new AuditLog({ disk: disk.mount(), clock, log: silentLog })

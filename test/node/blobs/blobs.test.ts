@@ -36,7 +36,7 @@ function unitWithBlob() {
   return units.put({ v: 1, name, file, hash: 'h', desired: 'inactive', submittedMs: 1 }, name)
 }
 
-/** The members a, b and c, the machine d without a member, and a restricted worker. */
+/** Three members (a, b and c), a machine that is not a member (d), and a restricted worker. */
 class Cluster {
   readonly #random = new SeededRandom(1)
   readonly time = new SimulatedTime(this.#random)
@@ -98,7 +98,7 @@ class Cluster {
   }
 }
 
-t.test('an upload with other bytes leaves nothing behind', async (t) => {
+t.test('an upload that does not match its digest leaves nothing behind', async (t) => {
   const { blobs, disk } = new Cluster().node('a')
   await t.rejects(blobs.receive(chunksOf('other'), digest), { code: 'JGD_DIGEST_MISMATCH' })
   t.same([disk.names('blobs'), disk.names('blobs/incoming')], [['incoming'], []])
@@ -110,7 +110,7 @@ t.test('two members get a blob before a deployment, and all others after it', as
   cluster.down.add('a')
   await cluster.upload('d')
   await cluster.node('d').blobs.replicate(digest)
-  t.same(cluster.holders, ['b', 'c', 'd'], 'a machine without a member does not count')
+  t.same(cluster.holders, ['b', 'c', 'd'], 'the copy on a non-member does not count')
   cluster.store.put(project([digest]))
   cluster.down.clear()
   cluster.down.add('b')
@@ -134,7 +134,7 @@ t.test('a worker reads only the blobs of the units that are placed on it', async
   t.same(cluster.holders, ['b'], 'the worker keeps no copy')
 })
 
-t.test('a blob is removed an hour after the last revision with it, by a quorum only', async (t) => {
+t.test('a blob is removed after an hour in no revision, but not without a quorum', async (t) => {
   const cluster = new Cluster()
   await cluster.upload('a')
   cluster.store.put(project([digest], []))
@@ -149,7 +149,7 @@ t.test('a blob is removed an hour after the last revision with it, by a quorum o
   t.same(cluster.holders, [])
 })
 
-t.test('a blob stays while a unit outside of all projects uses it', async (t) => {
+t.test('a blob is kept while a unit that belongs to no project uses it', async (t) => {
   const cluster = new Cluster()
   await cluster.upload('a')
   cluster.store.put(unitWithBlob())
@@ -157,7 +157,7 @@ t.test('a blob stays while a unit outside of all projects uses it', async (t) =>
   t.same(cluster.holders, ['a'])
 })
 
-t.test('a client that is told not to upload a blob has another hour to deploy it', async (t) => {
+t.test('a client that is told that a blob exists has another hour to deploy it', async (t) => {
   for (const asked of ['a', 'b']) {
     const cluster = new Cluster()
     await cluster.upload('a')
@@ -168,7 +168,7 @@ t.test('a client that is told not to upload a blob has another hour to deploy it
   }
 })
 
-t.test('members ask less and less often for a blob that nobody has', async (t) => {
+t.test('members back off when fetching a blob that no machine has', async (t) => {
   const cluster = new Cluster()
   cluster.store.put(project([digest]))
   await cluster.time.runFor(30 * minuteMs)

@@ -13,7 +13,7 @@ const request = {
   pullsAlways: false,
 }
 
-/** `finish` ends each build, with the id of its image. */
+/** Each build ends by calling `finish`, which returns the image id. */
 function buildsWith(finish: () => Promise<string>): Builds {
   return new Builds({
     blobs: { read: (_, use) => use(undefined as never), receive: async () => 'the digest' },
@@ -32,7 +32,7 @@ function buildsWith(finish: () => Promise<string>): Builds {
   })
 }
 
-t.test('a build answers with its output, and then with its blob or its error', async (t) => {
+t.test('a build streams its output, followed by its blob digest or its error', async (t) => {
   const linesOf = async (finish: () => Promise<string>): Promise<unknown[]> => {
     const { ask } = await makeNode({ builds: buildsWith(finish) })
     const { text } = await ask('POST', '/v1/builds', request)
@@ -61,7 +61,7 @@ t.test('the audit log records the start of a build, and its result', async (t) =
   )
 })
 
-t.test('a third build is refused until one has ended', async (t) => {
+t.test('a third build is refused while two are running', async (t) => {
   const end = Promise.withResolvers<string>()
   const builds = buildsWith(() => end.promise)
   const run = (): Promise<string> =>

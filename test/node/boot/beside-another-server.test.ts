@@ -11,7 +11,7 @@ import { simulatedLink, unconfigured } from './simulated-link.ts'
 const office = server('10.77.0.1')
 const other = '52:54:00:00:00:02' as Mac
 
-t.test('a booting machine is known by the address that it has requested', async (t) => {
+t.test('a booting machine is identified by the address that it requested', async (t) => {
   const { boots, bindings, send } = await simulatedLink(
     t,
     makeBootLink('10.77.0.10', 24, { dhcp: 'proxy' }),
@@ -21,7 +21,7 @@ t.test('a booting machine is known by the address that it has requested', async 
     send({ type: 'request', more: [requested(address), office], ...fields }, unconfigured)
 
   await choose('10.77.0.40', { client: udhcpc })
-  t.equal(machineAt('10.77.0.40'), undefined, 'a running system does not boot')
+  t.equal(machineAt('10.77.0.40'), undefined, 'a running system does not count as booting')
   const [offer] = await send({ type: 'discover', client: ipxe }, unconfigured)
   t.equal(offer?.yiaddr, 0)
   t.equal(machineAt('10.77.0.40'), undefined)
@@ -36,10 +36,10 @@ t.test('a booting machine is known by the address that it has requested', async 
   t.equal(machineAt('10.77.0.50'), undefined, 'a container cannot claim the address of its machine')
 
   await choose('10.77.0.41', { mac: other })
-  t.equal(machineAt('10.77.0.41'), undefined, 'another machine has got the address')
+  t.equal(machineAt('10.77.0.41'), undefined, 'another machine now has the address')
 })
 
-t.test('a machine with a slow download gets its boot files after ten minutes too', async (t) => {
+t.test('a machine with a slow download still gets its boot files after ten minutes', async (t) => {
   const proxyLink = makeBootLink('10.77.0.10', 24, { dhcp: 'proxy' })
   const { boots, bindings, send, wait } = await simulatedLink(t, proxyLink)
   const machine = () => boots.machineAt(ip('10.77.0.40'), bindings)?.mac
@@ -48,7 +48,7 @@ t.test('a machine with a slow download gets its boot files after ten minutes too
   await send({ type: 'request', client: ipxe, more }, unconfigured)
   wait(bootMsMax)
   t.equal(machine(), undefined)
-  // `announce_boot` in `systemd/image/initramfs-functions`.
+  // Mimics `announce_boot` in `systemd/image/initramfs-functions`.
   const initramfs = [...udhcpc, [option.userClass, utf8('iPXE')] as const]
   const offers = await send({ type: 'discover', client: initramfs }, unconfigured)
   t.same(offers, [], 'udhcpc would choose an offer without an address, and fail')
@@ -56,7 +56,7 @@ t.test('a machine with a slow download gets its boot files after ten minutes too
 })
 
 t.test(
-  'an old binding does not count for a machine with an address of the other server',
+  'an old binding is ignored once the other server assigns the address of the machine',
   async (t) => {
     const settings = { dhcp: 'full' as 'full' | 'proxy' }
     const bootLink = makeBootLink('10.77.0.10', 24)

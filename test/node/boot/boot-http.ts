@@ -71,7 +71,7 @@ export const crypto = {
 }
 export const nonceKey = new Uint8Array(32)
 
-/** The machine that has its state on a disk. Tests may change it. */
+/** The MAC address of the machine that keeps its state on disk. Tests may change it. */
 export const machineWithDisk: { mac: Mac | undefined } = { mac: undefined }
 
 export interface Node {

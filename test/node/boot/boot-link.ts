@@ -9,14 +9,14 @@ import { ip } from '../../core/netboot/clients.ts'
 
 const node = { router: undefined, nameServers: [] }
 
-/** A subnet behind the relays of the record. */
+/** A subnet that is reached through the relays listed in `record`. */
 export function makeRelayedSubnet(record: Omit<SubnetRecord, 'v'>): RelayedSubnet {
   const subnet = assertPresent(parseSubnet(record.subnet), 'a subnet')
   const settings = effectiveSettings(subnet, { v: 1, ...record }, node)
   return { ...subnet, relays: settings.relays, settings: () => settings }
 }
 
-/** A boot link `eth0` on which the cluster gives addresses. It has the default settings, except for `changes`. */
+/** A boot link `eth0` on which the cluster assigns addresses. It has the default settings, except for `changes`. */
 export function makeBootLink(
   address: string,
   prefixLength: number,

@@ -1,9 +1,9 @@
 /**
  * A boot node as a separate process, to run inside a network namespace: `bootd-process.ts
- * LINK,LINK… [full|proxy|auto [DIRECTORY ['SUBNET NAME=VALUE…'…]]]`. The directory holds the files of an image, and
- * `jangada`. It may be empty. The settings of subnets are written as for `jangada subnets set`. The process writes JSON lines: log messages, the boot steps of clients, and
- * `{ ready: PID }` once it serves them. For each line on its standard input it writes all counters. It exits when its
- * standard input ends.
+ * LINK,LINK… [full|proxy|auto [DIRECTORY ['SUBNET NAME=VALUE…'…]]]`. DIRECTORY holds the files of an image and the
+ * `jangada` binary. It may be an empty string. The settings of subnets are written as for `jangada subnets set`. The
+ * process writes JSON lines: log messages, the boot steps of clients, and `{ ready: PID }` once it is serving. For
+ * each line on its standard input it writes all counters. It exits when its standard input ends.
  */
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto'
 import { createReadStream, mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -203,7 +203,7 @@ const openLinks = await Promise.all(
 rmSync(codeDirectory, { recursive: true })
 
 /**
- * A minimal HTTP server that passes requests to the routes. The server of the node is in
+ * A minimal HTTP server that passes requests to the routes. The node's real server is in
  * `platform`.
  */
 function serve(routes: BootRoutes) {

@@ -1,10 +1,11 @@
 /**
  * Simulates new machines that boot over the network: `dhcp-clients.ts COUNT FIRST [WINDOW]`. FIRST is the number of
- * the first machine, from which its MAC address is made. Without WINDOW, all machines start within a second, as when
- * a rack is switched on. With WINDOW, a new machine starts as soon as fewer than WINDOW wait for their address.
+ * the first machine, from which its MAC address is derived. Without WINDOW, all machines start within a second, as when
+ * a rack is switched on. With WINDOW, a new machine starts as soon as fewer than WINDOW machines are waiting for an
+ * address.
  *
- * Runs in a network namespace with one interface, which has no address but a default route. So the packets have the
- * source 0.0.0.0. Prints a `ClientsResult` as JSON.
+ * Runs in a network namespace whose only interface has a default route but no address, so packets are sent from
+ * 0.0.0.0. Prints a `ClientsResult` as JSON.
  */
 import { createSocket } from 'node:dgram'
 import { performance } from 'node:perf_hooks'
@@ -19,15 +20,18 @@ export interface ClientsResult {
   readonly clients: number
   /** The machines that gave up. */
   readonly withoutAddress: number
-  /** The same address for two machines. */
+  /** How often an address was assigned to a second machine. */
   readonly duplicates: number
   /** From the first packet to the last ACK. */
   readonly seconds: number
-  /** The addresses that the machines have got. */
+  /** The addresses that the machines received. */
   readonly addresses: readonly string[]
 }
 
-/** iPXE asks at these times, and gives up when it would ask again. No other firmware gives up earlier. */
+/**
+ * iPXE sends a request at these times, and gives up when the next retry would be due. No other firmware gives up
+ * earlier.
+ */
 const triesAtMs = [0, 1000, 3000, 7000]
 const giveUpMs = 15_000
 
@@ -44,7 +48,7 @@ const clients = new Map<number, Client>()
 const addresses = new Set<string>()
 let [started, finished, withoutAddress, duplicates, lastAckMs] = [0, 0, 0, 0, 0]
 
-// All machines share this socket, so it gets many answers at the same time.
+// All machines share this socket, so it gets many replies at the same time.
 const socket = createSocket({ type: 'udp4', recvBufferSize: 4e6 })
 socket.on('message', (bytes) => {
   const decoded = decodePacket(bytes)
@@ -56,7 +60,7 @@ socket.setBroadcast(true)
 /** Sends the packet now, and again at the times of `triesAtMs`. */
 function sendRepeatedly(client: Client, bytes: Uint8Array): void {
   new DataView(bytes.buffer, bytes.byteOffset).setUint32(4, client.xid)
-  // The client has no address yet, so it asks for answers by broadcast.
+  // The client has no address yet, so it asks for broadcast replies.
   bytes[10] = 0x80
   for (const timer of client.timers) clearTimeout(timer)
   client.timers = triesAtMs.map((atMs) =>
@@ -67,7 +71,7 @@ function sendRepeatedly(client: Client, bytes: Uint8Array): void {
 
 function start(): void {
   const number = first + started
-  // The MAC addresses of a rack are not in sequence. The multiplication by an odd number keeps them different.
+  // The MAC addresses of a rack are not in sequence. Multiplying by an odd number scatters them without collisions.
   const spread = Math.imul(number, 0x9e3779b1)
   started += 1
   const mac = `02:00:${[24, 16, 8, 0]

@@ -68,26 +68,26 @@ function watchLink(
   return { watch, time, events, other, openSockets: () => open }
 }
 
-t.test('a node gives addresses only while no other DHCP server answers', async (t) => {
+t.test('a node assigns addresses only while no other DHCP server answers', async (t) => {
   const { watch, time, events, other, openSockets } = watchLink(t)
   t.equal(watch.mode, 'proxy', 'it does not know yet whether there is another server')
   await time.runFor(10_000)
   t.equal(watch.mode, 'full')
-  t.equal(openSockets(), 0, 'the port of DHCP clients is free between two probes')
+  t.equal(openSockets(), 0, 'the DHCP client port is free between probes')
 
   other.address = '10.77.0.1'
   await time.runFor(2 * minuteMs)
   t.equal(watch.mode, 'proxy')
   other.address = undefined
   await time.runFor(3 * minuteMs)
-  t.equal(watch.mode, 'proxy', 'the server may only restart')
+  t.equal(watch.mode, 'proxy', 'the server may just be restarting')
   await time.runFor(5 * minuteMs)
   t.equal(watch.mode, 'full')
   t.same(events, ['proxy 10.77.0.1', 'full 10.77.0.1'])
 })
 
 t.test(
-  'after a power cut, a node gives no addresses before the router of the office runs',
+  'after a power cut, a node assigns no addresses while the office router is still starting',
   async (t) => {
     const disk = new SimulatedDisk(new SeededRandom(1))
     const start = async () => watchLink(t, 'auto', await openKnownServers(disk.mount(), quietLog))
@@ -125,14 +125,14 @@ t.test('a client that chooses an unknown server causes a probe before an alarm',
   t.same(events, ['alarm 10.77.0.1'], 'the server answers only its own clients')
   watch.reportServer(ip('10.77.0.11'), mac)
   await time.runFor(10_000)
-  t.equal(events.length, 1, 'it was a new boot node, whose record has arrived meanwhile')
+  t.equal(events.length, 1, 'it was a new boot node, whose record has since arrived')
   other.address = '10.77.0.1'
   watch.reportServer(ip('10.77.0.1'), mac)
   await time.runFor(100)
   t.equal(events.at(-1), 'proxy 10.77.0.1')
 })
 
-t.test('a node leaves the addresses to dnsmasq on another machine of the cluster', async (t) => {
+t.test('a node defers to dnsmasq even if it runs on another cluster machine', async (t) => {
   const { watch, time, events, other } = watchLink(t)
   other.address = '10.77.0.11'
   await time.runFor(10_000)
@@ -142,7 +142,7 @@ t.test('a node leaves the addresses to dnsmasq on another machine of the cluster
 })
 
 t.test(
-  'a node that cannot look for other DHCP servers gives no addresses, and raises an alarm',
+  'a node that cannot probe for other DHCP servers assigns no addresses, and raises an alarm',
   async (t) => {
     const { watch, time, events, other } = watchLink(t, 'auto', noKnownServers, true)
     await time.runFor(10 * minuteMs)
@@ -153,12 +153,12 @@ t.test(
     t.equal(watch.mode, 'full')
     other.isPortTaken = true
     await time.runFor(10 * minuteMs)
-    t.equal(watch.mode, 'full', 'the link has been searched before')
+    t.equal(watch.mode, 'full', 'an earlier probe found no other server')
     t.same(events.slice(1), ['full Error: port taken'])
   },
 )
 
-t.test('the setting of an operator decides the mode', async (t) => {
+t.test('an explicit setting overrides mode detection', async (t) => {
   for (const mode of ['full', 'proxy'] as const) {
     const { watch, time, events, other } = watchLink(t, mode)
     other.address = '10.77.0.1'

@@ -39,7 +39,7 @@ t.test('only the machine that has the requesting address gets the boot script', 
   }
 })
 
-t.test('GRUB gets the same answers as iPXE, in its own language', async (t) => {
+t.test('GRUB gets the same responses as iPXE, in its own language', async (t) => {
   t.teardown(() => (machineWithDisk.mac = undefined))
   const grub = { path: '/boot/script.grub' }
   const { ask, stages } = makeBootNode()
@@ -117,7 +117,7 @@ t.test('without a quorum, a machine with its state on a disk starts from it', as
   )
 })
 
-t.test('only a machine with its state on a disk stops waiting for the network', async (t) => {
+t.test('only a machine with its state on disk can fall back to booting from disk', async (t) => {
   t.teardown(() => (machineWithDisk.mac = undefined))
   const notBooting = makeBootNode({ boots: bootsOf(false) })
   for (const { ask } of [makeBootNode(), notBooting]) {
@@ -141,14 +141,14 @@ t.test('a machine starts from its own disk when its profile says so', async (t) 
   t.notMatch(script, 'nonce')
   t.same(stages(), ['starts from its own disk'])
   nowMs = 60_000
-  t.match(await text(await ask({})), 'jangada.nonce=', 'its disk did not start')
+  t.match(await text(await ask({})), 'jangada.nonce=', 'the disk failed to boot')
   nowMs = 3_600_000
   t.notMatch(await text(await ask({})), 'nonce', 'it has run for an hour')
   profile = { ...profile, image: undefined }
-  t.notMatch(await text(await ask({})), 'nonce', 'there is no other way')
+  t.notMatch(await text(await ask({})), 'nonce', 'without an image, the disk is the only option')
 })
 
-t.test('an image that does not join gets no nonce, and its own files', async (t) => {
+t.test('an image that does not join the cluster gets its files, but no nonce', async (t) => {
   const { ask, stages } = makeBootNode({
     assets: {
       ...assets,
@@ -169,7 +169,7 @@ t.test('an image that does not join gets no nonce, and its own files', async (t)
 })
 
 t.test(
-  'a program on a machine that does not join gets no nonce with an invented serial number',
+  'a program on a machine excluded from joining cannot get a nonce by faking a serial number',
   async (t) => {
     const { ask } = makeBootNode({
       cluster: {
@@ -208,7 +208,7 @@ t.test('a machine is asked for its serial number when a profile depends on it', 
     ['mac', mac],
     ['serial', ''],
   ])
-  t.match(await text(await ask({ query })), 'jangada.nonce=', 'it has none')
+  t.match(await text(await ask({ query })), 'jangada.nonce=', 'the machine has no serial number')
 })
 
 t.test('a machine without a boot in progress gets neither a nonce nor files', async (t) => {
@@ -222,7 +222,7 @@ t.test('a machine without a boot in progress gets neither a nonce nor files', as
 })
 
 t.test(
-  'a machine continues its downloads at a node that has not seen it begin to boot',
+  'a machine can continue its downloads from a node that missed the start of its boot',
   async (t) => {
     const nonce = makeNonce(crypto, nonceKey, { mac, uuid: undefined, address }, 1_700_000_000)
     const checked: string[] = []
@@ -249,7 +249,7 @@ t.test(
     const isUnusedNonce = () => Promise.reject(new Error('no voter answers'))
     t.equal((await makeBootNode({ boots, isUnusedNonce }).ask(request)).status, 403)
     const script = await text(await ask({ query: new Map([...request.query, ['mac', mac]]) }))
-    t.notMatch(script, 'jangada.nonce', 'an old nonce does not give a new one')
+    t.notMatch(script, 'jangada.nonce', 'an old nonce cannot be exchanged for a new one')
   },
 )
 
@@ -277,7 +277,7 @@ t.test('files are served whole, in part, or as their size only', async (t) => {
   t.equal(await text(await ask({ path: `/boot/${digestOf('b')}/jangada` })), 'the agent')
 })
 
-t.test('a machine that starts again during a download loses the old connection', async (t) => {
+t.test('the old connection is reset when a machine reboots during a download', async (t) => {
   const downloads = new Downloads()
   const { ask } = makeBootNode({ downloads })
   let resets = 0
@@ -301,7 +301,7 @@ t.test('a client that disconnects leaves an incomplete file in the timeline', as
   t.same(stages(), ['has loaded only a part of vmlinuz'])
 })
 
-t.test('invalid names and methods that change things are refused', async (t) => {
+t.test('invalid names and write methods are refused', async (t) => {
   const { ask } = makeBootNode()
   const validDigest = digestOf('1')
   for (const name of [
@@ -335,7 +335,7 @@ t.test('ranges are read as in RFC 9110', (t) => {
   t.end()
 })
 
-t.test('the binary is also served compressed, if there is such a copy', async (t) => {
+t.test('the binary is also served compressed, if a compressed copy exists', async (t) => {
   const own = {
     sha256: digestOf('b'),
     size: binary.length,
@@ -372,7 +372,7 @@ t.test('the timeline remembers a limited number of machines', (t) => {
 })
 
 t.test(
-  'a machine that boots reports how far it has come, in words that the node knows',
+  'a booting machine reports its progress, and only known keywords are accepted',
   async (t) => {
     const { ask, stages } = makeBootNode()
     t.equal((await ask({ path: '/boot/report/system-starts' })).status, 200)

@@ -1,5 +1,6 @@
 /**
- * `lossy-forwarder.ts SERVER PERCENT SEED` forwards TFTP from port 69 of the loopback address to SERVER, and loses PERCENT
+ * `lossy-forwarder.ts SERVER PERCENT SEED` forwards TFTP from port 69 of the loopback address to SERVER, and drops
+ * PERCENT
  * of the packets in each direction. Prints `ready`, and runs until its standard input ends.
  */
 import { createSocket } from 'node:dgram'

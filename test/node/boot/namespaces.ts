@@ -21,7 +21,7 @@ esac
 `
 
 export interface Cable {
-  /** Runs a command in the client's namespace to its end, and returns its output. */
+  /** Runs a command in the client's namespace, waits for it to exit, and returns its output. */
   runOnClient(command: string, ...args: string[]): Promise<{ code: number | null; output: string }>
   readonly node: BootNode
 }
@@ -49,7 +49,7 @@ export function makeNamespace(t: Test): string {
   return name
 }
 
-/** Connects the interface `device` of a namespace, which must not exist yet, to `eth0` of a new namespace. */
+/** Creates the interface `device` in `namespace`, and connects it to `eth0` of a new namespace. */
 export function connectClient(t: Test, namespace: string, device: string): string {
   const client = makeNamespace(t)
   const peer = ['peer', 'name', 'eth0', 'netns', client]
@@ -62,7 +62,7 @@ export function connectClient(t: Test, namespace: string, device: string): strin
 export const addAddress = (namespace: string, device: string, address: string): unknown =>
   execFileSync('ip', ['-n', namespace, 'addr', 'add', address, 'dev', device])
 
-/** Removes both namespaces and ends the node when the test ends. */
+/** Removes both namespaces and stops the node when the test ends. */
 export async function makeCable(t: Test, ...nodeArguments: string[]): Promise<Cable> {
   const server = makeNamespace(t)
   const client = connectClient(t, server, 'eth0')
@@ -73,11 +73,11 @@ export async function makeCable(t: Test, ...nodeArguments: string[]): Promise<Ca
   }
 }
 
-/** Runs a command in a namespace to its end. */
+/** Runs a command in a namespace, and waits for it to exit. */
 export const runIn = (namespace: string, ...command: string[]): ReturnType<Cable['runOnClient']> =>
   finish(spawn('ip', ['netns', 'exec', namespace, ...command]))
 
-/** The kernel announces the carrier of a new link up to a second later. A node does not see the link before. */
+/** The kernel takes up to a second to report carrier on a new link. Until then, a node does not see the link. */
 export async function untilLinkRuns(namespace: string, device: string): Promise<void> {
   const show = ['-n', namespace, 'link', 'show', device]
   while (!execFileSync('ip', show, { encoding: 'utf8' }).includes('state UP')) await pause(20)

@@ -1,4 +1,4 @@
-/** A machine with BIOS in iPXE, and its boot nodes, on one virtual link. */
+/** A BIOS machine that runs iPXE, and its boot nodes, on one virtual link. */
 import { execFileSync, spawn } from 'node:child_process'
 import t from 'tap'
 import type { Test } from 'tap'
@@ -62,14 +62,14 @@ t.test(
     t.teardown(() => child.kill())
     child.stderr.on('data', (text: Buffer) => t.comment(text.toString()))
     let screen = ''
-    const waits = new Promise<void>((resolve) => {
+    const untilRetryMessage = new Promise<void>((resolve) => {
       child.stdout.on('data', (text: Buffer) => {
         screen += text.toString()
         if (screen.includes('asking again in 10 seconds')) resolve()
       })
     })
 
-    await waits
+    await untilRetryMessage
     t.match(screen, 'this node has no system image')
     await first.stop()
     const second = await startNode(t, name, [directory])
@@ -79,9 +79,9 @@ t.test(
     t.match(await second.line(kernel), { mac, complete: true })
     const kernelBegins = (line: Record<string, unknown>) =>
       line['kind'] === 'file-begin' && line['file'] === 'vmlinuz'
-    // The file is no kernel, so the machine tries again from the beginning.
+    // The file is not a real kernel, so the machine tries again from the beginning.
     await second.line(() => second.lines.filter(kernelBegins).length > 1)
-    // A node that has lost its power closes no connection.
+    // SIGSTOP simulates a power cut: the node's connections are never closed.
     process.kill(second.pid, 'SIGSTOP')
     t.teardown(() => process.kill(second.pid, 'SIGCONT'))
     const third = await startNode(t, otherName, [directory])

@@ -20,7 +20,7 @@ function startDnsmasq(t: Test, namespace: string, leaseFile: string): void {
 }
 
 t.test(
-  'beside another DHCP server, a node boots machines and leaves the addresses to that server',
+  'beside another DHCP server, a node boots machines and lets that server assign addresses',
   { skip: cannotMakeNamespaces },
   async (t) => {
     const directory = t.testdir({
@@ -55,7 +55,11 @@ t.test(
     const client = ['busybox', 'udhcpc', '-i', 'eth0', '-s', script, '-f', '-q', '-n']
     t.match((await runIn(laptop, ...client)).output, /lease 10\.77\.0\.[45]\d from 10\.77\.0\.1\n/)
     const isReply = (name: string): boolean => name.startsWith('jangada_dhcp_replies_total')
-    t.same(Object.keys(await boot.counters()).filter(isReply), [], 'the node answers no laptop')
+    t.same(
+      Object.keys(await boot.counters()).filter(isReply),
+      [],
+      'the node does not reply to the laptop',
+    )
 
     const card = ['-netdev', 'tap,id=n,ifname=tap0,script=no,downscript=no']
     card.push('-device', `virtio-net-pci,netdev=n,mac=${mac}`)

@@ -1,4 +1,4 @@
-/** A machine behind a router with a real DHCP relay. `npm run test:long -- boot-clients` has others. */
+/** A machine behind a router with a real DHCP relay. `npm run test:long -- boot-clients` tests other relays. */
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'
 import t from 'tap'

@@ -1,4 +1,4 @@
-/** Machines on other subnets than the boot node, behind a router that relays their DHCP requests. */
+/** Machines on a different subnet from the boot node, behind a router that relays their DHCP requests. */
 import t from 'tap'
 import type { Test } from 'tap'
 import { formatIpv4, formatSubnet } from '../../../src/base/ipv4.ts'
@@ -53,14 +53,14 @@ t.test(
   },
 )
 
-t.test('a relay that no subnet names is reported once', async (t) => {
+t.test('an unconfigured relay is reported once', async (t) => {
   const { events, send } = await makeLink(t)
   const sendDiscover = (from: string, relayAddress: string) =>
     send({ type: 'discover', client: ipxe, giaddr: ip(relayAddress) }, { address: from, port: 67 })
   for (let round = 0; round < 3; round += 1) {
     t.same(await sendDiscover('10.77.0.1', '10.5.0.1'), [])
     t.same(await sendDiscover('10.6.0.1', '10.6.0.1'), [])
-    t.same(await sendDiscover('10.77.0.1', '10.77.0.1'), [], 'the node got the request itself, too')
+    t.same(await sendDiscover('10.77.0.1', '10.77.0.1'), [], 'the node also receives it directly')
   }
   t.same(events, [
     '10.77.0.1 relays for 10.5.0.1, 10.5.0.0/24',
@@ -68,7 +68,7 @@ t.test('a relay that no subnet names is reported once', async (t) => {
   ])
   for (let number = 1; number < 200; number += 1)
     await sendDiscover(`192.0.2.${number}`, '10.6.0.1')
-  t.equal(events.length, 32, 'anybody can send such packets')
+  t.equal(events.length, 32, 'reports are capped, because anybody can send such packets')
 })
 
 t.test('beside another DHCP server, machines behind a relay get only boot options', async (t) => {

@@ -13,7 +13,7 @@ export type Lan = (typeof lans)[number]
 
 export interface Relay {
   readonly command: readonly string[]
-  /** The setting `relay` of 10.5.0.0/24. */
+  /** The value of the `relay` setting for 10.5.0.0/24. */
   readonly addresses: string
 }
 
@@ -27,7 +27,7 @@ export const dnsmasqRelay: Relay = {
 
 /**
  * ISC's relay sends from the interface over which it reaches the node. With -a, it adds option 82, and accepts only
- * answers that repeat this option.
+ * replies that echo this option.
  */
 export const iscRelay = (program: string): Relay => ({
   command: [...[program, '-4', '-d', '--no-pid', '-a', '-i', 'lan5', '-i', 'lan77', serverAddress]],

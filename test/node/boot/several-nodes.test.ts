@@ -12,7 +12,7 @@ const macs = Array.from({ length: 300 }, (_, at) => {
   return `52:54:00:00:${high}:${low}` as Mac
 })
 
-t.test('each node is the first for a third of the machines', (t) => {
+t.test('each node is the first responder for a third of the machines', (t) => {
   const nodes = [nodeAddress, ...others]
   for (const node of nodes) {
     const share = macs.filter((mac) => firstNodeFor(mac, nodes) === node).length
@@ -22,14 +22,17 @@ t.test('each node is the first for a third of the machines', (t) => {
   t.end()
 })
 
-t.test('one node answers a new machine, and every node if it has to ask again', async (t) => {
-  const cluster = { ...simulatedCluster, otherBootNodes: () => others }
-  const { boots, send } = await simulatedLink(t, bootLink, { cluster })
-  for (const mac of macs.slice(0, 10)) {
-    const discover = { type: 'discover', client: ipxe, mac } as const
-    const isFirst = firstNodeFor(mac, [nodeAddress, ...others]) === nodeAddress
-    t.equal((await send(discover, unconfigured)).length, isFirst ? 1 : 0)
-    t.ok(boots.isInProgress(mac), 'each node may have to continue the boot')
-    t.equal((await send(discover, unconfigured)).length, 1)
-  }
-})
+t.test(
+  'one node answers the first DISCOVER of a machine, and all nodes answer a retry',
+  async (t) => {
+    const cluster = { ...simulatedCluster, otherBootNodes: () => others }
+    const { boots, send } = await simulatedLink(t, bootLink, { cluster })
+    for (const mac of macs.slice(0, 10)) {
+      const discover = { type: 'discover', client: ipxe, mac } as const
+      const isFirst = firstNodeFor(mac, [nodeAddress, ...others]) === nodeAddress
+      t.equal((await send(discover, unconfigured)).length, isFirst ? 1 : 0)
+      t.ok(boots.isInProgress(mac), 'each node may have to continue the boot')
+      t.equal((await send(discover, unconfigured)).length, 1)
+    }
+  },
+)

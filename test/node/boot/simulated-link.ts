@@ -1,4 +1,4 @@
-/** A DHCP server on a link without a network. The test sends packets from any source address. */
+/** A DHCP server on a simulated link, without sockets. The test sends packets from any source address. */
 import type { DhcpPacket } from '../../../src/core/netboot/dhcp/packet.ts'
 import { formatIpv4 } from '../../../src/base/ipv4.ts'
 import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
@@ -18,7 +18,7 @@ import type { LocalAccess } from './local-store.ts'
 
 export const bootLink = makeBootLink('10.77.0.10', 24)
 
-/** The source of a client that has no address. */
+/** The source address of a client that has no address. */
 export const unconfigured: Endpoint = { address: '0.0.0.0', port: 68 }
 
 export const quietLog: Log = {
@@ -125,7 +125,7 @@ function recordedDatagrams(): Pick<SimulatedLink, 'receive'> & {
   }
 }
 
-/** Ends the server at the end of the test `t`. */
+/** Stops the server when the test `t` ends. */
 export async function simulatedLink(
   t: { readonly teardown: (stop: () => void) => void },
   link = bootLink,

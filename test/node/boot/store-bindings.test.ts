@@ -49,7 +49,7 @@ function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): 
   const clock: Clock = {
     ...system,
     wallMs: () => 1_700_000_000_000 + aheadMs,
-    // Only `advanceClock` ends long delays.
+    // Timers of 5 s or more fire only when the test calls `advanceClock`.
     after: (delayMs, fire) => {
       if (delayMs < 5000) return system.after(delayMs, fire)
       longTimers.push({ atMs: aheadMs + delayMs, fire })
@@ -135,7 +135,7 @@ t.test('a binding has two keys in the store, and every node reads it', async (t)
 })
 
 t.test(
-  'nodes that race for one machine agree, and never give one address to two machines',
+  'nodes that race to bind a machine agree, and never give one address to two machines',
   async (t) => {
     const cluster = localStore()
     const nodes = [1, 2, 3].map(() => makeBootNode(t, cluster.access))
@@ -265,7 +265,7 @@ t.test('a machine that still uses its declined address gets it back', async (t) 
 })
 
 t.test(
-  'an address declined under a clock a year ahead is not in quarantine for a year',
+  'an address declined while the clock was a year fast is not quarantined for a year',
   async (t) => {
     const cluster = localStore()
     const { bindings, advanceClock } = makeBootNode(t, cluster.access)
@@ -308,7 +308,7 @@ t.test('an address is not given out unless the store has committed it', async (t
 
 const hourMs = 3_600_000
 
-t.test('an address that a visitor no longer uses is used again', async (t) => {
+t.test('the expired address of a visitor is reused', async (t) => {
   const cluster = localStore()
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await runLoopTurns()
@@ -344,7 +344,7 @@ t.test('a client that renews keeps its address, and most renewals write nothing'
   }
 })
 
-t.test('nobody gets an address before its last possible lease has ended', async (t) => {
+t.test('an address is not reassigned until its last possible lease has ended', async (t) => {
   const cluster = localStore()
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [macOf(1), macOf(2), macOf(3)])
@@ -394,7 +394,7 @@ function storeWithQuorum(cluster: LocalStore): LocalAccess & { hasQuorum: boolea
   return access
 }
 
-t.test('a known client gets its address again when no quorum can record it', async (t) => {
+t.test('a known client gets its address again even without a quorum', async (t) => {
   const store = storeWithQuorum(localStore())
   const { bindings, advanceClock } = makeBootNode(t, store)
   await admit(store, [macOf(1)])
@@ -409,7 +409,7 @@ t.test('a known client gets its address again when no quorum can record it', asy
   t.same(await bindings.bind(admitted), before[1])
 })
 
-t.test('a node without a quorum confirms no address that another machine may have', async (t) => {
+t.test('a node without a quorum does not confirm a possibly reassigned address', async (t) => {
   const cluster = localStore()
   const store = storeWithQuorum(cluster)
   const { bindings, advanceClock } = makeBootNode(t, store)
@@ -510,7 +510,7 @@ t.test('50 management controllers leave addresses for 50 blank machines', async 
     bindings.bind({ mac: macNumber(100 + at), boots: true, subnet }).catch(() => undefined),
   )
   const added = (await Promise.all(flood)).filter((binding) => binding !== undefined)
-  t.ok(added.length < 20, 'invented machines leave addresses for admitted ones')
+  t.ok(added.length < 20, 'a flood of fake MAC addresses leaves room for admitted machines')
   readBindings(t, cluster)
 })
 
@@ -574,7 +574,7 @@ t.test('two machines that ask two nodes at the same time get two addresses', asy
   t.equal(readBindings(t, cluster).length, 2)
 })
 
-t.test('a router that answers for every address does not keep machines from booting', async (t) => {
+t.test('a router with proxy ARP does not keep machines from booting', async (t) => {
   const cluster = localStore()
   const proxyArp = { get: () => '52:54:00:00:00:99' } as unknown as ReadonlyMap<string, string>
   const { bindings } = makeBootNode(t, cluster.access, { hosts: proxyArp })
@@ -582,18 +582,21 @@ t.test('a router that answers for every address does not keep machines from boot
   t.ok(await bindings.bind({ mac, boots: true, subnet }))
 })
 
-t.test('a client that returns after its lease gets an address from the new range', async (t) => {
-  const cluster = localStore()
-  const { bindings, advanceClock } = makeBootNode(t, cluster.access)
-  await runLoopTurns()
-  await bindings.bind({ mac, boots: false, subnet })
-  const pool = { first: ip('10.77.0.20'), last: ip('10.77.0.29') }
-  const narrowLink = makeBootLink('10.77.0.10', 24, { pool })
-  advanceClock(24 * hourMs)
-  const { address } = await bindings.bind({ mac, boots: false, subnet: narrowLink })
-  t.ok(address >= pool.first && address <= pool.last)
-  t.equal(readBindings(t, cluster).length, 1)
-})
+t.test(
+  'a client that returns after its lease expired gets an address from the new range',
+  async (t) => {
+    const cluster = localStore()
+    const { bindings, advanceClock } = makeBootNode(t, cluster.access)
+    await runLoopTurns()
+    await bindings.bind({ mac, boots: false, subnet })
+    const pool = { first: ip('10.77.0.20'), last: ip('10.77.0.29') }
+    const narrowLink = makeBootLink('10.77.0.10', 24, { pool })
+    advanceClock(24 * hourMs)
+    const { address } = await bindings.bind({ mac, boots: false, subnet: narrowLink })
+    t.ok(address >= pool.first && address <= pool.last)
+    t.equal(readBindings(t, cluster).length, 1)
+  },
+)
 
 const macNumber = (number: number): Mac =>
   `52:54:00:01:${[number >> 8, number & 0xff].map((byte) => byte.toString(16).padStart(2, '0')).join(':')}` as Mac

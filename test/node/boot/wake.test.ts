@@ -25,7 +25,7 @@ t.test('a node with a similar address is probably on the same link', async (t) =
 })
 
 t.test(
-  'a Wake-on-LAN packet reaches the other end of the cable, also without a default route',
+  'a Wake-on-LAN packet reaches the other end of the cable, even without a default route',
   { skip: cannotMakeNamespaces },
   async (t) => {
     const cable = await makeCable(t)

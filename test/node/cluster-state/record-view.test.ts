@@ -86,7 +86,7 @@ t.test('a view returns each key that changed, a few at a time', (t) => {
   t.same(take(), keysOf(1, 3, 4), 'the rest of the list, and what has changed since')
   t.same(take(), [])
   view.reset(items(2, 3), revision(3))
-  t.same(take(), keysOf(0, 1, 2, 3), 'also the keys that the new list lacks')
+  t.same(take(), keysOf(0, 1, 2, 3), 'including keys that are missing from the new list')
   view.markAllChanged()
   t.same(take(), keysOf(0, 1))
   t.end()

@@ -58,7 +58,7 @@ t.test('the scheduler sees neither templates nor files with unknown sections', a
   t.equal(schedulerUnitOf(unit('pod.service', { file: '[Pod]\nImage=busybox\n' })), undefined)
 })
 
-/** Earlier versions kept fewer parsed files than this, and parsed all files again for each list. */
+/** Exceeds the cache size of earlier versions, which then re-parsed every file for each list. */
 const count = 10_500
 
 t.test('a list parses each file once, however many there are, and in time slices', async (t) => {
@@ -106,7 +106,7 @@ t.test('a member parses existing and new files in advance', async (t) => {
   const ownStore = () => (isMember ? store : undefined)
   const parsing = parseUnitFilesAhead({ store: ownStore, clock, log: silentLog, signal })
   await time.runFor(3000)
-  t.notOk(isParsed(first), 'a machine without a member parses none')
+  t.notOk(isParsed(first), 'a worker parses no files')
   isMember = true
   await time.runFor(3000)
   t.ok(isParsed(first))

@@ -70,14 +70,14 @@ t.test('a new version takes the slot that is not in use, and the old one stays',
   t.match(await slots.state(), { slot: 'b', other: 'a' })
   t.equal(versionIn(disk, 'a'), first)
   t.equal(versionIn(disk, 'b'), second)
-  t.equal(await slots.store(first, open), false, 'going back needs no writing')
+  t.equal(await slots.store(first, open), false, 'a rollback copies no files')
   t.match(await slots.state(), { slot: 'a', other: 'b' })
   t.equal(await slots.store(third, open), true)
   t.match(await slots.state(), { slot: 'b', other: 'a' })
   t.equal(versionIn(disk, 'b'), third)
 })
 
-t.test('a running node resets the count of failed starts', async (t) => {
+t.test('a running node resets the count of failed boots', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const slots = bootSlots(disk.mount())
   await slots.confirmStart(['jangada.hostname=n1'])
@@ -90,7 +90,7 @@ t.test('a running node resets the count of failed starts', async (t) => {
   t.match(await slots.state(), { tries: 0, machineArguments: ['jangada.hostname=n1'] })
 })
 
-t.test('GRUB is installed later if that failed at first', async (t) => {
+t.test('a failed GRUB installation is retried later', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const failing = bootSlots(disk.mount(), () => Promise.reject(new Error('no GRUB')))
   await t.rejects(failing.store(first, open), /no GRUB/)
@@ -103,7 +103,7 @@ t.test('GRUB is installed later if that failed at first', async (t) => {
   t.equal(settled, 1)
 })
 
-t.test('a slot that GRUB has left after failed starts is not used again', async (t) => {
+t.test('a slot that GRUB abandoned after failed boots is not used again', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const slots = bootSlots(disk.mount())
   await slots.store(first, open)
@@ -118,7 +118,7 @@ t.test('a slot that GRUB has left after failed starts is not used again', async 
   disk.overwrite('grubenv', 0, encodeBootState(state))
   t.equal(await slots.store(second, open, { mayRetrySlot: false }), false)
   await slots.confirmStart(undefined)
-  t.same(await slots.state(), { ...state, tries: 0 }, 'the last address stays, too')
+  t.same(await slots.state(), { ...state, tries: 0 }, 'the machine arguments are kept too')
 })
 
 t.test('a full disk keeps its current slot', async (t) => {
@@ -131,7 +131,7 @@ t.test('a full disk keeps its current slot', async (t) => {
   t.equal(versionIn(disk, 'a'), first)
 })
 
-t.test('after a damaged download, the machine starts the version from before', async (t) => {
+t.test('after a damaged download, the machine boots the previous version', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const slots = bootSlots(disk.mount())
   await slots.store(first, open)
@@ -142,7 +142,7 @@ t.test('after a damaged download, the machine starts the version from before', a
   t.equal(versionIn(disk, 'b'), second)
 })
 
-/** Passes calls on, and counts those that change the disk. The power fails before the call `lastCall`. */
+/** Wraps the disk and counts the calls that modify it. The power fails just before call number `lastCall`. */
 function failingDisk(disk: SimulatedDisk, lastCall: number): { disk: Disk; failed: Promise<void> } {
   const mounted = disk.mount()
   let calls = 0
@@ -168,7 +168,7 @@ function failingDisk(disk: SimulatedDisk, lastCall: number): { disk: Disk; faile
   return { disk: counted(mounted), failed }
 }
 
-t.test('a power cut at any moment leaves a machine that starts', async (t) => {
+t.test('a power cut at any moment leaves the machine bootable', async (t) => {
   const outcomes = new Map<SlotVersion | undefined, number>()
   for (let seed = 1; seed <= 3; seed += 1) {
     for (let lastCall = 1; ; lastCall += 1) {
@@ -195,7 +195,7 @@ t.test('a power cut at any moment leaves a machine that starts', async (t) => {
     }
   }
   t.ok((outcomes.get(second) ?? 0) > 30, 'most power cuts leave the old version')
-  t.ok((outcomes.get(third) ?? 0) > 0, 'the last ones leave the new version')
+  t.ok((outcomes.get(third) ?? 0) > 0, 'late power cuts leave the new version')
   t.equal(outcomes.get(first), undefined)
 })
 

@@ -51,7 +51,7 @@ function makeMachine({ isFromDisk }: { readonly isFromDisk: boolean }) {
     log: logTo(() => undefined),
     signal: new AbortController().signal,
   })
-  /** The root images of the slot that GRUB starts, and of the other one. */
+  /** The root images of the active slot and of the fallback slot. */
   const readSlots = async (): Promise<readonly (string | undefined)[]> => {
     const { slot, other } = (await slots.state()) ?? {}
     return [slot, other].map(
@@ -64,7 +64,7 @@ function makeMachine({ isFromDisk }: { readonly isFromDisk: boolean }) {
 
 for (const isFromDisk of [false, true]) {
   const start = isFromDisk ? 'a start from the disk' : 'a boot over the network'
-  t.test(`after ${start}, the boot slots follow an upgrade and its way back`, async (t) => {
+  t.test(`after ${start}, the boot slots follow an upgrade and its rollback`, async (t) => {
     const { cluster, updates, readSlots } = makeMachine({ isFromDisk })
     await updates.confirmStart()
     t.notOk(cluster.hasBootSlot)
@@ -83,7 +83,11 @@ for (const isFromDisk of [false, true]) {
     t.same(await readSlots(), [old, next])
     cluster.nextRootImage = next
     await updates.update()
-    t.same(await readSlots(), [old, next], 'GRUB may have left the other slot after failed starts')
+    t.same(
+      await readSlots(),
+      [old, next],
+      'GRUB may have abandoned the other slot after failed boots',
+    )
     await updates.prepare(next)
     t.same(await readSlots(), [next, old], 'only an upgrade tries that slot again')
   })

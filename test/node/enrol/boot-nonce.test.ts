@@ -20,7 +20,7 @@ const binding = bindingsByAddress.put(
   '10.77.0.150',
 )
 
-t.test('a voter creates a nonce for the address of the machine only', async (t) => {
+t.test('a voter creates a nonce only for the address that is bound to the machine', async (t) => {
   const { context, access } = await makeCluster(t)
   await t.rejects(createBootNonce(context, machine), { code: 'JGD_CONFLICT' }, 'not bound yet')
   await access.transact({ compare: [], then: [binding], otherwise: [] })
@@ -37,7 +37,7 @@ t.test('a voter creates a nonce for the address of the machine only', async (t) 
   })
 })
 
-t.test('a nonce proves a boot until the machine enrols, or for ten minutes', async (t) => {
+t.test('a nonce is valid until the machine enrols, for at most ten minutes', async (t) => {
   const { context, access } = await makeCluster(t)
   await access.transact({ compare: [], then: [binding], otherwise: [] })
   const nonce = await createBootNonce(context, machine)
@@ -71,7 +71,7 @@ t.test(
   },
 )
 
-t.test('malformed requests and answers of `boot.nonce` are rejected', (t) => {
+t.test('malformed `boot.nonce` requests and responses are rejected', (t) => {
   for (const request of [machine, { ...machine, uuid: undefined, hasForeignAddress: true }]) {
     t.same(readNonceRequest(encodeNonceRequest(request)), request)
   }

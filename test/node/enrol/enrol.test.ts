@@ -1,6 +1,5 @@
 /**
- * Machines join with a valid proof, and no others: with real keys, real TLS on loopback and the
- * real store.
+ * Only machines with a valid proof can join. These tests use real keys, real TLS on loopback and the real store.
  */
 import t from 'tap'
 import { parseToken, formatToken } from '../../../src/core/trust/token-text.ts'
@@ -135,7 +134,7 @@ t.test('a machine joins with a token, once', async (t) => {
   t.match(
     await join(cluster, token, facts, key),
     { files: { machineId: idOf(facts) } },
-    'the same machine may repeat it',
+    'the same machine may retry the join',
   )
   await t.rejects(join(cluster, token, factsOf(2)), { code: 'JGD_TOKEN_USED_UP' })
   t.same(await codesOf(cluster), ['JGD_TOKEN_USED_UP'])
@@ -146,7 +145,7 @@ t.test('of two machines that race for the last use of a token, one joins', async
   const token = await tokenFor(cluster)
   const { context } = cluster
   let winner: JoinOutcome | undefined
-  // The other machine joins between the reads and the transaction of this one.
+  // The other machine joins between this enrolment's reads and its transaction.
   const store: EnrolContext['store'] = {
     range: (request, consistency) => context.store.range(request, consistency),
     transact: async (transaction) => {
@@ -198,25 +197,28 @@ t.test('the secret is not sent to a server that fails the pin', async (t) => {
   t.same(impostor.received, [])
 })
 
-t.test('a server that shows our CA without a certificate signed by it fails the pin', async (t) => {
-  const [cluster, impostor] = [await makeCluster(t), await makeCluster(t)]
-  const { createServer } = await import('node:tls')
-  const { files } = impostor.init
-  const server = createServer({
-    key: files.privateKeyPem,
-    cert: files.certificatePem + cluster.init.files.caCertificatePem,
-  })
-  t.teardown(() => server.close())
-  const port = await new Promise<number>((resolve) => {
-    server.listen(0, '127.0.0.1', () => resolve((server.address() as { port: number }).port))
-  })
-  const addresses = [{ host: '127.0.0.1', port }]
-  const input = { addresses, key: await crypto.generateKey(), facts: factsOf(1) }
-  const token = await tokenFor(cluster)
-  await t.rejects(joinWithToken(joinDeps, token, input), { code: 'JGD_PIN_MISMATCH' })
-})
+t.test(
+  'a server fails the pin if it presents our CA with a leaf that the CA did not sign',
+  async (t) => {
+    const [cluster, impostor] = [await makeCluster(t), await makeCluster(t)]
+    const { createServer } = await import('node:tls')
+    const { files } = impostor.init
+    const server = createServer({
+      key: files.privateKeyPem,
+      cert: files.certificatePem + cluster.init.files.caCertificatePem,
+    })
+    t.teardown(() => server.close())
+    const port = await new Promise<number>((resolve) => {
+      server.listen(0, '127.0.0.1', () => resolve((server.address() as { port: number }).port))
+    })
+    const addresses = [{ host: '127.0.0.1', port }]
+    const input = { addresses, key: await crypto.generateKey(), facts: factsOf(1) }
+    const token = await tokenFor(cluster)
+    await t.rejects(joinWithToken(joinDeps, token, input), { code: 'JGD_PIN_MISMATCH' })
+  },
+)
 
-t.test('a blank machine waits for an operator, and later comes back by itself', async (t) => {
+t.test('a blank machine waits for an operator once, and later rejoins by itself', async (t) => {
   const cluster = await makeCluster(t)
   const facts = factsOf(3)
   const [firstKey, secondKey] = [await crypto.generateKey(), await crypto.generateKey()]
@@ -231,7 +233,7 @@ t.test('a blank machine waits for an operator, and later comes back by itself', 
   const nonce = await nonceFor(cluster, facts)
   const first = await boot(cluster, nonce, facts, firstKey, approveOnce)
   t.equal(first.files.roleCeiling, 'worker')
-  // `sticky`: the approval is also valid when the machine boots again.
+  // `sticky`: the approval remains valid when the machine boots again.
   t.match(await admissionOf(cluster, facts), { state: 'joined', by: 'nonce', sticky: true })
   t.same(await pendingMachines(cluster.access), [])
 
@@ -257,19 +259,19 @@ t.test('a machine that may use a disk may vote, and needs an approval for a new 
   const first = await boot(cluster, nonce, facts, key, admitWithDisk)
   t.match(first, { disk: {}, files: { roleCeiling: 'voter' } })
   const repeated = await boot(cluster, nonce, facts, key)
-  t.match(repeated, { disk: {} }, 'the answer was lost')
+  t.match(repeated, { disk: {} }, 'a retry after a lost response gets the same result')
 
-  // The power was cut before the machine had its state on the disk. Each second has another nonce.
+  // The power was cut before the machine had its state on the disk. The nonce changes every second.
   cluster.shiftWall(1000)
   const pendingIds: string[] = []
   const second = await boot(cluster, await nonceFor(cluster, facts), facts, undefined, (id) => {
     pendingIds.push(id)
     void admit(cluster.context, idOf(facts))
   })
-  t.not(pendingIds.length, 0, 'the new key could be a stranger who imitates the machine')
+  t.not(pendingIds.length, 0, 'the new key could belong to an impostor')
   t.match(second, { disk: {}, files: { roleCeiling: 'voter' } })
 
-  // From now on the key is on the disk, so another key belongs to a stranger, or the disk is gone.
+  // From now on the key is on the disk, so a different key means either an impostor or a lost disk.
   const { keyHash } = await crypto.importKey(second.files.privateKeyPem)
   await recordMachine(cluster, facts, keyHash, 'lost', { durable: true })
   cluster.shiftWall(1000)
@@ -280,7 +282,7 @@ t.test('a machine that may use a disk may vote, and needs an approval for a new 
   }
   const replaced = await boot(cluster, await nonceFor(cluster, facts), facts, undefined, admitLater)
   t.equal(pending, idOf(facts))
-  t.same(replaced.disk, { ownDiskOnly: true }, 'its disk may only be late')
+  t.same(replaced.disk, { ownDiskOnly: true }, 'its disk may just be slow to appear')
 
   cluster.shiftWall(1000)
   const useOther = (): void => {
@@ -290,30 +292,33 @@ t.test('a machine that may use a disk may vote, and needs an approval for a new 
   t.same(renewed.disk, {}, 'an operator has allowed another disk')
 })
 
-t.test('a machine joins again when its disk is back after another key was admitted', async (t) => {
-  const cluster = await makeCluster(t, 'auto')
-  const [facts, onDisk] = [factsOf(26), await crypto.generateKey()]
-  const confirm = async (): Promise<JoinOutcome | undefined> => {
+t.test(
+  'a machine rejoins when its disk returns, even if another key was admitted meanwhile',
+  async (t) => {
+    const cluster = await makeCluster(t, 'auto')
+    const [facts, onDisk] = [factsOf(26), await crypto.generateKey()]
+    const confirm = async (): Promise<JoinOutcome | undefined> => {
+      cluster.shiftWall(1000)
+      const proof = { nonce: await nonceFor(cluster, facts), pin: pinOf(cluster) }
+      const input = { addresses: addressesOf(cluster), key: onDisk, facts }
+      const { isNew, outcome } = await confirmMembership(joinDeps, proof, input, idOf(facts))
+      return isNew ? outcome : undefined
+    }
+    await boot(cluster, await nonceFor(cluster, facts), facts, onDisk)
+    t.equal(await confirm(), undefined, 'the cluster knows the key')
+
     cluster.shiftWall(1000)
-    const proof = { nonce: await nonceFor(cluster, facts), pin: pinOf(cluster) }
-    const input = { addresses: addressesOf(cluster), key: onDisk, facts }
-    const { isNew, outcome } = await confirmMembership(joinDeps, proof, input, idOf(facts))
-    return isNew ? outcome : undefined
-  }
-  await boot(cluster, await nonceFor(cluster, facts), facts, onDisk)
-  t.equal(await confirm(), undefined, 'the cluster knows the key')
+    await boot(cluster, await nonceFor(cluster, facts), facts)
+    const secondConfirmation = await confirm()
+    t.equal(secondConfirmation?.files.machineId, idOf(facts))
+    const { keyHash } = await crypto.importKey(secondConfirmation?.files.privateKeyPem ?? '')
+    t.not(keyHash, onDisk.keyHash)
+    t.match(await admissionOf(cluster, facts), { state: 'joined', keyHash })
 
-  cluster.shiftWall(1000)
-  await boot(cluster, await nonceFor(cluster, facts), facts)
-  const secondConfirmation = await confirm()
-  t.equal(secondConfirmation?.files.machineId, idOf(facts))
-  const { keyHash } = await crypto.importKey(secondConfirmation?.files.privateKeyPem ?? '')
-  t.not(keyHash, onDisk.keyHash)
-  t.match(await admissionOf(cluster, facts), { state: 'joined', keyHash })
-
-  await revoke(cluster.context, idOf(facts))
-  t.ok(await confirm(), 'also after the machine was removed')
-})
+    await revoke(cluster.context, idOf(facts))
+    t.ok(await confirm(), 'even after the machine was removed')
+  },
+)
 
 t.test(
   'containers cannot use the boot nonce of a machine that has its key on a disk',
@@ -358,7 +363,7 @@ t.test('the profile of a machine says whether it may use a disk and vote', async
   t.match(
     await start(old),
     { disk: {}, files: { roleCeiling: 'worker' } },
-    'it works already, so it does not wait for an operator',
+    'it has already joined as a worker, so it does not wait for an operator',
   )
 
   let waited = false
@@ -430,7 +435,7 @@ t.test('only an admitted machine gets the cloud-config of its profile', async (t
   // The worker is stolen, and pretends to be the other machine.
   const liar = { ...worker, serial: 'S42', macs: [...worker.macs, ...special.macs] }
   t.match(await start(liar), { cloudConfig: '#cloud-config for all' })
-  t.match(await start(liar), { cloudConfig: '#cloud-config for all' }, 'nor at a later boot')
+  t.match(await start(liar), { cloudConfig: '#cloud-config for all' }, 'a later boot gets the same')
 
   const profile = { v: 1, name: 'special', serials: ['S42'], cloudConfigMs: 1 } as const
   const copied = assertPresent(stored.items[0], 'the record of `default`')
@@ -443,7 +448,7 @@ t.test('only an admitted machine gets the cloud-config of its profile', async (t
   t.match((await cluster.events()).at(-1), { kind: 'profile.unreadable' })
 })
 
-t.test('a machine without an empty disk cannot be admitted with one', async (t) => {
+t.test('admission with a disk is refused if the machine has no empty disk', async (t) => {
   const cluster = await makeCluster(t)
   const facts = { ...factsOf(22), disks: [ext4Disk] }
   let refusal: Promise<unknown> | undefined
@@ -459,7 +464,7 @@ t.test('a machine without an empty disk cannot be admitted with one', async (t) 
 })
 
 t.test(
-  'with netboot-disks=all, machines with an empty disk need no word from an operator',
+  'with netboot-disks=all, machines use an empty disk without operator approval',
   async (t) => {
     const cluster = await makeCluster(t, 'auto')
     const { clusterSettings } = keyspace
@@ -482,7 +487,7 @@ t.test(
   },
 )
 
-t.test('a machine with another UUID or network card boots again after `admit`', async (t) => {
+t.test('a machine whose UUID or network card changed boots again after `admit`', async (t) => {
   const before = factsOf(20)
   for (const [change, after] of [
     ['UUID', { ...before, uuid: factsOf(21).uuid }],
@@ -507,7 +512,7 @@ t.test('a machine with another UUID or network card boots again after `admit`', 
     }
     await boot(cluster, await nonceFor(cluster, after), after, undefined, admitAgain)
     t.not(pendingIds.length, 0, `${change}: an operator decides`)
-    // Each second has another nonce.
+    // The nonce changes every second.
     cluster.shiftWall(1000)
     await boot(cluster, await nonceFor(cluster, after), after)
   }
@@ -538,7 +543,7 @@ t.test('a captured nonce is useless with another key', async (t) => {
   t.match(alarm, { severity: 'alarm', machine: idOf(facts) })
 })
 
-t.test('a late, forged or foreign nonce is refused', async (t) => {
+t.test('an expired, forged or foreign nonce is refused', async (t) => {
   const cluster = await makeCluster(t, 'auto')
   const facts = factsOf(5)
   const nonce = await nonceFor(cluster, facts)
@@ -597,7 +602,7 @@ t.test('only a listed key can renew its certificate', async (t) => {
   const certificate = await crypto.readCertificate(certificatePem, files.caCertificatePem)
   t.ok(
     (certificate?.notAfterMs ?? 0) > cluster.context.clock.wallMs(),
-    'long after the last certificate expired',
+    'renewal works long after the last certificate expired',
   )
   const other = await crypto.createCsr(await crypto.generateKey(), 'renewing')
   const unknown = { code: 'JGD_KEY_UNKNOWN' }

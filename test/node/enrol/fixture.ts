@@ -1,6 +1,5 @@
 /**
- * A cluster of one machine with the real store, real keys and a real TLS server, for machines to
- * join.
+ * A single-machine cluster that other machines can join. It has the real store, real keys and a real TLS server.
  */
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
@@ -52,7 +51,7 @@ export interface Cluster {
   /** Shifts the cluster's wall clock. */
   readonly shiftWall: (byMs: number) => void
   readonly events: () => Promise<EventRecord[]>
-  /** The bodies of all requests that reached the server. If the server is an impostor, it can read them. */
+  /** The bodies of all requests that reached the server. They show what an impostor would learn. */
   readonly received: string[]
   readonly port: number
 }
@@ -161,7 +160,7 @@ export const joinDeps: JoinDeps = {
   entropy,
 }
 
-/** The facts of an ordinary machine, which differ by `n`. */
+/** The facts of an ordinary machine. Each `n` gives a different machine. */
 export function factsOf(n: number): MachineFacts {
   const hex = n.toString(16).padStart(2, '0')
   return {

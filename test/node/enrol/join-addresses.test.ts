@@ -51,18 +51,15 @@ async function recordRequests(
   return { requests, reasons, outcome: outcome as JangadaError }
 }
 
-t.test(
-  'a server that does not answer causes no pause while there is another address',
-  async (t) => {
-    const { requests, outcome } = await recordRequests((host) => host === 'n3')
-    t.equal(outcome.code, 'JGD_PIN_MISMATCH')
-    t.same(
-      requests.map(({ host }) => host),
-      ['n1', 'n2', 'n3'],
-    )
-    t.ok(requests.at(-1)!.atMs < 100, `${requests.at(-1)!.atMs} ms`)
-  },
-)
+t.test('the next address is tried immediately when a server does not respond', async (t) => {
+  const { requests, outcome } = await recordRequests((host) => host === 'n3')
+  t.equal(outcome.code, 'JGD_PIN_MISMATCH')
+  t.same(
+    requests.map(({ host }) => host),
+    ['n1', 'n2', 'n3'],
+  )
+  t.ok(requests.at(-1)!.atMs < 100, `${requests.at(-1)!.atMs} ms`)
+})
 
 t.test('a machine that waits for an operator stays with the server that answered', async (t) => {
   const { requests } = await recordRequests(
@@ -81,7 +78,7 @@ t.test('when no server answers, the wait doubles from round to round', async (t)
   t.ok(rounds[2]! - rounds[1]! >= 1000 && rounds[2]! - rounds[1]! < 1300, `${rounds[2]} ms`)
 })
 
-t.test('each reason to try again is reported once, and again when it changes', async (t) => {
+t.test('each reason for a retry is reported once, and again when it changes', async (t) => {
   const { reasons } = await recordRequests(
     (_, requestNumber) => requestNumber === 12,
     (host, requestNumber) => (requestNumber > 6 && host === 'n2' ? 'n2 refuses' : host),

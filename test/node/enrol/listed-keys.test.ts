@@ -33,7 +33,7 @@ const admission = (id: typeof first, keyHash: string): AdmissionRecord => {
   )
 }
 
-t.test('a change of the listed keys applies to handshakes immediately', async (t) => {
+t.test('a change to the listed keys applies to handshakes immediately', async (t) => {
   const { access } = localStore()
   const stop = new AbortController()
   let isUpToDate = true
@@ -88,7 +88,7 @@ t.test('a change of the listed keys applies to handshakes immediately', async (t
 
   isUpToDate = false
   t.equal(listed.statusOf(peer(second, key('e'))), 'unknown', 'it may have joined meanwhile')
-  t.equal(listed.statusOf(peer(second, key('b'))), 'refused', 'a removed key stays out')
+  t.equal(listed.statusOf(peer(second, key('b'))), 'refused', 'a removed key is still refused')
   stop.abort()
   await following
 })

@@ -58,7 +58,7 @@ const joinWith = (
 const rotate = ({ context }: Cluster) => rotateCa(context, { force: false })
 
 t.test(
-  'secrets are readable at every moment of a rotation, in the end only with the new key',
+  'secrets stay readable throughout a rotation, and afterwards only with the new key',
   async (t) => {
     const cluster = await startCluster(t)
     const { context, access } = cluster
@@ -145,14 +145,14 @@ t.test('a machine joins with a token from before a rotation, and trusts the new 
 })
 
 t.test(
-  'a nonce from before a rotation admits no new machine, but a machine that waits can go on',
+  'a nonce from before a rotation admits no new machine, but stays valid for a pending machine',
   async (t) => {
     const cluster = await startCluster(t, 'approve')
     const { context, init } = cluster
     const pin = crypto.keyHashOf(init.files.caCertificatePem)
     const [facts, key] = [factsOf(1), await crypto.generateKey()]
     const nonce = await nonceFor(cluster, facts)
-    // After the rotation, whoever stole the old key can still make such a nonce.
+    // An attacker with the old key can still create such a nonce after the rotation.
     const forged = await nonceFor(cluster, factsOf(2))
     const stop = new AbortController()
     let pendingAnswers = 0

@@ -17,7 +17,7 @@ import { ids, makeNode, placement, state } from '../api/fixture.ts'
 
 const loop = { active: 'activating', sub: 'auto-restart', crashLoop: 'run' } as const
 
-/** A leader that gets reports of units in a crash loop on n1. */
+/** A leader that receives crash-loop reports for units on n1. */
 async function leaderOf(level: number = binaryFeatureLevel) {
   const node = await makeNode()
   const read = async <T, Parts extends readonly string[]>(

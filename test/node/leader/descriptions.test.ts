@@ -10,12 +10,15 @@ function describe(flags: string, line = '') {
   return describeContainer({ ...endpoint, networks: [], ports: [] }, { file }, machine, [80])
 }
 
-t.test('a container has the labels of its file, with the values of its machine', async (t) => {
-  const description = describe('--label route=%i.%H')
-  t.match(description, { name: 'web-1', image: 'nginx', labels: { route: '1.n1' }, ports: [80] })
-  t.equal(description.isUnknown, undefined)
-})
+t.test(
+  'a container has the labels of its unit file, with specifiers expanded for its machine',
+  async (t) => {
+    const description = describe('--label route=%i.%H')
+    t.match(description, { name: 'web-1', image: 'nginx', labels: { route: '1.n1' }, ports: [80] })
+    t.equal(description.isUnknown, undefined)
+  },
+)
 
-t.test('the labels are unknown if the unit reads a file of its machine', async (t) => {
+t.test('the labels are unknown if the unit reads a file on its machine', async (t) => {
   t.equal(describe('--label traefik.enable=false', 'EnvironmentFile=-/etc/web').isUnknown, true)
 })

@@ -46,29 +46,32 @@ async function startHousekeeping(t: Test): Promise<TestLeader> {
   return { store: node.store, runRoundAt }
 }
 
-t.test('a leader whose wall clock is ahead keeps events, and nonces for a day', async (t) => {
-  const { store, runRoundAt } = await startHousekeeping(t)
-  const hash = 'a'.repeat(64)
-  const nonce = { v: 1, keyHash: hash, machineId: '1'.repeat(32), redeemedMs: 1, expiresMs: 2 }
-  const event = { v: 1, atMs: 1, kind: 'test', severity: 'info', message: '', code: '' } as const
-  store.put(
-    nonces.put(nonce as Parameters<typeof nonces.put>[0], hash),
-    events.put({ ...event, machine: '', unit: '' }, eventKey(1, 'x')),
-  )
-  const hasNonceAfterRound = async (nowMs: number): Promise<boolean> => {
-    await runRoundAt(nowMs)
-    return store.store.get(nonces.key(hash)) !== undefined
-  }
-  t.ok(await hasNonceAfterRound(0), 'the nonce stays when the leader finds it for the first time')
-  t.ok(await hasNonceAfterRound(23 * hourMs))
-  t.notOk(await hasNonceAfterRound(25 * hourMs), 'after a day the nonce has certainly expired')
-  t.ok(
-    store.store.get(events.key(eventKey(1, 'x'))),
-    'events are removed only when there are too many',
-  )
-})
+t.test(
+  'a leader whose wall clock is ahead keeps nonces for a day, and removes no events',
+  async (t) => {
+    const { store, runRoundAt } = await startHousekeeping(t)
+    const hash = 'a'.repeat(64)
+    const nonce = { v: 1, keyHash: hash, machineId: '1'.repeat(32), redeemedMs: 1, expiresMs: 2 }
+    const event = { v: 1, atMs: 1, kind: 'test', severity: 'info', message: '', code: '' } as const
+    store.put(
+      nonces.put(nonce as Parameters<typeof nonces.put>[0], hash),
+      events.put({ ...event, machine: '', unit: '' }, eventKey(1, 'x')),
+    )
+    const hasNonceAfterRound = async (nowMs: number): Promise<boolean> => {
+      await runRoundAt(nowMs)
+      return store.store.get(nonces.key(hash)) !== undefined
+    }
+    t.ok(await hasNonceAfterRound(0), 'the nonce stays when the leader finds it for the first time')
+    t.ok(await hasNonceAfterRound(23 * hourMs))
+    t.notOk(await hasNonceAfterRound(25 * hourMs), 'after a day the nonce has certainly expired')
+    t.ok(
+      store.store.get(events.key(eventKey(1, 'x'))),
+      'events are removed only when there are too many',
+    )
+  },
+)
 
-t.test('an old crash record is deleted, however many current ones precede it', async (t) => {
+t.test('an old crash record is deleted, however many recent records sort before it', async (t) => {
   const { store, runRoundAt } = await startHousekeeping(t)
   const putCrash = (unit: string, atMs: number): void =>
     store.put(

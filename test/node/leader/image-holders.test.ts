@@ -25,15 +25,18 @@ t.test('only the machines with the image of the newest container are sources', a
   ])
 })
 
-t.test('the report of a machine that may not send an image hides no other source', async (t) => {
-  const holders = new ImageHolders()
-  holders.receive('voter', [running('app', 'real', 1)], 0)
-  holders.receive('worker', [running('app', 'invented', 2)], 0)
-  t.same(
-    holders.find('app:latest', (machine) => machine === 'voter', 0),
-    [{ machine: 'voter', id: 'real' }],
-  )
-})
+t.test(
+  'a report from a machine that may not serve images does not hide other sources',
+  async (t) => {
+    const holders = new ImageHolders()
+    holders.receive('voter', [running('app', 'real', 1)], 0)
+    holders.receive('worker', [running('app', 'invented', 2)], 0)
+    t.same(
+      holders.find('app:latest', (machine) => machine === 'voter', 0),
+      [{ machine: 'voter', id: 'real' }],
+    )
+  },
+)
 
 t.test('an image is forgotten after a while, and when its machine reports too many', async (t) => {
   const holders = new ImageHolders()

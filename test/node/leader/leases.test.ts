@@ -1,6 +1,5 @@
 /**
- * A new leader takes over many leases in parts. No lease expires before it has taken over all of
- * them.
+ * A new leader takes over many leases in batches. No lease expires until the takeover is complete.
  */
 import t from 'tap'
 import { index, term } from '../../../src/base/ids.ts'
@@ -17,8 +16,8 @@ import { logTo } from '../../sim/logs-and-metrics.ts'
 const leaseCount = 20_000
 const ttlMs = 1000
 /**
- * Each turn of the event loop is this late, so the first leases would expire before all are taken
- * over.
+ * The delay added to each event loop turn. It is long enough that the first leases would expire before the takeover
+ * is complete.
  */
 const turnMs = 200
 const leaseId = (n: number): string => `l${String(n).padStart(5, '0')}`
@@ -73,11 +72,11 @@ function newLeader() {
   return { time, store, leases, revoked, apply }
 }
 
-t.test('leases are taken over in parts, and none expires before all are taken over', async (t) => {
+t.test('leases are taken over in batches, and none expires during the takeover', async (t) => {
   const { time, store, leases, revoked, apply } = newLeader()
   await time.runFor(ttlMs + turnMs)
   t.ok(maxGrantsInATurn <= 1000, `${maxGrantsInATurn} in one turn`)
-  t.same(revoked, [], 'no lease is revoked while others are not taken over yet')
+  t.same(revoked, [], 'no lease is revoked during the takeover')
   t.equal(
     await leases.keepAlive(leaseId(leaseCount - 1)),
     true,

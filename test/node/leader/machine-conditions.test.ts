@@ -8,63 +8,59 @@ import { MachineConditions } from '../../../src/node/leader/machine-conditions.t
 import type { RelayedHeartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
 import { ids, machine, makeNode } from '../api/fixture.ts'
 
-t.test(
-  'after a write that failed because of another writer, later conditions are still recorded',
-  async (t) => {
-    const node = await makeNode()
-    const stop = new AbortController()
-    t.teardown(() => stop.abort())
-    const { store } = node
-    store.put(machine(ids.n1, 'n1'))
-    let races = 1
-    const transact: typeof store.transact = (transaction) => {
-      if (races > 0) {
-        races -= 1
-        store.put(machine(ids.n1, 'n1', { version: '0.2.0' }))
-        // A write of another record follows, so the revision of the store is above that of the machine's
-        // record.
-        const settings = store.store.get(clusterSettings.key('cluster'))
-        const known = settings && clusterSettings.read(settings)
-        if (known !== undefined) store.put(clusterSettings.put(known.value, 'cluster'))
-      }
-      return store.transact(transaction)
+t.test('conditions are still recorded after a write conflict', async (t) => {
+  const node = await makeNode()
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  const { store } = node
+  store.put(machine(ids.n1, 'n1'))
+  let races = 1
+  const transact: typeof store.transact = (transaction) => {
+    if (races > 0) {
+      races -= 1
+      store.put(machine(ids.n1, 'n1', { version: '0.2.0' }))
+      // Then write another record, so that the store's revision is higher than the machine record's.
+      const settings = store.store.get(clusterSettings.key('cluster'))
+      const known = settings && clusterSettings.read(settings)
+      if (known !== undefined) store.put(clusterSettings.put(known.value, 'cluster'))
     }
-    const racingStore = { range: store.range, watch: store.watch, transact }
-    const context = { ...node.context, store: racingStore } as unknown as ControllerContext
-    const conditions = new MachineConditions(context, {
-      signal: stop.signal,
-      term: term(1),
-      electedMs: 0,
-    })
-    const silent = {
-      type: 'EngineReady',
-      status: false,
-      reason: 'EngineSilent',
-      message: 'm',
-    } as const
-    const heartbeat = {
-      bootId: 'boot',
-      memberId: 1,
-      silentForMs: 0,
-      reports: [],
-      conditions: [silent],
-    }
-    const relayed: RelayedHeartbeat = { machine: ids.n1, ageMs: 0, heartbeat }
-    const recorded = (): unknown => {
-      const item = store.store.get(machines.key(ids.n1))
-      return item && machines.read(item)?.value.conditions
-    }
-    let heartbeats = 0
-    for (; heartbeats < 10_000 && recorded() === undefined; heartbeats += 1) {
-      conditions.receive(relayed)
-      await new Promise(setImmediate)
-    }
-    t.equal(races, 0)
-    t.match(recorded(), [{ type: 'EngineReady', status: false }])
-  },
-)
+    return store.transact(transaction)
+  }
+  const racingStore = { range: store.range, watch: store.watch, transact }
+  const context = { ...node.context, store: racingStore } as unknown as ControllerContext
+  const conditions = new MachineConditions(context, {
+    signal: stop.signal,
+    term: term(1),
+    electedMs: 0,
+  })
+  const silent = {
+    type: 'EngineReady',
+    status: false,
+    reason: 'EngineSilent',
+    message: 'm',
+  } as const
+  const heartbeat = {
+    bootId: 'boot',
+    memberId: 1,
+    silentForMs: 0,
+    reports: [],
+    conditions: [silent],
+  }
+  const relayed: RelayedHeartbeat = { machine: ids.n1, ageMs: 0, heartbeat }
+  const recorded = (): unknown => {
+    const item = store.store.get(machines.key(ids.n1))
+    return item && machines.read(item)?.value.conditions
+  }
+  let heartbeats = 0
+  for (; heartbeats < 10_000 && recorded() === undefined; heartbeats += 1) {
+    conditions.receive(relayed)
+    await new Promise(setImmediate)
+  }
+  t.equal(races, 0)
+  t.match(recorded(), [{ type: 'EngineReady', status: false }])
+})
 
-/** The conditions as a leader records them for n1, the only machine. */
+/** Starts the leader's condition controller in a cluster whose only machine is n1. */
 async function startWithOneMachine(t: Test) {
   const { store, context } = await makeNode()
   const stop = new AbortController()

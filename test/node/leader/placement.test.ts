@@ -1,5 +1,5 @@
 /**
- * The placement controller makes long plans in slices. Between slices records may change, and the leader term
+ * The placement controller computes large plans in time slices. Between slices, records may change, and the leader term
  * may end.
  */
 import t, { type Test } from 'tap'
@@ -29,7 +29,7 @@ interface Leader {
   onCommit: (then: readonly Operation[]) => void
 }
 
-/** Starts the controller. With `tinySlices`, every slice of work is over after a few steps. */
+/** Starts the controller. With `tinySlices`, each time slice ends after a few steps. */
 function startController(
   t: Test,
   store: LocalStore,
@@ -155,8 +155,8 @@ t.test('plans are smaller after records have changed during a plan', async (t) =
 
 t.test('a unit that is started again during a plan is not stopped', async (t) => {
   let stopped = 0
-  // Each round starts the unit two slices of the plan later than the round before. In the last round, the
-  // plan is committed first.
+  // Each round starts the unit two time slices later than the previous round. In the last round, the plan is
+  // committed before the unit starts.
   let sliceCount = Infinity
   for (let startedAt = 2; startedAt < sliceCount; startedAt += 2) {
     const store = new LocalStore()
@@ -180,7 +180,7 @@ t.test('a unit that is started again during a plan is not stopped', async (t) =>
   t.equal(stopped, 0)
 })
 
-t.test('a plan ends with the term of its leader', async (t) => {
+t.test('planning stops when the leader term ends', async (t) => {
   const store = new LocalStore()
   store.put(machine(ids.n1, 'n1'), ...newUnits(500))
   const leader = startController(t, store, { tinySlices: true })

@@ -31,7 +31,7 @@ t.test('units with many ports are split over several transactions', (t) => {
     placements.put({ ...placed, unit }, machine, unit),
     leavingUnits.put({ v: 1, unit, machine: from, needs, sinceMs: 1 }, from, unit),
   ]
-  t.notOk(isAccepted(moves.flatMap(writes)), 'they are too much for one transaction')
+  t.notOk(isAccepted(moves.flatMap(writes)), 'the moves do not fit in one transaction')
   const chunks = [...decisionChunks(moves, () => needs)]
   t.same(chunks.flat(), moves)
   for (const chunk of chunks) t.ok(isAccepted(chunk.flatMap(writes)))

@@ -1,6 +1,5 @@
 /**
- * The records that a plan writes for units that waited to start on a machine whose container engine does not
- * answer.
+ * The records that a plan writes for stuck units: units waiting to start on a machine whose engine is unresponsive.
  */
 import t from 'tap'
 import { revision, unitName } from '../../../src/base/ids.ts'
@@ -45,7 +44,7 @@ t.test(
       machine: to,
       keepsOldPlacement: true,
     }
-    t.equal(marks(move).length, 1, 'also if the unit moves from a third machine, which is lost')
+    t.equal(marks(move).length, 1, 'even if the unit moves from a third machine, which is lost')
     const unplace: Decision = {
       kind: 'unplace',
       unit,

@@ -11,7 +11,7 @@ const lostMachine = (agoMs: number): MachineRecord =>
   ({ status: 'lost', statusSinceMs: clock.wallMs() - agoMs }) as MachineRecord
 const ready = { status: 'ready' } as MachineRecord
 
-t.test('a new leader limits replacements for earlier losses until no unit waits', async (t) => {
+t.test('a new leader rate-limits replacements for machines lost before its election', async (t) => {
   const node = await makeNode()
   const stop = new AbortController()
   t.teardown(() => stop.abort())

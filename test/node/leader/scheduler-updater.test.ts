@@ -1,5 +1,5 @@
 /**
- * A scheduler that gets each change makes the same plans as a new one that reads all records. The test
+ * An incrementally updated scheduler makes the same plans as a fresh scheduler that reads all records. The test
  * changes the records at random, and writes the plans as the leader does.
  */
 import { deepStrictEqual } from 'node:assert/strict'
@@ -368,7 +368,7 @@ const partsToCompare = ({ decisions, unplaced, waitsForCapacity, isComplete }: P
   waitsForCapacity,
 })
 
-t.test('a scheduler that followed all changes makes the same plan as a new one', async (t) => {
+t.test('an incrementally updated scheduler makes the same plan as a fresh one', async (t) => {
   let plans = 0
   let decisions = 0
   for (let seed = 1; seed <= histories; seed += 1) {

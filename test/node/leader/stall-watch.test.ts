@@ -1,6 +1,6 @@
 /**
- * After its own process has stalled, the leader must not declare machines lost because of heartbeats that it
- * has not read yet.
+ * After its own process has stalled, the leader must not declare machines lost: their heartbeats may still be waiting
+ * to be read.
  */
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
@@ -23,7 +23,7 @@ function watchWithStall(ms: number) {
 }
 
 t.test(
-  'after a stall, missing heartbeats prove nothing for as long as the stall lasted',
+  'after a stall, missing heartbeats are ignored for as long as the stall lasted',
   async (t) => {
     const { time, watch, stallProcess, stop } = watchWithStall(1200)
     t.equal(watch.unreliableForMs(5000), 0)
@@ -43,25 +43,28 @@ t.test(
   },
 )
 
-t.test('missing heartbeats count again even if the process stalls repeatedly', async (t) => {
-  const { time, clock, watch, stop } = watchWithStall(0)
-  let unreliableMs = 1
-  let rounds = 0
-  for (; rounds < 100 && unreliableMs > 0; rounds += 1) {
+t.test(
+  'missing heartbeats eventually count again, even if the process stalls repeatedly',
+  async (t) => {
+    const { time, clock, watch, stop } = watchWithStall(0)
+    let unreliableMs = 1
+    let rounds = 0
+    for (; rounds < 100 && unreliableMs > 0; rounds += 1) {
+      clock.pause()
+      await time.runFor(450)
+      clock.resume()
+      await time.runFor(250)
+      unreliableMs = watch.unreliableForMs(1750)
+    }
+    t.equal(unreliableMs, 0)
+    t.ok(rounds > 3 && rounds < 15, `${rounds} rounds`)
     clock.pause()
-    await time.runFor(450)
+    await time.runFor(3000)
     clock.resume()
-    await time.runFor(250)
-    unreliableMs = watch.unreliableForMs(1750)
-  }
-  t.equal(unreliableMs, 0)
-  t.ok(rounds > 3 && rounds < 15, `${rounds} rounds`)
-  clock.pause()
-  await time.runFor(3000)
-  clock.resume()
-  t.ok(watch.unreliableForMs(1750) > 1600, 'after a long stall, they prove nothing again')
-  stop.abort()
-})
+    t.ok(watch.unreliableForMs(1750) > 1600, 'after a long stall, they are ignored again')
+    stop.abort()
+  },
+)
 
 t.test('an event loop that is only a little late has not stalled', async (t) => {
   const { watch, stallProcess, stop } = watchWithStall(200)

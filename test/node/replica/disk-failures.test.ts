@@ -50,7 +50,7 @@ async function writingMember(
   return { disk, member, at, logs, restart, segments }
 }
 
-/** Checks that every acknowledged write is there, once. */
+/** Checks that every acknowledged write was applied exactly once. */
 async function expectNoLostWrites(
   t: Tap.Test,
   before: MemberProcess,
@@ -84,8 +84,7 @@ async function expectLogSetAside(
 
 const smallDisk = { megabytes: 64 }
 /**
- * How many bytes of an interrupted write are on the disk. Less than the shortest frame that holds a
- * write.
+ * How many bytes of an interrupted write reach the disk. This is less than the shortest frame that holds a write.
  */
 const tornBytes = 100
 
@@ -98,7 +97,7 @@ const manySegments = {
 const endOf = (bytes: Uint8Array): number => bytes.findLastIndex((byte) => byte !== 0) + 1
 
 t.test(
-  'after a power cut, a torn end is cut off and no acknowledged write is lost',
+  'after a power cut, a torn tail is truncated and no acknowledged write is lost',
   { skip },
   async (t) => {
     const { disk, member, restart } = await writingMember(t, smallDisk)
@@ -111,7 +110,7 @@ t.test(
 )
 
 t.test(
-  'a write that was torn in the middle is cut off, and the member reports it',
+  'a write that was torn in the middle is truncated, and the member reports it',
   { skip },
   async (t) => {
     const { disk, member, restart, segments } = await writingMember(t, smallDisk, pausing)
@@ -134,7 +133,7 @@ t.test(
   },
 )
 
-t.test('a log with a damaged middle is set aside', { skip }, async (t) => {
+t.test('a log that is damaged in the middle is set aside', { skip }, async (t) => {
   const { member, restart, logs, segments } = await writingMember(t, smallDisk, pausing)
   await member.stop()
   const [first = ''] = segments()
@@ -169,7 +168,7 @@ t.test('a log with the identity file of another member is set aside', { skip }, 
 })
 
 t.test(
-  'a log without its identity file is set aside, not taken for a new one',
+  'a log without its identity file is set aside, not mistaken for a new log',
   { skip },
   async (t) => {
     const { member, restart, logs, at } = await writingMember(t, smallDisk, pausing)
@@ -198,7 +197,7 @@ t.test(
 )
 
 t.test(
-  'a process that may open no more files keeps its log for the next process',
+  'a process that runs out of file descriptors keeps its log for the next process',
   { skip },
   async (t) => {
     const { member, restart, logs } = await writingMember(t, { megabytes: 128 }, manySegments)
@@ -233,7 +232,7 @@ t.test(
 )
 
 t.test('after a failed sync the log is set aside, whatever it holds', { skip }, async (t) => {
-  // The file system has space and the medium below it has none: writes succeed, syncs fail.
+  // The file system has free space, but its backing device is full: writes succeed, syncs fail.
   const { disk, member, logs } = await writingMember(t, { megabytes: 128, backingMegabytes: 16 })
   await member.firstEvent('fatal')
   await member.exited
@@ -241,6 +240,6 @@ t.test('after a failed sync the log is set aside, whatever it holds', { skip }, 
   t.match(failed, { code: 'JGD_DISK_FAILED', next: /kernel log/, cause: /cannot sync/ })
   const isAside = logs().every((name) => name.startsWith('wal.aside-'))
   const why = member.logged.find(({ message }) => message === 'cannot rename the log')
-  t.ok(isAside || why !== undefined, 'the log is set aside, or the disk does not even allow that')
+  t.ok(isAside || why !== undefined, 'the log is set aside, unless the rename fails too')
   disk.unmount()
 })

@@ -16,11 +16,11 @@ const [self, other] = [memberId(1), memberId(2)] as const
 
 interface Write {
   readonly append: LogAppend
-  /** Ends the write: from now on its data is on the disk. */
+  /** Completes the write: from now on its data is on the disk. */
   readonly becomeDurable: () => void
 }
 
-/** One of three members, with a disk that takes as long as the test says. */
+/** One of three members, with a disk whose writes complete when the test says so. */
 function newMember() {
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random.fork())

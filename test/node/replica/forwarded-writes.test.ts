@@ -1,5 +1,5 @@
 /**
- * The result of a write that is forwarded to the leader, whatever happens to the leader's answer.
+ * The result of a write that is forwarded to the leader, whatever happens to the leader's response.
  */
 import { Packr } from 'msgpackr'
 import t from 'tap'
@@ -28,7 +28,7 @@ function fixture() {
   return { time, clock, entropy }
 }
 
-t.test('the longest answer of a transaction fits into a frame', async (t) => {
+t.test('the largest transaction response fits into a frame', async (t) => {
   const packr = new Packr({ useRecords: false })
   const bytesOf = (log: Log): number => {
     const gets = Array.from({ length: maxOperationsPerTransaction }, () => get('\0', '\uffff'))
@@ -47,21 +47,24 @@ t.test('the longest answer of a transaction fits into a frame', async (t) => {
   t.ok(bytesOf(long) < maxFrameBytes, 'rows of the longest keys')
 })
 
-t.test('a write that fails in the leader without a code has an unknown outcome', async (t) => {
-  const { clock } = fixture()
-  const ask = (error: Error): Promise<unknown> => {
-    const proposeHere = async (): Promise<never> => {
-      throw error
+t.test(
+  'a write that fails on the leader without an error code has an unknown outcome',
+  async (t) => {
+    const { clock } = fixture()
+    const ask = (error: Error): Promise<unknown> => {
+      const proposeHere = async (): Promise<never> => {
+        throw error
+      }
+      const own = { proposeHere } as unknown as MemberStore
+      const command = encodeCommand(transaction([put('a')]))
+      const methods = storeMethods({ store: () => own, clock, isRestrictedWorker: () => false })
+      const propose = methods.calls.get('store.propose')
+      return propose!({ command }, { peer: {} as never, callsToPeer: {} as never })
     }
-    const own = { proposeHere } as unknown as MemberStore
-    const command = encodeCommand(transaction([put('a')]))
-    const methods = storeMethods({ store: () => own, clock, isRestrictedWorker: () => false })
-    const propose = methods.calls.get('store.propose')
-    return propose!({ command }, { peer: {} as never, callsToPeer: {} as never })
-  }
-  await t.rejects(ask(new Error('a bug in Jangada')), { code: 'JGD_OUTCOME_UNKNOWN' })
-  await t.rejects(ask(new JangadaError('JGD_NOT_LEADER', 'not here')), { code: 'JGD_NOT_LEADER' })
-})
+    await t.rejects(ask(new Error('a bug in Jangada')), { code: 'JGD_OUTCOME_UNKNOWN' })
+    await t.rejects(ask(new JangadaError('JGD_NOT_LEADER', 'not here')), { code: 'JGD_NOT_LEADER' })
+  },
+)
 
 t.test('the outcome is unknown if the leader reports only an internal error', async (t) => {
   const { clock, entropy } = fixture()
@@ -72,15 +75,11 @@ t.test('the outcome is unknown if the leader reports only an internal error', as
   const connections = (): PeerConnections =>
     ({ callStreamTo: async () => ({ call }) }) as unknown as PeerConnections
   const remote = new RemoteStore({ connections, clock, entropy, peers: () => [machine] })
-  await t.rejects(
-    remote.transact(nothing),
-    { code: 'JGD_OUTCOME_UNKNOWN' },
-    'on a machine without a member',
-  )
+  await t.rejects(remote.transact(nothing), { code: 'JGD_OUTCOME_UNKNOWN' }, 'on a worker')
   await t.rejects(
     remote.range({ key: 'a' }, 'local'),
     { code: 'JGD_INTERNAL' },
-    'a read has no outcome',
+    'a read keeps the original error',
   )
 
   const leadership = { role: 'follower', term: 1, leader: memberId(2) }
@@ -93,9 +92,5 @@ t.test('the outcome is unknown if the leader reports only an internal error', as
     leaderKeepAlive: () => undefined,
   })
   own.machineOf = () => machine
-  await t.rejects(
-    own.transact(nothing),
-    { code: 'JGD_OUTCOME_UNKNOWN' },
-    'on a machine with a member',
-  )
+  await t.rejects(own.transact(nothing), { code: 'JGD_OUTCOME_UNKNOWN' }, 'on a member')
 })

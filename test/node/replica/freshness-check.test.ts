@@ -44,7 +44,7 @@ function newCheck(): {
   return { time, replica, freshness, caughtUp: () => caughtUpCount, refreshed: () => refreshed }
 }
 
-t.test('a local copy that keeps up is checked now and then, and only when needed', async (t) => {
+t.test('a local copy that keeps up is checked occasionally, and only on demand', async (t) => {
   const { time, replica, freshness, caughtUp } = newCheck()
   const own = replica.own
   await time.runFor(10_000)
@@ -78,27 +78,30 @@ t.test('a member that gets heartbeats but cannot read is not up to date', async 
   t.equal(caughtUp(), 1, 'the connections that were accepted meanwhile are checked')
 })
 
-t.test('without a leader the copy is not up to date, and a new member is asked anew', async (t) => {
-  const { time, replica, freshness, caughtUp } = newCheck()
-  replica.own.staleForMs = upToDateMs
-  t.notOk(freshness.isUpToDate())
-  replica.own.staleForMs = 0
-  t.notOk(freshness.isUpToDate(), 'a leader sends messages again, but nothing was read since')
-  replica.own.answer('resolve')
-  await time.runFor(1)
-  t.ok(freshness.isUpToDate())
-  t.equal(caughtUp(), 1, 'the connections that were accepted without a leader are checked')
-  await time.runFor(upToDateMs)
-  freshness.isUpToDate()
-  const previous = replica.own
-  replica.own = new TestMember()
-  previous.answer('reject')
-  await time.runFor(2 * upToDateMs)
-  t.notOk(freshness.isUpToDate(), 'the new member has not answered yet')
-  t.equal(replica.own.requests, 1)
-  t.equal(caughtUp(), 1)
-  replica.own.answer('resolve')
-  await time.runFor(1)
-  t.ok(freshness.isUpToDate())
-  t.equal(caughtUp(), 2)
-})
+t.test(
+  'without a leader the copy is not up to date, and a new member needs its own check',
+  async (t) => {
+    const { time, replica, freshness, caughtUp } = newCheck()
+    replica.own.staleForMs = upToDateMs
+    t.notOk(freshness.isUpToDate())
+    replica.own.staleForMs = 0
+    t.notOk(freshness.isUpToDate(), 'a leader sends messages again, but nothing was read since')
+    replica.own.answer('resolve')
+    await time.runFor(1)
+    t.ok(freshness.isUpToDate())
+    t.equal(caughtUp(), 1, 'the connections that were accepted without a leader are checked')
+    await time.runFor(upToDateMs)
+    freshness.isUpToDate()
+    const previous = replica.own
+    replica.own = new TestMember()
+    previous.answer('reject')
+    await time.runFor(2 * upToDateMs)
+    t.notOk(freshness.isUpToDate(), 'the new member has not answered yet')
+    t.equal(replica.own.requests, 1)
+    t.equal(caughtUp(), 1)
+    replica.own.answer('resolve')
+    await time.runFor(1)
+    t.ok(freshness.isUpToDate())
+    t.equal(caughtUp(), 2)
+  },
+)

@@ -10,8 +10,8 @@ import {
 
 const machine = 'a'.repeat(32)
 /**
- * The heartbeat of an older agent. Newer agents add a `position`: a random name of their process, and the
- * number of the heartbeat.
+ * The heartbeat of an older agent. Newer agents add a `position`: a random id for their process, and the heartbeat's
+ * sequence number.
  */
 const withoutPosition = { bootId: 'b', memberId: 0, silentForMs: 15_000, reports: [] }
 

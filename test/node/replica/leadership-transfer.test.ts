@@ -33,7 +33,7 @@ const status = (...progress: readonly ProgressStatus[]) => ({
   progress: [follower(1, 100), ...progress],
 })
 
-t.test('leadership goes to the voter that answers and is furthest caught up', (t) => {
+t.test('leadership goes to the most up-to-date voter that is responsive', (t) => {
   t.equal(chooseSuccessor(status(follower(2, 90), follower(3, 95))), memberId(3))
   t.equal(
     chooseSuccessor(status(follower(2, 95), follower(3, 95))),
@@ -57,7 +57,7 @@ t.test('leadership goes to the voter that answers and is furthest caught up', (t
 })
 
 /**
- * A leader whose voters take over leadership when `accepts` says so, 10 ms after they are asked.
+ * A leader whose voters take over 10 ms after they are asked, provided that `accepts` returns true.
  * `outgoing` returns the former voters while a membership change is in progress.
  */
 function newLeader(

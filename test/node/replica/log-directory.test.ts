@@ -1,6 +1,6 @@
 /**
- * A damaged Raft log is set aside: its directory `wal` is renamed to `wal.aside-TIME`. Only the last two of
- * these are kept.
+ * A damaged Raft log is set aside: its directory `wal` is renamed to `wal.aside-TIME`. Only the two newest such
+ * directories are kept.
  */
 import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
@@ -44,8 +44,8 @@ t.test('the last two logs are kept', async (t) => {
 })
 
 /**
- * A machine without a clock battery starts in 1970. Ordered by this clock, its newest log would be removed
- * first.
+ * A machine without a clock battery starts in 1970. If logs were ordered by that clock, the newest log would be
+ * removed first.
  */
 t.test('a clock that is behind does not remove the log that was just set aside', async (t) => {
   const disk = newDisk().mount()

@@ -103,7 +103,7 @@ t.test('the log is not set aside when an append fails because of a bug', async (
   t.match(await failureOf(logWhoseAppendRejects(internal)), [/a bug.*tell us/, 'temporary'])
 })
 
-/** A log with a snapshot of an empty store. `change` changes the pieces of the snapshot. */
+/** A log with a snapshot of an empty store. `change` modifies each chunk of the snapshot. */
 const logWithSnapshot = (change: (bytes: Uint8Array) => Uint8Array): Partial<MemberLog> => ({
   readSnapshot: async function* () {
     for (const piece of new Store().snapshotChunks()) yield change(piece.slice())

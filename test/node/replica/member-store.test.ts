@@ -10,7 +10,7 @@ import { seededEntropy } from '../../sim/entropy.ts'
 
 const self = memberId(1)
 
-/** The parts of a member that its own writes need. */
+/** The parts of a member that `MemberStore` needs for local writes. */
 class TestMember {
   readonly id: MemberId = self
   readonly store = new Store()
@@ -23,28 +23,25 @@ class TestMember {
   }
 }
 
-t.test(
-  'a write that waits for a leader continues when there is one, without a timer',
-  async (t) => {
-    const time = new SimulatedTime(new SeededRandom(1))
-    const member = new TestMember()
-    const store = new MemberStore({
-      member: member as unknown as Member,
-      connections: () => {
-        throw new Error('no other member is asked')
-      },
-      clock: new SimulatedClock(time, new SeededRandom(2)),
-      entropy: seededEntropy(new SeededRandom(3)),
-      leaderKeepAlive: () => undefined,
-    })
-    const written = store.transact({ compare: [], then: [], otherwise: [] })
-    await settlePromises()
-    t.equal(member.tries, 0, 'there is no leader')
-    member.leadership = { role: 'leader', term: 2 as Term, leader: self }
-    await settlePromises()
-    t.equal(member.tries, 0, 'the store has not been notified yet')
-    store.onLeadershipChange()
-    t.match(await written, { succeeded: true })
-    t.equal(time.nowMs, 0, 'no time passed')
-  },
-)
+t.test('a waiting write resumes as soon as there is a leader, without polling', async (t) => {
+  const time = new SimulatedTime(new SeededRandom(1))
+  const member = new TestMember()
+  const store = new MemberStore({
+    member: member as unknown as Member,
+    connections: () => {
+      throw new Error('no other member is asked')
+    },
+    clock: new SimulatedClock(time, new SeededRandom(2)),
+    entropy: seededEntropy(new SeededRandom(3)),
+    leaderKeepAlive: () => undefined,
+  })
+  const written = store.transact({ compare: [], then: [], otherwise: [] })
+  await settlePromises()
+  t.equal(member.tries, 0, 'there is no leader')
+  member.leadership = { role: 'leader', term: 2 as Term, leader: self }
+  await settlePromises()
+  t.equal(member.tries, 0, 'the store has not been notified yet')
+  store.onLeadershipChange()
+  t.match(await written, { succeeded: true })
+  t.equal(time.nowMs, 0, 'no time passed')
+})

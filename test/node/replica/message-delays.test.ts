@@ -6,7 +6,7 @@ import { MessageDelays } from '../../../src/node/replica/message-delays.ts'
 const [leader, other] = [memberId(1), memberId(2)]
 const lateMs = 80
 
-/** Records heartbeats for `seconds`. Every fourth of them comes `late` milliseconds too late. */
+/** Records heartbeats for `seconds`. Every fourth heartbeat is delayed by `late` milliseconds. */
 function recordHeartbeats(
   delays: MessageDelays,
   seconds: number,
@@ -21,7 +21,7 @@ function recordHeartbeats(
   return nowMs
 }
 
-t.test('heartbeats that are late again and again count as a delay', async (t) => {
+t.test('heartbeats that are repeatedly late count as a delay', async (t) => {
   const delays = new MessageDelays()
   const nowMs = recordHeartbeats(delays, 5, 0)
   t.equal(delays.endWindow(), lateMs)
@@ -33,7 +33,7 @@ t.test('heartbeats that are late again and again count as a delay', async (t) =>
 })
 
 t.test(
-  'a few late heartbeats, a member that was gone, and appends in between do not count',
+  'a few late heartbeats, long outages and frequent appends do not count as a delay',
   async (t) => {
     const delays = new MessageDelays()
     let nowMs = recordHeartbeats(delays, 1, 0, 0)
@@ -46,7 +46,7 @@ t.test(
   },
 )
 
-t.test('after a change of the leader, the time without messages is not a delay', async (t) => {
+t.test('after a leader change, the time without messages is not a delay', async (t) => {
   const delays = new MessageDelays()
   for (let term = 0; term < 10; term += 1) {
     delays.recordMessage(leader, term * 1000)

@@ -24,12 +24,12 @@ t.test('a leader whose clock stands still answers no read without the other memb
   cluster.settle()
   t.ok(newLeader.appliedTexts.includes('newer'))
   t.equal(oldLeader.raft.status().role, 'leader')
-  t.doesNotThrow(() => cluster.read(oldLeader), 'an outdated answer would throw')
+  t.doesNotThrow(() => cluster.read(oldLeader), 'a stale read would throw')
   cluster.settle()
   t.equal(cluster.safety.readsAnswered, 0)
 })
 
-t.test('the options are those for production, not those for the test scripts of etcd', (t) => {
+t.test('Raft uses the production options, not the options for the etcd test scripts', (t) => {
   t.match(options, {
     preVote: true,
     checkQuorum: true,

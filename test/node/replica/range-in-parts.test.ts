@@ -12,7 +12,7 @@ import { countScannedKeys } from '../../core/store/scanned-keys.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
 import { seededEntropy } from '../../sim/entropy.ts'
 
-/** One key before and one after many keys that are written later than both. */
+/** A store with the keys `a` and `z` at revision 1, and many newer keys that sort between them. */
 function largeStore() {
   const log = new Log()
   log.write(put('a'), put('z'))

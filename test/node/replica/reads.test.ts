@@ -23,7 +23,7 @@ t.test('a read without a leader waits until one is known', async (t) => {
   )
   const read = reads.barrier()
   await time.runFor(1000)
-  t.equal(rounds.length, 1, 'it is not repeated without need')
+  t.equal(rounds.length, 1, 'the read is not retried while there is no leader')
   hasLeader = true
   reads.onLeaderKnown()
   await time.runUntilSettled(read, 1)

@@ -1,4 +1,4 @@
-/** A machine without a member, and two members, one of which is behind. */
+/** A worker and two members, one of which is behind. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { revision } from '../../../src/base/ids.ts'
@@ -8,7 +8,7 @@ import { systemClock } from '../../../src/platform/clock.ts'
 import { kernelEntropy } from '../../../src/platform/entropy.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 
-t.test('a worker never reads an answer older than its last write', async (t) => {
+t.test('a worker never reads data older than its last write', async (t) => {
   const requests: unknown[] = []
   let isLeaderGone = false
   const call = (machine: string) => async (_method: string, body: unknown) => {
@@ -40,7 +40,7 @@ t.test('a worker never reads an answer older than its last write', async (t) => 
   )
 })
 
-t.test('a machine that stops does not repeat a request that failed', async (t) => {
+t.test('a node that is shutting down does not retry a failed request', async (t) => {
   let requests = 0
   const connections = {
     isClosed: true,
@@ -96,7 +96,7 @@ t.test('after a call without a quorum, the next call still waits for an election
   t.match(await store.range({ key: 'a' }, 'linearizable'), { revision: 1 })
 })
 
-t.test('a machine that is cut off notices it sooner from the second call on', async (t) => {
+t.test('on a partitioned machine, later calls fail faster than the first', async (t) => {
   const clock = fastClock()
   let attempts = 0
   const callStreamTo = async () => {

@@ -41,8 +41,8 @@ const peer = {
 } as const
 
 /**
- * How a connection ends: at which call, and whether that call still arrived. In a whole transfer, call 1
- * begins it, calls 2 to 7 send the six pieces, and call 8 ends it.
+ * The call at which a connection breaks, and whether that call still arrives. Call 1 begins a transfer, calls 2 to 7
+ * send the six pieces, and call 8 ends the transfer.
  */
 interface Break {
   readonly call: number
@@ -120,7 +120,7 @@ async function* piecesOf(list: readonly Uint8Array[]): AsyncGenerator<Uint8Array
 }
 
 /**
- * Sends in simulated time. Resolves to the code of the error, or to undefined. With `isWanted: false`, the
+ * Sends in simulated time. Resolves to the error code, or to undefined on success. With `isWanted: false`, the
  * sender does not continue after a break, like a member that no longer leads.
  */
 async function send(
@@ -138,14 +138,14 @@ async function send(
   return time.runUntilSettled(outcome, 60_000)
 }
 
-t.test('after a break only the missing pieces are sent', async (t) => {
+t.test('after a broken connection, only the missing pieces are sent', async (t) => {
   for (const arrives of [true, false]) {
     const receiver = await createReceiver()
     t.equal(await send(receiver.dial([{ call: 4, arrives }])), undefined)
     t.equal(
       receiver.arrivedPieces(),
       pieces.length,
-      arrives ? 'only an answer was lost' : 'a piece was lost',
+      arrives ? 'only a response was lost' : 'a piece was lost',
     )
     t.same(await receiver.readAll(), concat(pieces))
     t.match(receiver.reports, [{ kind: 'snapshot', from: 1, snapshot: { index: 40 } }])
@@ -168,7 +168,7 @@ t.test('another leader may continue a transfer with pieces of another size', asy
   t.same(await receiver.readAll(), whole)
 })
 
-t.test('no piece of another snapshot with the same name is kept', async (t) => {
+t.test('pieces of a different snapshot with the same name are discarded', async (t) => {
   const receiver = await createReceiver()
   const cut = { call: 4, arrives: false }
   await send(receiver.dial([cut]), { list: otherPieces, isWanted: false })
@@ -177,7 +177,11 @@ t.test('no piece of another snapshot with the same name is kept', async (t) => {
   const shorter = await createReceiver()
   await send(shorter.dial([{ call: 6, arrives: true }]), { isWanted: false })
   t.equal(await send(shorter.dial([]), { list: pieces.slice(0, 2) }), undefined)
-  t.same(await shorter.readAll(), concat(pieces.slice(0, 2)), 'nor of a longer snapshot')
+  t.same(
+    await shorter.readAll(),
+    concat(pieces.slice(0, 2)),
+    'so are the pieces of a longer snapshot',
+  )
 })
 
 t.test('a late piece from an abandoned connection is refused', async (t) => {
@@ -244,10 +248,10 @@ t.test('a transfer fails after repeated breaks without progress', async (t) => {
 })
 
 /**
- * A snapshot at index 0 has no file. A member that tried to receive one would take the error for a disk
- * failure and set its log aside.
+ * A snapshot at index 0 has no file. A member that tried to receive one would mistake the error for a disk failure
+ * and set its log aside.
  */
-t.test('an impossible snapshot is refused, and the log continues', async (t) => {
+t.test('an invalid snapshot is refused, and the log stays usable', async (t) => {
   const receiver = await createReceiver()
   const { config } = message.snapshot
   const messageWith = (more: object): object => ({
@@ -312,7 +316,7 @@ t.test(
     t.match(
       receiver.reports,
       [{ kind: 'snapshot', from: 1, term: 3 }],
-      'the transfer of the right machine continues meanwhile',
+      'the legitimate transfer is not affected',
     )
 
     const otherReceiver = await createReceiver()
@@ -350,13 +354,13 @@ t.test('a transfer must end with the term and the state with which it began', as
   t.match(
     await receiver.arrive('snapshot.begin', changed),
     { taken: { bytes: 0 } },
-    'a transfer is not resumed with other members',
+    'a transfer is not resumed with a different membership',
   )
   t.equal(await send(receiver.dial([])), undefined)
   t.match(receiver.reports, [{ term: 3, snapshot }])
 })
 
-t.test('a snapshot that consensus does not accept is not kept', async (t) => {
+t.test('a snapshot that Raft does not accept is not kept', async (t) => {
   const receiver = await createReceiver()
   receiver.status.isRestoring = false
   t.equal(await send(receiver.dial([])), undefined)
@@ -379,7 +383,7 @@ t.test('in one term, snapshots of a second leader are refused', async (t) => {
   t.equal(
     await send(receiver.dial([])),
     undefined,
-    'the leader that the receiver knows is of an earlier term',
+    'the receiver knows only the leader of an earlier term',
   )
 })
 

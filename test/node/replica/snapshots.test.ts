@@ -29,7 +29,7 @@ t.test(
     const large = entriesBetween(350, 500 * mib)
     t.ok(large > 100_000, `${large} entries: a large state is not written every ten thousand`)
     // In memory, an entry takes 256 bytes more than its content.
-    t.ok(large * (350 + 256) < 65 * mib, 'but after at most 64 MiB of log')
+    t.ok(large * (350 + 256) < 65 * mib, 'but it is written after at most 64 MiB of log')
     t.equal(entriesBetween(mib, 500 * mib), 64, 'large entries')
     t.ok(
       entriesBetween(1, 500 * mib) < 270_000,

@@ -1,6 +1,6 @@
 /**
- * The machine keeps reporting a stopped member whose log is intact, so that the leader creates no new one
- * there.
+ * The machine keeps reporting a stopped member whose log is intact, so that the leader does not create a new member
+ * on that machine.
  */
 import t from 'tap'
 import { memberId, noMember } from '../../../src/base/ids.ts'
@@ -8,7 +8,7 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { StoppedMemberClaim, claimMs } from '../../../src/node/replica/stopped-member-claim.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
 
-t.test('a stopped member is reported for ten minutes, and not again', async (t) => {
+t.test('a stopped member is reported for ten minutes, and no longer', async (t) => {
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random)
   const claim = new StoppedMemberClaim(new SimulatedClock(time, random))
@@ -28,5 +28,5 @@ t.test('a stopped member is reported for ten minutes, and not again', async (t) 
   t.equal(claim.member, noMember)
   claim.begin(first)
   await time.runFor(claimMs - 1000)
-  t.equal(claim.member, first, 'a member that ran in between has the full time again')
+  t.equal(claim.member, first, 'a member that has run again gets a new ten minutes')
 })

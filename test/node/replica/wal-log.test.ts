@@ -33,7 +33,7 @@ async function receive(log: MemberLog, at: number): Promise<void> {
   await log.onRestored(snapshotAt(at))
 }
 
-/** The indexes of the snapshots that are there. */
+/** The indexes of the snapshots on disk. */
 const keptSnapshots = async (disk: Disk): Promise<number[]> =>
   (await disk.list('wal/snapshots')).map((name) => Number.parseInt(name, 10))
 
@@ -43,8 +43,7 @@ const pathOf = async (disk: Disk, at: number): Promise<string> => {
 }
 
 /**
- * A follower that is far behind under load gets one snapshot after the other, and has no time for
- * one of its own.
+ * Under load, a follower that is far behind receives one snapshot after another, and never gets to write its own.
  */
 t.test('the last two received snapshots are kept, and no more', async (t) => {
   const disk = newDisk()
@@ -65,7 +64,7 @@ t.test('the last two received snapshots are kept, and no more', async (t) => {
   t.equal(await textOf(wal, 400), 'state at 400')
 })
 
-t.test('a snapshot that is being sent on is kept until it has been sent', async (t) => {
+t.test('a snapshot is kept while it is being sent to another member', async (t) => {
   const disk = newDisk()
   const mount = disk.mount()
   const log = await newLog(mount)
@@ -113,10 +112,10 @@ t.test('a log that cannot be opened keeps its snapshots for inspection', async (
 })
 
 /**
- * All members write their own snapshots at the same entries, and a leader sends the one that it
- * has.
+ * All members write their snapshots at the same log indexes, so the leader's snapshot may have the same name as a
+ * local one.
  */
-t.test('a snapshot of the member itself and a received one may have the same name', async (t) => {
+t.test('a local snapshot and a received snapshot may have the same name', async (t) => {
   for (const isOwnFirst of [true, false]) {
     const disk = newDisk()
     const mount = disk.mount()

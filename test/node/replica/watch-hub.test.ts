@@ -1,8 +1,7 @@
 /**
- * Compares watches with the simplest possible watch: all changes ever, filtered. Whatever the
- * reader does (keeps up, sleeps, begins in the past, resumes elsewhere after the last change it
- * got), it gets each change of its range once and in order, or the error that the history no longer
- * goes back so far.
+ * Compares watches with a simple model: the list of all changes, filtered by key range. A reader may keep up, sleep,
+ * begin in the past, or resume on another member. It must get each change in its range once and in order, or else a
+ * compaction error.
  */
 import fc from 'fast-check'
 import t from 'tap'
@@ -86,7 +85,7 @@ class Reader {
     this.reached = from - 1
   }
 
-  /** Takes one batch. If none is there yet, a later call takes it. */
+  /** Takes one batch. If no batch is ready yet, a later call takes it. */
   async read(): Promise<void> {
     if (this.outcome === 'compacted') return
     const request = { ...this.range, fromRevision: revision(this.reached + 1) }
@@ -127,7 +126,7 @@ const write: fc.Arbitrary<Command> = fc.oneof(
   { weight: 2, arbitrary: key.map((at) => transaction([deletion(at)])) },
   { weight: 2, arbitrary: fc.constant(transaction([put('a/1'), put('b/1'), put('c')])) },
   { weight: 1, arbitrary: fc.nat(60).map(compact) },
-  // Three of these are more than a queue holds.
+  // Three of these writes overflow a watcher's queue.
   { weight: 1, arbitrary: key.map((at) => transaction([put(at, 'x'.repeat(maxBytesQueued / 2))])) },
 )
 const range: fc.Arbitrary<Range> = fc.constantFrom(
@@ -209,7 +208,7 @@ t.test('each reader gets every change once and in order, or a compaction error',
   t.ok(compactions > 20 && whole > 100, `${compactions} compacted, ${whole} complete`)
 })
 
-t.test('a reader whose queue is full gets the other changes from the history', async (t) => {
+t.test('a reader whose queue is full gets the remaining changes from the history', async (t) => {
   const fixture = new HubFixture()
   const reader = new Reader(fixture.hub, { key: 'big' }, 1)
   await reader.read()
@@ -221,21 +220,24 @@ t.test('a reader whose queue is full gets the other changes from the history', a
   )
 })
 
-t.test('a reader that sleeps past the history gets the queued part, then an error', async (t) => {
-  const fixture = new HubFixture()
-  const signal = new AbortController().signal
-  const watch = fixture.hub.watch({ key: 'a/1', fromRevision: revision(1) }, signal)
-  const first = watch.next()
-  fixture.apply(transaction([put('a/1')]))
-  t.match(await first, { value: { revision: 1 } }, 'it keeps up so far')
-  for (let n = 0; n < 60; n += 1) fixture.apply(transaction([put('a/1', 'x'.repeat(200_000))]))
-  let reached = 0
-  const error = await (async () => {
-    for await (const { revision: at } of watch) reached = at
-  })().catch((cause: unknown) => cause)
-  t.match(error, { code: 'JGD_COMPACTED', details: { floor: fixture.store.floor } })
-  t.ok(reached > 1 && reached < fixture.store.floor, `it got changes up to ${reached}`)
-})
+t.test(
+  'a reader that falls behind compaction gets the queued changes, then an error',
+  async (t) => {
+    const fixture = new HubFixture()
+    const signal = new AbortController().signal
+    const watch = fixture.hub.watch({ key: 'a/1', fromRevision: revision(1) }, signal)
+    const first = watch.next()
+    fixture.apply(transaction([put('a/1')]))
+    t.match(await first, { value: { revision: 1 } }, 'it keeps up so far')
+    for (let n = 0; n < 60; n += 1) fixture.apply(transaction([put('a/1', 'x'.repeat(200_000))]))
+    let reached = 0
+    const error = await (async () => {
+      for await (const { revision: at } of watch) reached = at
+    })().catch((cause: unknown) => cause)
+    t.match(error, { code: 'JGD_COMPACTED', details: { floor: fixture.store.floor } })
+    t.ok(reached > 1 && reached < fixture.store.floor, `it got changes up to ${reached}`)
+  },
+)
 
 t.test('watchers of unchanged keys learn the current revision of the store', async (t) => {
   const fixture = new HubFixture()
@@ -253,7 +255,7 @@ t.test('watchers of unchanged keys learn the current revision of the store', asy
   t.equal(reader.outcome, 'open')
 })
 
-t.test('not all watchers of unchanged keys are notified at the same time', async (t) => {
+t.test('progress notifications for idle watchers are staggered', async (t) => {
   const fixture = new HubFixture()
   const count = 400
   let notified = 0
@@ -281,7 +283,7 @@ t.test('not all watchers of unchanged keys are notified at the same time', async
   await Promise.all(watches)
 })
 
-t.test('a late reader gets only the newest of the batches without changes', async (t) => {
+t.test('a slow reader gets only the latest progress notification', async (t) => {
   const fixture = new HubFixture()
   const signal = new AbortController().signal
   const watch = fixture.hub.watch({ key: 'quiet', fromRevision: revision(1) }, signal)

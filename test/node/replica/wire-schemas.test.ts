@@ -20,7 +20,7 @@ t.test('the bounds of a range may be one character longer than the longest key',
   t.end()
 })
 
-t.test('a command that the store would refuse for its shape never reaches the log', (t) => {
+t.test('a malformed command never reaches the log', (t) => {
   const grant = (ttlMs: number) => ({
     command: encodeCommand({ kind: 'leaseGrant', id: 'a lease', ttlMs }),
   })

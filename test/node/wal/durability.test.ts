@@ -1,6 +1,5 @@
 /**
- * Crashes at moments at which the write-ahead logs of other databases have lost data. This log loses no synced
- * data.
+ * Crash scenarios in which the write-ahead logs of other databases have lost data. This log must lose no synced data.
  */
 import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
@@ -87,7 +86,7 @@ t.test('a segment begins with the vote, and may be all that is left of the log',
 })
 
 t.test(
-  'a snapshot that waits behind appends has its final name before the log mentions it',
+  'a snapshot queued behind appends gets its final name before the log refers to it',
   async (t) => {
     const disk = newDisk()
     const { wal } = await Wal.create(disk.mount(), identity, options())

@@ -34,7 +34,7 @@ async function usedBytes(disk: Disk, path: string): Promise<number> {
   return (await disk.readFile(path)).findLastIndex((byte) => byte !== 0) + 1
 }
 
-t.test('a write that is torn at any byte costs only that write', async (t) => {
+t.test('a torn write loses only its own data, wherever it is torn', async (t) => {
   const disk = newDisk()
   const { wal } = await Wal.create(disk.mount(), identity, options())
   await wal.append({ entries: entries(1, 3) })
@@ -186,7 +186,7 @@ t.test('a segment of another member is refused', async (t) => {
   t.equal(await codeOf(open(ownDisk.mount())), 'JGD_WAL_FOREIGN')
 })
 
-t.test('formats of a newer Jangada are reported as such', async (t) => {
+t.test('a format from a newer release is reported as a version error', async (t) => {
   const disk = newDisk()
   const { wal } = await Wal.create(disk.mount(), identity, options())
   await wal.close()
@@ -344,7 +344,7 @@ t.test('reading a snapshot from a failing disk rejects with a disk error', async
   await wal.close()
 })
 
-t.test('data that only the kernel held when a process died is synced before use', async (t) => {
+t.test('data that a killed process left in the page cache is synced before use', async (t) => {
   let kept = 0
   for (let seed = 1; seed <= 40; seed += 1) {
     const { disk, time, settle } = timedDisk(seed)
@@ -358,10 +358,10 @@ t.test('data that only the kernel held when a process died is synced before use'
     t.same((await settle(open(disk.mount()))).restored, restored)
     kept += restored.entries.length - 1
   }
-  t.ok(kept > 0, 'a write without its sync occurred')
+  t.ok(kept > 0, 'at least one write was not yet synced')
 })
 
-t.test('power cuts and dying processes at any moment lose no acknowledged data', async (t) => {
+t.test('power cuts and killed processes at any moment lose no acknowledged data', async (t) => {
   let torn = 0
   for (let seed = 1; seed <= 150; seed += 1) torn += await runSeed(t, seed)
   t.ok(torn > 5, `torn writes occurred (${torn})`)
@@ -440,7 +440,7 @@ async function flipByte(disk: Disk, path: string, offset: number): Promise<void>
   await file.close()
 }
 
-/** Opening a log creates a spare segment. Without this the next opening would find a second one. */
+/** Opening a log creates a spare segment. This removes it, so that spares do not pile up between opens. */
 async function removeSpares(disk: Disk, kept: readonly string[] = [firstSegment]): Promise<void> {
   for (const name of await disk.list('wal/segments')) {
     const path = `wal/segments/${name}`

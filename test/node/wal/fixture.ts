@@ -1,4 +1,4 @@
-/** The log of a member on a simulated disk, and short notation for what is written to it. */
+/** The log of a member on a simulated disk, and shorthand constructors for its records. */
 import { clusterId, index, memberId, type Index, term } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import type { JangadaError } from '../../../src/base/errors.ts'

@@ -24,7 +24,7 @@ import {
 import { wrappedDisk } from '../../support/wrapped-disk.ts'
 
 t.test(
-  'a new member starts empty, and finds everything again that was reported as durable',
+  'a new member starts empty, and recovers everything that was reported as durable',
   async (t) => {
     const disk = newDisk()
     t.equal(await identityOf(disk.mount()), undefined, 'an empty directory is a new member')
@@ -197,7 +197,7 @@ t.test('a snapshot from another member replaces the whole log', async (t) => {
   const stage = await wal.stageSnapshot(snapshotAt(100, 4))
   await stage.write(utf8('state at 100'))
   await stage.end()
-  t.equal(wal.newestSnapshot, undefined, 'it does not count until consensus accepts it')
+  t.equal(wal.newestSnapshot, undefined, 'it does not count until Raft accepts it')
   await wal.append({
     entries: [],
     snapshot: snapshotAt(100, 4),
@@ -242,7 +242,7 @@ t.test('after a crash before the log mentions a new snapshot, the snapshot is us
   t.same(indexesOf((await open(disk.mount())).restored.entries), [101])
 })
 
-t.test('a failing snapshot source leaves no snapshot, and the log continues', async (t) => {
+t.test('a failing snapshot source leaves no snapshot, and the log stays usable', async (t) => {
   const { wal } = await Wal.create(newDisk().mount(), identity, options())
   const source = function* () {
     yield utf8('some')

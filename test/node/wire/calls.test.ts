@@ -148,20 +148,23 @@ t.test('a call is answered, or fails with the error code of the other side', asy
   await t.rejects(time.runUntilSettled(unknown, 5000), { code: 'JGD_BAD_REQUEST' })
 })
 
-t.test('an answer too long for a frame ends only its call, as an unknown outcome', async (t) => {
-  const { time, calls } = await connectedPeers({
-    calls: new Map<string, () => Promise<unknown>>([
-      ['long', async () => new Uint8Array(maxFrameBytes)],
-      ['short', async () => 'done'],
-    ]),
-    streamingCalls: new Map(),
-  })
-  const long = calls.call('long', {}, 1000)
-  await t.rejects(time.runUntilSettled(long, 5000), { code: 'JGD_OUTCOME_UNKNOWN' })
-  t.equal(await time.runUntilSettled(calls.call('short', {}, 1000), 5000), 'done')
-})
+t.test(
+  'a response too large for a frame fails only its own call, with an unknown outcome',
+  async (t) => {
+    const { time, calls } = await connectedPeers({
+      calls: new Map<string, () => Promise<unknown>>([
+        ['long', async () => new Uint8Array(maxFrameBytes)],
+        ['short', async () => 'done'],
+      ]),
+      streamingCalls: new Map(),
+    })
+    const long = calls.call('long', {}, 1000)
+    await t.rejects(time.runUntilSettled(long, 5000), { code: 'JGD_OUTCOME_UNKNOWN' })
+    t.equal(await time.runUntilSettled(calls.call('short', {}, 1000), 5000), 'done')
+  },
+)
 
-t.test('a stream that is no longer needed closes after its last answer', async (t) => {
+t.test('a stream that is no longer needed closes after its last response', async (t) => {
   const answer = Promise.withResolvers<string>()
   const { time, calls } = await connectedPeers({
     calls: new Map([['slow', () => answer.promise]]),
@@ -241,7 +244,7 @@ t.test('a transfer continues after its source has stalled for seconds', async (t
   t.ok(transfer.closed, 'a transfer ends too when its source is gone')
 })
 
-t.test('a machine that receives a long answer is not silent meanwhile', async (t) => {
+t.test('a machine keeps sending while it receives a long response', async (t) => {
   const random = new SeededRandom(12)
   const time = new SimulatedTime(random.fork())
   const clock = new SimulatedClock(time, random.fork())
@@ -260,7 +263,7 @@ t.test('a machine that receives a long answer is not silent meanwhile', async (t
     typeof CallStream
   >[0]
   const calls = new CallStream(handshake, { methods: neverCalled, clock, silenceMsMax: 1200 })
-  // A part of a frame every 50 ms. The peer's own pings wait behind this frame, so no pong answers them.
+  // Part of a frame arrives every 50 ms. The peer's pings are queued behind this frame, so they trigger no pongs.
   const frame = encodeFrame(0, new Uint8Array(100_000))
   for (let part = 0; part < 40; part += 1) {
     handlers?.onData(frame.subarray(part * 100, part * 100 + 100))

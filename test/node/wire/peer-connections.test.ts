@@ -15,10 +15,10 @@ const [a, b] = ['a'.repeat(32), 'b'.repeat(32)] as const
 const address = { host: '10.0.0.1', port: 7382 }
 const noMethods = { calls: new Map(), streamingCalls: new Map() }
 
-/** Member 1 of machine a listens. Machine b says that it runs the member `claims`. */
+/** Member 1 of machine a listens. Machine b claims to run the member whose id is `claims`. */
 async function connectPeers(options: {
   readonly claims: number
-  /** What machine a knows: the machine of each member. */
+  /** The machine of each member, as known to machine a. */
   readonly known: ReadonlyMap<number, string>
   /** The same for machine b, which connects. */
   readonly knownToDialer?: ReadonlyMap<number, string>

@@ -58,7 +58,7 @@ t.test('every message is decoded as it was encoded', (t) => {
   t.end()
 })
 
-t.test('damaged bytes give nothing, or a message with all fields within bounds', (t) => {
+t.test('damaged bytes decode to undefined, or to a message whose fields are in bounds', (t) => {
   const random = new SeededRandom(1)
   let decodedCount = 0
   for (let round = 0; round < 20_000; round += 1) {

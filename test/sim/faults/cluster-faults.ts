@@ -36,7 +36,7 @@ export const clusterFaults = {
       then: [clusterSettings.put({ ...value, voters: target }, 'cluster')],
       otherwise: [],
     })
-    // The request may fail. The expected number of voters is read from the settings.
+    // A failure is harmless, because the checks read the expected number of voters from the settings.
     change.catch(() => undefined)
     return true
   },

@@ -8,9 +8,9 @@ import type { SimulatedMachine } from '../machine.ts'
 import { restorePowerLater } from './machine-faults.ts'
 import { type FaultTools, secondMs } from './tools.ts'
 
-/** The largest free space on a disk that is about to be full. */
+/** The `full disk` fault leaves at most this many bytes free. */
 const freeBytesMax = 32 * 1024
-/** The largest number of free inodes on a disk that is about to run out of them. */
+/** The `no inodes` fault leaves at most this many inodes free. */
 const freeInodesMax = 2
 
 export const diskFaults = {

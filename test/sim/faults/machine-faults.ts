@@ -61,7 +61,7 @@ export const machineFaults = {
     })
     return true
   },
-  /** The registry has newer images, but no pull of them finishes. */
+  /** The registry has a newer image, but every pull of it stalls. */
   'stalled pulls': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     const { engine } = machine
     tools.log(machine, 'its pulls stall')

@@ -1,6 +1,6 @@
 /**
  * Faults between machines. Connections behave like TCP: in order and without duplicates. Raft messages can
- * still arrive twice or in another order, because two members have several connections (see
+ * still arrive twice or out of order, because two members have several connections (see
  * `stream-pipe.ts`).
  */
 import type { PathQuality } from '../network.ts'

@@ -31,8 +31,7 @@ export class FaultTools {
   }
 
   /**
-   * Calls `end` after 50 ms and a random time of up to `msMax`, unless `healAll` has ended all
-   * faults before.
+   * Calls `end` after 50 ms plus a random time of up to `msMax`, unless `healAll` has run by then.
    */
   endLater(msMax: number, end: () => void): void {
     this.cluster.time.after(50 + this.random.fraction() ** 2 * msMax, () => {

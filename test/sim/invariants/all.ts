@@ -1,5 +1,6 @@
 /**
- * The invariants that need only the cluster. The other invariants also need clients, and check their answers.
+ * The invariants that need only the cluster. The other invariants also need clients, and check the responses that
+ * they receive.
  */
 import { committedEntries } from './committed-entries.ts'
 import { convergence } from './convergence.ts'

@@ -37,7 +37,7 @@ export function committedEntries(cluster: SimulatedCluster): Invariant {
 }
 
 /**
- * A voter that does not run counts as having the entry, because it may have stored the entry before it
+ * A voter that is down counts as having the entry, because it may have stored the entry before it
  * stopped.
  */
 function requireMajority(

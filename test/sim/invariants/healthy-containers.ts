@@ -1,7 +1,7 @@
 /**
- * An agent stops a running container only for a good reason: at some revision since it was placed, its unit
- * should not run on that machine, or should have other content. Units with `Fencing=stop` are also stopped
- * when their machine is cut off, but only after the fencing deadline.
+ * An agent stops a running container only for a good reason: at some revision since the unit was placed, the
+ * placement was removed, was not `launched`, or had different content. Units with `Fencing=stop` are also stopped
+ * when their machine is partitioned, but only after the fencing deadline.
  */
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { deadlines } from '../../../src/core/liveness/deadlines.ts'
@@ -59,7 +59,7 @@ function isPastDeadline({ process, fencer }: SimulatedMachine, id: string): bool
 /**
  * Records gaps between acknowledged heartbeats that were longer than the fencing deadline. If a heartbeat is
  * acknowledged just after the deadline, the containers must still be stopped: the fencer has already fenced
- * them, even if its answer has not reached the agent yet.
+ * them, even if its response has not reached the agent yet.
  */
 class AcknowledgementGaps {
   readonly #machines: readonly SimulatedMachine[]

@@ -1,6 +1,6 @@
 /**
  * Each plan of a leader equals the plan of a new scheduler for the same cluster, and breaks no placement
- * rule. The leader keeps one scheduler for its whole term, so this file replaces the methods of that class to
+ * rule. The leader keeps one scheduler for its whole term, so this file monkey-patches the methods of `Scheduler` to
  * record their input.
  */
 import { plan as planFromScratch, type PlanInput } from '../../../src/core/placement/plan.ts'

@@ -10,7 +10,7 @@ export interface Invariant {
   readonly name: string
   /** Called after an event in which `member` started, was elected, stopped leading, or applied an entry. */
   member?(machine: SimulatedMachine, member: MemberStore): void
-  /** Called at the same events, with the new entries of the member's log. */
+  /** Called after the same events as `member`, with the new entries of the member's log. */
   log?(change: LogChange): void
   /** Called once for each revision, as soon as any member has applied it. */
   revision?(batch: EventBatch): void

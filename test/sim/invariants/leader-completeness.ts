@@ -20,7 +20,7 @@ export function leaderCompleteness({ records, machines }: SimulatedCluster): Inv
         if (known === -1) continue
         const atLeast = known ?? records.newestRevision
         if (known === undefined) expected.set(leaderControllers, atLeast)
-        // It is undefined until the leader has applied the first entry of its term.
+        // `handleHeartbeats` is undefined until the leader has applied the first entry of its term.
         if (leaderControllers.handleHeartbeats === undefined || core?.memberStore === undefined)
           continue
         const { revision } = core.memberStore.member.store

@@ -1,6 +1,6 @@
 /**
- * A key with a lease exists at least until the lease's TTL has passed since the last acknowledged keep-alive
- * was sent, also when the leader changes. When there are no more keep-alives, the key is deleted in the end.
+ * A key with a lease lives for at least the lease's TTL, counted from when the last acknowledged keep-alive was sent,
+ * even if the leader changes. Once keep-alives stop, the key is eventually deleted.
  */
 import type { LeaseHolders } from '../lease-holders.ts'
 import { keyOf } from '../committed-records.ts'

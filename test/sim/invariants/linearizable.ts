@@ -1,8 +1,9 @@
 /**
- * Reads and writes are linearizable. The store's revisions give the order of all operations, so each answer
- * is compared with the committed records. No answer is older than an earlier answer to any client. Each
- * acknowledged write is at its reported revision, no write happens twice, and no write happens that was
- * reported as failed.
+ * Reads and writes are linearizable. The store's revisions give the order of all operations, so each response is
+ * compared with the committed records. No response is older than one that any client received before the request.
+ * Each
+ * acknowledged write is at its reported revision, no write happens twice, and a write that was reported as failed
+ * never takes effect.
  */
 import type { Clients, Operation } from '../clients.ts'
 import { clientPrefix, valueOf } from '../clients.ts'
@@ -47,7 +48,7 @@ export function linearizable({ records }: SimulatedCluster, clients: Clients): I
   }
 }
 
-/** Compares one answer with the committed history. */
+/** Compares one response with the committed history. */
 function check(
   committed: CommittedRecords,
   writtenAt: ReadonlyMap<string, number>,

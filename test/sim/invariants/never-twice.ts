@@ -1,5 +1,5 @@
 /**
- * A unit with `Fencing=stop` never has two running containers, on one machine or on two, during any fault.
+ * A unit with `Fencing=stop` never has two running containers, on one machine or on two, whatever the fault.
  * This is checked whenever a container has started.
  */
 import { readLabels } from '../../../src/core/reconcile/labels.ts'

@@ -39,8 +39,8 @@ const createSnapshot = ({
         machines: machineRecords.values,
         units: unitRecords.values,
         placements: placementRecords.values,
-        // Only units at their start limit, which wait for a user. Crash loops are left out, because their
-        // pauses end without a change of the records.
+        // Includes only units that have hit their start limit and wait for a user. Crash loops are left out, because
+        // their backoff expires without a change of the records.
         crashes: crashes.values.filter(({ startLimitHit }) => startLimitHit),
         // Units that are leaving are ignored, because the capacity that they reserve is free again soon.
         leaving: [],

@@ -1,6 +1,6 @@
 /**
- * A stolen worker is one on which an attacker has become root. What it invents about units of other machines
- * stays in its own reports.
+ * On a stolen worker, an attacker has become root. The states that it forges for units of other machines never spread
+ * beyond its own reports.
  */
 import { states } from '../../../src/core/records/keyspace.ts'
 import { inventedMessage, type StolenWorker } from '../stolen-worker.ts'

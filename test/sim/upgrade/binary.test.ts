@@ -92,28 +92,31 @@ t.test('one machine at a time restarts its node, workers last, and no unit stops
   t.same(await eventMessages(cluster, 'machine.lost'), [])
 })
 
-t.test('the upgrade survives its leader, and waits for machines that were off', async (t) => {
-  const cluster = await startCluster(22)
-  const worker = cluster.machines.at(-1)!
-  worker.losePower()
-  await cluster.runFor(10_000)
-  t.equal(await upgradeTo(cluster, next), 200)
-  t.ok(await cluster.runUntil(() => cluster.machines.some(runs(nextSha256)), limitMs))
-  const leader = cluster.leader!.machine
-  leader.losePower()
-  await cluster.runFor(5000)
-  t.match((await read(cluster)).upgrade, { state: 'running' })
-  const present = cluster.machines.filter((each) => each !== worker && each !== leader)
-  t.notOk(present.every(runs(nextSha256)), 'no other machine restarts while the leader is lost')
-  leader.restorePower()
-  await waitFor(cluster, 'done')
-  t.ok([leader, ...present].every(runs(nextSha256)))
-  worker.restorePower()
-  t.ok(await cluster.runUntil(() => runs(nextSha256)(worker), limitMs))
-})
+t.test(
+  'the upgrade survives the loss of the leader, and waits for machines that were off',
+  async (t) => {
+    const cluster = await startCluster(22)
+    const worker = cluster.machines.at(-1)!
+    worker.losePower()
+    await cluster.runFor(10_000)
+    t.equal(await upgradeTo(cluster, next), 200)
+    t.ok(await cluster.runUntil(() => cluster.machines.some(runs(nextSha256)), limitMs))
+    const leader = cluster.leader!.machine
+    leader.losePower()
+    await cluster.runFor(5000)
+    t.match((await read(cluster)).upgrade, { state: 'running' })
+    const present = cluster.machines.filter((each) => each !== worker && each !== leader)
+    t.notOk(present.every(runs(nextSha256)), 'no other machine restarts while the leader is lost')
+    leader.restorePower()
+    await waitFor(cluster, 'done')
+    t.ok([leader, ...present].every(runs(nextSha256)))
+    worker.restorePower()
+    t.ok(await cluster.runUntil(() => runs(nextSha256)(worker), limitMs))
+  },
+)
 
 t.test(
-  'an upgrade stops at the first machine that fails, until an operator continues',
+  'an upgrade stops at the first machine that fails, until an operator resumes it',
   async (t) => {
     const cluster = await startCluster(23)
     const programs = cluster.machines.map(programOf)
@@ -123,8 +126,8 @@ t.test(
     const failed = machines.find(({ isCurrent }) => isCurrent)
     t.match(upgrade?.reason, new RegExp(`${failed?.name}: the new node did not work in time`))
     await cluster.runFor(5000)
-    t.ok(cluster.machines.every(runs(oldSha256)), 'the machine has its earlier binary again')
-    t.equal(cluster.machines.filter(({ starts }) => starts > 1).length, 1, 'no other was touched')
+    t.ok(cluster.machines.every(runs(oldSha256)), 'the machine has rolled back to its old binary')
+    t.equal(cluster.machines.filter(({ starts }) => starts > 1).length, 1, 'only one restarted')
 
     for (const program of programs) program.brokenSha256 = undefined
     const worker = programOf(cluster.machines.at(-1)!)
@@ -142,7 +145,7 @@ t.test(
 t.test('a stolen worker cannot read the binary many times at once', async (t) => {
   const cluster = await startCluster(24)
   const [source, other, , worker] = cluster.machines as SimulatedMachine[]
-  // So large that a transfer lasts for a while.
+  // The binary is large, so that the transfers overlap.
   const binary = new Uint8Array(2_000_000).fill(2)
   t.equal(await upgradeTo(cluster, binary), 200)
   await request(cluster, 'POST', '/v1/upgrade/pause')
@@ -167,6 +170,6 @@ t.test('a stolen worker cannot read the binary many times at once', async (t) =>
   t.equal(
     await cluster.time.runUntilSettled(readFrom(worker!), timeoutMs),
     'read',
-    'after its transfers have ended',
+    'it can read again after its transfers have ended',
   )
 })

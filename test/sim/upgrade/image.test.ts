@@ -34,7 +34,10 @@ const [oldRoot, nextRoot] = [rootImageOf(old.manifest)!, rootImageOf(next.manife
 const systemOf = ({ system }: SimulatedMachine): SimulatedSystem => system!
 const runs = (root: string) => (machine: SimulatedMachine) => systemOf(machine).rootImage === root
 
-/** The first machine boots others, and the last one is a worker. `netbooted`: the indexes of the machines with the image. */
+/**
+ * The first machine is a boot node, and the last one is a worker. `netbooted` lists the indexes of the netbooted
+ * machines.
+ */
 async function startCluster(
   seed: number,
   size: number,
@@ -108,7 +111,7 @@ function imageToBoot(cluster: SimulatedCluster, machine: SimulatedMachine): Prom
   return cluster.time.runUntilSettled(reading, timeoutMs)
 }
 
-t.test('each machine is drained and reboots once, also the leader, and can go back', async (t) => {
+t.test('every machine, even the leader, drains and reboots once, and can roll back', async (t) => {
   const cluster = await startCluster(31, 4, [0, 1, 2, 3])
   const [, second, , worker] = cluster.machines as [
     SimulatedMachine,
@@ -166,7 +169,7 @@ t.test('each machine is drained and reboots once, also the leader, and can go ba
   t.ok(cluster.machines.every(runs(oldRoot)))
 })
 
-t.test('a machine that comes back with the earlier image stops the upgrade', async (t) => {
+t.test('a machine that comes back with the old image stops the upgrade', async (t) => {
   const cluster = await startCluster(32, 4, [1, 2, 3])
   const netbooted = cluster.machines.slice(1)
   for (const machine of netbooted) systemOf(machine).chooseImage = () => oldRoot
@@ -183,13 +186,13 @@ t.test('a machine that comes back with the earlier image stops the upgrade', asy
   t.equal(
     await imageToBoot(cluster, netbooted.at(-1)!),
     'jangada',
-    'a reboot by accident does not spread the image',
+    'an unplanned reboot does not spread the new image',
   )
 
   systemOf(failed).storeError = new JangadaError('JGD_DISK_FULL', 'no space')
   await request(cluster, 'POST', '/v1/upgrade/resume')
   t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /cannot store .*no space/)
-  t.equal(reboots(), 1, 'a machine without its boot slot does not reboot')
+  t.equal(reboots(), 1, 'a machine that cannot store its boot slot does not reboot')
 
   await request(cluster, 'POST', '/v1/upgrade/back')
   await waitFor(cluster, 'done')
@@ -199,7 +202,7 @@ t.test('a machine that comes back with the earlier image stops the upgrade', asy
 })
 
 t.test(
-  'the next leader continues a reboot, and no machine follows one that stays off',
+  'a new leader resumes a reboot, and no other machine reboots while one stays off',
   async (t) => {
     const cluster = await startCluster(33, 5, [3, 4])
     const [standby, worker] = cluster.machines.slice(3) as [SimulatedMachine, SimulatedMachine]
@@ -226,7 +229,7 @@ t.test(
 )
 
 t.test(
-  'the only voter reboots too, but not a machine that would wait for its admission',
+  'even the only voter reboots, but a machine that would need admission again is skipped',
   async (t) => {
     const cluster = await startCluster(34, 4, [0, 1, 2, 3], ({ machines: all }) => {
       systemOf(all[3]!).hasDisk = false
@@ -287,7 +290,7 @@ t.test('a machine does not reboot while the other machines are drained', async (
   t.equal(systemOf(worker).reboots, 0)
 })
 
-t.test('a machine without a disk keeps a volume that is named after the machine', async (t) => {
+t.test('a diskless machine is skipped if a reboot would delete its %H volume', async (t) => {
   const cluster = await startCluster(37, 4, [3], ({ machines: all }) => {
     systemOf(all[3]!).hasDisk = false
   })
@@ -299,7 +302,7 @@ t.test('a machine without a disk keeps a volume that is named after the machine'
   t.match(plan.machines, [{ skipReason: /would delete its volume for data.service/ }])
 })
 
-t.test('the way back waits for a machine that reboots, and then reboots it again', async (t) => {
+t.test('a rollback waits for a rebooting machine, and then reboots it again', async (t) => {
   const cluster = await startCluster(38, 4, [3])
   const worker = cluster.machines[3]!
   systemOf(worker).staysOff = true
@@ -315,7 +318,7 @@ t.test('the way back waits for a machine that reboots, and then reboots it again
   t.match(systemOf(worker), { rootImage: oldRoot, reboots: 2 })
 })
 
-t.test('an upgrade of the binary ends a drain that the upgrade of an image has left', async (t) => {
+t.test('a binary upgrade ends a drain left over from an image upgrade', async (t) => {
   const cluster = await startCluster(39, 4, [3])
   const worker = cluster.machines[3]!
   const drain = { sinceMs: 1, byUpgrade: true } as const

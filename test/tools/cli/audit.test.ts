@@ -41,7 +41,7 @@ t.test('jangada audit --follow prints each entry once', async (t) => {
   t.same(urls, ['/v1/kv?key=a', '/v1/kv?key=b'])
 })
 
-t.test('jangada audit --follow shows all nodes while the clock of one is ahead', async (t) => {
+t.test('jangada audit --follow shows all nodes even if one clock is ahead', async (t) => {
   const entry = (url: string, aheadMs: number): AuditEntry => ({
     atMs: Date.now() + aheadMs,
     caller: 'root',

@@ -196,7 +196,7 @@ t.test('--follow prints a line for each new stage', async (t) => {
     },
   })
   const line = `${macs.n4} firmware has an address\n`
-  t.equal(out.split(line).length, 2, 'once')
+  t.equal(out.split(line).length, 2, 'the stage is printed once')
   t.ok(out.endsWith(line))
 })
 
@@ -233,7 +233,7 @@ t.test(
     t.same(
       requests,
       [[ids.n3, { macs: [macs.n5], addresses: ['10.88.0.150'] }]],
-      'the nearest node',
+      'the nearest node sends the packet',
     )
     t.match(out, /^n3 has sent Wake-on-LAN packets to 52:54:00:00:00:05 on eth1\n[^]* boots, after/)
     t.equal(code, 0)

@@ -91,7 +91,7 @@ t.test('tokens from before the rotation are marked', async (t) => {
   t.match((await jangada('token ls')).err, /^created before the CA was rotated: [0-9a-f]{16};/)
 })
 
-t.test('a machine with an earlier release prevents a rotation', async (t) => {
+t.test('a machine with an older release prevents a rotation', async (t) => {
   const { jangada, node } = await withRotation(t)
   node.store.put(
     machine(ids.n1, 'n1', { featureLevel }),

@@ -87,7 +87,7 @@ t.test(
     }
     t.match(await readState(), { state: 'pending' }, 'nothing has changed')
 
-    // After a power cut, the machine cannot use its own disk before a repair.
+    // After a power cut, the machine cannot use its own disk until it is repaired.
     const damaged = { ...disk, reason: 'has the data of this machine, but …', isOwn: true } as const
     node.store.put(admissions.put({ ...waiting, disks: [damaged] }, ids.n3))
     const kept = await jangada(`${admit} --disk`)
@@ -153,7 +153,7 @@ t.test('status begins with the problems', async (t) => {
   t.match(JSON.parse((await jangada('status --json')).out), { cluster: node.init.clusterId })
 })
 
-t.test('stale answers are shown with their age, once', async (t) => {
+t.test('stale data comes with a single warning about its age', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   node.store.leadership = { ...node.store.leadership, hasQuorum: false, staleForMs: 4200 }
   const { code, out, err } = await jangada('machines')
@@ -162,7 +162,7 @@ t.test('stale answers are shown with their age, once', async (t) => {
   t.match(await jangada('token'), { code: 1, err: /JGD_NO_QUORUM/ })
 })
 
-t.test('a token is one line for a script, and a user at a terminal also gets a hint', async (t) => {
+t.test('a script gets only the token, and a user at a terminal also gets a hint', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const script = await jangada('token --voter --uses 2')
   t.equal(script.err, '')
@@ -181,7 +181,7 @@ t.test('a token is one line for a script, and a user at a terminal also gets a h
   t.match(await jangada('token --uses 0'), { code: 2, err: /\nnext: jangada token --help\n$/ })
 })
 
-t.test('a token has the rights of the command line, and the list shows them', async (t) => {
+t.test('a token gets the rights given on the command line, and the list shows them', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const limits = '--units web-* --units db --machines disk=ssd --machines disk=nvme'
   t.match(await jangada(`token create --scope deploy --privileged ${limits}`), { code: 0 })
@@ -255,7 +255,7 @@ t.test('init, join and up get the options of the command line', async (t) => {
     Array.from({ length: count }, (_, link) => ` --link eth${link}`).join('')
   t.equal((await jangada(`up${linkOptions(16)}`, env)).code, 0)
   const tooMany = await jangada(`up${linkOptions(17)}`, env)
-  t.match(tooMany, { code: 2, err: /at most 16/ }, 'the machine could not register')
+  t.match(tooMany, { code: 2, err: /at most 16/ }, 'more links would fail at registration')
   const restricted = await jangada('up --metadata restricted.zone=secure', env)
   t.match(restricted, { code: 2, err: /jangada metadata MACHINE restricted\.zone=secure/ })
 })
@@ -403,7 +403,7 @@ t.test('drain prints how many units remain to be moved, until there are none', a
   const interrupt = async (): Promise<void> => stop.abort()
   const interrupted = await jangada('drain n2', { sleep: interrupt, signal: stop.signal })
   t.equal(interrupted.code, 130, 'Ctrl-C ends the wait')
-  t.not((await node.ask('GET', '/v1/machines')).value.machines[1].drain, null, 'but not the drain')
+  t.not((await node.ask('GET', '/v1/machines')).value.machines[1].drain, null, 'the drain goes on')
 })
 
 t.test('a drain that makes no progress shows what each remaining unit waits for', async (t) => {
@@ -466,54 +466,57 @@ t.test('the drain of a lost machine fails at its deadline', async (t) => {
   t.match(drained.err, /^n2 is lost and still has 1 unit\nnext: .*jangada leave n2 --force/)
 })
 
-t.test('rebalance lists units with a better place, and moves them only with --apply', async (t) => {
-  const { node, jangada } = await makeTestCluster(t)
-  node.store.put(machine(ids.n2, 'n2'))
-  t.match(await jangada('rebalance'), { code: 0, out: /no unit fits better on another machine/ })
-  for (const name of ['a.service', 'b.service']) {
-    await node.ask('PUT', `/v1/units/${name}`, { file: unitFile('busybox'), desired: 'launched' })
-    node.store.put(placement(name, ids.n2))
-  }
-  t.match(await jangada('rebalance'), {
-    code: 0,
-    out: /a\.service +n2 +n1 +new machine: 0 units; current machine: 1 unit[^]*1 unit would move\nnext: jangada rebalance --apply/,
-  })
-  t.equal(JSON.parse((await jangada('rebalance --json')).out).moves[0].to.name, 'n1')
-  t.match((await jangada('events')).out, /^(?![^]*moves from)/, 'nothing was written')
-  const steps = [
-    () => node.store.put(placement('a.service', ids.n1)),
-    () => node.store.put(state(node, 'a.service', ids.n1)),
-    () => node.store.put({ kind: 'delete', key: placements.key(ids.n2, 'a.service') }),
-  ]
-  const sleep = async (): Promise<void> => steps.shift()?.()
-  const aheadClock = { sleep, wallMs: () => Date.now() + 3_600_000 }
-  t.match(
-    await jangada('rebalance --apply', aheadClock),
-    { code: 0, out: 'a.service moved from n2 to n1\n' },
-    'the clock of the client does not matter',
-  )
-  t.match(
-    (await jangada('events')).out,
-    /a\.service moves away from n2: it stops there when its replacement runs/,
-  )
-  t.match(await jangada('rebalance --max 0'), {
-    code: 2,
-    err: /"0" is not a whole number from 1 to 1000/,
-  })
-  for (const [name, why] of [
-    ['nowhere.service', /JGD_UNIT_UNKNOWN/],
-    ['c.service', /is not placed/],
-    ['all.service', /runs on every machine/],
-  ] as const) {
-    const rest = name === 'all.service' ? '[X-Fleet]\nGlobal=true\n' : ''
-    if (name !== 'nowhere.service') {
-      await node.ask('PUT', `/v1/units/${name}`, { file: unitFile('busybox', rest) })
+t.test(
+  'rebalance lists units that fit better elsewhere, and moves them only with --apply',
+  async (t) => {
+    const { node, jangada } = await makeTestCluster(t)
+    node.store.put(machine(ids.n2, 'n2'))
+    t.match(await jangada('rebalance'), { code: 0, out: /no unit fits better on another machine/ })
+    for (const name of ['a.service', 'b.service']) {
+      await node.ask('PUT', `/v1/units/${name}`, { file: unitFile('busybox'), desired: 'launched' })
+      node.store.put(placement(name, ids.n2))
     }
-    t.match((await node.ask('POST', `/v1/units/${name}/move`)).text, why)
-  }
-})
+    t.match(await jangada('rebalance'), {
+      code: 0,
+      out: /a\.service +n2 +n1 +new machine: 0 units; current machine: 1 unit[^]*1 unit would move\nnext: jangada rebalance --apply/,
+    })
+    t.equal(JSON.parse((await jangada('rebalance --json')).out).moves[0].to.name, 'n1')
+    t.match((await jangada('events')).out, /^(?![^]*moves from)/, 'nothing was written')
+    const steps = [
+      () => node.store.put(placement('a.service', ids.n1)),
+      () => node.store.put(state(node, 'a.service', ids.n1)),
+      () => node.store.put({ kind: 'delete', key: placements.key(ids.n2, 'a.service') }),
+    ]
+    const sleep = async (): Promise<void> => steps.shift()?.()
+    const aheadClock = { sleep, wallMs: () => Date.now() + 3_600_000 }
+    t.match(
+      await jangada('rebalance --apply', aheadClock),
+      { code: 0, out: 'a.service moved from n2 to n1\n' },
+      'the clock of the client does not matter',
+    )
+    t.match(
+      (await jangada('events')).out,
+      /a\.service moves away from n2: it stops there when its replacement runs/,
+    )
+    t.match(await jangada('rebalance --max 0'), {
+      code: 2,
+      err: /"0" is not a whole number from 1 to 1000/,
+    })
+    for (const [name, why] of [
+      ['nowhere.service', /JGD_UNIT_UNKNOWN/],
+      ['c.service', /is not placed/],
+      ['all.service', /runs on every machine/],
+    ] as const) {
+      const rest = name === 'all.service' ? '[X-Fleet]\nGlobal=true\n' : ''
+      if (name !== 'nowhere.service') {
+        await node.ask('PUT', `/v1/units/${name}`, { file: unitFile('busybox', rest) })
+      }
+      t.match((await node.ask('POST', `/v1/units/${name}/move`)).text, why)
+    }
+  },
+)
 
-t.test('a leave of a lost machine is refused before it drains the machine', async (t) => {
+t.test('leave refuses a lost machine without starting a drain', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
   t.match(await jangada('leave n2'), { code: 1, err: /n2 is lost.*\nnext: .*leave n2 --force/ })

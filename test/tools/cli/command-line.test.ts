@@ -1,4 +1,4 @@
-/** What all commands have in common: help, usage errors, global options and completion. */
+/** Behaviour that all commands share: help, usage errors, global options and completion. */
 import t from 'tap'
 import { commands } from '../../../src/tools/cli/commands.ts'
 import { makeTestCluster, type TestCluster } from './fixture.ts'
@@ -38,7 +38,7 @@ t.test('the overview names every command, and fits on one screen', async (t) => 
     [],
   )
   t.same(await jangada('help'), await jangada('--help'))
-  t.match(await jangada([]), { code: 2, out }, 'without a command it is wrong usage')
+  t.match(await jangada([]), { code: 2, out }, 'a missing command is a usage error')
 })
 
 t.test('every command and subcommand has help that begins with its usage', async (t) => {
@@ -89,7 +89,7 @@ t.test('a usage error says what is wrong, and names the help of the command', as
   t.match(await jangada(['']), { code: 2 })
 })
 
-t.test('global options may stand before the command, and the last value counts', async (t) => {
+t.test('global options may come before the command, and the last value wins', async (t) => {
   const { jangada } = await makeTestCluster(t)
   t.match(JSON.parse((await jangada('--json machines')).out), { machines: [{ name: 'n1' }, {}] })
   t.match(await jangada('--endpoint ftp://x machines'), { code: 2, err: /is not an endpoint/ })

@@ -1,4 +1,4 @@
-/** Names, messages and output of other machines cannot change the terminal of an operator. */
+/** Names, messages and output from other machines cannot manipulate an operator's terminal. */
 import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
 import { admissions, events } from '../../../src/core/records/keyspace.ts'
@@ -13,7 +13,7 @@ const hostile = `web${escape}[31m\nn9  10.0.0.9\u009b2J\u202e`
 /** Control characters except newlines, and marks that change the direction of text. */
 const controls = /[^\P{Cc}\n]|[\u202a-\u202e]/u
 
-t.test('a machine cannot add rows to the list of pending machines with its name', async (t) => {
+t.test('a hostile machine name cannot add rows to the list of pending machines', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const key = 'a'.repeat(64)
   node.store.put(
@@ -54,7 +54,7 @@ t.test('events, errors and JSON contain no control characters', async (t) => {
     t.notMatch(out, controls, line)
   }
   const json = JSON.parse((await jangada('events --json')).out) as { events: { message: string }[] }
-  t.equal(json.events.at(-1)?.message, hostile, 'programs read the text as it was')
+  t.equal(json.events.at(-1)?.message, hostile, 'programs get the original text')
   const { err } = await jangada(['kv', 'get', hostile])
   t.match(err, /JGD_NOT_FOUND/)
   t.notMatch(err, controls)
@@ -77,7 +77,7 @@ t.test('unit output on a terminal keeps colours, but no other control characters
   t.equal(shown.out, `a${escape}[32mgreen${escape}[0m\r\n${second}\n`)
 })
 
-t.test('a unit file is printed as it is in a pipe, and escaped on a terminal', async (t) => {
+t.test('a unit file is printed unchanged to a pipe, and escaped on a terminal', async (t) => {
   const { files, jangada } = await makeTestCluster(t)
   const file = `${unitFile()}\n# ${escape}[2J\n`
   files.set('web.service', file)

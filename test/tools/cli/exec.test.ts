@@ -71,7 +71,7 @@ t.test('a command has standard input, output, error and an exit code', async (t)
 t.test('at a terminal the command gets a terminal of the same size', async (t) => {
   let isRaw = false
   const unitExec: ApiContext['unitExec'] = (...given) => {
-    t.notOk(isRaw, 'Ctrl-C still ends the wait for an answer')
+    t.notOk(isRaw, 'Ctrl-C still ends the wait for a response')
     return echo(...given)
   }
   const { node, jangada } = await makeTestCluster(t, { unitExec })
@@ -94,7 +94,7 @@ t.test('at a terminal the command gets a terminal of the same size', async (t) =
   t.same(commands.pop(), { command: ['sh'] }, 'no terminal when the output goes to a file')
 })
 
-t.test('a refusal is shown, even if there is much input', async (t) => {
+t.test('a refusal is shown, even with a lot of input', async (t) => {
   const { node, jangada } = await makeTestCluster(t, { unitExec: echo })
   const terminal = pipedTerminal('x'.repeat(10_000))
   t.match(await jangada('exec web -- ls', { terminal }), { code: 1, err: /JGD_UNIT_UNKNOWN/ })
@@ -181,7 +181,7 @@ t.test('a client cannot name another unit after its rights were checked', async 
   t.same(commands, [])
 })
 
-t.test('the event names the user that a client has chosen, but no variable', async (t) => {
+t.test('the event names the requested user, but not the variables', async (t) => {
   const { node } = await makeTestCluster(t, { unitExec: echo })
   const frame = { command: ['sh'], user: 'root', variables: ['PASSWORD=hunter2'] }
   t.match(

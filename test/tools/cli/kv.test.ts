@@ -35,7 +35,7 @@ t.test('a value is written, listed, printed byte for byte, and deleted', async (
   t.match(await jangada('kv del app/db'), { code: 0, out: '0 deleted\n' })
 })
 
-t.test('values that look like options or a request for help stand after --', async (t) => {
+t.test('values that look like options or like "help" must follow --', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const help = await jangada('kv put mode help')
   t.match(help, { code: 2, out: /^jangada kv put/ }, 'a script sees that nothing was written')
@@ -48,7 +48,7 @@ t.test('values that look like options or a request for help stand after --', asy
   t.match(await jangada('kv put mode on -- off'), { code: 2, err: /unknown argument: off/ })
 })
 
-t.test('a list of many keys is complete, and of one revision', async (t) => {
+t.test('a list of many keys is complete, and comes from one revision', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const value = utf8('v')
   for (let batch = 0; batch < 5; batch += 1) {
@@ -120,7 +120,7 @@ t.test('a transaction is read from a file', async (t) => {
     out: /a comparison is false; revision \d+\na = 1\ndeleted 0\n/,
   })
   files.set('/dev/stdin', '{"then": [{"op": "put", "key": "b", "value": "1"}]}')
-  t.match(await jangada('kv txn -'), { code: 0 }, 'or from standard input')
+  t.match(await jangada('kv txn -'), { code: 0 }, 'it is also read from standard input')
   files.set('bad.json', '{')
   t.match(await jangada('kv txn bad.json'), { code: 2, err: /bad\.json is not valid JSON/ })
   t.match(await jangada('kv txn nothing.json'), { code: 2, err: /nothing\.json does not exist/ })

@@ -6,7 +6,7 @@ import { utf8 } from '../../../src/base/bytes.ts'
 import { unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents, type TestCluster } from './fixture.ts'
 
-/** Creates a token with these rights. Commands that get the result as their environment send this token. */
+/** Creates a token with these rights. Returns an environment in which commands send that token. */
 async function withToken(
   { node }: TestCluster,
   rights: Pick<Parameters<typeof createToken>[2], 'scope' | 'units' | 'machines'>,

@@ -102,7 +102,7 @@ t.test('quorum shows how many voters the cluster can lose', async (t) => {
   t.same([canLose, rows.length], [1, 3])
 })
 
-t.test('quorum exits with 1 while writes wait, with a leader or without', async (t) => {
+t.test('quorum exits with 1 while writes wait, with or without a leader', async (t) => {
   const offline = { answers: false, silentMs: 3000 }
   const { jangada } = await threeVoters(
     t,
@@ -124,7 +124,7 @@ t.test('leader names the leader, and exits with 1 while there is none', async (t
   t.match(await jangada('leader'), { code: 1, out: '', err: /knows no leader.*JGD_NO_QUORUM/ })
 })
 
-t.test('another number of voters can be requested', async (t) => {
+t.test('a different number of voters can be requested', async (t) => {
   const cluster = await threeVoters(t, reportOf(memberReport(1), memberReport(2), memberReport(3)))
   t.match(await cluster.jangada('quorum --voters 5'), {
     code: 0,

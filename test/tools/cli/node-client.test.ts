@@ -1,4 +1,4 @@
-/** A token that the user names is never ignored, also on the socket of the machine, where root needs none. */
+/** An explicit token is never ignored, even on the local socket, where root needs none. */
 import t from 'tap'
 import { makeTestCluster } from './fixture.ts'
 
@@ -13,7 +13,7 @@ t.test('on the socket, a command with a token has only the rights of the token',
   t.match(await jangada('metadata n1 a=b'), { code: 0 })
 })
 
-t.test('on the socket, a token that is no API token is an error', async (t) => {
+t.test('on the socket, anything but a complete API token is an error', async (t) => {
   const { jangada, files } = await makeTestCluster(t)
   files.set('join', (await jangada('token')).out)
   files.set('cut-off', (await jangada('token --scope read')).out.slice(0, -9))

@@ -6,7 +6,7 @@ import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
 import { crypto, ids, type Node } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
-/** Opens the credentials as a voter does for a machine that pulls. */
+/** Decrypts the credentials, as a voter does for a machine that pulls an image. */
 async function openCredentials({ store, init }: Node, registry: string): Promise<unknown> {
   const key = await crypto.importKey(init.files.privateKeyPem)
   const clusterKeys = new ClusterKeys({ machineId: ids.n1, key, store, crypto })

@@ -25,7 +25,10 @@ t.test('`start` does not wait for a unit that has ended', async (t) => {
   t.match(status.out, /units +0 of 1 running, 1 ended/)
   t.notMatch(status.out, /problems:/)
   t.match((await jangada('why once')).out, /placed +it is placed here: inactive \(dead\)/)
-  t.ok(nowMs < 5000, 'no wait of five seconds, because its container shows that it ran')
+  t.ok(
+    nowMs < 5000,
+    'start skips the five-second wait, because the container shows that the unit ran',
+  )
   const secondStart = await jangada('start once.service', clock)
   t.match(secondStart, { code: 0, err: 'once.service had ended and is started again\n' })
   t.equal(secondStart.out, out)
@@ -48,7 +51,7 @@ t.test('a unit that has ended is started again, even if its machine is gone', as
 })
 
 t.test(
-  'start and restart both start a failed unit again, and report no older failure',
+  'start and restart both start a failed unit again, and do not report the previous failure',
   async (t) => {
     let broken = 'web.service'
     const { node, files, jangada } = await makeTestCluster(t)
@@ -154,13 +157,13 @@ t.test('an interrupted restart does not leave a running unit stopped', async (t)
   t.match(await restart, { code: 130, err: /interrupted; not restarted: hello@2\.service/ })
 })
 
-t.test('a restart whose first request gets no answer leaves the unit running', async (t) => {
+t.test('a restart whose first request gets no response leaves the unit running', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   simulateAgents(t, node)
   files.set('web.service', unitFile())
   await jangada('start web.service')
   let failures = 0
-  /** Loses the answers to the first two writes, as when the leader is killed. */
+  /** Drops the responses to the first two writes, as when the leader is killed. */
   const openNode: CliEnvironment['openNode'] = (target) => {
     const http = openHttpClient(target)
     return {

@@ -6,7 +6,7 @@ import { openSecret } from '../../../src/node/secrets/secrets.ts'
 import { crypto, ids, type Node, placement, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
-/** Opens a secret as a voter does for the machine `machineId`. */
+/** Decrypts a secret as a voter does for the machine `machineId`. */
 async function readSecret(
   { store, init }: Node,
   name: string,
@@ -47,7 +47,7 @@ t.test('a secret is stored encrypted, and no command or record shows it', async 
   for (const text of [value, toBase64(utf8(value))]) t.notOk(everything.includes(text))
 })
 
-t.test('only the machine on which a unit with the secret is placed can read it', async (t) => {
+t.test('a machine can read a secret only if a unit placed there uses it', async (t) => {
   const { node, jangada } = await withSecret(t)
   await jangada('secret set other', piped())
   const refused = { code: 'JGD_FORBIDDEN' }

@@ -59,7 +59,7 @@ t.test('a stop on a lost machine waits, and then says that the state is unknown'
   })
 })
 
-t.test('a stop reports no unit as stopped while the engine does not answer', async (t) => {
+t.test('stop does not report a unit as stopped while the engine does not answer', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   files.set('web.service', unitFile())
   await jangada('start web.service --no-block')
@@ -75,7 +75,7 @@ t.test('a stop reports no unit as stopped while the engine does not answer', asy
 })
 
 for (const verb of ['unload', 'destroy']) {
-  t.test(`${verb} does not report a unit as gone that a lost machine may still run`, async (t) => {
+  t.test(`${verb} does not report a unit as gone if a lost machine may still run it`, async (t) => {
     const cluster = await clusterWithLostMachine(t)
     const ended = await cluster.jangada(
       `${verb} web`,

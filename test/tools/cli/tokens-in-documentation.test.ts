@@ -54,7 +54,7 @@ t.test('no file of the project shows a token on a command line', async (t) => {
   }
 })
 
-t.test('--token is refused, and the error names the safe ways', async (t) => {
+t.test('--token is refused, and the error names the safe alternatives', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const refused = await jangada('units --token A1.x')
   t.match(refused, { code: 2, out: '', err: /use --token-file or \$JANGADA_TOKEN/ })

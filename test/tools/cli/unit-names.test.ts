@@ -1,4 +1,4 @@
-/** The same words name the same units in every command that accepts units. */
+/** Unit names, ranges and patterns mean the same in every command that accepts units. */
 import t from 'tap'
 import { commands } from '../../../src/tools/cli/commands.ts'
 import { unitFile } from '../../node/api/fixture.ts'
@@ -49,14 +49,14 @@ for (const name of namesOfCommands) {
     const several = ['web-1.service', 'web-2.service']
     for (const word of ['web-{1..2}', 'web-[12]', 'web-{1..2}.service', 'web-{1..1}*', 'web-1']) {
       const { code, named, text } = await runCommandOn(t, name, word)
-      const isOne = word === 'web-1' || word === 'web-{1..1}*'
+      const isSingleUnit = word === 'web-1' || word === 'web-{1..1}*'
       if (name === 'exec') {
-        t.equal(code, isOne ? 0 : 2, `${word}: ${text}`)
-        if (!isOne) t.same(named, several, 'it lists them')
+        t.equal(code, isSingleUnit ? 0 : 2, `${word}: ${text}`)
+        if (!isSingleUnit) t.same(named, several, 'the error lists the matching units')
       } else {
         t.equal(code, 0, `${word}: ${text}`)
         // Some commands print no name for a single unit.
-        if (!isOne) t.same(named, several, `${word}: ${text}`)
+        if (!isSingleUnit) t.same(named, several, `${word}: ${text}`)
       }
     }
     const none = await runCommandOn(t, name, 'nothing-*')

@@ -119,9 +119,9 @@ t.test('instances are replaced with the current text of their template', async (
   files.set('./hello@.service', unitFile('busybox echo NEW %i'))
   t.match(await jangada('start ./hello@{1..2}.service --replace'), { code: 0 })
   t.same(await Promise.all(['hello@1.service', 'hello@2.service'].map(hasNew)), [true, true])
-  t.notOk(await hasNew('hello@3.service'), 'the command did not name it')
+  t.notOk(await hasNew('hello@3.service'), 'an unnamed instance keeps its old text')
   t.match(await jangada('start hello@3 --replace'), { code: 0, out: /hello@3\.service launched/ })
-  t.ok(await hasNew('hello@3.service'), 'its template is in the cluster')
+  t.ok(await hasNew('hello@3.service'), 'the template in the cluster is used')
 
   files.set('web.service', unitFile())
   await jangada('start web.service')
@@ -253,11 +253,11 @@ t.test('logs -f shows the next run of a unit too', async (t) => {
   const { code, out, err } = await jangada('logs -f web')
   t.match({ code, out }, { code: 0, out: 'first\nsecond\nthird\n' })
   t.match(err, /started again on n1\n.*started again on n1\n.*has ended: exit code 3\n$/s)
-  t.same(requestedLines, [10, 10_000, 10_000], 'all output of the later runs')
+  t.same(requestedLines, [10, 10_000, 10_000], 'later runs are shown in full')
   t.match(await jangada('logs -f --previous web'), { code: 2 })
 })
 
-t.test('logs -f continues over a restart, and ends after a stop', async (t) => {
+t.test('logs -f continues across a restart, and ends after a stop', async (t) => {
   let run = 0
   const { node, files, jangada } = await makeTestCluster(t, {
     unitLogs: async function* () {
@@ -312,7 +312,7 @@ t.test('unit files are checked without a node', async (t) => {
   t.match(
     await jangada('verify none.service dir/bad.service'),
     { code: 2, err: /dir\/bad\.service:.*no such file: none\.service/s },
-    'a missing file hides no errors of the others',
+    'a missing file does not hide errors in other files',
   )
   t.match(await jangada(`verify web.service ${unreachable}`), { code: 0 }, 'it contacts no node')
 })

@@ -60,7 +60,7 @@ t.test('the plan shows the order, and only --yes begins the upgrade', async (t) 
 })
 
 t.test(
-  'the status says why an upgrade has stopped, and how long the way back is open',
+  'the status says why an upgrade has stopped, and how long a rollback is possible',
   async (t) => {
     const { jangada, node } = await makeTestCluster(t, { program })
     await jangada(`upgrade jangada --sha256 ${next} --yes --no-block`, files)
@@ -163,7 +163,7 @@ t.test('the plan for a system image names the machines that an operator must reb
     plan.out,
     /1 machine would reboot with the image jangada version-2[^]*after the upgrade: n3\n/,
   )
-  t.notMatch(plan.out, /n1/, 'a machine with an installed system')
+  t.notMatch(plan.out, /n1/, 'the plan omits a machine that is not netbooted')
   t.match(await jangada('upgrade status'), { err: /no upgrade yet/ })
 
   t.match(await jangada(`${command} --yes --no-block`, image), {

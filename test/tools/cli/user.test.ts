@@ -80,7 +80,7 @@ async function defaultsWith(certFile: string) {
   }
 }
 
-t.test('a file that exists is never replaced, and a refusal leaves no file', async (t) => {
+t.test('an existing file is never replaced, and a refusal leaves no file', async (t) => {
   const { jangada, pathOf } = await start(t)
   const file = pathOf('alice.pem')
   writeFileSync(file, 'important')

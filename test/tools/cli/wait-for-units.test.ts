@@ -69,10 +69,10 @@ t.test(
 
     output = ''
     await jangada(`${words} --json`, clockThatChanges())
-    t.same(lines(), [], 'programs read the answer instead')
+    t.same(lines(), [], 'with --json, no reasons are printed')
     files.set('soon.service', unitFile())
     await jangada('start soon.service --timeout 60', clockThatChanges())
-    t.same(lines(), [], 'a unit that a machine can run is about to be placed')
+    t.same(lines(), [], 'no reason is printed for a unit that is about to be placed')
 
     output = ''
     await jangada('start many@{1..30}.service --timeout 5 --wait-for-machine', clockThatChanges())
@@ -108,7 +108,7 @@ t.test('a command does not wait for a unit that no machine can run', async (t) =
     '\nnext: jangada metadata n1 disk=nvme\n  or: add a machine with the label disk=nvme\n',
   )
   t.match(err, /as soon as a machine can run it\. To cancel: jangada unload fast\.service\n$/)
-  t.match((await jangada('units')).out, 'fast.service', 'it is still wanted')
+  t.match((await jangada('units')).out, 'fast.service', 'the unit is still listed')
   t.match((await jangada('why fast')).err, /^next: jangada metadata n1 disk=nvme\n/)
   t.match(
     await jangada('start aide.service', clock),

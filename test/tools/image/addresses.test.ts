@@ -1,6 +1,6 @@
 /**
  * How a netbooted machine gets its address and keeps it: busybox's udhcpc in the initramfs, then Debian's
- * systemd-networkd. The machine has two cards on one switch, a bridge of the kernel. dnsmasq is the DHCP server.
+ * systemd-networkd. The machine has two cards on one switch, which is a kernel bridge. dnsmasq is the DHCP server.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import type { ChildProcess } from 'node:child_process'
@@ -12,7 +12,7 @@ import type { Test } from 'tap'
 import { initramfsShell, readAsset } from './initramfs-shell.ts'
 
 t.setTimeout(300_000)
-// The first test only waits for 30 s, so the others run meanwhile.
+// The first test spends 30 s waiting, so the others run in parallel.
 t.jobs = 2
 
 const skip = process.getuid?.() === 0 ? false : 'network namespaces need root'
@@ -72,8 +72,8 @@ function makeNetwork(t: Test, ...bridgeOptions: string[]): Network {
 }
 
 /**
- * Boots a machine: the initramfs requests an address on the first card. `systemd` are the settings for networkd that
- * the machine then has.
+ * Boots a machine: the initramfs requests an address on the first card. The result's `systemd` is the directory with
+ * the machine's networkd settings.
  */
 async function bootMachine(t: Test, { machine }: Network): Promise<{ systemd: string }> {
   const shell = await initramfsShell(t)
@@ -81,7 +81,7 @@ async function bootMachine(t: Test, { machine }: Network): Promise<{ systemd: st
   mkdirSync(systemd, { recursive: true })
   writeFileSync(
     path.join(systemd, '50-ethernet.network'),
-    // The cards of this test are virtual cables.
+    // The cards of this test are veth devices.
     readAsset('systemd/image/ethernet.network').replace('Kind=!*', 'Kind=veth'),
   )
   const { code, output } = await shell.run(
@@ -139,7 +139,7 @@ const addressOf = ({ onMachine }: Network, card: string): string | undefined =>
   / inet ([\d.]+)\//.exec(onMachine('-4', '-oneline', 'address', 'show', 'dev', card))?.[1]
 
 t.test('a switch port that forwards nothing for 30 s does not stop a boot', { skip }, async (t) => {
-  // Spanning tree with its usual delay of 15 s for each of two states.
+  // Spanning tree with its usual forward delay: 15 s of listening and 15 s of learning.
   const network = makeNetwork(t, 'stp_state', '1', 'forward_delay', '1500')
   await bootMachine(t, network)
   t.match(addressOf(network, 'eth0'), /^10\.77\.0\./)
@@ -170,7 +170,7 @@ t.test('a machine keeps its address when no DHCP server answers systemd', { skip
   t.same(addresses.lost(), [])
 })
 
-t.test('a machine keeps its address while its cable is out', { skip }, async (t) => {
+t.test('a machine keeps its address while its cable is unplugged', { skip }, async (t) => {
   const network = makeNetwork(t)
   const { systemd } = await bootMachine(t, network)
   const address = addressOf(network, 'eth0')

@@ -42,7 +42,7 @@ Enabled: no
   t.end()
 })
 
-t.test("archives of third parties are not Debian, even with Debian's suite names", (t) => {
+t.test("third-party archives are ignored, even with Debian's suite names", (t) => {
   const files = [
     { name: 'sources.list', text: `deb ${mirror} bookworm main` },
     {

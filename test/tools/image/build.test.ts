@@ -29,7 +29,7 @@ t.test('only the stages of mmdebstrap are shown', (t) => {
 })
 
 t.test(
-  'an installation is repeated when a download fails, but not after other errors',
+  'an installation is retried when a download fails, but not after other errors',
   async (t) => {
     const directory = t.testdir({ bin: {}, root: {} })
     const program = path.join(directory, 'bin/mmdebstrap')

@@ -35,7 +35,7 @@ t.test('a step runs once for the same inputs, and only a complete result counts'
   t.equal(partials().length, 1, 'the partial result stays, because its build may still run')
   nowMs = Date.now() + 7 * 3600_000
   await run({ a: 3 }, 'never written')
-  t.same(partials(), [], 'until it is hours old')
+  t.same(partials(), [], 'the partial result is removed once it is hours old')
 
   const kept = [second, third].map((step) => path.basename(step.directory)).toSorted()
   t.same(readdirSync(directory).toSorted(), kept, 'the least recently used result was removed')

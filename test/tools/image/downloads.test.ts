@@ -8,7 +8,7 @@ import type { Test } from 'tap'
 import { initramfsShell } from './initramfs-shell.ts'
 
 t.setTimeout(300_000)
-// Most of these tests wait for a time limit.
+// Most of these tests wait for a timeout, so they run in parallel.
 t.jobs = 3
 
 const skip = process.getuid?.() === 0 ? false : 'mounts need root'
@@ -29,7 +29,7 @@ async function serve(
   return { server, host: `127.0.0.1:${(server.address() as AddressInfo).port}` }
 }
 
-/** Serves `file` with ranges, and records the first byte of each answer. */
+/** Serves `file` with support for ranges, and records the start offset of each response. */
 const complete =
   (starts: number[], content: Uint8Array = file): RequestListener =>
   (request, response) => {
@@ -72,7 +72,7 @@ t.test('a download continues at another node when the first one stops', { skip }
   t.same(starts, [halfLength], 'no byte is sent twice')
 })
 
-t.test('a download leaves a node that has gone silent', { skip }, async (t) => {
+t.test('a download switches away from a node that has gone silent', { skip }, async (t) => {
   const starts: number[] = []
   const silent = await serve(t, (_, response) => {
     response.writeHead(200, { 'content-length': file.length })
@@ -176,7 +176,7 @@ t.test('a machine without enough memory reports it to the boot node', { skip }, 
   t.same(paths, ['/boot/1/root.squashfs?nonce=N1', '/boot/report/no-memory?nonce=N1'])
 })
 
-t.test('a file that no node has is given up at once', { skip }, async (t) => {
+t.test('a download fails at once if no node has the file', { skip }, async (t) => {
   const node = await serve(t, (_, response) => response.writeHead(404).end())
   const shell = await initramfsShell(t)
   const { code, output } = await shell.run(

@@ -1,4 +1,4 @@
-/** What the initramfs does after a start from the machine's own disk. */
+/** The initramfs when a machine boots from its own disk. */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'

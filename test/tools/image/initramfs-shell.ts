@@ -1,4 +1,4 @@
-/** Runs the functions of the initramfs with busybox, in a root directory like that of a machine that boots. */
+/** Runs the functions of the initramfs with busybox, in a chroot that resembles a booting machine. */
 import { spawn } from 'node:child_process'
 import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'

@@ -27,7 +27,7 @@ async function kernelWith(
 }
 
 t.test(
-  'a Realtek card gets the driver of its PHY, which only its soft dependency names',
+  'a Realtek card gets the driver of its PHY, although that is only a soft dependency',
   async (t) => {
     const kernel = await kernelWith(t, {
       'drivers/net/ethernet/realtek/r8169': ['softdep=pre: realtek'],

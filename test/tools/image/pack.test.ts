@@ -11,7 +11,7 @@ import { kernelVersionOf, packImage, type PackOptions } from '../../../src/tools
 import { readImageManifest } from '../../../src/tools/image/read-manifest.ts'
 import { SimulatedDisk } from '../../sim/disk.ts'
 
-/** The beginning of a kernel: the signature, and the position of the version. */
+/** A kernel header: the signature, and the position of the version. */
 function kernel(version: string): Buffer {
   const bytes = Buffer.alloc(0x400)
   bytes.write('HdrS', 0x202)
@@ -54,9 +54,9 @@ t.test('the files of another system become an image that a node imports', async 
     bootArguments: options.kernelArguments,
     files: [{ name: 'vmlinuz' }, { name: 'initrd.img' }, { name: 'filesystem.squashfs' }],
   })
-  t.match(await assets.image('rescue-2'), { manifest }, 'also after it was stored')
+  t.match(await assets.image('rescue-2'), { manifest }, 'the stored manifest is the same')
   t.same(await readImageManifest(options.output), { ...manifest, name: 'rescue' })
-  t.equal(await readImageManifest(options.kernel), undefined, 'a file that is no image')
+  t.equal(await readImageManifest(options.kernel), undefined, 'a kernel has no manifest')
 
   for (const [change, message] of [
     [{ kernelArguments: 'fetch={{root}}' }, /has no file root/],

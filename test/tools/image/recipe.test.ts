@@ -64,7 +64,7 @@ function wordsOf(script: string): readonly string[] {
     .join('\n')
     .replace(/"(?:[^"\\$\n]|\\.|\$(?!\())*"/g, '""')
     .replace(/'[^'\n]*'/g, "''")
-    // Words of the shell that are also names of programs, and words of `ip`.
+    // Removes shell words that are also program names, and the arguments of `ip`.
     .replace(/\bfor link\b|\bip (?:link add )?(?:link|route)\b|\bvlan id\b/g, ' ')
     .replace(/\b(?:false|true|echo|kill|test|printf)\b|[\w-]+=/g, ' ')
   return [...code.matchAll(/(?<![\w/.$-])[a-z][\w-]*/g)].map(([word]) => word)

@@ -83,7 +83,7 @@ export function digestsOf(directory: string): readonly string[] {
 
 /**
  * Creates the state directory of voter 1 in a cluster that has lost voters 2 and 3. The last entry of
- * its log, which puts `app/b`, came from voter 2 as the leader. It is not known to be committed.
+ * its log, which puts `app/b`, came from voter 2 while it was the leader. It is not known to be committed.
  */
 export async function createSurvivor(directory: string): Promise<string> {
   const { clusterId: cluster } = await newCluster(directory)

@@ -19,7 +19,7 @@ t.test('a recovery without enough space changes nothing', { skip: cannotMount },
   const cluster = await createSurvivor(directory)
   const before = digestsOf(directory)
   const makeRoom = disk.fill()
-  // A separate process, as in operation: its open files are closed when it ends.
+  // Uses a separate process, as in production, so that its open files are closed when it exits.
   const { status, stderr } = spawnSync(
     process.execPath,
     [program, 'recover', '--state-dir', directory, '--yes'],

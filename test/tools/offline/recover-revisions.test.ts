@@ -19,7 +19,7 @@ t.test('new revisions are above those that the lost majority may have used', asy
   const first = await startMember(directory, cluster)
   t.ok(
     first.store.member.store.revision > lastLostRevision,
-    'a node that kept running accepts answers of the recovered store',
+    'a node that kept running accepts responses from the recovered store',
   )
   const { items } = await first.store.range({ key: 'app/a' }, 'linearizable')
   t.ok(
@@ -46,7 +46,7 @@ t.test('new revisions are above those that the lost majority may have used', asy
     second.store.member.store.revision > secondKept.revision + 100_000,
     'this holds for every recovery',
   )
-  // `createSurvivor` has written it to the log, but not committed it.
+  // `createSurvivor` has written `app/b` to the log, but not committed it.
   t.equal(await textOf(second.store, 'app/b'), 'perhaps')
   t.equal(await textOf(second.store, 'app/new'), 'placed again')
   await second.stop()

@@ -1,4 +1,4 @@
-/** Snapshots of the state: saved during writes, verified, and restored as another cluster. */
+/** Snapshots of the state: saved during writes, verified, and restored as a new cluster. */
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
@@ -123,7 +123,7 @@ t.test('a save whose reader has stopped reading is cancelled after ten minutes',
 
 t.test('the cluster is stopped', stop)
 
-t.test('a flipped byte or a missing end is always detected', async (t) => {
+t.test('a flipped byte or a truncation is always detected', async (t) => {
   const whole = readFileSync(at('a.snapshot'))
   const codeWith = async (bytes: Uint8Array): Promise<string> => {
     writeFileSync(at('c.snapshot'), bytes)
@@ -158,7 +158,7 @@ t.test('an interrupted transfer leaves no file', async (t) => {
   t.notOk(existsSync(at('d.snapshot.part')))
 })
 
-t.test('a restored snapshot is another cluster with the same state', async (t) => {
+t.test('a restored snapshot is a new cluster with the same state', async (t) => {
   const { makeLog, report, settings, notRestored } = await planRestore(at('a.snapshot'))
   t.match(notRestored, { members: 1, tokens: 1, admissions: 1, 'files and images of projects': 1 })
   const { voters, admission } = settings
@@ -182,7 +182,7 @@ t.test('a restored snapshot is another cluster with the same state', async (t) =
   t.match(
     waiting.items.map((item) => labels.read(item)?.value),
     [{ machineId: machineRecord('n2').id, overrides: labelOverrides }],
-    'labels of machines are kept for when the machines join',
+    'labels are kept until their machines join',
   )
   const { items } = await restored.store.range({ key: clusterSettings.key('cluster') }, 'local')
   t.match(clusterSettings.read(items[0] as never)?.value, {

@@ -18,8 +18,8 @@ t.setTimeout(600_000)
 t.teardown(() => rackDown(deps, { name }))
 
 /**
- * Runs `jangada rack up --hosts 2 --bare` (hosts and engines, no cluster) in a separate process,
- * until its first host runs. Its clock stops at the first SIGINT, so a second one is never late
+ * Runs `jangada rack up --hosts 2 --bare` (hosts and engines, no cluster) in a separate process, and resolves once
+ * its first host runs. The clock of that process stops at the first SIGINT, so a second SIGINT is never late
  * enough to count as a separate signal.
  */
 async function startBuilding() {

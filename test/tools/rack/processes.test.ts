@@ -11,13 +11,13 @@ t.test('an error says in words why a program failed', async (t) => {
   await t.rejects(failing('exit 3'), { message: /: exit code 3$/ })
   await t.rejects(failing('exec sleep 60', 100), { message: /killed after its time limit$/ })
 
-  // The time limit ends only after the program has printed its line.
+  // The time limit expires only after the program has printed its line.
   const limit = new AbortController()
   t.capture(AbortSignal, 'timeout', () => limit.signal)
   const marker = path.join(t.testdir(), 'printed')
   const overdue = failing(`echo so far; touch '${marker}'; exec sleep 60`)
   while (!existsSync(marker)) await pause(10)
-  // The event loop reads the line between these two turns at the latest.
+  // Two turns of the event loop are enough to read the line.
   for (let turn = 0; turn < 2; turn += 1) await new Promise(setImmediate)
   limit.abort()
   await t.rejects(overdue, { message: /killed after its time limit: so far$/ })

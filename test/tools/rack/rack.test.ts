@@ -20,7 +20,7 @@ const hosts = ['n1', 'n2', 'n3']
 const waitUntil = (what: string, check: () => Promise<boolean>): Promise<true> =>
   until(deps.clock, { what, timeoutMs: 60 * seconds }, async () => (await check()) || undefined)
 
-/** Sends one ping. A caller that expects an answer can afford a long wait. */
+/** Sends one ping. Callers that expect a reply can pass a long timeout at no cost. */
 const pings = async (rack: Rack, from: string, to: string, waitSeconds = 1): Promise<boolean> => {
   const { address } = rack.host(to)
   const ping = ['busybox', 'ping', '-c', '1', '-W', String(waitSeconds), address]
@@ -106,7 +106,7 @@ await t.test('exec passes input, output, errors and the exit code', async (t) =>
   await t.rejects(rack.exec('n9', ['true']), { code: 'JGD_NOT_FOUND' })
 })
 
-await t.test('a file that is edited outside changes on a host too', async (t) => {
+await t.test('a host sees edits that are made outside the rack', async (t) => {
   const directory = t.testdir({ 'a.txt': 'first' })
   const file = path.join(directory, 'a.txt')
   t.equal(await rack.sh('n1', ['cat', file]), 'first')
@@ -243,7 +243,7 @@ await t.test('a one-way partition lets the other direction through', async (t) =
   }
   const sendMessage = async (from: string, to: string, word: string): Promise<void> => {
     const { address, mac } = rack.host(to)
-    // Set in advance, because the answer to an ARP request would be lost too.
+    // Adds a static ARP entry, because the partition would drop ARP packets too.
     await rack.sh(from, ['ip', 'neigh', 'replace', address, 'lladdr', mac, 'dev', 'eth0'])
     const send = `s.send('${word}', 9999, '${address}', () => s.close())`
     const script = `const s = require('node:dgram').createSocket('udp4'); ${send}`
@@ -292,10 +292,10 @@ await t.test('a blank machine boots only over the network', async (t) => {
   t.match(
     await dhcpRequests(),
     rack.machine('b1').mac.replaceAll(':', ''),
-    'with its own MAC address',
+    'the request has its MAC address',
   )
   // The first half of a UUID is sent in either byte order.
-  t.match(await dhcpRequests(), blankUuid.replaceAll('-', '').slice(16), 'and with its own UUID')
+  t.match(await dhcpRequests(), blankUuid.replaceAll('-', '').slice(16), 'the request has its UUID')
   t.match(await rack.logs('b1'), /iPXE/, 'its screen output is in its log')
   const [status] = (await rack.ls()).blanks
   t.match(status, { name: 'b1', state: 'running', link: 'up', uuid: blankUuid })

@@ -28,7 +28,10 @@ const stageSchema = Type.Object({
     'admission',
     'member',
   ]),
-  /** The DHCP client, the file or the image. `script`: only an image that does not join. Empty for other kinds. */
+  /**
+   * The DHCP client, the file or the image. For `script`, it is set only if the image does not join the cluster.
+   * Empty for other kinds.
+   */
   subject: Type.String({ maxLength: 128 }),
   state: Type.Enum(['running', 'done', 'failed']),
   /** Why the stage has failed: an error code, a word of the initramfs, or the reason to wait. */
@@ -43,13 +46,13 @@ export type BootStage = Readonly<Type.Static<typeof stageSchema>>
 
 /** A boot has about fifteen stages. The oldest are forgotten first. */
 export const stagesMax = 32
-/** The number of earlier boots that are remembered, to notice a machine that starts again and again. */
+/** The number of earlier boots that are remembered, to detect a reboot loop. */
 export const earlierBootsMax = 8
 /** The next request of a machine that was silent for this long begins another boot. */
 export const silentMsMax = 600_000
 
 export const bootSchema = Type.Object({
-  /** A machine that has not asked to join yet is named by its MAC address, also in suggested commands. */
+  /** A machine that has not asked to join yet is named by its MAC address, even in suggested commands. */
   mac: Type.String({ pattern: macPattern }),
   /** In the order in which they began. Never empty. */
   stages: Type.Array(stageSchema, { minItems: 1, maxItems: stagesMax }),
@@ -92,7 +95,8 @@ export function withStep(
 }
 
 /**
- * Adds the stage `other-system` when a machine has loaded such an image, and moves it to the end after each further
+ * Adds the stage `other-system` when a machine has loaded the image of another operating system, and moves it to the
+ * end after each further
  * download. Nothing else shows that this boot has ended.
  */
 function withOtherSystem(stages: readonly BootStage[], atMs: number): readonly BootStage[] {
@@ -108,7 +112,7 @@ function withOtherSystem(stages: readonly BootStage[], atMs: number): readonly B
   return [...others, started].slice(-stagesMax)
 }
 
-/** A machine that comes back sooner than this did not start its system, or this has ended. */
+/** If a machine netboots again within this time, its system failed to start or has already stopped. */
 const runMsMin = 300_000
 
 /** Whether the boot ended as it should, although the machine has not joined the cluster. */
@@ -119,7 +123,7 @@ const isPlannedEnd = ({ kind, lastMs }: BootStage, nowMs: number): boolean =>
 const isOutsideCluster = (kind: BootStage['kind']): boolean =>
   kind === 'disk' || kind === 'other-system'
 
-/** The client's name in texts: firmware of every kind is the same stage. */
+/** The client's name in messages. All kinds of firmware share one name, and therefore one stage. */
 const clientNames: Readonly<Record<DhcpClient['kind'], string>> = {
   pxe: 'firmware',
   'uefi-http': 'firmware',
@@ -201,7 +205,7 @@ export const lastMsOf = ({ stages }: Boot): number =>
   Math.max(...stages.map(({ lastMs }) => lastMs))
 
 /**
- * A request of the firmware begins a boot, unless the firmware only repeats it. A request of iPXE begins one
+ * A request of the firmware begins a boot, unless the firmware only repeats it. A request from iPXE begins a new boot
  * if the machine already has its boot script: then iPXE itself is the firmware, or could not load the files.
  */
 function beginsBoot(
@@ -353,7 +357,7 @@ function memberStage(machine: MachineRecord | undefined): readonly BootStage[] {
 export function currentStage({ stages }: Pick<Boot, 'stages'>): BootStage {
   const last = assertPresent(stages.at(-1), 'the last stage of a boot')
   if (last.kind !== 'file') return last
-  // The machine downloads files at the same time, and needs them all.
+  // The machine downloads files in parallel, and needs them all.
   const files = stages.slice(stages.findLastIndex(({ kind }) => kind !== 'file') + 1)
   return (
     files.findLast(({ state }) => state !== 'done') ??

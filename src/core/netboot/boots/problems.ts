@@ -8,7 +8,7 @@ export interface BootProblem {
   /** What the operator sees, as the rest of a sentence about the machine. */
   readonly symptom: string
   readonly cause: string
-  /** What to do. Commands stand in double quotes. */
+  /** What to do. Commands are in double quotes. */
   readonly remedy: string
 }
 
@@ -242,7 +242,7 @@ export const problemRules: readonly ProblemRule[] = [
   },
 ]
 
-/** From this number of boots in a row that did not end with a ready machine, they count as a problem. */
+/** This many consecutive boots that did not end with a ready machine count as a problem. */
 const failedBootsMin = 2
 
 /** Undefined while the boot makes progress, and when the machine is ready. */
@@ -252,7 +252,7 @@ export function findProblem(boot: Boot, nowMs: number): BootProblem | undefined 
   const lastEnd = boot.earlierEnds.at(-1)
   if (currentProblem !== undefined || current.kind === 'member' || lastEnd === undefined)
     return currentProblem
-  // A machine that starts again and again is never in one stage for long.
+  // A machine in a reboot loop is never in one stage for long.
   return boot.earlierEnds.length < failedBootsMin ? undefined : problemOf(lastEnd, Infinity)
 }
 

@@ -1,4 +1,4 @@
-/** What a boot node observes of a machine that boots. `boot.ts` turns these steps into stages. */
+/** The steps that a boot node observes while a machine boots. `boot.ts` turns these steps into stages. */
 import type { ErrorCode } from '../../../base/errors.ts'
 import type { DhcpClient } from '../dhcp/client.ts'
 import type { Mac } from '../hardware.ts'
@@ -9,8 +9,8 @@ interface ClientStep {
 }
 
 /**
- * What the initramfs reports to the boot node, as the last part of a URL. These words are all that a machine
- * can say: free text from the link would let any host on it write to the operator's terminal.
+ * The status words that the initramfs reports to the boot node, as the last part of a URL. The set is fixed: free
+ * text from the link would let any host on it write to the operator's terminal.
  */
 export const reportedWords = [
   'system-starts',

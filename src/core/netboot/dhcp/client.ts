@@ -52,8 +52,8 @@ export function classifyClient(options: Options): DhcpClient {
 }
 
 /**
- * The client for the timeline of the boot. The initramfs also calls itself iPXE, to tell the boot node that the
- * machine still boots. Unlike iPXE, it does not send the vendor class of firmware.
+ * The kind of client to show in the boot timeline. The initramfs also identifies itself as iPXE, to tell the boot
+ * node that the machine is still booting. Unlike iPXE, it does not send the vendor class of firmware.
  */
 export function observedClient(options: Options): DhcpClient['kind'] {
   const { kind } = classifyClient(options)
@@ -85,7 +85,7 @@ function isCapableIpxe(options: Options): boolean {
   return hasIpxeUserClass(options.get(option.userClass))
 }
 
-/** Accepts option 77 in two forms: plain text, as iPXE sends it, and text after its length (RFC 3004). */
+/** Accepts option 77 in two forms: plain text, as iPXE sends it, and length-prefixed text (RFC 3004). */
 function hasIpxeUserClass(value: Uint8Array | undefined): boolean {
   if (value === undefined) return false
   return fromUtf8(value) === 'iPXE' || (value[0] === 4 && fromUtf8(value.subarray(1, 5)) === 'iPXE')

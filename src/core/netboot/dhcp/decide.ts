@@ -118,8 +118,8 @@ function decideDiscover(packet: DhcpPacket, link: LinkContext, view: MachineView
   // so that such firmware uses up no address.
   if (answer === 'no-loader') return noReply('no-loader')
   if (link.mode === 'proxy') {
-    // An operating system needs no boot file. The initramfs sends this packet only to show that its machine still
-    // boots. It would choose this offer, which has no address.
+    // An operating system needs no boot file. The initramfs sends this packet only to show that its machine is still
+    // booting. If it got a proxy offer, it would accept it, although the offer has no address.
     return answer === 'no-boot' || observedClient(packet.options) === 'os'
       ? noReply('proxy-mode')
       : replyIfFits(proxyReply(packet, answer, link))
@@ -165,12 +165,12 @@ function decideRequest(
   // Another boot node may serve that subnet on this link, and confirm the address.
   const isInCluster = link.clusterSubnets.some((subnet) => isHostIn(subnet, claimedAddress))
   if (isInCluster && !isHostIn(link.subnet, claimedAddress)) return noReply('off-link')
-  // The machine has moved here from another network. It gets an address sooner if it does not wait for an answer.
+  // The machine has moved here from another network. A NAK gets it a new address sooner than a timeout would.
   if (packet.ciaddr === unspecified && !isHostIn(link.subnet, claimedAddress)) {
     return refuse(packet, 'this address belongs to another network', link)
   }
   const { binding, declined } = view
-  // A machine that renews an address uses it. So no other host does, and the DECLINE was false.
+  // A renewal shows that the machine itself uses the address, so there is no conflict and the DECLINE was false.
   if (declined !== undefined && packet.ciaddr === declined && isHostIn(link.subnet, declined)) {
     return needsBinding(packet, declined)
   }
@@ -184,7 +184,7 @@ function decideRequest(
   return answerWith('ack', packet, binding.address, link, view)
 }
 
-/** Beside another DHCP server, only that server refuses addresses. */
+/** In proxy mode, only the other DHCP server sends NAKs. */
 const refuse = (packet: DhcpPacket, reason: string, link: LinkContext): Decision =>
   link.mode === 'proxy' ? noReply('proxy-mode') : replyIfFits(nakReply(packet, reason, link))
 

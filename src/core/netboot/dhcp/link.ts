@@ -1,5 +1,5 @@
 /**
- * The data for the answer to a DHCP packet: the settings of the client's link, and the facts about the client.
+ * The input for answering a DHCP packet: the settings of the client's link, and the facts about the client.
  */
 import type { Mac } from '../hardware.ts'
 import type { Ipv4, Subnet } from '../../../base/ipv4.ts'
@@ -25,7 +25,7 @@ export interface LinkContext extends NetworkSettings {
   readonly mode: DhcpMode
   /** The boot node's address, which every answer names as siaddr, as option 54 and as the host of URLs. */
   readonly ownAddress: Ipv4
-  /** The subnet of the client. The boot node is on another one if a relay has forwarded the packet. */
+  /** The subnet of the client. The boot node is on a different subnet if a relay has forwarded the packet. */
   readonly subnet: Subnet
   /** The port that serves `/boot/…` over plain HTTP. */
   readonly httpPort: number

@@ -36,7 +36,7 @@ export function encodeProbe(mac: Mac, xid: number): Uint8Array {
 }
 
 /**
- * The server that offers an address in `answer`. Undefined if `answer` is anything else than an offer for this
+ * The server that offers an address in `answer`. Undefined if `answer` is anything other than an offer for this
  * probe. `from` is the sender, for servers that do not name themselves.
  */
 export function findOfferingServer(
@@ -78,7 +78,7 @@ export const initialOtherServer = (server: Ipv4 | undefined): OtherServer => ({
  */
 export const missedProbesMax = 5
 
-/** The state after a probe that `server` has answered. Undefined: no server has answered it. */
+/** The state after a probe. `server` is the server that answered it, or undefined if none did. */
 export function updateAfterProbe(before: OtherServer, server: Ipv4 | undefined): OtherServer {
   if (server !== undefined) return { mode: 'proxy', server, missedProbes: 0 }
   const missedProbes = before.missedProbes + 1

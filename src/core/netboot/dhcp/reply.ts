@@ -106,7 +106,8 @@ export function bootAnswer(
       const isProxy = link.mode === 'proxy'
       return {
         file: `${base}script.ipxe?${query}`,
-        // iPXE ignores the offer of a proxy without this class. With it, iPXE waits longer for other proxies.
+        // iPXE ignores the offer of a proxy without this class. The class is left out otherwise, because it makes
+        // iPXE wait longer for other proxies.
         vendorClass: isProxy ? 'PXEClient' : undefined,
         vendorInformation: undefined,
         ipxe: isProxy ? undefined : noProxyDhcp,
@@ -290,8 +291,8 @@ function echoedOptions(packet: DhcpPacket): OptionList {
 }
 
 /**
- * RFC 3046, section 2.2: the reply returns the option of a relay, as the last option. Some switches add this
- * option although they forward no packets to another subnet.
+ * RFC 3046, section 2.2: the reply returns the option of a relay, as the last option. Some switches add this option
+ * even though they are not relays.
  */
 function relayOption(packet: DhcpPacket): OptionList {
   const relay = packet.options.get(option.relayAgent)
@@ -301,7 +302,8 @@ function relayOption(packet: DhcpPacket): OptionList {
 /**
  * The fields that a reply copies from the request. Node.js can neither add an entry to the ARP
  * table nor send raw frames. A client without an address is therefore answered by broadcast, and
- * the broadcast flag is set. All tested clients accept this. A relay can do both, so it gets the flag of the client.
+ * the broadcast flag is set. All tested clients accept this. A relay can do both, so a relayed reply keeps the
+ * client's own flag.
  */
 const copiedFields = (packet: DhcpPacket) => ({
   op: 2 as const,
@@ -322,7 +324,7 @@ function destinationOf(packet: DhcpPacket, ciaddr: Ipv4): Destination {
 
 /**
  * Returns the longest DHCP message that the client can receive. Option 57 counts the whole IP
- * datagram. Its value is at least 576, which every host must accept. It is also limited from above,
+ * datagram. Its value is at least 576, which every host must accept. It is also capped,
  * because OVMF sends 65280 and no link carries that much.
  */
 function sizeMax(packet: DhcpPacket): number {

@@ -28,12 +28,15 @@ export type SenderFault =
    */
   'unknown-relay' | 'sender-mismatch'
 
-/** The subnet of the client, or why `decide` must not see the packet. */
+/** The subnet of the client, or the reason to drop the packet before `decide`. */
 export type ClientSubnet<S> =
   | { readonly kind: 'found'; readonly subnet: S }
   | { readonly kind: 'refused'; readonly fault: SenderFault }
 
-/** `linkSubnet` is the subnet of the link on which this node has received the packet, and `relayed` are all others. */
+/**
+ * `linkSubnet` is the subnet of the link on which this node has received the packet, and `relayed` are the subnets
+ * behind relays.
+ */
 export function findClientSubnet<S extends Subnet>(
   packet: DhcpPacket,
   from: Destination,
@@ -67,7 +70,7 @@ export function findClientSubnet<S extends Subnet>(
 /** The sub-option of option 82 with an address of the client's subnet, or the subnet itself (RFC 3527). */
 const linkSelectionCode = 5
 
-/** Relays use it when `giaddr` is on another subnet than the client. */
+/** Relays send the link selection sub-option when `giaddr` is not on the client's subnet. */
 function linkSelection({ options }: DhcpPacket): Ipv4 | undefined {
   const information = options.get(option.relayAgent)
   return ipv4FromBytes(information && readEncapsulated(information)?.get(linkSelectionCode))

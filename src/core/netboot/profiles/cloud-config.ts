@@ -1,5 +1,5 @@
 /**
- * The cloud-config of a profile: a part of cloud-init's format. cloud-init applies it on the machine. Everything that
+ * The cloud-config of a profile: a subset of cloud-init's format. cloud-init applies it on the machine. Everything that
  * would have no effect there is refused, with the line and the reason.
  */
 import * as Type from 'typebox'
@@ -55,7 +55,10 @@ const schemas: Readonly<Record<string, TSchema>> = {
   }),
 }
 
-/** The value that each key needs. Keys of the same name need the same value everywhere. */
+/**
+ * Describes the expected value of each key, for error messages. A key expects the same kind of value wherever it
+ * appears.
+ */
 const expectedValues: Readonly<Record<string, string>> = {
   ssh_authorized_keys: 'a list of public keys',
   users: 'a list of users, each with a name',
@@ -115,11 +118,11 @@ const reasons: Readonly<Record<string, string>> = {
 
 const faultsMax = 10
 
-/** Why the text cannot be the cloud-config of a profile, in the order of its lines. Empty when it can. */
+/** Returns the errors in a profile's cloud-config, in line order. Empty when the text is valid. */
 export function findCloudConfigFaults(text: string): readonly string[] {
   if (!/^#cloud-config\s*\n/.test(text)) return ['line 1: the first line must be "#cloud-config"']
   const lineCounter = new LineCounter()
-  // cloud-init reads version 1.1, in which `yes` is true.
+  // cloud-init reads YAML 1.1, in which `yes` is true.
   const document = parseDocument(text, { lineCounter, version: '1.1', prettyErrors: false })
   const lineOf = (offset: number): number => lineCounter.linePos(offset).line
   const [syntaxError] = document.errors
@@ -150,7 +153,7 @@ function findFaultsOfKey(key: string, valueSchema: TSchema, value: unknown): rea
   for (const { keyword, instancePath } of Compile(valueSchema).Errors(value)) {
     const path = [key, ...instancePath.split('/').slice(1)]
     const name = path.findLast((part) => !/^\d+$/.test(part)) ?? key
-    // This error names all unknown keys of an object. Each of them also has an error of its own.
+    // Skip this summary error, which lists all unknown keys of an object. Each of them also has an error of its own.
     if (keyword === 'additionalProperties') continue
     const text =
       keyword === 'boolean' ? unsupportedText(name) : `${name} must be ${expectedValues[name]}`

@@ -99,11 +99,11 @@ const parseMacPattern = (text: string): string | undefined =>
       : undefined
     : parseMac(text)
 
-/** The brackets and the backslash would have a meaning in a pattern. */
+/** Refuses brackets and backslashes, because they are special characters in a glob pattern. */
 const parseSerialPattern = (text: string): string | undefined =>
   /^[!-~]([ -~]{0,62}[!-~])?$/.test(text) && !/[[\]\\]/.test(text) ? text : undefined
 
-/** Labels as `NAME=VALUE,…`. Undefined if one has no valid name or no value. */
+/** Labels as `NAME=VALUE,…`. Undefined if any label has an invalid name or no value. */
 function parseLabels(text: string): Record<string, string> | undefined {
   const pairs = splitAtCommas(text).map((part) =>
     /^([A-Za-z0-9][A-Za-z0-9_./-]{0,255})=([ -~]{1,256})$/.exec(part),

@@ -61,7 +61,7 @@ export interface MachineToBoot {
   /** The network cards that are known. At the first boot, this is only the one that boots. */
   readonly macs: readonly string[]
   readonly uuid: Uuid | undefined
-  /** Undefined when the machine has not told it. */
+  /** Undefined when the machine has not reported it. */
   readonly serial: string | undefined
   /** Labels that an operator has given to the machine. Its own labels do not count: a stolen machine could lie. */
   readonly labels: Readonly<Record<string, string>>
@@ -77,7 +77,7 @@ export interface ProfileChoice {
   readonly matches: readonly string[]
   /** The names of the less specific profiles that match too, the most specific first. */
   readonly others: readonly string[]
-  /** The machine's serial number is not known, and could lead to another profile. */
+  /** The machine's serial number is not known, and knowing it could select a different profile. */
   readonly needsSerial: boolean
 }
 
@@ -119,8 +119,8 @@ export function profileInForce({ name, record, defaults }: ProfileChoice): Profi
 }
 
 /**
- * How specific a match is: whether an identifier of the machine is equal, the number of labels, and whether a
- * pattern matches. An earlier number is more important.
+ * How specific a match is: whether an identifier matches exactly, the number of labels, and the number of matching
+ * identifier settings. Ranks are compared in this order.
  */
 type Rank = readonly [exact: number, labels: number, patterns: number]
 

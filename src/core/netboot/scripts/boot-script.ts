@@ -17,14 +17,14 @@ export interface ScriptWriter {
   boot(script: BootScript | OtherSystemScript): string
   /** The script of a machine that cannot boot yet. `reason` appears on its console: one line that also says what to do. */
   wait(reason: string, next: AfterWait): string
-  /** The script with which the machine asks again and tells its serial number. */
+  /** The script that makes the machine ask again and include its serial number. */
   askWithSerial(): string
 }
 
 /**
  * What the machine does after a wait:
  * - `retry`: it asks for its script again.
- * - `new-boot`: the same, after a DHCP request that shows the node that the machine boots.
+ * - `new-boot`: the same, after a DHCP request that tells the node that the machine is booting.
  * - `disk`: it starts from its own disk.
  */
 export type AfterWait = 'retry' | 'new-boot' | 'disk'
@@ -55,7 +55,7 @@ export interface BootScript {
   readonly nowSeconds: number
 }
 
-/** Boots another system than Jangada's. The machine gets no boot nonce, so it cannot join the cluster. */
+/** Boots an operating system other than Jangada's. The machine gets no boot nonce, so it cannot join the cluster. */
 export interface OtherSystemScript extends Pick<BootScript, 'mac' | 'profile' | 'server'> {
   readonly image: {
     readonly kernel: BootFile
@@ -87,7 +87,7 @@ export interface BootFiles {
 }
 
 /**
- * The most join addresses in a script. A machine can still enrol when some of these nodes are dead,
+ * The maximum number of join addresses in a script. A machine can still enrol when some of these nodes are dead,
  * and the addresses fit a kernel's command line of 2048 bytes.
  */
 export const joinAddressesMax = 5
@@ -99,7 +99,8 @@ export const commandLineBytesMax = 2047
 
 /**
  * The path of a file on a boot node. The nonce proves to another boot node, or to this one after a restart, that the
- * machine is booting: `node/boot/http.ts`. Another system gets no nonce, and may need the type of the file at the end.
+ * machine is booting: `node/boot/http.ts`. Another operating system gets no nonce, and may need the URL to end in the
+ * file extension.
  */
 export const pathOf = (boot: BootScript | OtherSystemScript, { sha256, name }: BootFile): string =>
   `/boot/${sha256}/${name}${'nonce' in boot ? `?nonce=${boot.nonce}` : ''}`

@@ -56,7 +56,7 @@ export function createGrubWriter(
     },
     wait: (reason, next) =>
       render(templates.wait, { reason: [`Jangada: ${reason}`], next: [nextSteps[next]] }),
-    // GRUB always tells it.
+    // Not needed: GRUB always sends the serial number.
     askWithSerial: () => '',
   }
 }

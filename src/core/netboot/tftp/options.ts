@@ -50,8 +50,8 @@ export function negotiateOptions(
 }
 
 /**
- * Returns the asset for a requested file name. Firmware writes `\` instead of `/`, or begins the
- * name with one. The rest must be exactly a name of the allow-list, so that no path is ever built
+ * Returns the asset for a requested file name. Firmware may write `\` instead of `/`, or begin the name with a
+ * separator. The rest must be exactly a name of the allow-list, so that no path is ever built
  * from a request.
  */
 export function allowedName(

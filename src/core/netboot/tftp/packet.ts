@@ -38,7 +38,7 @@ const requestBytesMax = 512
 /** Real clients send four options. Options beyond this bound are ignored. */
 const requestOptionsMax = 16
 
-/** Decodes a message. It never throws, and returns undefined when the bytes are no TFTP message. */
+/** Decodes a message. It never throws, and returns undefined when the bytes are not a TFTP message. */
 export function decodeTftp(bytes: Uint8Array): TftpPacket | undefined {
   if (bytes.length < 4 || bytes[0] !== 0) return undefined
   const number = ((bytes[2] as number) << 8) | (bytes[3] as number)

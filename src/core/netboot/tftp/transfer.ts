@@ -25,15 +25,15 @@ export type TransferOutcome =
 
 /**
  * The waits between retransmissions. After the last wait without an answer, the transfer ends. The long waits are for
- * clients that repeat a lost ACK only after some seconds without any packet, such as atftp after five.
+ * clients that repeat a lost ACK only after several seconds of silence (five seconds for atftp).
  */
 export const retransmitAfterMs = [500, 1000, 2000, 6000, 6000, 6000] as const
 /**
- * When the server knows how fast the client answers, it waits this many times as long before it sends a window again for
- * the first time. Most clients wait for seconds before they ask again for a lost packet.
+ * Once the round-trip time is known, the first retransmission of a window comes after this many round trips. Most
+ * clients would take seconds to ask again for a lost packet.
  */
 const quickWaitRoundTrips = 4
-/** This process may be late itself, and a packet that is sent twice costs time too. */
+/** A lower bound, because this process may itself be lagging, and a needless retransmission costs time too. */
 const quickWaitMsMin = 50
 
 export class Transfer {
@@ -49,16 +49,16 @@ export class Transfer {
   #sent = 0
   /** True until the client has answered the OACK with ACK 0. */
   #negotiating: boolean
-  /** How often the window was sent again without an answer. Each progress resets it to zero. */
+  /** How often the window was sent again without an answer. Any progress resets it to zero. */
   #timeouts = 0
   /**
-   * Whether repeated ACKs say nothing about the current window. Clients also repeat an ACK for each packet that they get
-   * twice, and for each packet behind a lost one. An answer to all of them would repeat every window from then on.
+   * Whether to ignore duplicate ACKs for the current window. Clients also repeat an ACK for each duplicate packet,
+   * and for each packet that follows a lost one. Answering all of them would duplicate every window from then on.
    */
   #ignoresRepeatedAcks = false
   /** When the window was sent; undefined if it was sent again, because the ACK then belongs to an unknown copy. */
   #sentAtMs: number | undefined
-  /** The longest of the last times that the client took to answer. */
+  /** A decaying maximum of the recent round-trip times. */
   #roundTripMs: number | undefined
   #finished = false
   #deadlineMs: number
@@ -110,7 +110,7 @@ export class Transfer {
 
   #onTimeout(nowMs: number): readonly TransferEffect[] {
     this.#timeouts += 1
-    // The quick wait comes in addition to the others.
+    // The wait based on the round-trip time is an extra step before those in `retransmitAfterMs`.
     const waitMs = retransmitAfterMs[this.#timeouts - (this.#roundTripMs === undefined ? 0 : 1)]
     if (waitMs === undefined) {
       // A client with the whole file does not repeat its last ACK when that is lost.
@@ -178,7 +178,7 @@ export class Transfer {
 
   #sendNextWindow(nowMs: number): readonly TransferEffect[] {
     if (this.#sentAtMs !== undefined) {
-      // The longest time counts less with each answer.
+      // The maximum decays with each ACK.
       this.#roundTripMs = Math.max(nowMs - this.#sentAtMs, (this.#roundTripMs ?? 0) * 0.9)
     }
     this.#sentAtMs = nowMs

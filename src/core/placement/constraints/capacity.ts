@@ -45,7 +45,7 @@ export const capacity: Constraint<CapacityObstacle> = {
     return capacityObstacle(unit, state, replacedBy(unit, state, cluster))
   },
   /**
-   * Checks only the resources of which the unit needs more than `before`. Units that are being stopped there,
+   * Checks only the resources whose reservation has grown compared with `before`. Units that are being stopped there,
    * or that leave because of this unit, count as gone.
    */
   obstacleAfterChange(unit, state, cluster, before) {
@@ -220,8 +220,8 @@ export class LeavingUnits {
   }
 
   /**
-   * Reserves the capacity that, according to the store, the unit still holds there. A unit that is placed
-   * there is not changed.
+   * Reserves the capacity that, according to the store, the unit still holds there. Does nothing if the unit is
+   * placed there.
    */
   reserve(name: UnitName, state: MachineState): void {
     if (state.units.has(name)) return

@@ -5,7 +5,7 @@
  *
  * **Two checks for one rule.** The scheduler calls `obstacle`, and the verifier (`verify.ts`) calls
  * `violation`. The two repeat the rule and share no code, except for the comparison of names with patterns
- * and the relation of `Replaces=`. So the verifier finds mistakes in `obstacle`, and in the state and the
+ * and the `Replaces=` relation. So the verifier finds mistakes in `obstacle`, and in the state and the
  * indexes that it uses. Both checks of a rule are in one file, because a change to the rule changes both.
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
@@ -21,7 +21,7 @@ export interface Constraint<O extends { readonly kind: string }> {
    * unit that is already there stays.
    */
   readonly enforced: 'always' | 'atPlacement'
-  /** By kind: a few words for `no machine fits: 2 Conflicts, 1 not enough memory`. */
+  /** A short label for each kind of obstacle, as in `no machine fits: 2 Conflicts, 1 not enough memory`. */
   readonly labels: Readonly<Record<O['kind'], string>>
 
   /**
@@ -34,8 +34,8 @@ export interface Constraint<O extends { readonly kind: string }> {
   obstacle(unit: SchedulerUnit, state: MachineState, cluster: SchedulerView): O | undefined
 
   /**
-   * Only for rules between the units of one machine: the name patterns of the units that this unit may keep
-   * off its machine. When a unit with such a name is placed, its `obstacle` also considers this unit.
+   * Only for rules between the units of one machine: the name patterns of the units that this unit may exclude from
+   * its machine. When a unit with such a name is placed, its `obstacle` also considers this unit.
    */
   refusedNamePatterns?(unit: SchedulerUnit): readonly string[]
 
@@ -54,8 +54,8 @@ export interface Constraint<O extends { readonly kind: string }> {
   describe(obstacle: O, context: DescribeContext): string
 
   /**
-   * What an operator can do so that the machine may run the unit. Undefined if that depends on another machine,
-   * which then has an obstacle of its own.
+   * What an operator can do so that the machine may run the unit. Undefined if the fix lies on another machine, whose
+   * own obstacle then shows it.
    */
   remedy?(obstacle: O, context: RemedyContext): string | undefined
 

@@ -31,8 +31,8 @@ export const crashLoop: Constraint<{ readonly kind: 'crashPause' | 'startLimitHi
 /** Older failures are ignored. */
 export const failureWindowMs = 3_600_000
 /**
- * The number of recent failures at which a unit hits the start limit. Each of them stands for a placement
- * that ended because the unit had failed again and again on that machine.
+ * The number of recent failures at which a unit hits the start limit. Each failure is one placement that ended in a
+ * crash loop on its machine.
  */
 export const placementsUntilStartLimit = 8
 const pauseMsMin = 5000

@@ -1,5 +1,5 @@
 /**
- * No unit is placed on a machine that is being drained. `SchedulerMachine.drain` says when its
+ * No unit is placed on a machine that is being drained. `SchedulerMachine.drain` says when the machine's existing
  * units leave.
  */
 import type { Constraint } from './constraint.ts'

@@ -44,9 +44,9 @@ function noFencer(
 export type LeaveAction =
   /** No copy runs there any more, or the unit may run twice: its placement is deleted immediately. */
   | 'unplace'
-  /** The agent gets the order to stop the unit, and reports when the unit has stopped. */
+  /** The agent is told to stop the unit, and reports when the unit has stopped. */
   | 'stopFirst'
-  /** The agent has the order already, or the machine is not ready and cannot get it. */
+  /** The agent has already been told to stop the unit, or cannot be told because the machine is not ready. */
   | 'wait'
 
 /** Tracks, while a plan is made, which copies of units with `Fencing=stop` may still run. */

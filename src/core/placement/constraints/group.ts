@@ -84,7 +84,7 @@ export function groupConstraint(
   }
 }
 
-/** The reason why the machine may not run the other units of the unit's group together with it. */
+/** The reason why the machine cannot run the rest of the group alongside this unit. */
 export function wholeGroupObstacle(
   memberRules: readonly Constraint<OtherObstacle>[],
   unit: SchedulerUnit,

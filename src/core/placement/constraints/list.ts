@@ -26,7 +26,7 @@ import { readonlyFilesystem } from './readonly-filesystem.ts'
 import { replaces } from './replaces.ts'
 import { volumes } from './volumes.ts'
 
-/** The crash loop rule is not listed: a unit that pauses does not keep the other units of its group waiting. */
+/** The crash loop rule is not listed: a unit that is backing off does not keep the other units of its group waiting. */
 const memberRules = [
   machineId,
   machineMetadata,
@@ -142,7 +142,7 @@ const neighbourConstraints = orderedConstraints.filter(
   (each) => each.refusedNamePatterns !== undefined,
 )
 
-/** The name patterns of the units that this unit may keep off its machine. */
+/** The name patterns of the units that this unit may exclude from its machine. */
 export function refusedNamePatterns(unit: SchedulerUnit): readonly string[] {
   let names: readonly string[] = []
   for (const constraint of neighbourConstraints) {
@@ -152,7 +152,7 @@ export function refusedNamePatterns(unit: SchedulerUnit): readonly string[] {
   return names
 }
 
-/** A few words for each kind of obstacle, in the order of the checks. */
+/** A short label for each kind of obstacle, in the order of the checks. */
 export const obstacleLabels = new Map(
   orderedConstraints.flatMap(({ labels }) => Object.entries(labels) as [ObstacleKind, string][]),
 )

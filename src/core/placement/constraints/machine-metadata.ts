@@ -26,11 +26,11 @@ export const machineMetadata: Constraint<MetadataObstacle> = {
   },
   remedy({ key, wanted, has }, { machine, machineId }) {
     const label = `${key}=${wanted[0]}`
-    // Somebody else may have written the unit file, with a shell command as the value.
+    // Guards against shell injection in the suggested command: somebody else may have written the unit file.
     const isPlain = /^[\w.,:@/=-]+$/.test(label)
     // If the label has another value, that value is probably correct.
     if (has !== undefined || !isPlain) return `add a machine with the label ${label}`
-    // Only operators set restricted labels, and a machine chooses its own name.
+    // For a restricted label, use the machine's id: a machine chooses its own name, and could pose as another machine.
     return `jangada metadata ${isRestrictedLabel(key) ? machineId.slice(0, 8) : machine} ${label}`
   },
   violation({ rules }, { machine }) {

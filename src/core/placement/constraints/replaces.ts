@@ -13,7 +13,7 @@ import { type Constraint, refusingNeighbour } from './constraint.ts'
 
 interface ReplacedObstacle {
   readonly kind: 'replaced'
-  /** A unit there that has replaced this one, and would do so again. */
+  /** The unit on that machine that has replaced this unit, and would do so again. */
   readonly by: UnitName
   readonly pattern: string
 }
@@ -59,14 +59,14 @@ export class Replacements {
   readonly #index = new PatternIndex()
   /** By pattern: the units that it matches. */
   readonly #matches = new Map<string, UnitName[]>()
-  /** By unit in a replacement cycle: the name that sorts first in that cycle. */
+  /** Maps each unit in a replacement cycle to the name that sorts first in that cycle. */
   cycles: ReadonlyMap<UnitName, UnitName> = new Map()
 
   static fromUnits(units: readonly SchedulerUnit[]): Replacements {
     return runWithoutPause(Replacements.inParts(units))
   }
 
-  /** Like `of`, but yields where the caller can do other work. */
+  /** Like `fromUnits`, but yields often, so that the caller can do other work. */
   static *inParts(units: readonly SchedulerUnit[]): Generator<undefined, Replacements> {
     const replacements = new Replacements()
     yield* inParts(units, ({ name, rules }) => {

@@ -25,7 +25,7 @@ export class BitSet {
   }
 
   get isEmpty(): boolean {
-    // `every` would call a function for each word.
+    // A plain loop avoids the function call per word that `every` would make.
     for (const word of this.words) if (word !== 0) return false
     return true
   }

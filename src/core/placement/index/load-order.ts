@@ -49,7 +49,7 @@ export class LoadOrder {
     this.#loads.splice(this.#loads.indexOf(load), 1)
   }
 
-  /** The number of machines in this order that are in `among`; undefined: all machines. */
+  /** The number of machines in this order that are in `among`. If `among` is undefined, all machines count. */
   count(among: BitSet | undefined): number {
     let count = 0
     for (const level of this.#levels.values()) {

@@ -72,8 +72,8 @@ export class MachineTable {
   }
 
   /**
-   * By position: the reserved share of each ready machine (`shareOf`) and -1 for the others, and the capacity
-   * that is not reserved, in bytes and in billionths of a processor.
+   * Arrays indexed by position. `shares` has each machine's reserved share (`shareOf`), or -1 if it is not ready. The
+   * other two have the unreserved capacity, in bytes and in billionths of a processor.
    */
   get fullness(): {
     readonly shares: Float64Array

@@ -113,8 +113,7 @@ export class ObstacleCache {
   }
 
   /**
-   * The number of machines that refuse the unit, by kind of obstacle. Only for a unit that no machine
-   * accepts.
+   * The number of machines that refuse the unit, by kind of obstacle. Call this only for a unit that no machine accepts.
    */
   *countsFor(unit: SchedulerUnit): Generator<undefined, ObstacleCounts> {
     const requested = requestedMachines(unit, this.#cluster)
@@ -219,7 +218,7 @@ export class ObstacleCache {
   }
 
   #obstacleKind(unit: SchedulerUnit, state: MachineState): ObstacleKind | undefined {
-    // A unit that is on this machine and has to move, usually because the machine is being drained.
+    // If the unit is already on this machine, it has to move, usually because the machine is being drained.
     return state.units.has(unit.name) ? 'draining' : obstacleOf(unit, state, this.#cluster)?.kind
   }
 
@@ -258,8 +257,8 @@ export class ObstacleCache {
       text = this.#makeKey(unit)
       this.#keys.set(unit, { text, version: patterns.version, replacements })
     }
-    // Some machines treat this unit unlike others with the same rules: a machine that it is leaving keeps
-    // capacity reserved for it, and the machine that it is on refuses it. Such a unit has a key of its own.
+    // A unit needs its own key if some machine treats it differently from other units with the same rules: a machine
+    // that it is leaving keeps capacity reserved for it, and its current machine refuses it.
     const hasOwnKey = this.#cluster.leavingUnits.has(unit.name) || this.#isOnReadyMachine(unit)
     return `${hasOwnKey ? unit.name : ''} ${this.#volumeLocations(unit)} ${text}`
   }

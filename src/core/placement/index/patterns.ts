@@ -41,8 +41,8 @@ function matcherOf(pattern: string): (name: string) => boolean {
 }
 
 /**
- * Up to this many patterns with the same literal prefix are tested one by one. More of them are found by
- * another part of their text, because names often have a common prefix, and patterns that begin with `*` have
+ * Up to this many patterns with the same literal prefix are tested one by one. Further patterns are indexed by a
+ * substring instead, because names often have a common prefix, and patterns that begin with `*` have
  * none.
  */
 const samePrefixMax = 8
@@ -58,7 +58,7 @@ export class PatternIndex {
   readonly #entries = new Map<string, Entry>()
   readonly #byPrefix = new PatternsByPrefix()
   readonly #byText = new PatternsByText()
-  /** Grows when a new pattern is added, because names may match it that matched no pattern before. */
+  /** Grows when a new pattern is added, because it may match names that matched no pattern before. */
   version = 0
   /** The last name that `matchAny` was called with, and its result. */
   #lastResult = { name: '', version: -1, isMatch: false }
@@ -119,7 +119,7 @@ function hashOf(text: string, start: number, length: number): number {
   return hash
 }
 
-/** Values by the hash of a text. `countOf` says how many hashes there are of texts of one length. */
+/** A map keyed by the hash of a string. `countOf` returns the number of keys for strings of a given length. */
 class HashTable<V> {
   readonly #values = new Map<number, V>()
   readonly #counts = Array.from({ length: hashedLength + 1 }, () => 0)
@@ -203,8 +203,8 @@ class PatternsByPrefix {
 }
 
 /**
- * Finds patterns by a text of at most `hashedLength` characters that every matching name contains. A pattern
- * has many such texts. It is listed under the one with the fewest patterns.
+ * Indexes patterns by a substring of at most `hashedLength` characters that every matching name contains. A pattern
+ * has many such substrings, and is listed under the one with the fewest patterns.
  */
 class PatternsByText {
   readonly #byHash = new HashTable<string[]>()
@@ -213,7 +213,7 @@ class PatternsByText {
     return this.#byHash.size === 0
   }
 
-  /** Returns the text for `delete`. */
+  /** Returns the chosen substring, which the caller must pass to `delete`. */
   add(pattern: string): string {
     const text = this.#rarestText(pattern)
     const patterns = this.#byHash.get(text, 0, text.length)
@@ -247,7 +247,7 @@ class PatternsByText {
   }
 
   candidates(name: string): Iterable<string> {
-    // The name may contain a text twice.
+    // A set, because the name may contain the same substring twice.
     const found = new Set<string>()
     for (let length = 0; length <= hashedLength; length += 1) {
       if (this.#byHash.countOf(length) === 0) continue
@@ -263,7 +263,7 @@ class PatternsByText {
 /** An escaped character, a class or another wildcard. */
 const notLiteral = /\\.|\[(?:\\.|[^\\\]])*\]|[*?]/su
 
-/** The longest list that is searched pattern by pattern: up to this length an index costs more. */
+/** Lists up to this length are searched linearly, because an index would cost more. */
 const unindexedMax = 8
 
 class IndexedPatterns {

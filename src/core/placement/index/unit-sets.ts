@@ -1,6 +1,6 @@
 /**
- * Sorts units into sets by what a plan has to do with them, so that each step of the plan checks only the units that
- * it concerns. A unit is *wanted* when it should be on a machine.
+ * Sorts units into sets by what a plan has to do with them, so that each step of the plan checks only the relevant
+ * units. A unit is *wanted* when it should be on a machine.
  */
 import { WaitingUnits } from '../order.ts'
 import type { SchedulerUnit } from '../types.ts'

@@ -30,7 +30,10 @@ export class ClusterSocket {
     this.#options = options
   }
 
-  /** Call this when the placed units change. After a restart of the node, their containers are waiting for the socket. */
+  /**
+   * Call this when the placed units change. It serves their sockets at once, because running containers need them
+   * after a node restart.
+   */
   update(placed: readonly DesiredUnit[] | undefined): void {
     if (placed === undefined) return
     for (const unit of this.#served.keys())
@@ -78,8 +81,9 @@ export class ClusterSocket {
   }
 
   /**
-   * Call this between the creation and the start of the container. A restarted node creates a new socket, and a mount
-   * of the old one would lead nowhere. So the container mounts the directory, and gets a link to the socket in it.
+   * Call this between the creation and the start of the container. A restarted node creates a new socket, so a bind
+   * mount of the old socket would go stale. The container therefore mounts the directory, and gets a symlink to the
+   * socket in it.
    */
   async link(id: string, { HostConfig }: ContainerSpec, path: string): Promise<void> {
     if (HostConfig?.Mounts?.some(({ Target }) => Target === mountPoint) !== true) return

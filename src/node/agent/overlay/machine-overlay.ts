@@ -1,6 +1,7 @@
 /**
  * Keeps the overlay tables of this machine up to date, and answers the DNS queries of its containers. It does nothing
- * until the leader has given the machine a subnet. Without contact to the cluster, the last tables and names stay.
+ * until the leader has given the machine a subnet. Without contact to the cluster, it keeps the last known tables and
+ * names.
  */
 import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
@@ -20,7 +21,7 @@ import { follow } from '../../cluster-state/follow.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 
-/** The time between two checks of the kernel's tables, and of the ports that programs of the machine use. */
+/** How often to check the kernel's tables and the ports that local programs listen on. */
 const checkEveryMs = 5000
 /** The shortest time between two changes of the tables. A deployment changes many endpoints within a second. */
 const applyEveryMs = 50
@@ -60,7 +61,7 @@ export class MachineOverlay {
     this.#addresses = undefined
     this.#task.request()
   })
-  /** These two are created at their first use after a change of the endpoints. */
+  /** `#names` and `#addresses` are rebuilt lazily after the endpoints change. */
   #names: NameTable | undefined
   #addresses: ReadonlySet<string> | undefined
   /** The machines whose subnets overlap another network. Packets to their containers would go to that network. */
@@ -73,7 +74,7 @@ export class MachineOverlay {
   #encryption: EncryptionRecord | undefined
   /** When the WireGuard device must be set up again, on the monotonic clock. */
   #encryptionDueMs = -Infinity
-  /** The last failure that an event has reported. */
+  /** The last reported failure. */
   #failure: string | undefined
   #status: OverlayStatus = {
     kind: 'waiting',
@@ -146,7 +147,7 @@ export class MachineOverlay {
       log.warn('another program has changed the routes or rules of the overlay; restoring them')
       this.#encryptionDueMs = -Infinity
     }
-    // After a failure, the machine goes on with what it has set up before. Without that, it must not use the overlay.
+    // If the setup fails, the machine keeps its previous encryption setup. If it has none, it must not use the overlay.
     let setupError: Error | undefined
     await this.#setUpEncryption().catch((error: Error) => {
       if (this.#encryption === undefined) throw error
@@ -213,7 +214,7 @@ export class MachineOverlay {
     if (hadKey) onEvent({ kind: 'overlay.not-encrypted', severity: 'warning', message })
   }
 
-  /** The service ports that programs of this machine use themselves. */
+  /** The service ports that local programs already listen on. */
   async #takenPorts(wanted: ReadonlySet<string>, isCheck: boolean): Promise<ReadonlySet<string>> {
     const { overlay, facts, onEvent } = this.#options
     const known = this.#ports
@@ -222,10 +223,12 @@ export class MachineOverlay {
     const taken = wanted.intersection(await overlay.listeningPorts())
     this.#ports = { wanted, taken }
     // A forwarded port is expected to be in use on some machines.
-    const ofServices = this.#endpoints.values.flatMap(({ networks, ports }) =>
+    const servicePorts = this.#endpoints.values.flatMap(({ networks, ports }) =>
       networks.length > 0 ? ports.map(portKey) : [],
     )
-    const added = [...taken.intersection(new Set(ofServices)).difference(known?.taken ?? new Set())]
+    const added = [
+      ...taken.intersection(new Set(servicePorts)).difference(known?.taken ?? new Set()),
+    ]
     if (added.length > 0) {
       const message = `${facts.name} does not pass ${added.join(', ')} on to a service, because a program or container of the machine listens there`
       onEvent({ kind: 'overlay.port-in-use', severity: 'warning', message })

@@ -23,7 +23,7 @@ import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts
 
 /** A container stops after this time even if the cluster still lists it, for example because there is no quorum. */
 const withdrawalMsMax = 3000
-/** The time in which all machines change their tables, and DNS answers expire. */
+/** The time allowed for all machines to update their tables and for cached DNS answers to expire. */
 const propagationMs = 1500
 const pollMs = 50
 
@@ -73,7 +73,10 @@ export class UnitAddresses {
     return this.#machine.encryption
   }
 
-  /** Call this after each list of the engine. `isStarting`: the agent is starting a container for the unit. */
+  /**
+   * Call this after each container listing. `isStarting` tells whether the agent is starting a container for the
+   * unit.
+   */
   update(containers: readonly ContainerFacts[], isStarting: (unit: UnitName) => boolean): void {
     const running = containers.filter(({ state }) => state !== 'exited' && state !== 'dead')
     const attachments = running.flatMap((container) => ownerOf(container)?.overlay ?? [])
@@ -112,7 +115,7 @@ export class UnitAddresses {
     const created = this.#lastChange.then(() => this.#createNetwork(network, status.subnet))
     this.#lastChange = created.catch(() => undefined)
     await created
-    // A query to a name server that cannot be reached would fail only after seconds.
+    // An internal network cannot reach the machine's name servers, and queries to them would take seconds to fail.
     const others =
       container.HostConfig?.Dns ?? (isInternal ? [] : await readNameServers(this.#options.host))
     return {
@@ -161,7 +164,8 @@ export class UnitAddresses {
   }
 
   /**
-   * Removes only the networks of an earlier subnet, and a private bridge that has to become internal, or the reverse. Other unused
+   * Creates the network. First removes the networks of a previous subnet, and a private bridge whose internal flag
+   * must change. Other unused
    * networks stay: there are at most 128.
    */
   async #createNetwork(network: NetworkSpec, subnet: string): Promise<void> {
@@ -177,7 +181,7 @@ export class UnitAddresses {
     await networks.create(network)
   }
 
-  /** The engine creates its bridges again when it restarts. Never rejects. */
+  /** Configures the overlay's bridges, which the engine recreates whenever it restarts. Never rejects. */
   async #prepareBridges(): Promise<void> {
     const { networks, overlay, log } = this.#options
     try {

@@ -1,6 +1,6 @@
 /**
  * The `docker.sock` of one unit with `ClusterSocket=`. It lists the containers that share a network with the unit. A
- * proxy must not see any others, because the overlay would let it publish them.
+ * proxy must not see other containers, because the overlay would let it publish them.
  */
 import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -35,7 +35,7 @@ export interface UnitSocketOptions {
   readonly signal: AbortSignal
 }
 
-/** The same unit may get the same address again later, with other labels. */
+/** Includes the revision, because a unit may later get the same address again with different labels. */
 const identityOf = ({ key, createRevision }: Stored<EndpointRecord>): string =>
   `${key} ${createRevision}`
 
@@ -84,7 +84,7 @@ export class UnitSocket {
     if (!isComplete) this.#task.request()
   }
 
-  /** Resolves with false if a description is missing. Rejects like the store. */
+  /** Resolves with false if a description is missing. Rejects with the store's errors. */
   async #readDescriptions(listed: readonly Stored<EndpointRecord>[]): Promise<boolean> {
     const identities = new Set(listed.map(identityOf))
     this.#described = new Map([...this.#described].filter(([key]) => identities.has(key)))

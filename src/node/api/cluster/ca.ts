@@ -57,7 +57,7 @@ async function readAnswer({ store, crypto }: ApiContext): Promise<CaAnswer> {
   }
 }
 
-/** A machine with an earlier release would refuse all others after a rotation. */
+/** After a rotation, a machine with an older release would reject all other machines. */
 async function requireUpgradedMachines({ store }: ApiContext): Promise<void> {
   const records = await readCluster(store, 'linearizable')
   requireFeature(records, 'caRotation')

@@ -1,5 +1,5 @@
 /**
- * When tokens and users were last seen. The times are in no record, because a read must not cause a write:
+ * When tokens and users were last seen. The times are not stored in records, because a read must not cause a write:
  * each machine keeps the times of the requests that it answered.
  */
 import { readCluster } from '../../cluster-state/cluster-records.ts'
@@ -7,7 +7,7 @@ import type { ApiContext } from '../context.ts'
 import { askMachines } from '../machines/ask-machines.ts'
 
 export interface LastUses {
-  /** `id`: the id of a token, or the name of a user. Null when no machine that answered knows of a use. */
+  /** `id`: the id of a token, or the name of a user. Null if none of the responding machines has seen a use. */
   readonly lastUsedMs: (id: string) => number | null
   /** The names of the machines that did not answer. */
   readonly silentMachines: readonly string[]

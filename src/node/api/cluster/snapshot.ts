@@ -23,7 +23,7 @@ export const snapshotRoutes = ({ saveSnapshot }: ApiContext): Route[] => [
   }),
 ]
 
-/** An error before the first byte becomes an answer with a code instead of a broken stream. */
+/** Waits for the first chunk, so that an early error becomes an error response instead of a broken stream. */
 async function awaitFirstChunk(
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<AsyncIterable<Uint8Array>> {

@@ -1,4 +1,7 @@
-/** Upgrades the `jangada` binary of all machines, or a system image. The leader carries out what these routes record. */
+/**
+ * Upgrades the `jangada` binary of all machines, or a system image. These routes only record the request; the leader
+ * carries it out.
+ */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { type ImageManifest, isSha256, rootImageOf } from '../../../base/image-manifest.ts'
@@ -65,12 +68,12 @@ const intervalMsMax = 7 * 86_400_000
 const startQuery = Type.Object({
   sha256: Type.String({ default: '' }),
   size: Type.Integer({ minimum: 1, maximum: binaryBytesMax }),
-  /** The time between two machines, in milliseconds. */
+  /** The pause between upgrading one machine and the next, in milliseconds. */
   interval: Type.Integer({ minimum: 0, maximum: intervalMsMax, default: 10_000 }),
 })
 
 const statusQuery = Type.Object({
-  /** Lists the machines for the next upgrade of the binary, also after an upgrade of an image. */
+  /** Lists the machines for the next binary upgrade, even if the last upgrade was an image upgrade. */
   plan: Type.Optional(Type.Literal('binary')),
 })
 
@@ -235,7 +238,7 @@ async function planImageUpgrade(
   image: string,
   root: string,
 ): Promise<ImagePlanAnswer> {
-  // `toRelease` refuses another system.
+  // `toRelease` throws for a third-party operating system, whose machines do not join the cluster.
   toRelease(await requireUpgradableImage(context, image))
   const rows = await readRows(context, { image, to: { sha256: root }, state: 'running' })
   const ids = new Set(rows.map(({ id }) => id))
@@ -291,7 +294,7 @@ async function changeUpgrade(
     const message = `upgrade to ${describeTarget(value)}: ${value.state}`
     const isNew = value.startedMs !== stored?.value.startedMs
     const hasNewTarget = value.to.sha256 !== stored?.value.to.sha256
-    // A new image is already under the name that it needs, so only `back` renames images.
+    // A new image is imported under the right name, so only `back` renames images.
     const versions =
       hasNewTarget && value.image !== undefined
         ? await readImageVersions(store, value.image)
@@ -368,7 +371,7 @@ async function readRows(
   const versions = isImage
     ? await readImageVersionsByMachine(store, records.machines)
     : new Map(records.machines.map(({ id, version }) => [id, version]))
-  // After an upgrade, this is the order of the next one.
+  // After an upgrade, the machines are listed in the order for the next upgrade.
   const direction = upgrade === undefined || upgrade.state === 'done' ? {} : upgrade
   return sortForUpgrade(affected, direction)
     .filter(({ isSkipped, skipReason }) => isSkipped !== true || skipReason !== undefined)
@@ -384,7 +387,7 @@ async function readRows(
     }))
 }
 
-/** For an image that the cluster no longer has, the version is the beginning of the digest of its root image. */
+/** For an image that the cluster no longer has, the version is a prefix of its root image's digest. */
 async function readImageVersionsByMachine(
   store: RecordReader,
   records: readonly MachineRecord[],

@@ -14,7 +14,7 @@ import { FleetError, fleetJson, readJson } from './replies.ts'
 
 const opsMax = 1000
 
-/** fleet's document describes the value as a string, fleet's server reads an object. Both are accepted. */
+/** fleet's documentation describes the value as a string, but its server expects an object. Both are accepted. */
 const valueSchema = Type.Union([Type.String(), Type.Object({ value: Type.String() })])
 const readPatch = readBodyOf(
   Type.Array(
@@ -61,13 +61,13 @@ const entityOf = ({ id, metadata, address }: MachineRecord): unknown => ({
   ...(address === '' ? {} : { primaryIP: address }),
 })
 
-/** Sorted by name, as Go writes maps. */
+/** Sorted by name, as Go serializes maps. */
 const sortByName = (labels: Readonly<Record<string, string>>): Readonly<Record<string, string>> =>
   Object.fromEntries(Object.entries(labels).toSorted(([a], [b]) => (a < b ? -1 : 1)))
 
 /** Applies all changes or none. A machine that is not known yet gets its labels when it registers. */
 async function patchMachines(context: ApiContext, body: unknown): Promise<void> {
-  // fleet's answer to an empty body, in the words of Go's JSON parser.
+  // For an empty body, fleet responds with this error text from Go's JSON parser.
   if (body === undefined) throw new FleetError(400, 'EOF')
   const changes = new Map<MachineId, LabelChanges>()
   for (const patch of readPatch(body ?? [])) {

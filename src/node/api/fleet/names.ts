@@ -1,4 +1,7 @@
-/** Checks unit names as fleet does, in fleet's words and order (`api/units.go`, after systemd's rules). */
+/**
+ * Checks unit names as fleet does, with the same messages in the same order (`api/units.go`, which follows systemd's
+ * rules).
+ */
 import { utf8 } from '../../../base/bytes.ts'
 
 const nameBytesMax = 256

@@ -59,8 +59,7 @@ function pageNumberOf(token: string): number {
 }
 
 /**
- * The position where Go's decoder of padded base64url (`encoding/base64`) fails; undefined when it does
- * not.
+ * The offset at which Go's padded base64url decoder (`encoding/base64`) would fail; undefined for a valid token.
  */
 function invalidByteOffset(token: string): number | undefined {
   const at = /[^A-Za-z0-9\-_]/.exec(token)?.index ?? token.length

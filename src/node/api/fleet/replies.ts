@@ -1,4 +1,4 @@
-/** Answers in the form of fleet's API. */
+/** Responses in the format of fleet's API. */
 import { utf8 } from '../../../base/bytes.ts'
 import type { ApiReply } from '../route.ts'
 
@@ -14,7 +14,7 @@ export class FleetError extends Error {
 
 /**
  * fleet's media type has no parameters, and fleet's clients compare the whole text. fastify would add a
- * parameter to it, unless the answer is bytes.
+ * parameter to it, unless the response body is bytes.
  */
 export function fleetJson(reply: ApiReply, value: unknown): Uint8Array {
   reply.type('application/json')

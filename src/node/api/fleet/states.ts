@@ -41,7 +41,7 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
   }),
 ]
 
-/** Empty when there is none: an empty parameter does not filter. */
+/** Returns an empty string for a missing parameter, which means no filter. */
 const firstValue = (value: string | readonly string[] = ''): string =>
   typeof value === 'string' ? value : (value[0] ?? '')
 

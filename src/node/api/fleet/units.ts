@@ -48,7 +48,7 @@ interface RequestedUnit {
   readonly options: readonly UnitOption[]
 }
 
-/** Fields in the order of fleet's own answers; fields without a value are left out. */
+/** Fields in the order of fleet's own responses; fields without a value are left out. */
 interface UnitEntity {
   readonly currentState?: DesiredState
   readonly desiredState: DesiredState
@@ -70,7 +70,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       const all = await readClusterWithFiles(context)
       const { visible: records } = visibleTo(rightsOf(caller), all)
       const schedule = scheduleOf(records)
-      // fleet's list treats a global unit as a unit that is scheduled nowhere. fleet's answer for a single
+      // fleet's list treats a global unit as a unit that is scheduled nowhere. fleet's response for a single
       // global unit has no state.
       const entity = (unit: UnitRecord): UnitEntity =>
         entityOf(unit, unitFileOf(unit).isGlobal ? { state: 'inactive' } : schedule(unit.name))

@@ -1,5 +1,5 @@
 /**
- * The types of the answers of `/v1/kv`, for the handlers that build them and the clients that read them.
+ * The response types of `/v1/kv`, for the handlers that build them and the clients that read them.
  */
 
 /** How a value is written in JSON: as text, or as standard base64 of its bytes. */
@@ -19,7 +19,7 @@ export interface KvItem {
   readonly lease: string | null
 }
 
-/** Every answer to a read states its revision. */
+/** Every response to a read states its revision. */
 export interface KvRead {
   readonly revision: number
   readonly consistency: 'linearizable' | 'local'
@@ -56,7 +56,7 @@ export interface KvCasAnswer {
   readonly succeeded: boolean
   readonly revision: number
   /**
-   * Null after success. Otherwise the item that the key has instead, or null when the key does not exist.
+   * Null after success. Otherwise the key's current item, or null when the key does not exist.
    */
   readonly item: KvItem | null
 }
@@ -113,7 +113,7 @@ export interface KvLeasesAnswer {
   readonly more: boolean
 }
 
-/** The answer to `GET /v1/kv/quota` and to `PUT`. */
+/** The response to `GET /v1/kv/quota` and to `PUT`. */
 export interface KvQuotaAnswer {
   /** The size of live keys and values, plus about 256 bytes for each key. The history is not included. */
   readonly usedBytes: number

@@ -44,10 +44,10 @@ import {
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, uploadOf } from '../route.ts'
 
-/** The largest number of keys in one answer. The store also limits the bytes of an answer. */
+/** The largest number of keys in one response. The store also limits the size of a response in bytes. */
 export const keysPerPageMax = maxRowsPerRange
 
-/** A list with more bytes than this in its values is rendered in pieces of about this size. */
+/** A list whose values total at least this many bytes is streamed in chunks of about this size. */
 const streamedBytesMin = 65_536
 const jsonType = 'application/json; charset=utf-8'
 
@@ -213,7 +213,7 @@ function rangeFrom(
     ...(at === undefined ? {} : { revision: revision(at) }),
     ...(keysOnly ? { keysOnly } : {}),
   }
-  // A page may begin directly after the longest possible key, at a position that is no valid key.
+  // A page may begin directly after the longest possible key, at a position that is not a valid key.
   const fault = faultOfRange({ ...range, key: selection.key })
   if (fault !== undefined) throw badRequest(fault)
   return range
@@ -246,7 +246,7 @@ async function rangeForUsers(
   const remaining = limit - firstResult.items.length
   const at = request.revision ?? firstResult.revision
   const secondRequest = { ...request, ...second, limit: Math.max(1, remaining), revision: at }
-  // A local read is enough: whoever answers has the revision of the first result already.
+  // A local read is enough: the responding member already has the revision of the first result.
   const secondResult = await store.range(secondRequest, 'local')
   if (remaining === 0) return { ...firstResult, more: secondResult.items.length > 0 }
   const items = [...firstResult.items, ...secondResult.items]

@@ -7,7 +7,7 @@ import type { KvLease, KvLeasesAnswer } from './answers.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 
-/** A shorter lease would end at each change of the leader, because keep-alives are lost for a moment. */
+/** A shorter lease would expire at each leader change, because keep-alives are lost for a moment. */
 const ttlMsMin = 1000
 
 const grantSchema = Type.Object(
@@ -43,7 +43,7 @@ export const kvLeaseRoutes = ({ store }: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/kv/leases/:id/keepalive',
     access: 'deploy',
-    // It writes nothing, and programs send it every few seconds.
+    // A keep-alive writes nothing, and programs send one every few seconds.
     isAudited: false,
     schema: { summary: 'Renews a lease for its full time' },
     handler: async ({ params }) => {

@@ -43,7 +43,7 @@ export const kvQuotaRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-/** Linearizable except for the sizes, which are those of the member that answers. */
+/** Linearizable except for the sizes, which come from the responding member. */
 async function readQuota({ store }: ApiContext): Promise<KvQuotaAnswer> {
   const alarm = await readRecord(store, quotaAlarm, 'alarm')
   const { quotaUsage } = await store.view()

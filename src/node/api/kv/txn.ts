@@ -127,8 +127,8 @@ function operationOf(requested: RequestedOperation): Operation {
       return { kind: 'delete', ...selection }
     default: {
       const { limit = keysPerPageMax, revision: at, keysOnly } = requested
-      // Unlike `GET /v1/kv`, this `get` cannot leave out the system's keys. So a range with these and other
-      // keys is refused.
+      // Unlike `GET /v1/kv`, this `get` cannot leave out the system's keys. So a range that mixes system keys and
+      // user keys is refused.
       if (!isInSystemRange(selection)) rejectSystemKeys(selection)
       return {
         kind: 'range',

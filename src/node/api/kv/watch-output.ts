@@ -1,5 +1,5 @@
 /**
- * The bytes that all watches of one node send. A large value that many clients watch is encoded once and sent
+ * Encodes and paces the output of all watches on a node. A large value that many clients watch is encoded once and sent
  * over several turns of the event loop, so that heartbeats are not delayed: without this, one change of a
  * value of 200 kB with 200 watchers blocked the loop for 3 s, and the node lost its leadership.
  */
@@ -11,11 +11,10 @@ import type { KvEncoding, KvEvent } from './answers.ts'
 import { itemOf } from './shapes.ts'
 
 /**
- * The largest size of the values that watchers receive in one turn of the event loop: encoding and
- * encrypting them takes about 6 ms.
+ * Maximum value bytes sent to watchers in one turn of the event loop. Encoding and encrypting this much takes about 6 ms.
  */
 const bytesPerTurnMax = 1_048_576
-/** The size of an event in addition to its value. */
+/** The overhead of an event, on top of its value. */
 const eventBytes = 256
 /** The largest size of the encoded changes that are kept for the next watcher. */
 const cacheBytesMax = 4_194_304

@@ -147,7 +147,7 @@ async function* streamOf(
       yield batchBytes(result.value, rendering)
     }
   } catch (error) {
-    // The answer has already begun with status 200, so the error is sent as an event.
+    // The response has already begun with status 200, so the error is sent as an event.
     yield eventText('error', undefined, bodyOf(error))
   } finally {
     stopWatch.abort()

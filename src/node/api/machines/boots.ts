@@ -25,7 +25,7 @@ import { type Route, route } from '../route.ts'
 import { askMachines } from './ask-machines.ts'
 import { findByIdOrName } from './find-machine.ts'
 
-/** How long an answer is reused, so that many readers of the status cause one question to each boot node. */
+/** How long a result is cached, so that many status readers cause only one request to each boot node. */
 const freshMs = 1000
 /** A boot node that does not answer within this time is left out. */
 const answerTimeoutMs = 1000
@@ -75,7 +75,7 @@ export class BootsSource {
     this.#context = context
   }
 
-  /** Returns the same answer for as long as it is fresh. */
+  /** Returns the cached result while it is fresh. */
   read(machineRecords: readonly MachineRecord[]): Promise<BootsAnswer> {
     const nowMs = this.#context.clock.monotonicMs()
     if (this.#last !== undefined && nowMs - this.#last.atMs < freshMs) return this.#last.answer
@@ -88,7 +88,7 @@ export class BootsSource {
 
   async #read(machineRecords: readonly MachineRecord[]): Promise<BootsAnswer> {
     const { clock, machineId } = this.#context
-    // A restricted worker boots no other machines. Its answer could deceive the operator.
+    // Skip restricted workers: they boot no other machines, and a forged response could mislead the operator.
     const bootNodes = machineRecords.filter(
       ({ id, status, roleCeiling, bootAddresses = [] }) =>
         status === 'ready' &&
@@ -128,7 +128,7 @@ const clockDifferenceMsMin = 1000
 
 /** Converts the times of the boots to this node's clock. `nowMs` is when the answer arrived. */
 function withLocalTimes({ wallMs, boots }: BootsOfNode, nowMs: number): readonly Boot[] {
-  // Rounded, so that the times stay the same from answer to answer.
+  // Rounded, so that the times stay the same from one response to the next.
   const aheadMs = Math.round((wallMs - nowMs) / clockDifferenceMsMin) * clockDifferenceMsMin
   const shift = <T extends { readonly beganMs: number; readonly lastMs: number }>(stage: T): T => ({
     ...stage,
@@ -175,7 +175,7 @@ function bootRow(
 ): BootRow {
   const current = currentStage(boot)
   const problem = findProblem(boot, nowMs)
-  // The name of a machine that is not admitted yet could contain a shell command.
+  // Use the id in the suggested command: the name of a machine that is not admitted yet could contain shell code.
   const argument = admission?.machineId.slice(0, 8) ?? boot.mac
   return {
     mac: boot.mac,

@@ -1,6 +1,6 @@
 /**
- * Routes for machines that join or renew their certificate, and facts about this node. `/v1/enrol` is open,
- * because its proof is in the body.
+ * Routes for machines that join or renew their certificate, and facts about this node. `/v1/enrol` needs no
+ * authentication, because the request body carries the machine's proof.
  */
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import {

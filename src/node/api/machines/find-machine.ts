@@ -1,4 +1,4 @@
-/** Finds a machine by its id, by the beginning of its id, or by its name. */
+/** Finds a machine by its id, by a prefix of its id, or by its name. */
 import { JangadaError } from '../../../base/errors.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
@@ -17,7 +17,7 @@ export function findMachine(records: ClusterRecords, text: string): MachineRecor
 }
 
 /**
- * Finds the item of `all` that belongs to the machine `text`. Throws JGD_CONFLICT, or JGD_NOT_FOUND with the
+ * Finds the item of `all` that belongs to the machine named by `text`. Throws JGD_CONFLICT, or JGD_NOT_FOUND with the
  * message `noMatch`.
  */
 export function findByIdOrName<T>(

@@ -16,7 +16,7 @@ import { type Route, route, uploadOf } from '../route.ts'
 
 const importQuery = Type.Object({
   sha256: Type.String({ default: '' }),
-  /** Replaces the name in the image. */
+  /** Overrides the name in the image's manifest. */
   name: Type.Optional(Type.String({ maxLength: 64 })),
 })
 
@@ -84,7 +84,7 @@ async function listImages({ store }: ApiContext): Promise<ImageRow[]> {
   })
 }
 
-/** Undefined for a machine that boots no others and has no part of the image. */
+/** Undefined for a machine that is not a boot node and has no part of the image. */
 function nodeRow(
   manifest: ImageManifest,
   node: BootFilesRecord,

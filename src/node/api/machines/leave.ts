@@ -1,7 +1,7 @@
 /**
- * Removes a machine from the cluster. The machine's status becomes `left` at the beginning. Then its
+ * Removes a machine from the cluster. First, the machine's status becomes `left`. Then its
  * remaining units move to other machines, and another machine replaces it as voter. When it has neither units
- * nor a Raft member any more, its key is revoked. The client repeats the request until the answer has
+ * nor a Raft member any more, its key is revoked. The client repeats the request until the response has
  * `isDone: true`.
  */
 import * as Type from 'typebox'
@@ -41,8 +41,8 @@ import { type Route, route } from '../route.ts'
 
 const leaveSchema = Type.Object({
   /**
-   * Leave although some units have not moved yet, the machine is lost, or the cluster would survive the loss
-   * of fewer machines afterwards.
+   * Leave even if some units have not moved yet, the machine is lost, or the cluster would tolerate fewer failures
+   * afterwards.
    */
   force: Type.Optional(Type.Boolean()),
 })
@@ -97,7 +97,7 @@ async function decideLeave(
 }
 
 /**
- * Called before a machine drains in order to leave. Throws the errors that the request to leave would get
+ * Called before the drain that precedes a leave. Throws the errors that the request to leave would get
  * after the drain.
  */
 export async function checkLeave(context: ApiContext, machineText: string): Promise<void> {

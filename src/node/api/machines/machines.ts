@@ -79,7 +79,7 @@ export function machineRoutes(context: ApiContext): Route[] {
           ...(roleCeiling === undefined ? {} : { roleCeiling }),
           ...(disk === undefined ? {} : { disk }),
         })
-        // `sticky`: the approval is also valid when the machine boots again.
+        // `sticky`: the approval stays valid when the machine reboots.
         const { name, state, sticky, roleCeiling: role } = admission
         return { id, name, state, sticky, mayVote: role === 'voter' }
       },

@@ -43,7 +43,7 @@ async function powerOn(context: ApiContext, text: string): Promise<PowerOnAnswer
     all.filter(({ status }) => status === 'ready'),
     addresses,
   )
-  // The records do not contain all addresses of a node. So if the nearest node is not on the link, any other may be.
+  // The records do not contain all addresses of a node. So if the nearest node is not on the link, any other node may be.
   for (const receivers of [nodes.slice(0, 1), nodes.slice(1)]) {
     const answers = await askMachines(context, receivers, (id) => wakeFrom(id, request))
     for (const { machine, answer: links = [] } of answers) {
@@ -59,7 +59,7 @@ async function powerOn(context: ApiContext, text: string): Promise<PowerOnAnswer
   )
 }
 
-/** Finds a machine by MAC address, id or name, also if it has never joined. Throws JGD_NOT_FOUND. */
+/** Finds a machine by MAC address, id or name, even if it has never joined. Throws JGD_NOT_FOUND. */
 async function findTarget(
   context: ApiContext,
   all: readonly MachineRecord[],
@@ -99,7 +99,7 @@ const knownMachines = 'see "jangada machines" and "jangada boots"'
 const unknownMachineError = (text: string): JangadaError =>
   new JangadaError('JGD_NOT_FOUND', `the cluster knows no machine ${text}`, { hint: knownMachines })
 
-/** The addresses that boot nodes have given to these network cards. They show the link of the machine. */
+/** The addresses that boot nodes have given to these network cards. They reveal which link the machine is on. */
 async function boundAddresses(
   { store }: ApiContext,
   macs: readonly string[],

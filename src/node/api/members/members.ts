@@ -22,7 +22,7 @@ const transferSchema = Type.Object({ machine: Type.String({ maxLength: 256 }) })
 const preferenceSchema = Type.Object({
   /** `as-is` makes the current role permanent. */
   preference: Type.Enum(['auto', 'voter', 'worker', 'as-is']),
-  /** Accept that the cluster would survive the loss of fewer machines afterwards. */
+  /** Accept that the cluster would tolerate fewer failures afterwards. */
   force: Type.Optional(Type.Boolean()),
 })
 

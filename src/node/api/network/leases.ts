@@ -19,7 +19,7 @@ import { type Route, route } from '../route.ts'
 import { readSubnets } from './subnets.ts'
 
 const reservationSchema = Type.Object({
-  /** By default the address that the client has. */
+  /** Defaults to the client's current address. */
   address: Type.Optional(Type.String({ maxLength: 64 })),
 })
 
@@ -203,7 +203,7 @@ async function decideRelease(
     const { reserved, ...rest } = binding.value
     const user = readyMachines.find((machine) => usesAddress(machine, rest.address))
     if (user === undefined) return replaceBindings([binding])
-    // The machine keeps its address, but no longer for ever.
+    // Only the reservation ends: the machine keeps its address as an ordinary lease.
     if (reserved === true) return replaceBindings([binding], rest)
     throw new JangadaError('JGD_CONFLICT', `${user.name} uses ${rest.address}`, {
       hint: 'a machine of the cluster keeps its address: switch it off first, or remove it with "jangada leave"',

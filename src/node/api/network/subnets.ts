@@ -115,8 +115,8 @@ async function decide(
 }
 
 /**
- * A node on the subnet may have left the addresses to another DHCP server. With a relay, it no longer looks for other
- * servers, so the operator has to know.
+ * A node on the subnet may be in proxy mode because it found another DHCP server. Once the subnet has a relay, the
+ * node stops probing for other servers, so the operator must choose the mode explicitly.
  */
 async function requireChosenMode(
   { store }: ApiContext,
@@ -168,7 +168,7 @@ export interface KnownSubnet {
   readonly record: SubnetRecord | undefined
   /** The settings in force. */
   readonly settings: SubnetSettings
-  /** The names of the ready machines that serve DHCP on the subnet, also through its relays. */
+  /** The names of the ready machines that serve DHCP on the subnet, directly or through its relays. */
   readonly nodes: readonly string[]
   /** The addresses to which the relays of the subnet can forward requests. */
   readonly relayTargets: readonly string[]

@@ -1,4 +1,4 @@
-/** The answers of the routes for projects, blobs and builds. */
+/** The response types of the routes for projects, blobs and builds. */
 import type { ErrorBody } from '../../../base/errors.ts'
 import type { ServiceRecord } from '../../../core/records/project-schemas.ts'
 import type { Listing, UnitRow } from '../answers.ts'
@@ -47,6 +47,6 @@ export interface DeploymentAnswer {
   readonly units: readonly DeployedUnit[]
 }
 
-/** A line of the answer to a build. The last line has either `digest` (the blob with the image) or `error`. */
+/** A line of a build response. The last line has either `digest` (the blob with the image) or `error`. */
 export type BuildLine =
   { readonly output: string } | { readonly digest: string } | { readonly error: ErrorBody }

@@ -1,6 +1,7 @@
 /**
- * Runs on the leader. It watches the updates of projects with `failure_action: rollback`, and deploys the earlier revision
- * when one fails. The project's record says what to watch, so the next leader continues, and no client has to wait.
+ * Runs on the leader. It watches the updates of projects with `failure_action: rollback`, and deploys the previous
+ * revision when an update fails. The project's record says what to watch, so the next leader continues, and no client
+ * has to wait.
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text.ts'

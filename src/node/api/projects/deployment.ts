@@ -47,7 +47,7 @@ export interface Deployment {
   readonly project: string
   /** All services that the project has after the deployment. */
   readonly services: readonly ServiceRecord[]
-  /** The services that must run afterwards. The units of the others keep their desired state. */
+  /** The services that must run afterwards. The units of the other services keep their desired state. */
   readonly start: readonly string[]
   /** The number of the revision that the client has seen; 0 for a new project. */
   readonly basedOn: number
@@ -210,7 +210,7 @@ function updateToWatch(
   return { update: { units: names, monitorMs: rollsBack.monitorMs, isPrivileged } }
 }
 
-/** Destroys the units of a project, and deletes its revisions. Volumes stay. `decideSecretRemoval` comes next. */
+/** Destroys the units of a project, and deletes its revisions. Volumes stay. Call `decideSecretRemoval` afterwards. */
 export async function decideRemoval(
   context: Context,
   project: string,

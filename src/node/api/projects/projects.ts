@@ -160,7 +160,7 @@ async function projectRow(
   rowsByUnit: ReadonlyMap<string, readonly UnitRow[]>,
 ): Promise<ProjectRow> {
   const serviceByUnit = new Map<string, string>()
-  // The units of the revision before may still be stopping.
+  // The units of the previous revision may still be stopping.
   for (const { number } of revisions.slice(-2)) {
     const revision = await readLocalRecord(store, projectRevisions, name, String(number))
     for (const service of revision?.value.services ?? []) {

@@ -66,7 +66,8 @@ export function publicRoutes(context: ApiContext): Route[] {
 }
 
 /**
- * HEAD has a route of its own, because its answer names the length of a file that is not sent. GRUB looks for its
+ * HEAD has a route of its own, because its response gives the length of a file without sending the file. GRUB looks
+ * for its
  * configuration in `/grub/`.
  */
 const bootFileRoutes = (context: ApiContext): Route[] =>

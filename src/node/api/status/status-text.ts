@@ -1,7 +1,7 @@
 /**
- * The status of the cluster as the text that is sent. Its long lists depend only on the records. So they are
+ * Renders the status of the cluster into response bodies. Its long lists depend only on the records. So they are
  * rendered once for each revision, in time slices, and all requests share the result. The rest is short and
- * is rendered for each request. If it has not changed either, the last answer is sent again.
+ * is rendered for each request. If neither part has changed, the previous response is reused.
  */
 import { fromUtf8, utf8 } from '../../../base/bytes.ts'
 import { inParts } from '../../../base/parts.ts'
@@ -63,8 +63,8 @@ export class StatusText {
   }
 
   /**
-   * The public status for a browser. It shows the age of events in seconds, so one page is sent for at most a
-   * second.
+   * The public status for a browser. It shows the age of events in seconds, so a rendered page is reused for at most
+   * a second.
    */
   async page(snapshot: StatusSnapshot): Promise<Uint8Array> {
     const json = await this.json(snapshot, 'public')

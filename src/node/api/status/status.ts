@@ -24,7 +24,7 @@ interface CachedStatus {
 }
 
 export interface StatusSnapshot extends Omit<CachedStatus, 'atMs'> {
-  /** What the public status shows. */
+  /** The level of detail of the public status. */
   readonly setting: 'full' | 'counts' | 'off'
 }
 
@@ -74,7 +74,7 @@ export class StatusSource {
 const isUnreachable = (error: unknown): boolean =>
   isJangadaError(error, 'JGD_UNREACHABLE') || isJangadaError(error, 'JGD_NO_QUORUM')
 
-/** The view of a node that no member answers. */
+/** The view of a node that cannot reach any member. */
 const unreachableView: MemberView = {
   memberId: undefined,
   role: 'worker',

@@ -116,8 +116,8 @@ export function parseNewFile(
 }
 
 /**
- * Whether the unit's content has this hash. An earlier binary may have computed the hash in the record in
- * another way. That hash stays, so that no container is replaced because of it.
+ * Whether the unit's content has this hash. An older binary may have computed the record's hash differently. The
+ * record keeps that hash, so that the difference causes no container to be replaced.
  */
 export function hasContent({ hash, file }: UnitRecord, otherHash: string): boolean {
   if (hash === otherHash) return true
@@ -180,7 +180,7 @@ export async function decideNew(
 }
 
 /**
- * Throws JGD_FORBIDDEN when the unit may not use one of the secrets. A secret that does not exist yet is no
+ * Throws JGD_FORBIDDEN when the unit may not use one of the secrets. A secret that does not exist yet is not an
  * error: the unit waits for it.
  */
 async function requireSecretAccess(
@@ -199,7 +199,8 @@ async function requireSecretAccess(
 }
 
 /**
- * Repeating the desired state forgets the unit's crashes, so that the cluster tries the unit again. A unit
+ * Setting the desired state, even to its current value, clears the unit's crashes, so that the cluster retries the
+ * unit. A unit
  * that has ended stays ended: to run it again, `jangada start` stops it before it starts it.
  */
 export async function decideDesired(

@@ -32,8 +32,8 @@ export function execRoutes(context: ApiContext): Route[] {
       method: 'POST',
       url: execUrl,
       // A client that may submit the unit could also submit one that runs the command, with the same image,
-      // volumes and rights. `requireMayExec` checks that the client may submit the unit. This covers a command as
-      // root too, because `--user`, `--env` and `--workdir` are not privileged settings.
+      // volumes and rights. `requireMayExec` checks that the client may submit the unit. This also covers a command
+      // that runs as root, because `--user`, `--env` and `--workdir` are not privileged settings.
       access: 'deploy',
       limitedTokens: 'filtered',
       bodyFormat: 'bytes',

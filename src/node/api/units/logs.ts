@@ -13,7 +13,7 @@ import { type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
 
 const linesDefault = 10
 const linesMax = 10_000
-/** An error within this time becomes the answer instead of a broken stream. */
+/** An error within this time becomes an error response instead of a broken stream. */
 const firstChunkMs = 1000
 
 const logsQuery = Type.Object({

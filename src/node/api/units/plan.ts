@@ -42,18 +42,18 @@ import { type Caller, type Route, route } from '../route.ts'
 
 const unitsMax = 1000
 /**
- * Characters of all files that one request makes the node read; an instance counts the file of its
- * template.
+ * Maximum total characters in the files that one request makes the node read. Each instance counts its template's file.
  */
 const textCharactersMax = 8 * 1024 * 1024
 /**
- * Patterns of `Conflicts=` and `Replaces=` in all files of one request: the scheduler compares each pattern
+ * Maximum number of `Conflicts=` and `Replaces=` patterns in one request, because the scheduler compares each pattern
  * with the names of all units. Without this limit, a template of 30 kB with 256 patterns and a thousand
  * instances took minutes.
  */
 const patternsMax = 4096
 /**
- * Ports of all units of one request. Each port is a record in memory, and ten characters can name thousands
+ * Maximum total number of ports in the units of one request. Each port is a record in memory, and ten characters can
+ * name thousands
  * of ports.
  */
 const portsMax = 100_000

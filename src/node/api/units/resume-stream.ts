@@ -1,6 +1,6 @@
 /**
- * Continues a stream whose first item was already requested. A route requests that item before it answers, so
- * that an immediate error gives an error response and not a response that breaks off.
+ * Continues a stream whose first item was already requested. A route requests that item before it responds, so that
+ * an immediate error produces an error response instead of a truncated stream.
  */
 
 /**

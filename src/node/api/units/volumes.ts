@@ -1,4 +1,4 @@
-/** Named volumes: their machines, the units that use them, and how to forget a volume. */
+/** Lists named volumes with their machines and the units that use them, and forgets volumes. */
 import { JangadaError } from '../../../base/errors.ts'
 import { volumes } from '../../../core/records/keyspace.ts'
 import type { VolumeRecord } from '../../../core/records/schemas.ts'

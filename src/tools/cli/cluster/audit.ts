@@ -9,8 +9,8 @@ import { resolveUnit } from '../units/unit-names.ts'
 
 const linesMax = 1000
 /**
- * The most printed entries that `--follow` remembers. Entries of nodes whose clocks are ahead never become old enough
- * to be forgotten, so the time alone does not limit their number.
+ * The maximum number of printed entries that `--follow` remembers. Expiry by age is not enough, because entries from
+ * a node whose clock is ahead stay recent for too long.
  */
 const printedMax = 10 * linesMax
 const pollMs = 1000
@@ -22,7 +22,7 @@ const overlapMs = 60_000
 
 function callerText({ caller, id }: AuditRow, full: boolean): string {
   if (id === undefined) return caller
-  // An anonymous caller with an id is a machine that joins. The id is that of its join token.
+  // An anonymous caller with an id is a joining machine, and the id identifies its join token.
   if (caller === 'anonymous') return `join token ${id}`
   return `${caller} ${caller === 'machine' ? idText(id, full) : id}`
 }
@@ -136,7 +136,7 @@ async function followEntries(
     environment.printLines(
       json ? added.map((entry) => JSON.stringify(entry)) : formatColumns(cells),
     )
-    // The clock of a node can be ahead. Its entries must not hide the next ones of the other nodes.
+    // A node's clock can be ahead. Capping the time at now avoids skipping new entries from the other nodes.
     const newestMs = Math.min(wallMs(), Math.max(0, ...printed.values()))
     since = Math.max(Number(query['since'] ?? 0), newestMs - overlapMs)
     limit = linesMax

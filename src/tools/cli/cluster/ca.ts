@@ -6,7 +6,7 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 
 const pollMs = 500
-/** The most machines to name in a line. */
+/** The maximum number of machine names in one line. */
 const namesMax = 10
 
 const show = defineCommand({
@@ -79,7 +79,7 @@ const rotate = defineCommand({
   },
 })
 
-/** Resolves when all machines that run have new certificates, or when the user interrupts the command. */
+/** Resolves when all running machines have new certificates, or when the user interrupts the command. */
 async function waitForCertificates(
   { environment, json }: GlobalArguments,
   node: NodeClient,

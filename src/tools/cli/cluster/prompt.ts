@@ -44,7 +44,7 @@ function erase(typed: number[], stderr: (text: string) => void): void {
   if (typed.pop() !== undefined) stderr('\b \b')
 }
 
-/** Reads standard input, without the last line end, which the shell's `echo` adds. */
+/** Reads standard input, without the trailing newline that the shell's `echo` adds. */
 export async function readPiped({
   terminal,
   signal,

@@ -1,4 +1,4 @@
-/** `up --canary N`: only the first containers of each changed service get the new file. */
+/** `up --canary N`: only the first N containers of each changed service get the new file. */
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type { ServiceRecord } from '../../../node/api/projects/answers.ts'
 import { usageError } from '../command.ts'

@@ -174,7 +174,7 @@ async function findRunningUnit(
     (row) =>
       row.service === service && (index === undefined || row.name.endsWith(`@${index}.service`)),
   )
-  // During an update, a unit that waits may still have its earlier container.
+  // During an update, a waiting unit may still have its old container.
   const running =
     rows.find(({ active }) => active === 'active') ??
     rows.find(({ sub, containerId }) => /^(?:waiting|pulling)$/.test(sub) && containerId)

@@ -21,13 +21,13 @@ import { problemText, projectPath } from './project.ts'
 
 /** A larger directory is usually the data of a database that once ran on this computer. */
 const uploadBytesMax = 16 * 2 ** 20
-/** The limit of the cluster. */
+/** The cluster enforces the same limit. */
 const secretBytesMax = 65_536
 
 export interface PrepareOptions {
   readonly node: NodeClient
   readonly files: ProjectFiles
-  /** The services of the current revision. Their images are used again if their builds have the same inputs. */
+  /** The services of the current revision. Their images are reused if the build inputs are unchanged. */
   readonly current: readonly ServiceRecord[]
   /** Paths that are uploaded whatever their size, relative to the working directory. */
   readonly uploadPaths: readonly string[]

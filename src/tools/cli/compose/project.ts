@@ -46,7 +46,7 @@ export const servicesPositional = {
 export interface LocalProject {
   readonly loaded: LoadedProject
   readonly files: ProjectFiles
-  /** The caller adds to it, and then calls `requireValid`. */
+  /** The caller adds its own errors and warnings, and then calls `requireValid`. */
   readonly report: Report
 }
 

@@ -19,7 +19,7 @@ import {
 import { containerName } from './ps.ts'
 import { finishDeployment, type Rollout, type WaitArguments, waitOptions } from './wait.ts'
 
-/** Resolves with true when no machine that answers has a container of these units. */
+/** Resolves with true when no reachable machine has a container of these units. */
 async function waitUntilStopped(
   args: WaitArguments,
   node: NodeClient,
@@ -104,7 +104,7 @@ async function stopServices(
   return units
 }
 
-/** The services to wait for, if they are more than those that start, and their monitoring time. */
+/** Overrides which services to wait for (by default, the started services) and for how long to monitor them. */
 type AwaitedServices = Pick<Rollout, 'start' | 'monitorMs'>
 
 async function startServices(

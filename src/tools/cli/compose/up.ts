@@ -160,7 +160,7 @@ export async function planForCluster(
   return { plan, loaded, current, prepare }
 }
 
-/** The services whose rolling update would never end, because their earlier containers block a changed network. */
+/** The services whose rolling update would never end, because their old containers block a network change. */
 function blockedUpdates(
   plan: ProjectPlan,
   current: RevisionAnswer,

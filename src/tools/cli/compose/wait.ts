@@ -115,9 +115,9 @@ class RolloutWait {
   readonly #units: readonly DeployedUnit[]
   /** By unit: its last status, and its number of restarts when the wait began. */
   readonly #seen = new Map<string, { readonly text: string; readonly restarts: number }>()
-  /** By unit: its last status that had a reason. A container that restarts has none most of the time. */
+  /** By unit: its last status with a failure reason. A restarting container shows that reason only briefly. */
   readonly #problems = new Map<string, string>()
-  /** The lines without their numbers. A pull or a restart loop would print the same line again and again. */
+  /** The printed lines, with numbers stripped. Otherwise a pull or a restart loop would print many similar lines. */
   readonly #printed = new Set<string>()
   #changedMs: number
 
@@ -218,7 +218,7 @@ class RolloutWait {
     return { code: 1, failed: service }
   }
 
-  /** Prints why no machine may run the unit. Resolves with false if that will change without an operator. */
+  /** Prints why no machine may run the unit. Prints nothing and resolves with false if the obstacle is temporary. */
   async #explain({ name }: DeployedUnit): Promise<boolean> {
     const { machines } = await this.#node.get<WhyAnswer>(`/v1/units/${encodeUrlPart(name)}/why`)
     if (machines.some(({ verdict, isTemporary }) => verdict === 'possible' || isTemporary))

@@ -13,7 +13,7 @@ import {
   withStaleReadHint,
 } from './values.ts'
 
-/** The most keys in one answer of a node. */
+/** The maximum number of keys that a node returns in one response. */
 const pageSize = 1000
 
 const columns: readonly Column<KvItem>[] = [

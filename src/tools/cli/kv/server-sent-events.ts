@@ -1,4 +1,4 @@
-/** Reads a stream of server-sent events (HTML standard, 9.2). It supports only the part that nodes write. */
+/** Reads a stream of server-sent events (HTML standard, 9.2). It supports only the subset that nodes send. */
 import { JangadaError } from '../../../base/errors.ts'
 
 export interface ServerSentEvent {

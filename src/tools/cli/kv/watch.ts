@@ -47,7 +47,7 @@ export const watch = defineCommand({
         }
       } catch (error) {
         if (environment.signal.aborted) return
-        // Before the first answer, the address may be wrong.
+        // Retry an unreachable node only if it has responded before. Otherwise the address may be wrong.
         const canContinue = hasAnswered && isJangadaError(error, 'JGD_UNREACHABLE')
         if (!canContinue && !isTemporary(error)) throw error
         if (!isDisconnected) environment.stderr('jangada: the node does not answer; retrying\n')

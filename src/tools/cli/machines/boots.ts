@@ -7,7 +7,7 @@ import { tableOptions } from '../options.ts'
 import { type Column, formatColumns, printJson, printTable } from '../output.ts'
 
 const pollMs = 1000
-/** The most names to print with one problem. */
+/** The maximum number of machine names to print per problem. */
 const namesMax = 5
 
 const nameOf = ({ name, mac }: BootRow): string => name ?? mac
@@ -93,7 +93,7 @@ function printProblems({ environment }: GlobalArguments, rows: readonly BootRow[
   }
 }
 
-/** The machine as the remedy names it in commands. */
+/** The argument that identifies the machine in the remedy's commands. */
 const argumentOf = (boot: BootRow | undefined): string =>
   boot?.machine?.slice(0, 8) ?? boot?.mac ?? ''
 

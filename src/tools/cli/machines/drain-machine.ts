@@ -17,7 +17,7 @@ import { type NodeClient, encodeUrlPart } from '../node-client.ts'
 const pollMs = 500
 /** When no unit has left the machine within this time, the command prints why the remaining units stay. */
 const stuckMs = 10_000
-/** The most units to examine for a reason, and the most reasons to print. */
+/** Limits on the number of units that are examined, and on the number of reasons that are printed. */
 const requestsMax = 20
 const reasonsMax = 5
 

@@ -15,7 +15,7 @@ import { printJson } from '../output.ts'
 import { requestDrain, waitForDrain } from './drain-machine.ts'
 
 const pollMs = 500
-/** The most volumes to name here. `jangada volumes` lists all of them. */
+/** The maximum number of volume names to print. `jangada volumes` lists all of them. */
 const volumesMax = 10
 
 export const leave = defineCommand({

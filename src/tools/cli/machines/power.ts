@@ -84,7 +84,7 @@ async function waitForBoot(
   return false
 }
 
-/** A machine that starts from its own disk is seen only when it registers. */
+/** A machine that boots from its own disk is detected only when it registers. */
 async function hasBegunToBoot(
   node: NodeClient,
   { machine, name, sentMs }: PowerOnAnswer,

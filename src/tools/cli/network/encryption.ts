@@ -38,7 +38,7 @@ export function machineEncryptionText({ overlay }: Machine): string {
   return overlay.isEncrypted ? 'encrypted' : `not encrypted (${reasonTexts[overlay.reason]})`
 }
 
-/** The line for a deployment that has succeeded. Never rejects: a limited token may not list the machines. */
+/** The warning to print after a deployment. Never rejects, because a limited token cannot list the machines. */
 export async function encryptionWarning(node: NodeClient): Promise<string | undefined> {
   const { machines } = await node
     .get<MachinesAnswer>('/v1/machines')

@@ -13,7 +13,7 @@ import type { UnitArgument } from '../units/unit-arguments.ts'
 import { UnplacedUnits } from './unplaced-units.ts'
 import { waitForUnits } from './wait-for-units.ts'
 
-/** The most global units to check. Each one costs a request that examines the whole cluster. */
+/** The maximum number of global units to check. Each one costs a request that examines the whole cluster. */
 const globalUnitsMax = 20
 
 export interface ChangedUnits {
@@ -183,7 +183,8 @@ function ignoreOldContent({ done }: ChangedUnits, checkOutcome: CheckOutcome): C
 }
 
 /**
- * Reports global units that fit no machine. The command does not wait for them, so they would seem to run.
+ * Reports global units that fit no machine. The command does not wait for global units, so the user would otherwise
+ * assume that they run.
  */
 async function reportUnplacedGlobals(
   environment: CommandEnvironment,

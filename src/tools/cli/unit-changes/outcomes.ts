@@ -13,7 +13,7 @@ export type CheckOutcome = (
   name: string,
 ) => { readonly ok: boolean; readonly text: string } | undefined
 
-/** A launched unit that is still "dead" this long after it was placed has ended. */
+/** If a launched unit is still "dead" this long after its placement, it counts as ended. */
 const endedAfterMs = 5000
 /** A machine that was unreachable for only a moment sends heartbeats again within this time. */
 const lostForMs = 10_000
@@ -71,8 +71,8 @@ export const destroyOutcome: CheckOutcome = (rows, unchangedMs, name) =>
 const isLost = ({ sub, active }: UnitRow): boolean => active === 'unknown' && sub === 'lost'
 
 /**
- * A failure if every row is on a lost machine for at least `lostForMs`, otherwise undefined. Only a lost
- * machine ends the wait, because it may never return. An engine that does not answer is restarted, and then
+ * Returns a failure if all rows have been on lost machines for at least `lostForMs`, otherwise undefined. Only a lost
+ * machine ends the wait, because it may never return. An unresponsive engine, in contrast, is restarted and then
  * reports its units.
  */
 const failureIfLost: CheckOutcome = (rows, unchangedMs, name) =>

@@ -1,6 +1,5 @@
 /**
- * Restarts a unit that runs or has ended: it stops the unit, waits until the agent has stopped it, and
- * launches it again.
+ * Restarts a running or ended unit: requests a stop, waits until the agent confirms it, and launches the unit again.
  */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitRow, UnitsAnswer } from '../../../node/api/answers.ts'
@@ -39,7 +38,7 @@ export async function endedUnits(
   return new Set(names.filter((name) => rows.get(name)?.every(needsManualStart) === true))
 }
 
-/** Restarts the units of `changed` that had already failed or ended and whose file is the same. */
+/** Restarts the units of `changed` that had already failed or ended and whose file is unchanged. */
 export async function restartEndedUnits(
   args: WaitArguments,
   node: NodeClient,

@@ -8,7 +8,7 @@ import { unitStateText } from '../units/unit-row.ts'
 
 /** Most starts and stops take less time than this. */
 const slowMs = 3000
-/** The most lines that one wait prints. */
+/** The maximum number of lines to print during one wait. */
 const linesMax = 20
 
 export class SlowUnitReporter {

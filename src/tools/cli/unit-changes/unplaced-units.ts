@@ -19,7 +19,7 @@ const registeredWithinMs = 10_000
  */
 const sameUnitPauseMs = 5000
 const requestPauseMs = 500
-/** The most reasons that one wait prints. */
+/** The maximum number of reasons to print during one wait. */
 const reasonsMax = 20
 
 /** Why no machine may run a unit now. */
@@ -27,7 +27,7 @@ interface Refusal {
   readonly reason: string
   /** Lines that say what would help. */
   readonly remedies: readonly string[]
-  /** Some machine refuses the unit only for a while. */
+  /** At least one machine refuses the unit only temporarily. */
   readonly isTemporary: boolean
 }
 
@@ -74,7 +74,7 @@ export class UnplacedUnits {
     if (!isUnplaced || unchangedMs < placedWithinMs) return false
     const nowMs = this.#environment.monotonicMs()
     const last = this.#refusals.get(name)
-    // The pause grows with the number of units, so that units without a known reason come first.
+    // The pause grows with the number of units, so that every unit is checked once before any is checked again.
     const pauseMs = Math.max(sameUnitPauseMs, (this.#refusals.size + 1) * requestPauseMs)
     if (last !== undefined && nowMs - last.atMs < pauseMs) return false
     if (row.sub !== 'unplaced') {
@@ -128,7 +128,7 @@ export class UnplacedUnits {
         isTemporary: isNewCluster || machines.some((machine) => machine.isTemporary === true),
       }
     } catch (error) {
-      // The wait itself reports errors of the unit or the node.
+      // The caller's wait loop reports errors of the unit or the node.
       if (isJangadaError(error)) return undefined
       throw error
     }

@@ -79,10 +79,10 @@ export async function waitForUnits(
   return 'failed'
 }
 
-/** The most units that a suggested command names. */
+/** The maximum number of unit names in a suggested command. */
 const namesMax = 5
 
-/** Explains that the units are still wanted, and how to change that. */
+/** Explains that the units are still waiting for a machine, and how to cancel that. */
 function printUnitsWithoutMachine({ stderr }: CommandEnvironment, names: readonly string[]): void {
   if (names.length === 0) return
   const [units, them] = names.length === 1 ? [names[0], 'it'] : [`${names.length} units`, 'them']

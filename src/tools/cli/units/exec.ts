@@ -9,7 +9,7 @@ import { printJson } from '../output.ts'
 import type { CommandOutput } from '../output-filter.ts'
 import { resolveUnit } from './unit-names.ts'
 
-/** The most output that --json keeps in memory until the command has ended. */
+/** The maximum output that --json buffers until the command exits. */
 const outputBytesMax = 16 * 1024 * 1024
 
 export const exec = defineCommand({
@@ -66,7 +66,7 @@ export interface ExecSettings {
 interface ExecRequest {
   readonly unit: string
   readonly machine: string | undefined
-  /** Undefined: attach to the container's own command, which waits for that. */
+  /** If undefined, attach to the container's own command, which does not start until a client attaches. */
   readonly command: readonly string[] | undefined
   readonly hasTerminal: boolean
   readonly settings?: ExecSettings
@@ -96,7 +96,7 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
     for await (const frame of decodeExec(answer)) {
       if (!hasStarted) {
         hasStarted = true
-        // In raw mode Ctrl-C is a key for the command, and could not end the wait for its start.
+        // Enter raw mode only now. In raw mode, Ctrl-C could not interrupt the wait for the command to start.
         if (hasTerminal) restoreTerminal = terminal.makeRaw()
         accepted.resolve()
         request.onStart?.()
@@ -128,8 +128,8 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
 
 /**
  * Yields the command first, then the typed input and each change of the terminal's size. Input is sent only
- * after the node has accepted the request: a node that refuses closes the connection, and a client that still
- * writes would lose the refusal.
+ * after the node has accepted the request: when the node refuses, it closes the connection, and a client that is
+ * still writing would miss the error response.
  */
 async function* inputFrames(
   { terminal }: Pick<CliEnvironment, 'terminal'>,

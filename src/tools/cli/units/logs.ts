@@ -7,7 +7,7 @@ import { resolveUnits, unitsPositional } from './unit-names.ts'
 import { UnitRuns } from './unit-runs.ts'
 
 export const linesMax = 10_000
-/** The longest unfinished line that is kept, in UTF-16 units. A longer line is printed in pieces. */
+/** The maximum length of a buffered partial line, in UTF-16 code units. A longer line is printed in pieces. */
 const lineLengthMax = 1024 * 1024
 
 export const logs = defineCommand({
@@ -118,7 +118,7 @@ async function printOutputs(
   return outputs
 }
 
-/** Follows a unit from run to run. With several units, each line begins with the name of its unit. */
+/** Follows a unit's output across restarts. With several units, each line begins with the name of its unit. */
 async function followUnit(request: LogsRequest, unit: string): Promise<void> {
   const { environment, json, isOneOfSeveral } = request
   if (json || isOneOfSeveral) {
@@ -133,7 +133,7 @@ async function followUnit(request: LogsRequest, unit: string): Promise<void> {
   }
 }
 
-/** Yields the output of the unit's current run, and with `follow` that of each later run. */
+/** Yields the output of the unit's current run, and, with `follow`, the output of each later run. */
 async function* outputOfRuns(
   request: OutputRequest,
   unit: string,

@@ -45,8 +45,8 @@ export const plan = defineCommand({
     })
     if (json) printJson(environment, answer)
     else printTable(args, columns, answer.rows, 'no changes')
-    // The answer also lists units that are not on the command line and would have to wait. These do not
-    // affect the exit code. Only units of the command line can be refused.
+    // The response also lists units that are not on the command line and would have to wait. These do not
+    // affect the exit code. Only units named on the command line can be refused.
     const names = new Set(units.map(({ name }) => name))
     const isBlocked = answer.rows.some(
       ({ unit, change }) => change === 'refused' || (change === 'wait' && names.has(unit)),

@@ -1,7 +1,7 @@
-/** What an operator can do for a unit that no machine may run. */
+/** Suggests remedies for a unit that no machine may run. */
 import type { WhyAnswer } from '../../../node/api/answers.ts'
 
-/** Further remedies are not shown: one is enough. */
+/** The maximum number of remedies to show. The operator needs to apply only one of them. */
 const remediesMax = 3
 
 /** Lines with one remedy for each reason, in the order of the machines. */

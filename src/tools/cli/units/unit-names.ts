@@ -46,8 +46,7 @@ const isPattern = (word: string): boolean => /[*?[]/.test(word)
 /**
  * The units that `words` name, in this order. Every command resolves its unit names here: `web` is
  * `web.service`, `hello@{1..6}` is six instances, and `web-*` is every existing unit that matches. Patterns
- * match templates only with `templates`. Throws JGD_USAGE, or JGD_UNIT_UNKNOWN for a pattern that no unit
- * matches.
+ * match templates only with `templates`. Throws JGD_USAGE, or JGD_UNIT_UNKNOWN if a pattern matches no unit.
  */
 export async function resolveUnits(
   node: NodeClient,

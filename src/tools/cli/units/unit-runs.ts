@@ -94,7 +94,7 @@ export class UnitRuns {
 /** The unit was stopped on request, perhaps as the first step of a restart. */
 const isStopped = ({ desired }: UnitRow): boolean => desired === 'loaded'
 
-/** The unit runs, or will start without a request. */
+/** The unit is running, or will start by itself. */
 const mayRun = ({ active, sub, desired }: UnitRow): boolean =>
   desired === 'launched' &&
   (!['inactive', 'failed'].includes(active) || sub === 'waiting' || sub === 'unplaced')

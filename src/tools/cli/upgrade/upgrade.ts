@@ -11,7 +11,7 @@ import { type Column, printJson, printTable, type TableArguments } from '../outp
 type MachineRow = UpgradeAnswer['machines'][number]
 
 const pollMs = 500
-/** Longer than the node on this machine needs to restart, even if it returns to the earlier binary. */
+/** Longer than the node on this machine needs to restart, even if it rolls back to the previous binary. */
 const silentMsMax = 90_000
 
 const columnsFor = ({ upgrade }: UpgradeAnswer): readonly Column<MachineRow>[] => [
@@ -171,7 +171,7 @@ async function showBinaryPlan(
 
 type PlanRow = ImagePlanAnswer['machines'][number]
 
-/** The most units that the plan names for one machine. */
+/** The maximum number of unit names that the plan shows per machine. */
 const namedUnitsMax = 3
 
 function describePlan({ isUpgraded, skipReason, status, unmovableUnits }: PlanRow): string {

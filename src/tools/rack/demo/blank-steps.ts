@@ -21,7 +21,7 @@ export async function importImage(rack: Rack, host: string): Promise<void> {
   await retryJangada(rack, host, 'image', 'import', imageFile, '--sha256', sha256)
 }
 
-/** Switches the blank machine on. Resolves with the machine as the cluster knows it, when it is ready. */
+/** Switches the blank machine on. Resolves with its row in the cluster status once it is ready. */
 export async function bootBlank(steps: Steps, rack: Rack, blank: string): Promise<MachineRow> {
   const [bootHost = ''] = hostNames(rack)
   const known = new Set(readyMachines(await waitForAnswer(rack, bootHost)))
@@ -47,7 +47,7 @@ const waitForAnswer = (rack: Rack, host: string): Promise<StatusReport> =>
     statusOf(rack, host),
   )
 
-/** Writes to the demo's log file what the boot node and the serial line show of one boot. */
+/** Writes the progress of one boot, from the boot node and the serial line, to the demo's log file. */
 class BootLog {
   readonly #steps: Steps
   readonly #serialFile: string
@@ -61,8 +61,8 @@ class BootLog {
   }
 
   /**
-   * Returns all stages of the boot so far. Numbers are removed from the lines, because the same line with
-   * another time is no progress.
+   * Returns all stages of the boot so far. Numbers are removed from the lines, so that a repeated line with a new
+   * timestamp does not count as progress.
    */
   async read(status: StatusReport): Promise<readonly string[]> {
     const boot = status.boots.find(({ mac }) => mac === this.#mac)

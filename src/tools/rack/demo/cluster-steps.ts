@@ -89,7 +89,7 @@ export async function compareNodes(rack: Rack): Promise<string> {
   return `All ${names.length} nodes report the same cluster state.`
 }
 
-/** Waits until all nodes report the same, and resolves with the answer of each node. */
+/** Waits until all nodes report the same state, and resolves with each node's status. */
 export function waitForSameStatus(rack: Rack, names: readonly string[]): Promise<StatusReport[]> {
   let last = ''
   const wait = {
@@ -161,7 +161,7 @@ export async function mostLoadedHost(rack: Rack): Promise<string> {
         (container) => container.machine === name && container.unit === 'only-here.service',
       ),
     )
-  // Among hosts with equally many containers, prefer a host without a unit that can run nowhere else.
+  // Among hosts with equally many containers, prefer a host without a pinned unit.
   const [most] = names.toSorted((a, b) => count(b) - count(a) || pinnedUnits(a) - pinnedUnits(b))
   if (most === undefined) throw rackError('there is no host')
   return most

@@ -30,8 +30,8 @@ export const jangada = (rack: Rack, host: string, ...args: string[]): Promise<st
   rack.sh(host, [jangadaPath, ...args], { timeoutMs: commandTimeoutMs })
 
 /**
- * Like `jangada`, but repeats a command that fails, for example because the cluster has no leader at that
- * moment. `args` must have the same effect when they are repeated.
+ * Like `jangada`, but retries a command that fails, for example because the cluster has no leader at that
+ * moment. The command must be idempotent.
  */
 export function retryJangada(rack: Rack, host: string, ...args: string[]): Promise<string> {
   const what = `\`jangada ${args.slice(0, 2).join(' ')}\` succeeds`
@@ -95,8 +95,7 @@ export async function waitForUnits(
 }
 
 /**
- * Resolves with the first status of `host` that `fits` accepts. A request to a node that does not answer yet
- * is repeated.
+ * Resolves with the first status of `host` that `fits` accepts. Retries while the node does not respond.
  */
 export function waitForStatus(
   rack: Rack,

@@ -32,7 +32,7 @@ export const canMove = (rules: FileRules): boolean =>
 
 /**
  * Cuts the power of `victim`, and checks the engines of `others` until each of `lostUnits` runs there. Throws
- * `JGD_RACK` when no further unit runs there for `timeoutMs`, a minute by default.
+ * `JGD_RACK` if `timeoutMs` (a minute by default) passes without another unit starting there.
  */
 export async function cutPowerAndWait(
   rack: Rack,
@@ -64,7 +64,7 @@ export async function cutPowerAndWait(
 /**
  * Resolves with a function that waits for the next container start that an engine reports. The function
  * resolves immediately if a start was reported since its last call, and after `checkIntervalMs` at the
- * latest. Constant requests to the engines would use a third of two cores, and the containers that the demo
+ * latest. Polling the engines constantly would use a third of two cores, and the containers that the demo
  * waits for would start later.
  */
 async function watchStarts(

@@ -37,10 +37,10 @@ function spawnScript(name: string, args: readonly string[], output?: number): Ru
   const child = spawn(process.execPath, [script, ...args], {
     stdio: output === undefined ? 'inherit' : ['ignore', output, output],
     cwd: repository,
-    // In a process group of its own, so that `stop` reaches the programs of the script.
+    // The script gets its own process group, so that `stop` also reaches its child processes.
     detached: output !== undefined,
   })
-  // Building an image compresses on all cores. Clusters that run beside it must not wait for that.
+  // Building an image compresses on all cores. Lower its priority, so that it does not starve running clusters.
   if (child.pid !== undefined) setPriority(child.pid, constants.priority.PRIORITY_BELOW_NORMAL)
   const finished = new Promise<void>((resolve, reject) => {
     child.once('error', reject)
@@ -49,7 +49,7 @@ function spawnScript(name: string, args: readonly string[], output?: number): Ru
       else reject(rackError(`scripts/${name} ended with ${code ?? 'a signal'}`))
     })
   })
-  // The caller may look at the result much later. Until then a failure is not an unhandled rejection.
+  // The caller may look at the result much later. Until then a failure must not count as an unhandled rejection.
   finished.catch(() => undefined)
   const stop = (): void => {
     if (output !== undefined && child.pid !== undefined && child.exitCode === null) {

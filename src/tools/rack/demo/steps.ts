@@ -26,7 +26,7 @@ export interface StepsOptions {
 const secondsWidth = 6
 const indent = ' '.repeat(secondsWidth + 4)
 const eraseLine = '\r\u001B[K'
-/** An error on the screen has at most this many lines. The log file has all. */
+/** An error on the screen has at most this many lines. The log file has the full text. */
 const errorLinesMax = 12
 
 /** Thrown after a failed step was reported, to end the demo. */
@@ -82,7 +82,7 @@ export class Steps {
     }
   }
 
-  /** Shows on a terminal what happens now. The next result replaces it. */
+  /** On a terminal, shows the current activity until the next result replaces it. */
   showActivity(purpose: string): void {
     this.logDetail(`… ${purpose}`)
     if (this.#options.isTerminal) this.#options.print(`${eraseLine}${indent}… ${purpose}`)

@@ -1,6 +1,6 @@
 /**
  * Checks the rules of unit files from outside: it compares the files with what the engines run. It shares no
- * code with the scheduler or the scheduler's checker, so that it finds mistakes there.
+ * code with the scheduler or the scheduler's checker, so that it can find bugs in them.
  */
 import { matchesGlob } from 'node:path'
 

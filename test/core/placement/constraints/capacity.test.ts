@@ -110,12 +110,12 @@ t.test(
     }
     t.match(plan(grown).decisions, [{ kind: 'unplace', unit: 'web@4.service' }])
     t.equal(plan(grown).decisions.length, 1)
-    const two = {
+    const twoGrown = {
       machines: [machine(1)],
       units: [unitWithMemory('a.service', 3000, 85), unitWithMemory('b.service', 3000, 90)],
       placements: changedPlacements(['a.service', 'b.service'], gib),
     }
-    t.same(applyPlan(two).where, { 'b.service': [1] })
+    t.same(applyPlan(twoGrown).where, { 'b.service': [1] })
     t.end()
   },
 )
@@ -239,13 +239,13 @@ t.test(
     const first = applyPlan({ machines, units: [low, other, high], placements })
     t.same(first.where, { 'other.service': [2], 'high.service': [1] })
     const stopping = [leavingUnit('gone.service', 1, { memoryBytes })]
-    const waits = plan({
+    const whileStopping = plan({
       machines,
       units: [other, high],
       placements: [placedOn('other.service', 2)],
       leaving: stopping,
     })
-    t.same(waits.decisions, [], 'a stopping container frees enough capacity')
+    t.same(whileStopping.decisions, [], 'a stopping container frees enough capacity')
     t.end()
   },
 )

@@ -26,7 +26,7 @@ function crashed(times: number, kind: 'run' | 'image'): CrashRecord {
   return record!
 }
 
-t.test('pauses double up to five minutes, then the start limit is hit', async (t) => {
+t.test('the backoff doubles up to five minutes, then the start limit is hit', async (t) => {
   const pauses = [1, 2, 3, 4, 5, 6, 7].map((times) => {
     const { untilMs, startLimitHit } = crashed(times, 'run')
     t.notOk(startLimitHit)
@@ -65,7 +65,7 @@ t.test('a crash loop is forgotten after an hour, and when the unit file changes'
   t.equal(edited.failures.length, 1)
 })
 
-t.test('a leader clock that was a day ahead delays no unit for a day', async (t) => {
+t.test('a crash recorded by a clock that was a day ahead does not delay the unit', async (t) => {
   const day = 86_400_000
   const ahead = afterCrash('x', undefined, crash(a), day)
   t.equal(crashesOf(ahead, 'h', 1000), undefined)

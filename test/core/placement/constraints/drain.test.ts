@@ -42,7 +42,7 @@ t.test('a draining machine keeps a unit until its replacement runs', (t) => {
   t.end()
 })
 
-t.test('a unit that no other machine may run stays until the drain deadline', (t) => {
+t.test('a unit stays until the drain deadline if it cannot run anywhere else', (t) => {
   const pinned = unit('only.service', { machineId: id(1) })
   const machines = [machine(1), machine(2)]
   const first = applyPlan({ machines, units: [pinned], placements: [] })

@@ -29,7 +29,7 @@ t.test('no unit is preempted on a machine that cannot start containers', async (
   }
 })
 
-t.test('with a silent engine, running units stay, and waiting units are replaced', async (t) => {
+t.test('if the engine is down, running units stay and waiting units move', async (t) => {
   const silent = { ...machine(1), engineDown: true as const }
   const units = [unit('runs.service'), unit('waits.service')]
   const placements = [

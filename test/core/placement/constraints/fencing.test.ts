@@ -73,7 +73,7 @@ t.test('a unit that follows a fenced unit moves with it', (t) => {
   t.end()
 })
 
-t.test('after a change of its file a fenced unit leaves a machine without a fencer', (t) => {
+t.test('after its file changes, a fenced unit leaves a machine without a fencer', (t) => {
   const old = { ...machine(1), cannotFence: true as const }
   const db = unit('db.service', { fencing: 'stop' })
   const placement = { unit: db.name, machine: id(1), needsBeforeChange: noNeeds, fence: running }

@@ -75,7 +75,7 @@ t.test('no other unit takes the capacity between two units of a group', async (t
   t.same(applyPlan({ machines: [machine(1)], units, placements: [] }).where, bothOn(1))
 })
 
-t.test('a later unit that does not fit waits, and the others keep running', async (t) => {
+t.test('a unit added later waits if it does not fit, and its group keeps running', async (t) => {
   const [first, later] = ['app', 'db'].map((name) => member(name, { memoryBytes: 3 * gib }))
   const snapshot = { machines: threeMachines, units: [first!, later!], placements: [on(2, app)] }
   t.same(decisionsOf(snapshot), [])
@@ -129,15 +129,18 @@ t.test('a group moves to the volume of a unit that is added later', async (t) =>
   t.same(applyPlan(snapshot).where, { ...bothOn(3), 'cache.service': [3] })
 })
 
-t.test('a group keeps running while it cannot move to the volume of a later unit', async (t) => {
-  const snapshot = { units: [app, dbWithData], placements: [on(2, app)], volumes: dataOn(1) }
-  t.same(decisionsOf({ ...snapshot, machines: [lost, machine(2)] }), [])
-  t.same(decisionsOf({ ...snapshot, machines: [draining, machine(2)] }), [])
-  const units = [member('app', { memoryBytes: 5 * gib }), dbWithData]
-  t.same(decisionsOf({ ...snapshot, units, machines: threeMachines }), [])
-})
+t.test(
+  'a group keeps running while it cannot move to the volume of a newly added unit',
+  async (t) => {
+    const snapshot = { units: [app, dbWithData], placements: [on(2, app)], volumes: dataOn(1) }
+    t.same(decisionsOf({ ...snapshot, machines: [lost, machine(2)] }), [])
+    t.same(decisionsOf({ ...snapshot, machines: [draining, machine(2)] }), [])
+    const units = [member('app', { memoryBytes: 5 * gib }), dbWithData]
+    t.same(decisionsOf({ ...snapshot, units, machines: threeMachines }), [])
+  },
+)
 
-t.test('a unit whose new file names a group moves, and the group keeps running', async (t) => {
+t.test('a unit that joins a group moves to it, and the group keeps running', async (t) => {
   const placements = [on(1, app, { needsBeforeChange: noNeeds }), on(2, db)]
   t.same(decisionsOf({ machines: threeMachines, units: [app, db], placements }), [
     'unplace app 1',
@@ -238,7 +241,7 @@ const drainWith = (minAvailable: number): Snapshot => {
 }
 const machinesOf = ({ placements }: Snapshot) => [...new Set(placements.map((p) => p.machine))]
 
-t.test('a drain moves the fenced instances of a group one by one, and ends', async (t) => {
+t.test('a drain moves the fenced instances of a group one by one until it completes', async (t) => {
   const after = settle(drainWith(1), ({ placements }) => {
     t.ok(placements.some((each) => each.unit.startsWith('db@') && each.fence?.isLeaving === false))
   })
@@ -250,20 +253,23 @@ t.test('a whole group stays if MinAvailable= keeps one of its units from leaving
   t.same(machinesOf(settle(drainWith(2))), [id(1)])
 })
 
-t.test('the verifier refuses a unit away from its group or from a volume of it', async (t) => {
-  const rulesBroken = (snapshot: Omit<Snapshot, 'machines'>, first = machine(1)) =>
-    checkPlan({ ...snapshot, machines: [first, machine(2)] }, [
-      { kind: 'place', unit: app.name, machine: id(2) },
-    ]).map(({ rule }) => rule)
-  const units = [app, db]
-  t.same(rulesBroken({ units, placements: [on(1, db)] }), ['group'])
-  t.same(rulesBroken({ units, placements: [on(2, db)] }), [])
-  t.same(rulesBroken({ units, placements: [on(1, db)] }, draining), [])
-  t.same(rulesBroken({ units, placements: [on(1, db, { isMoving: true })] }), [])
-  t.same(rulesBroken({ units: [app, dbWithData], placements: [], volumes: dataOn(1) }), ['group'])
-})
+t.test(
+  'the verifier refuses a unit placed away from its group or the group’s volume',
+  async (t) => {
+    const rulesBroken = (snapshot: Omit<Snapshot, 'machines'>, first = machine(1)) =>
+      checkPlan({ ...snapshot, machines: [first, machine(2)] }, [
+        { kind: 'place', unit: app.name, machine: id(2) },
+      ]).map(({ rule }) => rule)
+    const units = [app, db]
+    t.same(rulesBroken({ units, placements: [on(1, db)] }), ['group'])
+    t.same(rulesBroken({ units, placements: [on(2, db)] }), [])
+    t.same(rulesBroken({ units, placements: [on(1, db)] }, draining), [])
+    t.same(rulesBroken({ units, placements: [on(1, db, { isMoving: true })] }), [])
+    t.same(rulesBroken({ units: [app, dbWithData], placements: [], volumes: dataOn(1) }), ['group'])
+  },
+)
 
-/** Most units are in one of two groups. A unit file cannot have `Group=` and the keys that are reset here. */
+/** Most units are in one of two groups. The rules reset here cannot be combined with `Group=`. */
 const unitInGroups: fc.Arbitrary<SchedulerUnit> = fc
   .tuple(unitArbitrary, fc.constantFrom('shop', 'shop', 'blog', undefined))
   .map(([each, group]) => {
@@ -271,7 +277,7 @@ const unitInGroups: fc.Arbitrary<SchedulerUnit> = fc
     return { ...each, rules: { ...each.rules, group, global: false, machineOf: [], replaces: [] } }
   })
 
-t.test('with groups, a scheduler that keeps its state makes the plans of a new one', async (t) => {
+t.test('with groups, a long-running scheduler makes the same plans as a fresh one', async (t) => {
   let decisions = 0
   fc.assert(
     fc.property(histories(unitInGroups), (history) => {
@@ -282,7 +288,7 @@ t.test('with groups, a scheduler that keeps its state makes the plans of a new o
   t.ok(decisions > 400, 'there were decisions to compare')
 })
 
-t.test('after any change the plans end, and each group has at most one home', async () => {
+t.test('after any change planning converges, with each group on at most one machine', async () => {
   const cluster = fc.record({
     machines: fc.uniqueArray(machineArbitrary, { selector: (each) => each.id, minLength: 2 }),
     units: fc.uniqueArray(unitInGroups, { selector: (each) => each.name, minLength: 4 }),

@@ -4,7 +4,7 @@ import type { SchedulerUnit } from '../../../../src/core/placement/types.ts'
 import { id, machine, applyPlan, threeMachines, unit, whyUnit } from '../fixture.ts'
 
 t.test('a unit and its follower are placed together, and move together', (t) => {
-  // `S` sorts before `a`, so the scheduler comes to each follower before the unit that it follows.
+  // `S` sorts before `a`, so the scheduler visits each follower before the unit that it follows.
   const units = [1, 2, 3].flatMap((n) => [
     unit(`app@${n}.service`),
     unit(`Side@${n}.service`, { machineOf: [`app@${n}.service`] }),
@@ -22,45 +22,39 @@ t.test('a unit and its follower are placed together, and move together', (t) => 
   t.end()
 })
 
-t.test(
-  'in a chain of units that follow each other, stopping the last one takes all off their machine',
-  (t) => {
-    const chain = Array.from({ length: 90 }, (_, at) => at)
-    const nameOf = (at: number): string => `link-${String(at).padStart(2, '0')}.service`
-    const units = chain.map((at) =>
-      at === 89 ? unit(nameOf(at), {}, false) : unit(nameOf(at), { machineOf: [nameOf(at + 1)] }),
-    )
-    const placements = chain.map((at) => ({ unit: unitName(nameOf(at)), machine: id(1) }))
-    t.same(applyPlan({ machines: threeMachines, units, placements }).where, {})
-    t.end()
-  },
-)
+t.test('stopping the last unit of a MachineOf chain takes the whole chain off its machine', (t) => {
+  const chain = Array.from({ length: 90 }, (_, at) => at)
+  const nameOf = (at: number): string => `link-${String(at).padStart(2, '0')}.service`
+  const units = chain.map((at) =>
+    at === 89 ? unit(nameOf(at), {}, false) : unit(nameOf(at), { machineOf: [nameOf(at + 1)] }),
+  )
+  const placements = chain.map((at) => ({ unit: unitName(nameOf(at)), machine: id(1) }))
+  t.same(applyPlan({ machines: threeMachines, units, placements }).where, {})
+  t.end()
+})
 
-t.test(
-  '`jangada why` shows the cycle of units that follow each other, from the given unit on',
-  (t) => {
-    const units = [
-      unit('a.service', { machineOf: ['b.service'] }),
-      unit('b.service', { machineOf: ['c.service'] }),
-      unit('c.service', { machineOf: ['a.service'] }),
-      unit('aside.service', { machineOf: ['a.service'] }),
-    ]
-    const snapshot = { machines: threeMachines, units, placements: [] }
-    const firstObstacleOf = (at: number): string | undefined =>
-      whyUnit(snapshot, units[at] as SchedulerUnit)[0]?.text
-    t.match(
-      firstObstacleOf(0),
-      /forms a cycle, .*: a\.service follows b\.service follows c\.service follows a\.service$/,
-    )
-    t.match(
-      firstObstacleOf(1),
-      /: b\.service follows c\.service follows a\.service follows b\.service$/,
-    )
-    t.match(
-      firstObstacleOf(3),
-      /MachineOf: a\.service is not placed/,
-      'it follows a unit in the cycle, but is not in the cycle',
-    )
-    t.end()
-  },
-)
+t.test('`jangada why` shows a MachineOf cycle, starting at the given unit', (t) => {
+  const units = [
+    unit('a.service', { machineOf: ['b.service'] }),
+    unit('b.service', { machineOf: ['c.service'] }),
+    unit('c.service', { machineOf: ['a.service'] }),
+    unit('aside.service', { machineOf: ['a.service'] }),
+  ]
+  const snapshot = { machines: threeMachines, units, placements: [] }
+  const firstObstacleOf = (at: number): string | undefined =>
+    whyUnit(snapshot, units[at] as SchedulerUnit)[0]?.text
+  t.match(
+    firstObstacleOf(0),
+    /forms a cycle, .*: a\.service follows b\.service follows c\.service follows a\.service$/,
+  )
+  t.match(
+    firstObstacleOf(1),
+    /: b\.service follows c\.service follows a\.service follows b\.service$/,
+  )
+  t.match(
+    firstObstacleOf(3),
+    /MachineOf: a\.service is not placed/,
+    'it follows a unit in the cycle, but is not in the cycle',
+  )
+  t.end()
+})

@@ -42,7 +42,7 @@ t.test('of seven instances with MaxPerMachine=2 on three machines, six run', (t)
   t.end()
 })
 
-t.test('the limit concerns only instances of one template', (t) => {
+t.test('the limit counts only instances of the same template', (t) => {
   const units = [
     ...[web(1, 1), web(2, 1), unit('web@x@y.service', { maxPerMachine: 1 })],
     ...[unit('web.service', { maxPerMachine: 1 }), unit('webs@1.service', { maxPerMachine: 1 })],
@@ -55,7 +55,7 @@ t.test('the limit concerns only instances of one template', (t) => {
   t.end()
 })
 
-t.test('the limit of one instance also holds for instances whose own file sets no limit', (t) => {
+t.test('a limit set by one instance also applies to instances that set no limit', (t) => {
   const limited = web(1, 1)
   const older = web(2)
   const snapshot = {
@@ -140,7 +140,7 @@ t.test('an instance may replace another one on a full machine', (t) => {
   t.end()
 })
 
-t.test('plans keep the limit after any history', (t) => {
+t.test('plans respect the limit after any history', (t) => {
   const limited = fc
     .tuple(unitArbitrary, fc.constantFrom(undefined, 1, 2))
     .map(([each, maxPerMachine]) => ({ ...each, rules: { ...each.rules, maxPerMachine } }))

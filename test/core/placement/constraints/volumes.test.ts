@@ -1,4 +1,4 @@
-/** A named volume is on one machine, and its units are placed there: their data is nowhere else. */
+/** A named volume exists on only one machine, so the units that use it are placed there. */
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
 import { noNeeds } from '../../../../src/base/resources.ts'
@@ -50,35 +50,32 @@ t.test('a changed unit with a new volume moves to a machine that has room for th
   t.end()
 })
 
-t.test(
-  'a volume that a changed unit file adds has no machine until the unit is known to stay',
-  (t) => {
-    // The new file of `agent` names the volume `logs`, but `agent` never creates it: `other` replaces `agent`
-    // on machine 2, and `holder` keeps `agent` off machine 1. `web` uses the same volume, and may run only on
-    // machine 2.
-    const uses = { volumes: ['logs'] }
-    const agent = unit('agent.service', { global: true, conflicts: ['web.*'] }, true, uses)
-    const other = unit('other.service', { replaces: ['agent.service'], machineId: id(2) })
-    const web = unit('web.service', { metadata: { disk: ['ssd'] } }, true, uses)
-    const machines = [machine(1), machine(2, { disk: 'ssd' })]
-    const placements = [
-      { unit: agent.name, machine: id(2), needsBeforeChange: noNeeds },
-      { unit: unit('holder.service').name, machine: id(1) },
-    ]
-    const holder = unit('holder.service', { conflicts: ['agent.service'] })
-    const volumes = [{ name: 'logs', machine: id(1) }]
-    const { where } = applyPlan({
-      machines,
-      units: [agent, other, web, holder],
-      placements,
-      volumes,
-    })
-    t.equal(where['web.service'], undefined, 'it waits: the volume is on machine 1')
-    const first = applyPlan({ machines, units: [agent, other, web, holder], placements })
-    t.same(first.where['web.service'], [2], 'no volume exists yet, so it creates one')
-    t.end()
-  },
-)
+t.test('a newly added volume is not bound to a machine until its unit is known to stay', (t) => {
+  // The new file of `agent` names the volume `logs`, but `agent` never creates it: `other` replaces `agent`
+  // on machine 2, and `holder` keeps `agent` off machine 1. `web` uses the same volume, and may run only on
+  // machine 2.
+  const uses = { volumes: ['logs'] }
+  const agent = unit('agent.service', { global: true, conflicts: ['web.*'] }, true, uses)
+  const other = unit('other.service', { replaces: ['agent.service'], machineId: id(2) })
+  const web = unit('web.service', { metadata: { disk: ['ssd'] } }, true, uses)
+  const machines = [machine(1), machine(2, { disk: 'ssd' })]
+  const placements = [
+    { unit: agent.name, machine: id(2), needsBeforeChange: noNeeds },
+    { unit: unit('holder.service').name, machine: id(1) },
+  ]
+  const holder = unit('holder.service', { conflicts: ['agent.service'] })
+  const volumes = [{ name: 'logs', machine: id(1) }]
+  const { where } = applyPlan({
+    machines,
+    units: [agent, other, web, holder],
+    placements,
+    volumes,
+  })
+  t.equal(where['web.service'], undefined, 'it waits: the volume is on machine 1')
+  const first = applyPlan({ machines, units: [agent, other, web, holder], placements })
+  t.same(first.where['web.service'], [2], 'no volume exists yet, so it creates one')
+  t.end()
+})
 
 t.test('a unit is placed where its volume is, and waits for that machine', (t) => {
   const db = unitWithVolumes('db.service', 'data')

@@ -22,7 +22,7 @@ async function newToken(node: Node, scope: string): Promise<{ id: string; bearer
   return { id, bearer: token }
 }
 
-t.test('a change names the token, the address, the revision and the result', async (t) => {
+t.test('an audit entry names the token, the address, the revision and the result', async (t) => {
   const node = await makeAuditedNode()
   const { id, bearer } = await newToken(node, 'deploy')
   const remote = { listener: 'tls', address: '10.0.0.9', bearer } as const

@@ -35,7 +35,7 @@ t.test('a snapshot is streamed as it is made, and ends when the client disconnec
   t.ok(isClosed, 'the source of the snapshot is closed')
 })
 
-t.test('an error before the first byte is answered with a code', async (t) => {
+t.test('an error before the first byte is returned with its error code', async (t) => {
   const refused = await answerWith(async function* () {
     yield await Promise.reject(new JangadaError('JGD_NO_QUORUM', 'there is no leader'))
   })

@@ -16,7 +16,7 @@ import {
 
 const codeOf = ({ value }: Answer): string => value?.error?.code
 
-/** Adds a user, and returns the client that has connected with the user's certificate. */
+/** Adds a user, and returns the client options for requests with the user's certificate. */
 async function addUser(
   { ask }: Node,
   name: string,

@@ -1,6 +1,6 @@
 /**
- * The requests of fleet's own clients, and the answers. They are compared byte for byte where the
- * clients look at bytes.
+ * Requests as fleet's own clients send them. Responses are compared byte for byte wherever those clients depend on
+ * the exact bytes.
  */
 import { createHash } from 'node:crypto'
 import t from 'tap'
@@ -86,7 +86,7 @@ t.test('a unit is created, changed, replaced and destroyed', async (t) => {
   t.same(await fleet('DELETE', '/units/none'), notFound)
 })
 
-t.test('a file in the format of fleet is hashed as it is written, in both APIs', async (t) => {
+t.test('both APIs hash a file in fleet format exactly as written', async (t) => {
   const file =
     '[Unit]\nDescription=Browsers\n\n' +
     '[Service]\nExecStart=/usr/bin/docker run \\\n  --shm-size 1g \\\n  busybox\n'
@@ -104,7 +104,7 @@ t.test('a file in the format of fleet is hashed as it is written, in both APIs',
     t.equal(response.status, 201)
     t.match((await node.ask('GET', '/v1/units/web.service')).value, { hash: sha1, file })
     t.match(JSON.parse((await callFleet(node)('GET', '/units/web.service')).text), { options })
-    // The answer is 204 and not 201, because these options are the content that the unit already has.
+    // The status is 204, not 201, because these options match the unit's current content.
     const secondAnswer = await callFleet(node)('PUT', '/units/web.service', {
       options,
       desiredState: 'loaded',
@@ -113,7 +113,7 @@ t.test('a file in the format of fleet is hashed as it is written, in both APIs',
   }
 })
 
-t.test('requests that fleet refuses get the status and message of fleet', async (t) => {
+t.test('invalid requests get the same status and message as in fleet', async (t) => {
   const fleet = callFleet(await makeNode())
   const put = (name: string, body: unknown): Promise<Answer> => fleet('PUT', `/units/${name}`, body)
   await put('here.service', { options: [execStart] })
@@ -250,11 +250,11 @@ t.test('a global unit has no machine in the fleet API', async (t) => {
   const unit = JSON.parse((await fleet('GET', '/units/all.service')).text)
   t.notOk('currentState' in unit || 'machineID' in unit)
   const { units: all } = JSON.parse((await fleet('GET', '/units')).text)
-  t.match(all, [{ currentState: 'inactive' }], 'as in the list of fleet')
+  t.match(all, [{ currentState: 'inactive' }], 'as fleet lists it')
   t.notOk('machineID' in all[0])
 })
 
-t.test('unit states use the words of systemd, ordered by unit and machine', async (t) => {
+t.test('unit states use systemd terms, and are ordered by unit and machine', async (t) => {
   const node = await makeNode()
   const fleet = callFleet(node)
   node.store.put(machine(ids.n2, 'n2'), machine(ids.n3, 'n3'))
@@ -281,11 +281,11 @@ t.test('unit states use the words of systemd, ordered by unit and machine', asyn
   t.same(
     await listed(''),
     [`${a}/${ids.n3}`, `${b}/${ids.n3}`],
-    'nothing is known of a lost machine',
+    'a lost machine has no unit states',
   )
 })
 
-t.test('lists have pages of a hundred, and a token names the next page', async (t) => {
+t.test('lists have 100 entries per page, and a token names the next page', async (t) => {
   const node = await makeNode()
   const fleet = callFleet(node)
   const record = (name: string) =>
@@ -382,7 +382,7 @@ t.test('machines are listed, and their labels are patched', async (t) => {
     'no refused patch had an effect',
   )
 
-  // `curl -d` sends this content type, which is that of a form.
+  // `curl -d` sends the form content type by default.
   async function* upload(): AsyncGenerator<Uint8Array> {
     yield utf8(JSON.stringify([op('add', ids.n3, 'shelf', 'hëll')]))
   }
@@ -394,7 +394,7 @@ t.test('machines are listed, and their labels are patched', async (t) => {
   t.same(JSON.parse(await list()).machines[1].metadata, { rack: '8', shelf: 'hëll' })
 })
 
-t.test('a machine that has never been seen gets its labels when it joins', async (t) => {
+t.test('labels set for an unknown machine are applied when it joins', async (t) => {
   const node = await makeNode()
   const fleet = callFleet(node)
   const path = `/${unknownId}/metadata`

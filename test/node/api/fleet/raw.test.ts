@@ -56,42 +56,50 @@ t.test('a successful PUT or DELETE has no body and no content type', async (t) =
   t.match(deletion, { status: 204, body: '' })
 })
 
-t.test('answers with a body have the content type application/json without charset', async (t) => {
-  const list = await ask('GET', '/fleet/v1/machines')
-  t.equal(list.status, 200)
-  t.equal(list.headers['content-type'], 'application/json')
-  t.equal(list.body, `{"machines":[{"id":"${ids.n2}","primaryIP":"10.77.0.2"}]}`)
-  const unknownUnit = await ask('GET', '/fleet/v1/units/none.service')
-  t.equal(unknownUnit.status, 404)
-  t.equal(unknownUnit.headers['content-type'], 'application/json')
-  t.equal(unknownUnit.body, '{"error":{"code":404,"message":"unit does not exist"}}')
-  const broken = await ask('PUT', '/fleet/v1/units/web.service', '{"options":', 'application/json')
-  t.match(broken, { status: 400, body: /"message":"unable to decode body: / })
-  const empty = await ask('PUT', '/fleet/v1/units/web.service', '', 'application/json')
-  t.match(empty, {
-    status: 400,
-    body: '{"error":{"code":400,"message":"unable to decode body: EOF"}}',
-  })
-  const untyped = await ask('PUT', '/fleet/v1/units/web.service', unit)
-  t.match(untyped, { status: 415, body: /expected 1 Content-Type, got 0/ })
-  const form = await ask(
-    'PUT',
-    '/fleet/v1/units/web.service',
-    unit,
-    'application/x-www-form-urlencoded',
-  )
-  t.match(form, { status: 415, body: /only acceptable Content-Type is application\/json/ })
-  for (const type of ['', 'application/', 'x/y/z', 'application/json, text/plain']) {
-    const refusedType = await ask('PUT', '/fleet/v1/units/web.service', unit, type)
-    t.match(
-      refusedType,
-      { status: 415, body: /only acceptable Content-Type/ },
-      `${type}: not a media type`,
+t.test(
+  'responses with a body have the content type application/json without charset',
+  async (t) => {
+    const list = await ask('GET', '/fleet/v1/machines')
+    t.equal(list.status, 200)
+    t.equal(list.headers['content-type'], 'application/json')
+    t.equal(list.body, `{"machines":[{"id":"${ids.n2}","primaryIP":"10.77.0.2"}]}`)
+    const unknownUnit = await ask('GET', '/fleet/v1/units/none.service')
+    t.equal(unknownUnit.status, 404)
+    t.equal(unknownUnit.headers['content-type'], 'application/json')
+    t.equal(unknownUnit.body, '{"error":{"code":404,"message":"unit does not exist"}}')
+    const broken = await ask(
+      'PUT',
+      '/fleet/v1/units/web.service',
+      '{"options":',
+      'application/json',
     )
-  }
-})
+    t.match(broken, { status: 400, body: /"message":"unable to decode body: / })
+    const empty = await ask('PUT', '/fleet/v1/units/web.service', '', 'application/json')
+    t.match(empty, {
+      status: 400,
+      body: '{"error":{"code":400,"message":"unable to decode body: EOF"}}',
+    })
+    const untyped = await ask('PUT', '/fleet/v1/units/web.service', unit)
+    t.match(untyped, { status: 415, body: /expected 1 Content-Type, got 0/ })
+    const form = await ask(
+      'PUT',
+      '/fleet/v1/units/web.service',
+      unit,
+      'application/x-www-form-urlencoded',
+    )
+    t.match(form, { status: 415, body: /only acceptable Content-Type is application\/json/ })
+    for (const type of ['', 'application/', 'x/y/z', 'application/json, text/plain']) {
+      const refusedType = await ask('PUT', '/fleet/v1/units/web.service', unit, type)
+      t.match(
+        refusedType,
+        { status: 415, body: /only acceptable Content-Type/ },
+        `${type}: not a media type`,
+      )
+    }
+  },
+)
 
-t.test('requests that fleet refuses get the message of fleet', async (t) => {
+t.test('invalid requests get the same message as in fleet', async (t) => {
   const refused = async (...rules: readonly (readonly [string, string])[]): Promise<string> => {
     const fleet = rules.map(([name, value]) => ({ section: 'X-Fleet', name, value }))
     const { options } = JSON.parse(unit) as { readonly options: readonly object[] }
@@ -122,7 +130,7 @@ t.test('requests that fleet refuses get the message of fleet', async (t) => {
   t.match(
     await refused(['Conflicts', '[']),
     /^web\.service:5: Conflicts=\[/,
-    'the message for an error that fleet does not detect names the line',
+    'if fleet has no such error, the message names the line',
   )
 })
 
@@ -165,7 +173,7 @@ t.test('an invalid page token gets the error of the decoder that fleet uses', as
   }
 })
 
-t.test('labels can be patched with curl -d, which sends the content type of a form', async (t) => {
+t.test('labels can be patched with curl -d, which sends the form content type', async (t) => {
   const patch = JSON.stringify([{ op: 'add', path: `/${ids.n2}/metadata/zone`, value: 'a' }])
   const form = 'application/x-www-form-urlencoded'
   t.match(await ask('PATCH', '/fleet/v1/machines', patch, form), { status: 204, body: '' })

@@ -28,8 +28,8 @@ t.test('the table lists every route with its scope, and no other', async (t) => 
 })
 
 /**
- * Compares an answer with the documented one. Numbers differ between clusters, so of a number it compares
- * only whether it is 0.
+ * Compares a response with the documented one. Numbers differ between clusters, so two numbers match if both are zero
+ * or both are non-zero.
  */
 function matches(documented: unknown, actual: unknown): boolean {
   if (typeof documented === 'number')
@@ -52,7 +52,7 @@ function matches(documented: unknown, actual: unknown): boolean {
   )
 }
 
-t.test('each documented exchange, in order, gets the documented answer', async (t) => {
+t.test('each documented exchange, in order, gets the documented response', async (t) => {
   const { ask } = await makeNode()
   const blocks = [...document.matchAll(/^```http\n([\s\S]*?)^```$/gm)].map(
     ([, block = '']) => block,

@@ -1,4 +1,4 @@
-/** Keys through the API: writes, reads, refusals, and the form of each answer. */
+/** Keys through the API: writes, reads, refusals, and the shape of each response. */
 import t from 'tap'
 import { utf8 } from '../../../../src/base/bytes.ts'
 import { quotaAlarm } from '../../../../src/core/records/keyspace.ts'
@@ -49,7 +49,7 @@ t.test('a key is written, read, written again and deleted, each with a revision'
   t.equal((await ask('GET', '/v1/kv?key=app/db%20host')).value.item, null)
 })
 
-t.test('a value that is not text is returned as base64, and any value on request', async (t) => {
+t.test('binary values are always returned as base64, and text values on request', async (t) => {
   const node = await makeNode()
   const { ask } = node
   await ask('PUT', '/v1/kv?key=b', { value: '/wD+', encoding: 'base64' })
@@ -195,22 +195,25 @@ t.test('a transaction runs one of its two branches, at one revision', async (t) 
   })
 })
 
-t.test('a get in a transaction has the row limit of a list, and no greater one', async (t) => {
-  const node = await makeNode()
-  for (let from = 0; from < 1500; from += 500) {
-    const then = Array.from({ length: 500 }, (_, i) => ({
-      op: 'put',
-      key: `k${from + i}`,
-      value: '',
-    }))
-    t.equal((await node.ask('POST', '/v1/kv/txn', { then })).value.succeeded, true)
-  }
-  const get = { op: 'get', prefix: 'k', keysOnly: true }
-  const result = await node.ask('POST', '/v1/kv/txn', { then: [get] })
-  t.match(result.value.results, [{ more: true, items: { length: 1000 } }])
-  const greater = await node.ask('POST', '/v1/kv/txn', { then: [{ ...get, limit: 1001 }] })
-  t.equal(codeOf(greater), 'JGD_BAD_REQUEST')
-})
+t.test(
+  'a get in a transaction has the same row limit as a list, and cannot raise it',
+  async (t) => {
+    const node = await makeNode()
+    for (let from = 0; from < 1500; from += 500) {
+      const then = Array.from({ length: 500 }, (_, i) => ({
+        op: 'put',
+        key: `k${from + i}`,
+        value: '',
+      }))
+      t.equal((await node.ask('POST', '/v1/kv/txn', { then })).value.succeeded, true)
+    }
+    const get = { op: 'get', prefix: 'k', keysOnly: true }
+    const result = await node.ask('POST', '/v1/kv/txn', { then: [get] })
+    t.match(result.value.results, [{ more: true, items: { length: 1000 } }])
+    const greater = await node.ask('POST', '/v1/kv/txn', { then: [{ ...get, limit: 1001 }] })
+    t.equal(codeOf(greater), 'JGD_BAD_REQUEST')
+  },
+)
 
 t.test('an invalid request is refused with the reason, and changes nothing', async (t) => {
   const node = await makeNode()
@@ -324,7 +327,7 @@ t.test('many leases are listed in pages', async (t) => {
   t.match(secondPage, { leases: [{ id: 'l1000' }], more: false })
 })
 
-t.test('the quota is shown, set by admins, and kept', async (t) => {
+t.test('the quota is shown, set by admins, and enforced', async (t) => {
   const node = await makeNode()
   const { ask } = node
   const mib = 1_048_576
@@ -351,7 +354,7 @@ t.test('the quota is shown, set by admins, and kept', async (t) => {
   t.match((await ask('GET', '/v1/status')).value.store, { userQuotaBytes, fullSinceMs: 7 })
 })
 
-t.test('a write with an unknown outcome says so, and is never repeated', async (t) => {
+t.test('a write with an unknown outcome says so, and is never retried', async (t) => {
   const node = await makeNode()
   let tries = 0
   node.store.transact = () => {

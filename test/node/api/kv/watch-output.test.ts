@@ -1,4 +1,4 @@
-/** A change that many clients watch must not block the node that sends it. */
+/** Sending a change to many watchers must not block the node. */
 import t from 'tap'
 import type { Test } from 'tap'
 import { fromUtf8 } from '../../../../src/base/bytes.ts'

@@ -4,7 +4,7 @@ import { parseMac } from '../../../../src/core/netboot/hardware.ts'
 import type { BootsOfNode } from '../../../../src/node/boot/boots-call.ts'
 import { clock, ids, machine, makeNode } from '../fixture.ts'
 
-t.test('a slow boot node does not change the times that another one has observed', async (t) => {
+t.test('a slow boot node does not skew the timestamps from another boot node', async (t) => {
   const mac = parseMac('52:54:00:00:00:04')!
   const beganMs = 1_000_000
   const boot = withStep(undefined, mac, { kind: 'discover', client: 'pxe' }, beganMs)

@@ -2,7 +2,7 @@ import t from 'tap'
 import { volumes } from '../../../../src/core/records/keyspace.ts'
 import { ids, machine, makeNode } from '../fixture.ts'
 
-t.test('an error does not deny a machine that exists, but is not in the list', async (t) => {
+t.test('an error says that a machine is unknown only if it does not exist', async (t) => {
   const { ask, store } = await makeNode()
   const volume = { v: 1, name: 'data', driver: 'local', unit: '', sinceMs: 1 } as const
   store.put(

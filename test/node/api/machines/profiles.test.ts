@@ -53,7 +53,7 @@ t.test('an operator sees which profile applies to a machine, and why', async (t)
   } as const
   const metadata = { gpu: 'yes' }
   node.store.put(keyspace.machines.put({ ...machine, metadata }, id))
-  t.match(await show('n2'), { profile: 'vendor' }, 'its own labels do not count')
+  t.match(await show('n2'), { profile: 'vendor' }, 'self-reported labels do not count')
   node.store.put(keyspace.machines.put({ ...machine, metadata, overrides: metadata }, id))
   t.match(await show('n2'), { machine: 'n2', profile: 'gpu', others: ['vendor'] })
   t.match(await show('52:54:00:00:00:02'), { machine: 'n2', profile: 'gpu' })
@@ -123,7 +123,7 @@ t.test('of two concurrent requests that select the same MAC address, one is refu
   t.equal((await node.ask('GET', '/v1/profiles')).value.profiles.length, 1)
 })
 
-t.test('default keeps disk=yes while a profile with voter=yes inherits it', async (t) => {
+t.test('the default profile must keep disk=yes while a voter profile inherits it', async (t) => {
   const node = await makeNode()
   const set = (name: string, settings: Record<string, string>) =>
     node.ask('PATCH', '/v1/profiles', { name, settings })

@@ -69,7 +69,7 @@ t.test('subnets show the settings in force, and which of them are defaults', asy
   t.same(items, [], 'a subnet without settings has no record')
 })
 
-t.test('every boot node serves a subnet with a relay', async (t) => {
+t.test('a subnet with a relay is served by every boot node', async (t) => {
   const node = await makeBootNode()
   const set = (settings: Record<string, string>, of: string) =>
     node.ask('PATCH', '/v1/subnets', { subnet: of, settings })
@@ -88,7 +88,7 @@ t.test('every boot node serves a subnet with a relay', async (t) => {
   t.equal((await set({ relay: '10.77.0.1', dhcp: 'full' }, subnet)).status, 200)
 })
 
-t.test('settings are refused while a member could not read them', async (t) => {
+t.test('settings are refused until every member supports them', async (t) => {
   const node = await makeBootNode()
   const settings = {
     v: 1,

@@ -97,7 +97,7 @@ t.test('a refused deployment changes nothing', async (t) => {
   t.equal(node.store.store.revision, revision)
 })
 
-t.test('projects wait until all members support them', async (t) => {
+t.test('projects are refused until all members support them', async (t) => {
   const node = await makeNode()
   const settings = await readRecord(node.store, clusterSettings, 'cluster')
   if (settings === undefined) throw new Error('the cluster has no settings')
@@ -107,7 +107,7 @@ t.test('projects wait until all members support them', async (t) => {
   t.equal(codeOf(stored), 'JGD_FEATURE_LEVEL')
 })
 
-t.test('a project leaves a unit alone that has taken the name of one of its own', async (t) => {
+t.test('a project does not touch a foreign unit that reuses one of its unit names', async (t) => {
   const node = await makeNode()
   const name = 'shop-eu-db@1.service'
   await deploy(node, 0, [service('eu-db')])
@@ -119,7 +119,7 @@ t.test('a project leaves a unit alone that has taken the name of one of its own'
   t.equal((await readRecord(node.store, units, name))?.value.file, file)
 })
 
-t.test('a token without the right deploys no privileged file in any way', async (t) => {
+t.test('an unprivileged token has no way to deploy a privileged file', async (t) => {
   const node = await makeNode()
   const client = await clientWith(node, 'deploy')
   const agent = service('agent', withHostMount)
@@ -136,7 +136,7 @@ t.test('a token without the right deploys no privileged file in any way', async 
   t.equal(codeOf(await deploy(client, 3, [agent])), 'JGD_FORBIDDEN', 'a rollback')
 })
 
-t.test('projects, blobs and builds need the scope, and a token without limits', async (t) => {
+t.test('projects, blobs and builds need an unlimited token with the right scope', async (t) => {
   const node = await makeNode()
   await deploy(node, 0, [service('web')])
   const monitor = await clientWith(node, 'monitor')
@@ -158,7 +158,7 @@ t.test('projects, blobs and builds need the scope, and a token without limits', 
   }
 })
 
-t.test('a secret keeps its name while its value is the same, in its own project', async (t) => {
+t.test('within a project, a secret keeps its name until its value changes', async (t) => {
   const node = await makeNode()
   const name = await storeSecret(node, 'one')
   t.equal(await storeSecret(node, 'one'), name)
@@ -177,7 +177,7 @@ t.test('a limited token cannot use the secret of a project with a similar name',
   t.equal(codeOf(await ask('PUT', '/v1/units/shop-eu-web.service', { file })), 'JGD_FORBIDDEN')
 })
 
-t.test('a limited token reaches no network or group of a project', async (t) => {
+t.test('a limited token cannot use a network or group of a project', async (t) => {
   const { ask } = await clientWith(await makeNode(), 'deploy', { units: ['web*'] })
   const submit = (name: string, file: string): Promise<Answer> =>
     ask('PUT', `/v1/units/${name}`, { file })
@@ -195,7 +195,7 @@ t.test('a limited token reaches no network or group of a project', async (t) => 
   t.equal((await submit('web.service', own)).status, 201)
 })
 
-t.test('a secret stays while a kept revision or another unit uses it', async (t) => {
+t.test('a secret is kept while a retained revision or another unit uses it', async (t) => {
   const node = await makeNode()
   const [own, shared] = [await storeSecret(node, 'one'), await storeSecret(node, 'two')]
   await node.ask('PUT', '/v1/units/shop-backup.service', { file: withSecret(shared) })

@@ -105,7 +105,7 @@ t.test('the status is built from one revision, and is the same on every node', a
   t.match(report?.node, { name: 'n2', role: 'follower' })
 })
 
-t.test('a node without a quorum answers, and says how old its answer is', async (t) => {
+t.test('a node without a quorum responds, and says how stale its data is', async (t) => {
   const node = await populatedNode()
   await node.ask('GET', '/status', undefined, plain)
   node.store.leadership = {
@@ -124,7 +124,7 @@ t.test('a node without a quorum answers, and says how old its answer is', async 
   const page = await node.ask('GET', '/status', undefined, browser)
   t.match(page.text, /at least 61\.2 s old/)
 
-  t.comment('a machine without a member shows its last status while it reaches no member')
+  t.comment('a worker that cannot reach any member shows its last status')
   node.store.isReachable = false
   const lastStatus = await node.ask('GET', '/status', undefined, plain)
   t.match(lastStatus, { status: 200, value: { machines: [{ name: 'n1' }, { name: 'n2' }] } })
@@ -153,7 +153,7 @@ t.test('the status setting decides how much is public', async (t) => {
   t.match(await node.ask('GET', '/health', undefined, plain), { status: 200 })
 })
 
-t.test('the output of a failed unit is shown only to those who may read output', async (t) => {
+t.test('the output of a failed unit is shown only to clients that may read logs', async (t) => {
   const node = await populatedNode()
   const message = 'a.service fails repeatedly on n1 (exit code 1: "password hunter2 is wrong")'
   const event = { v: 1, atMs: 1, severity: 'alarm', message, code: '', machine: ids.n1 } as const
@@ -230,7 +230,7 @@ t.test('text from records is escaped on the page', async (t) => {
   t.match(headers, { 'content-security-policy': /default-src 'none'/ })
 })
 
-/** Replaces every text of a record, however deep, by a canary that names its place. */
+/** Replaces every string in a record, at any depth, with a canary that names its path. */
 function withCanaries(value: unknown, place: string, keep: ReadonlySet<string>): unknown {
   if (typeof value === 'string') return keep.has(place) ? value : `canary-${place}-end`
   if (Array.isArray(value)) return value.map((item) => withCanaries(item, place, keep))
@@ -267,7 +267,7 @@ t.test('of all fields in the records, only the listed ones appear on public page
   const mac = '52:54:00:00:00:09'
   const binding = { v: 1, mac, address: 'a', subnet: 's', boundMs: 1, seenMs: 1 }
   node.store.put(keyspace.bindingsByMachine.put(binding as never, mac, 's'))
-  // Fields with a pattern or a fixed set of words cannot hold a canary. Ids and names stay, because they
+  // Fields with a pattern or a fixed set of values cannot hold a canary. Ids and names stay, because they
   // connect the records.
   const fixedKeys = new Set(
     'id machineId machine name unit status roleCeiling desired active load keyHash secretHash state by mac macs severity clusterId admission scope'.split(
@@ -310,6 +310,6 @@ t.test('of all fields in the records, only the listed ones appear on public page
   )
   t.ok(
     shownFields.has('machines.name') && shownFields.has('states.image'),
-    'canaries can appear at all',
+    'the test can detect canaries',
   )
 })

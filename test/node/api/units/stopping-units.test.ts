@@ -1,4 +1,4 @@
-/** Units in lists while they are being stopped and may still run. */
+/** How a unit is listed while it is being stopped and may still be running. */
 import t from 'tap'
 import { leavingUnits, placements, states } from '../../../../src/core/records/keyspace.ts'
 import type { UnitRow } from '../../../../src/node/api/answers.ts'

@@ -115,7 +115,7 @@ t.test('a unit that hit its start limit says so, and `jangada start` tries it ag
 })
 
 t.test(
-  'the state of an ended unit says how it ended, also if its machine is lost, until it is started again',
+  'an ended unit reports how it ended until it is started again, even if its machine is lost',
   async (t) => {
     const node = await makeNode()
     const { ask } = node
@@ -150,7 +150,7 @@ t.test(
       await recordEnded()
     }
     await ask('PUT', '/v1/units/job.service', { file: unitFile('busybox false'), replace: true })
-    t.equal((await record()).ended, undefined, 'a unit with other content has not ended')
+    t.equal((await record()).ended, undefined, 'replacing the file clears the ended state')
   },
 )
 
@@ -273,7 +273,7 @@ t.test('why explains the placement of a unit, machine by machine', async (t) => 
 
 t.test('why says when replacements are rate-limited', async (t) => {
   const node = await makeNode()
-  // Two minutes after the machines were lost, the rate limit still applies to the units that wait.
+  // Two minutes after the machines were lost, the rate limit still applies to their units.
   const lostEarlier = { status: 'lost', statusSinceMs: clock.wallMs() - 120_000 } as const
   const lost = ['4', '5', '6'].map((n) => machineId(n.repeat(32)))
   node.store.put(
@@ -344,7 +344,7 @@ t.test('output is read on the machine of the unit', async (t) => {
   t.match(onSilentMachine, { status: 502, value: { error: { code: 'JGD_MACHINE_UNREACHABLE' } } })
 })
 
-t.test('without a placement, the output is that of the last failed run', async (t) => {
+t.test('an unplaced unit shows the output of its last failed run', async (t) => {
   const requests: unknown[] = []
   const node = await makeNode({
     unitLogs: async function* (place, { previous }) {
@@ -375,29 +375,37 @@ t.test('without a placement, the output is that of the last failed run', async (
   t.same(requests.at(-1), [ids.n1, undefined], 'once placed again, it is the current run')
 })
 
-t.test('a unit whose hash an earlier release computed differently is not replaced', async (t) => {
-  const node = await makeNode()
-  const file = '[Service]\nExecStart=/usr/bin/docker run \\\n  busybox\n'
-  await node.ask('PUT', '/v1/units/web.service', { file, desired: 'launched' })
-  const { items } = await node.store.range({ key: unitRecords.key('web.service') }, 'local')
-  const record = items[0] && unitRecords.read(items[0])?.value
-  t.ok(record)
-  if (record === undefined) return
-  const old = 'a'.repeat(40)
-  node.store.put(unitRecords.put({ ...record, hash: old }, 'web.service'))
+t.test(
+  'a unit is not replaced just because an earlier release hashed it differently',
+  async (t) => {
+    const node = await makeNode()
+    const file = '[Service]\nExecStart=/usr/bin/docker run \\\n  busybox\n'
+    await node.ask('PUT', '/v1/units/web.service', { file, desired: 'launched' })
+    const { items } = await node.store.range({ key: unitRecords.key('web.service') }, 'local')
+    const record = items[0] && unitRecords.read(items[0])?.value
+    t.ok(record)
+    if (record === undefined) return
+    const old = 'a'.repeat(40)
+    node.store.put(unitRecords.put({ ...record, hash: old }, 'web.service'))
 
-  const resubmitted = await node.ask('PUT', '/v1/units/web.service', { file, desired: 'launched' })
-  t.match(resubmitted, { status: 200, value: { created: false, replaced: false, hash: old } })
-  const replaced = await node.ask('PUT', '/v1/units/web.service', { file, replace: true })
-  t.match(replaced, { status: 200, value: { replaced: false, hash: old, desired: 'launched' } })
-  const options = [
-    { section: 'Service', name: 'ExecStart', value: '/usr/bin/docker run \\\n  busybox' },
-  ]
-  const asJson = { headers: { 'content-type': 'application/json' } }
-  const fleetBody = { options, desiredState: 'launched' }
-  t.match(await node.ask('PUT', '/fleet/v1/units/web.service', fleetBody, asJson), { status: 204 })
-  t.match((await node.ask('GET', '/v1/units/web.service')).value, { hash: old })
-})
+    const resubmitted = await node.ask('PUT', '/v1/units/web.service', {
+      file,
+      desired: 'launched',
+    })
+    t.match(resubmitted, { status: 200, value: { created: false, replaced: false, hash: old } })
+    const replaced = await node.ask('PUT', '/v1/units/web.service', { file, replace: true })
+    t.match(replaced, { status: 200, value: { replaced: false, hash: old, desired: 'launched' } })
+    const options = [
+      { section: 'Service', name: 'ExecStart', value: '/usr/bin/docker run \\\n  busybox' },
+    ]
+    const asJson = { headers: { 'content-type': 'application/json' } }
+    const fleetBody = { options, desiredState: 'launched' }
+    t.match(await node.ask('PUT', '/fleet/v1/units/web.service', fleetBody, asJson), {
+      status: 204,
+    })
+    t.match((await node.ask('GET', '/v1/units/web.service')).value, { hash: old })
+  },
+)
 
 t.test('a unit that an older member cannot read is refused until the upgrade', async (t) => {
   const node = await makeNode()
@@ -467,20 +475,26 @@ t.test('removed labels do not count towards the limit of a machine', async (t) =
   }
   const many = Object.fromEntries(Array.from({ length: 64 }, (_, at) => [`real-${at}`, 'x']))
   t.match(await setLabels(many), { status: 200 })
-  t.match(await setLabels({ more: 'x' }), { status: 400 }, 'labels that are set do')
+  t.match(await setLabels({ more: 'x' }), { status: 400 }, 'labels that are set do count')
 })
 
-t.test('a plan reads a bounded amount of text, templates of instances included', async (t) => {
-  const node = await makeNode()
-  const template = { name: 'web@.service', file: `${unitFile('busybox')}\n#${'x'.repeat(200_000)}` }
-  const instances = Array.from({ length: 60 }, (_, at) => ({ name: `web@${at}.service` }))
-  const ask = (count: number) =>
-    node.ask('POST', '/v1/plan', { units: [template, ...instances.slice(0, count)] })
-  t.equal((await ask(20)).status, 200)
-  const refused = await ask(60)
-  t.equal(refused.status, 413)
-  t.match(refused.text, /at most 8388608 characters of unit files/)
-})
+t.test(
+  'a plan reads a bounded amount of text, counting the template once per instance',
+  async (t) => {
+    const node = await makeNode()
+    const template = {
+      name: 'web@.service',
+      file: `${unitFile('busybox')}\n#${'x'.repeat(200_000)}`,
+    }
+    const instances = Array.from({ length: 60 }, (_, at) => ({ name: `web@${at}.service` }))
+    const ask = (count: number) =>
+      node.ask('POST', '/v1/plan', { units: [template, ...instances.slice(0, count)] })
+    t.equal((await ask(20)).status, 200)
+    const refused = await ask(60)
+    t.equal(refused.status, 413)
+    t.match(refused.text, /at most 8388608 characters of unit files/)
+  },
+)
 
 t.test('a small request that would need a large plan is refused', async (t) => {
   const node = await makeNode()

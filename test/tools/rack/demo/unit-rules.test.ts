@@ -1,4 +1,4 @@
-/** Checks where containers run against the placement rules in their unit files. */
+/** Checks that the locations of containers obey the placement rules in their unit files. */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
@@ -26,7 +26,7 @@ function findings(names: readonly string[], running: readonly ObservedUnit[]) {
   return checkRules(units, machines, running)
 }
 
-t.test('when all rules are kept, nothing is found', (t) => {
+t.test('when all rules are met, nothing is found', (t) => {
   const running = [at('web', 'n1'), at('web-cache', 'n1'), at('db-a', 'n1'), at('db-b', 'n2')]
   const everywhere = [at('node-agent', 'n1'), at('node-agent', 'n2')]
   const names = ['web', 'web-cache', 'db-a', 'db-b', 'node-agent', 'fast-disk', 'report']
