@@ -1,8 +1,7 @@
 /**
  * The framing of an exec connection, which runs a command in a container. Both directions use the same format: type
- * (1 byte),
- * length (4 bytes, little-endian), payload. `open` contains the command, `end` closes its standard input, and
- * `exit` reports its exit code.
+ * (1 byte), length (4 bytes, little-endian), payload. `open` contains the command, `end` closes its standard input,
+ * and `exit` reports its exit code.
  */
 import { ByteWriter } from './byte-writer.ts'
 import { concat, fromUtf8, utf8 } from './bytes.ts'

@@ -44,8 +44,7 @@ export interface ImageFile {
 
 /**
  * Every image has these files. A manifest without one of them is refused. The image of another operating system needs
- * only the first two, and
- * may have more files with any names.
+ * only the first two, and may have more files with any names.
  */
 export const imageFileNames = ['vmlinuz', 'initrd.img', 'root.squashfs'] as const
 const otherSystemFileNames = imageFileNames.slice(0, 2)

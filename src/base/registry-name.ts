@@ -10,10 +10,9 @@ const dockerHubNames: ReadonlySet<string> = new Set([
 ])
 
 /**
- * Returns `docker.io` for `busybox` and `team/app`, and `10.0.0.1:5000` for `10.0.0.1:5000/app`. The text
- * before the first slash is a registry only if it has a dot, a colon or a capital letter, or is `localhost`.
- * Otherwise it is a namespace on Docker Hub (`splitDockerDomain` of
- * github.com/distribution/reference).
+ * Returns `docker.io` for `busybox` and `team/app`, and `10.0.0.1:5000` for `10.0.0.1:5000/app`. The text before the
+ * first slash is a registry only if it has a dot, a colon or a capital letter, or is `localhost`. Otherwise it is a
+ * namespace on Docker Hub (`splitDockerDomain` of github.com/distribution/reference).
  */
 export function registryOfImage(reference: string): string {
   const slash = reference.indexOf('/')

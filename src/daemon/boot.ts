@@ -139,8 +139,7 @@ export async function openBootService(
 
 /**
  * Writes an event when another DHCP server appears or disappears on a boot link, when probing for other servers
- * fails, and when an
- * unknown relay sends requests.
+ * fails, and when an unknown relay sends requests.
  */
 const dhcpEvents = (
   options: BootServiceOptions,

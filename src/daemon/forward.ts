@@ -289,10 +289,9 @@ export class NodeForwarder {
   }
 
   /**
-   * Credentials for this machine's own pulls. The voter's response is cached until the record of the
-   * registry changes, so the next pull needs no voter. While the cluster is unreachable, a pull uses the cached
-   * credentials, or none: most images need no login, and a container that
-   * exited must start again.
+   * Credentials for this machine's own pulls. The voter's response is cached until the record of the registry
+   * changes, so the next pull needs no voter. While the cluster is unreachable, a pull uses the cached credentials,
+   * or none: most images need no login, and a container that exited must start again.
    */
   readonly registryCredentials: RegistryCredentials = async (registry) => {
     const { store } = this.#options.core()

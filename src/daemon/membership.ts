@@ -199,8 +199,7 @@ export async function joinWithBootArguments(
  * could read the nonce on the kernel's command line, and enrol with it. Never rejects.
  *
  * Resolves to true if the cluster no longer knew the machine's key, and has admitted the machine again with a new
- * key. The node must
- * then restart.
+ * key. The node must then restart.
  */
 export async function spendBootNonce(
   config: MachineConfig,

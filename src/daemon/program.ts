@@ -1,8 +1,7 @@
 /**
  * Replaces the `jangada` binary of this machine. The directory of `jangada` may also contain `jangada.previous` (the
  * previous binary) and `jangada.new` (the staged binary, which is not running yet). A file gets one of these names
- * only
- * when it is complete, so the machine has a working binary at any time.
+ * only when it is complete, so the machine has a working binary at any time.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

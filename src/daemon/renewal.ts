@@ -32,7 +32,7 @@ const reasonAfterRotation = 'it is not from the current CA'
 const pauseAfterRotationMsMax = 60_000
 /**
  * After a rotation, all machines need new certificates. Each machine first waits for a random delay of up to this
- * value times the number of machines. So the voters sign about one certificate per such interval.
+ * value times the number of machines. So the voters sign about one certificate every `msPerRenewal` ms.
  */
 const msPerRenewal = 20
 

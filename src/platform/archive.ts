@@ -114,9 +114,8 @@ const syncEveryBytes = 8 * 1024 * 1024
 
 /**
  * Writes a compressed copy of the file `from`. The file `to` exists only when it is complete. This process runs at a
- * higher priority than containers, so compression is throttled to a fifth of one processor. Rejects
- * when
- * `signal` aborts.
+ * higher priority than containers, so compression is throttled to a fifth of one processor. Rejects when `signal`
+ * aborts.
  */
 export async function compressFile(from: string, to: string, signal: AbortSignal): Promise<void> {
   const part = `${to}.part`

@@ -157,8 +157,7 @@ export class LimitedConnections {
 
   /**
    * Chooses a connection from the address with the most closable connections. In a tie, the address of `newest` is
-   * preferred. `newest` itself may always be
-   * closed.
+   * preferred. `newest` itself may always be closed.
    */
   #connectionToClose(newest: LimitedConnection, isCounted: IsCounted): LimitedConnection {
     const closable = new Map<string, LimitedConnection[]>([[newest.address, []]])

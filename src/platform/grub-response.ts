@@ -4,9 +4,8 @@ import type { IncomingMessage, OutgoingHttpHeader, OutgoingHttpHeaders } from 'n
 
 /**
  * Spells `Content-Length` with capital letters. HTTP header names are case-insensitive, but GRUB cannot read a
- * response if it
- * does not find the length in this spelling (findings/grub-ignores-lower-case-http-headers.sh). fastify writes all
- * names in lower case.
+ * response if it does not find the length in this spelling (findings/grub-ignores-lower-case-http-headers.sh).
+ * fastify writes all names in lower case.
  */
 export class GrubResponse<
   Request extends IncomingMessage = IncomingMessage,

@@ -16,8 +16,7 @@ export interface OverlayDevice {
   setUpEncryption(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup>
   /**
    * Makes the devices, routes and firewall rules match `tables`. The rules change in one step. Everything stays in
-   * place when the process ends. Calls must not overlap. Rejects with
-   * JGD_COMMAND_FAILED.
+   * place when the process ends. Calls must not overlap. Rejects with JGD_COMMAND_FAILED.
    */
   apply(tables: OverlayTables): Promise<void>
   /** False when another program has removed something that `apply` has made. The next `apply` then restores it. */

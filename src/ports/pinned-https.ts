@@ -5,8 +5,9 @@
  */
 export interface PinnedHttps {
   /**
-   * Resolves with any status. Rejects with JGD_PIN_MISMATCH when the server belongs to another cluster, with
-   * JGD_UNREACHABLE when it does not respond in time, or with JGD_TOO_LARGE when the response is too large.
+   * Resolves with the response, even for an HTTP error status. Rejects with JGD_PIN_MISMATCH when the server belongs
+   * to another cluster, with JGD_UNREACHABLE when it does not respond in time, or with JGD_TOO_LARGE when the
+   * response is too large.
    */
   request(target: PinnedTarget, request: PinnedRequest): Promise<PinnedResponse>
 }

@@ -2,11 +2,10 @@
  * Runs public Compose files on a real engine, and checks that they behave as Docker Compose reads them: names resolve
  * only on shared networks, ports answer, services start in order, and volumes survive `down` and `up`.
  *
- * The images of the files are not available. So an override file gives each service a stub, which answers with the name
- * of its service on each of its ports. The override also removes settings that depend on the author's images and
- * machines: health
- * commands, names of users and groups, placement constraints, and volume drivers with their options. Host paths are moved
- * below `/run`, because a host of the rack shares most other directories with this computer.
+ * The images of the files are not available. So an override file gives each service a stub, which answers with the
+ * name of its service on each of its ports. The override also removes settings that depend on the author's images and
+ * machines: health commands, names of users and groups, placement constraints, and volume drivers with their options.
+ * Host paths are moved below `/run`, because a host of the rack shares most other directories with this computer.
  */
 import { cp, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'

@@ -171,7 +171,7 @@ t.test('a node that stops during a rotation of the CA continues at its next star
   }
 })
 
-t.test('a rotation appends the CA certificate to a certificate stored without it', async (t) => {
+t.test('on rotation, a machine certificate without its chain gets the old CA appended', async (t) => {
   const { time, state, crypto, changes, startRenewal, ca, files } = await machine()
   const first = ca.current
   // The simulated certificate has three lines. The certificate of its CA follows.
@@ -185,7 +185,7 @@ t.test('a rotation appends the CA certificate to a certificate stored without it
   t.same(crypto.issuerKeyHashes(changes.at(-1)?.certificatePem ?? ''), [first.key.keyHash])
 })
 
-t.test('a machine soon follows a rotation after hours without a quorum', async (t) => {
+t.test('when the quorum returns after hours, a machine quickly gets a certificate from the new CA', async (t) => {
   const { time, state, crypto, changes, startRenewal, ca } = await machine()
   state.hasQuorum = false
   await ca.rotate()

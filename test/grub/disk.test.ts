@@ -35,8 +35,7 @@ interface Surroundings {
 
 /**
  * Starts a machine with the given GRUB configurations in its slots, in place of the real ones that boot a kernel.
- * Returns the
- * first `count` lines that contain `test:`.
+ * Returns the first `count` lines that contain `test:`.
  */
 async function linesOf(
   slots: { a?: string; b?: string },

@@ -6,8 +6,7 @@ import type { Operation } from './operation.ts'
 
 /**
  * Tries every ordering of the operations on one key that is consistent with their start and end times. Use it for up
- * to about
- * eight operations.
+ * to about eight operations.
  */
 export function hasValidOrder(operations: readonly Operation[]): boolean {
   const informative = operations.filter(({ op, ok }) => {

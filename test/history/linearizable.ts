@@ -15,8 +15,7 @@ export type Verdict =
   | { readonly kind: 'linearizable' }
   /**
    * `operation` is the first operation whose response cannot be explained by any ordering. `possibleValues` are the
-   * values that
-   * the key could have had.
+   * values that the key could have had.
    */
   | {
       readonly kind: 'broken'

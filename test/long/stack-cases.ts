@@ -1,7 +1,7 @@
 /**
  * `npm run test:long -- stack-cases` tests stacks on real hosts, with cases that are too slow to run for every
- * change: a volume that waits for
- * its machine, a global service on a machine that joins later, and a hub with 60 workers.
+ * change: a volume that waits for its machine, a global service on a machine that joins later, and a hub with 60
+ * workers.
  */
 import t from 'tap'
 import {

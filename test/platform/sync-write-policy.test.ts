@@ -1,7 +1,6 @@
 /**
  * Tests which writes are synchronous, that is, made on the main thread rather than in the thread pool. A sync is a
- * call of
- * fdatasync. All times are in milliseconds.
+ * call of fdatasync. All times are in milliseconds.
  */
 import t from 'tap'
 import { SyncWritePolicy } from '../../src/platform/sync-write-policy.ts'
@@ -20,7 +19,7 @@ t.test('after a fast sync small writes are synchronous, large ones are not', asy
   t.notOk(policy.mayWriteSynchronously(1_000_000, 0))
 })
 
-t.test('no write is synchronous during a sync, or after a slow one', async (t) => {
+t.test('no write runs on the main thread during an fdatasync, or after a slow one', async (t) => {
   const policy = new SyncWritePolicy()
   policy.syncEnded(0.3)
   policy.syncStarted()

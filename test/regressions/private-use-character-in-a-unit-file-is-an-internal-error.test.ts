@@ -1,7 +1,6 @@
 /**
  * The parser uses the character U+E000 as a placeholder for values that are not known yet. A unit file that contained
- * this
- * character was accepted, and each start failed with `invariant broken`.
+ * this character was accepted, and each start failed with `invariant broken`.
  */
 import t from 'tap'
 import { privilegedSettings } from '../../src/core/units/privileged-settings.ts'

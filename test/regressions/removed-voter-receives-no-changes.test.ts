@@ -8,8 +8,8 @@ const limitMs = 20_000
 
 /**
  * A leader sends nothing to a removed member, not even the entry that removes it. The machine of such a member
- * continued to
- * read its own outdated store: it counted as ready and had units placed on it, but never saw those placements.
+ * continued to read its own outdated store: it counted as ready and had units placed on it, but never saw those
+ * placements.
  */
 t.test('machines whose members were removed receive later changes', async (t) => {
   const cluster = new SimulatedCluster({ seed: 3, invariants: [stateMachineSafety] })

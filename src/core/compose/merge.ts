@@ -1,9 +1,7 @@
 /**
  * Merges Compose files, and merges a service with the service that it extends. Source: "Merge and override" in the
- * Compose
- * specification. `normalize` first converts each key that has several syntaxes to one canonical form. The other files
- * of this folder
- * read only that form.
+ * Compose specification. `normalize` first converts each key that has several syntaxes to one canonical form. The
+ * other files of this folder read only that form.
  */
 import { type Mapping, mappingOf, type Value } from './values.ts'
 

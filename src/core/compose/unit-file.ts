@@ -172,7 +172,7 @@ function spreadLines(service: ServicePlan): string[] {
     spreadLine,
     ...overlayNetworks.map((each) => `OverlayNetwork=${networkText(each)}`),
     ...(isInternal ? ['OverlayInternal=true'] : []),
-    // As in Swarm. A service that does not restart after an exit may be a job that must not run twice.
+    // Swarm replaces unhealthy containers too. A service without a restart policy may be a job that must not run twice.
     ...(service.restart.policy === 'no' ? [] : ['RestartUnhealthy=true']),
     ...servicePorts.map((port) => `ServicePort=${port}`),
     ...(service.clusterSocket === undefined ? [] : [`ClusterSocket=${service.clusterSocket}`]),

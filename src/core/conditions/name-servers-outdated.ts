@@ -8,8 +8,7 @@ import type { Finding } from './finding.ts'
 
 /**
  * Time between two checks. It is long because a check reads one file for each container, and users notice failed
- * lookups only
- * after minutes.
+ * lookups only after minutes.
  */
 export const nameServersCheckEveryMs = 60_000
 

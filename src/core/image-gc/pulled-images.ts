@@ -66,9 +66,8 @@ export function recordPullStart(
 
 /**
  * Records the end of an abandoned pull (no agent is waiting for it), provided that it has ended. `idNow` is the id of
- * the image
- * that has the name now. If this image is not new, the engine may still be pulling, so the pull stays in the
- * list.
+ * the image that has the name now. If this image is not new, the engine may still be pulling, so the pull stays in
+ * the list.
  */
 export function recordAbandonedPull(
   known: PulledImages,

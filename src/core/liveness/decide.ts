@@ -54,11 +54,10 @@ export interface LivenessDecision {
 export const massLossThreshold = (machines: number): number => Math.max(2, Math.floor(machines / 5))
 
 /**
- * A machine that answers no probe is lost `lostMs` after a voter last heard from it, or later if it had
- * pauses (`silenceFactor`). A machine that answers, or that has not been probed yet, is lost after `hungMs`,
- * which is four times as long. If its agent has recovered from an earlier silence, the machine is merely slow, and
- * gets a longer limit. Otherwise the reconnections and the moved units would slow it down even more, and it would be
- * lost again and
+ * A machine that answers no probe is lost `lostMs` after a voter last heard from it, or later if it had pauses
+ * (`silenceFactor`). A machine that answers, or that has not been probed yet, is lost after `hungMs`, which is four
+ * times as long. If its agent has recovered from an earlier silence, the machine is merely slow, and gets a longer
+ * limit. Otherwise the reconnections and the moved units would slow it down even more, and it would be lost again and
  * again.
  *
  * The time counts from the leader's election in two cases:

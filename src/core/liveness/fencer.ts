@@ -11,8 +11,7 @@
 
 /**
  * The maximum number of containers that the fencer guards; no machine is expected to run that many. A unit beyond
- * this limit
- * is not guarded, and therefore not started.
+ * this limit is not guarded, and therefore not started.
  */
 export const guardedMax = 4096
 /**

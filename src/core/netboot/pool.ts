@@ -44,8 +44,7 @@ export interface UnadmittedClients {
 
 /**
  * The share of unadmitted clients is computed from at most this many addresses, however large the pool is. Each
- * binding takes memory
- * in the store of every member, and anybody on the link can invent machines.
+ * binding takes memory in the store of every member, and anybody on the link can invent machines.
  */
 const sharedPoolMax = 4096
 

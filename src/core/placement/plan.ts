@@ -33,8 +33,7 @@ import type { SchedulerUnit, Snapshot } from './types.ts'
 
 /**
  * The maximum number of rounds in one plan. Units with `MachineOf=` or `Replaces=` that need more rounds wait for the
- * next
- * plan.
+ * next plan.
  */
 const maxRounds = 64
 /** After this many machines have refused a unit, the scheduler checks whether all machines refuse it. */

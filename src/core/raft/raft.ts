@@ -132,8 +132,7 @@ export class Raft {
 
   /**
    * The driver may skip ticks until this time: their only effect would be to expire reads that the leader has not
-   * answered.
-   * A role change may move this time earlier.
+   * answered. A role change may move this time earlier.
    */
   get needsNoTickUntilMs(): number {
     return needsNoTickUntilMs(this.#state)
@@ -164,9 +163,8 @@ export class Raft {
   }
 
   /**
-   * The `SnapshotRef` for a snapshot taken now: the applied
-   * index and the configuration in force there. Undefined while a snapshot from another member is
-   * being installed.
+   * The `SnapshotRef` for a snapshot taken now: the applied index and the configuration in force there. Undefined
+   * while a snapshot from another member is being installed.
    */
   appliedRef(): SnapshotRef | undefined {
     const { log, config } = this.#state

@@ -4,7 +4,7 @@
  *
  * A healthy container is stopped only for one of these reasons:
  * - Its unit is not placed on this machine.
- * - The desired state of its unit is `loaded`. The agent also passes in this state before it reboots for an upgrade.
+ * - The desired state of its unit is `loaded`. Before a reboot for an upgrade, the agent treats all units as `loaded`.
  * - Its unit file has changed.
  * - Its unit is bound to a unit that has ended.
  * - It is a duplicate: another running container of the same unit is the current one.
@@ -92,7 +92,7 @@ function reconcileWithoutEngine(input: ReconcileInput): ReconcileResult {
   for (const { name, fileState } of input.desired) {
     const history = input.history.get(name)
     if (fileState.kind === 'reading' || history?.running === undefined) continue
-    // Unless `Restart=always`, the unit may have finished for good, and only the engine knows the exit code.
+    // Report the exit only with `Restart=always`. Other policies depend on the exit code, which only the engine knows.
     const hasEnded =
       input.exitedContainers?.has(history.running.containerId) === true &&
       fileState.kind === 'ready' &&
@@ -254,7 +254,7 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
   const postponed =
     pullNewImageFirst(view, desired, surplus, nowMs) ??
     updateInTurn(view, localUnits, nowMs) ??
-    startBesideEarlier(view, desired, localUnits, nowMs)
+    startBesideOldContainer(view, desired, localUnits, nowMs)
   if (postponed !== undefined) return postponed
   if (surplus.length > 0) {
     return removeContainers(
@@ -284,7 +284,7 @@ function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): De
 }
 
 /** In a start-first update, keeps the old container running and handles the new one as if it were the only one. */
-function startBesideEarlier(
+function startBesideOldContainer(
   view: UnitView,
   desired: DesiredUnit,
   localUnits: LocalUnits,
@@ -302,12 +302,12 @@ function startBesideEarlier(
     return takeOverAtMs === Infinity ? { unitState } : { unitState, reconcileAtMs: takeOverAtMs }
   }
   const { unitState, ...decision } = decideWhileNotRunning(alone, desired, localUnits, nowMs)
-  // After a crash loop the leader would move the unit, which would stop the earlier container too.
-  const { crashLoop: _crashLoop, ...withoutMove } = unitState ?? unitStates.preparing(view)
-  return { ...decision, unitState: withoutMove }
+  // Do not report a crash loop: the leader would move the unit, and so stop the old container too.
+  const { crashLoop: _crashLoop, ...withoutCrashLoop } = unitState ?? unitStates.preparing(view)
+  return { ...decision, unitState: withoutCrashLoop }
 }
 
-/** Keeps the container of a changed unit running until the image that its new file names has been pulled. */
+/** Keeps the container of a changed unit running until the new image has been pulled. */
 function pullNewImageFirst(
   view: UnitView,
   { fileState, hash }: DesiredUnit,
@@ -458,8 +458,8 @@ function removeContainers(
 }
 
 /**
- * A container that has never run is not marked as stopped on purpose. A hung engine may start it late, after the
- * agent has given up removing it. It then becomes the unit's current container.
+ * Adds the removed containers to `stoppedOnPurpose`, except those that never ran. A hung engine may start it late,
+ * after the agent has given up removing it. It then becomes the unit's current container.
  */
 function historyAfterAction(
   { containers }: UnitView,

@@ -35,8 +35,7 @@ export function waitForTurn(
 
 /**
  * Whether the unit still runs an old version of its file, and its update has not begun. An unhealthy container serves
- * no traffic, so its
- * replacement need not wait.
+ * no traffic, so its replacement need not wait.
  */
 export const awaitsTurn = ({ current, containers, history, work }: UnitView): boolean =>
   current === undefined &&

@@ -82,8 +82,7 @@ export function decideAdmission(request: AdmissionRequest): AdmissionDecision {
  * Decides by the admission policy whether an operator must approve a new key. A machine that stores its key on disk
  * keeps that key across reboots. So even with `sticky`, a different key needs approval: it comes from an impostor, or
  * the machine has lost its disk. With every policy, an operator must approve the new key of a machine that may vote:
- * a voter reads all
- * secrets, and an attacker on the link can impersonate a machine that is powered off.
+ * a voter reads all secrets, and an attacker on the link can impersonate a machine that is powered off.
  */
 function decideNewKeyByNonce(
   admission: AdmissionRecord | undefined,
@@ -263,8 +262,7 @@ export function grantDisk(
 /**
  * Narrows an earlier permission to use a disk, for a machine that joins again with a new key. If the machine had its
  * state on a disk, that disk may merely be slow to appear, or need repair. Once the machine has prepared another
- * disk, it would
- * never use the earlier one again. So only an operator can allow another disk.
+ * disk, it would never use the earlier one again. So only an operator can allow another disk.
  *
  * `byProfile` is the setting `disk` of the machine's profile. `false` withdraws the permission to prepare a disk.
  */

@@ -1,8 +1,7 @@
 /**
- * The capacity of a machine: the memory and processors that units may reserve there. By default this is all
- * that the machine has. The labels `capacity.memory` and `capacity.cpus` override it, with an amount (`48g`, `12.5`)
- * or a share of what the machine has (`150%`). A lower value keeps room for other work. A higher value overcommits
- * the
+ * The capacity of a machine: the memory and processors that units may reserve there. By default this is all that the
+ * machine has. The labels `capacity.memory` and `capacity.cpus` override it, with an amount (`48g`, `12.5`) or a
+ * share of what the machine has (`150%`). A lower value keeps room for other work. A higher value overcommits the
  * machine, which happens only with such a label.
  */
 import type { Capacity } from '../../base/resources.ts'

@@ -19,8 +19,7 @@ import { parseSecretUse } from './secret-uses.ts'
 /**
  * The maximum number of ports that one container can publish and expose. Its machine reserves each of them. A single
  * transaction may contain two records that each list all of a unit's ports: its placement, and what it still holds on
- * its
- * previous machine. With this limit, both records fit into the transaction, however long the addresses are.
+ * its previous machine. With this limit, both records fit into the transaction, however long the addresses are.
  */
 export const portsMax = 10_240
 

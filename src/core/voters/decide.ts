@@ -222,8 +222,7 @@ function improveVoters(states: MemberStates): VotersStep | undefined {
 
 /**
  * Keeps one machine from each set of machines that have the same effect on `costOf`. A large cluster has many
- * candidates, but
- * few failure domains.
+ * candidates, but few failure domains.
  */
 function distinctByCost(machines: readonly VoterMachine[]): readonly VoterMachine[] {
   const distinct = new Map<string, VoterMachine>()

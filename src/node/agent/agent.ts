@@ -200,8 +200,8 @@ export class Agent {
   /**
    * Ends every loop and touches no container. First, the agent announces a planned silence of `silentForMs`, so that
    * the members do not declare the machine lost in that time. 0 means that the machine is shutting down, so the
-   * members do not wait for it. The time limit for their answers
-   * is `announceTimeoutMs`, or `announceStopMsMin` if that is longer.
+   * members do not wait for it. The time limit for their answers is `announceTimeoutMs`, or `announceStopMsMin` if
+   * that is longer.
    */
   async stop({
     silentForMs = 0,

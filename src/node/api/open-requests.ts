@@ -169,8 +169,7 @@ const credentialsOf = ({ client: { bearer, user }, route }: OpenRequest): string
 
 /**
  * Copies the client, with a `disconnectSignal` that also aborts when `signal` does. That field is a getter, because
- * most handlers
- * never read it.
+ * most handlers never read it.
  */
 function clientWith(client: ApiClient, signal: AbortSignal): ApiClient {
   const { listener, address, localAddress, bearer, user } = client

@@ -5,8 +5,7 @@
  * Every member keeps every blob that a project refers to, so a machine finds a blob as long as the cluster has a
  * quorum. Before a project is deployed, two members get each of its blobs, or one if no second member can take it
  * (`replicate`). The remaining members, and any new member, copy the blobs soon after. Machines without a member read
- * a blob when a
- * unit needs it, and keep no copy.
+ * a blob when a unit needs it, and keep no copy.
  */
 import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'

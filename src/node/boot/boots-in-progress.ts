@@ -100,8 +100,7 @@ export class BootsInProgress {
 
   /**
    * The initramfs of a machine reports that the machine is still booting. Unlike firmware, it already has an address
-   * from the
-   * other DHCP server, and keeps it.
+   * from the other DHCP server, and keeps it.
    */
   continue(mac: Mac): void {
     const earlier = this.#boots.get(mac)

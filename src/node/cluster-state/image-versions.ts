@@ -72,8 +72,7 @@ export async function readImageVersions(
 
 /**
  * The name of the image that a machine boots now, if its profile names `image`. The result can differ from `image`
- * during an upgrade.
- * Reads this node's copy of the store, so that a machine boots without a quorum.
+ * during an upgrade. Reads this node's copy of the store, so that a machine boots without a quorum.
  */
 export async function readImageToBoot(
   store: RecordReader,

@@ -15,11 +15,10 @@ import { readLocalRecord, readRecord } from '../cluster-state/record-access.ts'
 import type { EnrolContext } from './context.ts'
 
 /**
- * Creates a nonce for the booting `machine`. Rejects with JGD_NOT_LEADER when this node does not have the
- * key for nonces; the caller then asks another node. Rejects with JGD_CONFLICT when the address is supposed to come
- * from this cluster's DHCP but is not bound to the machine. For an address from another DHCP server, the voter has to
- * trust
- * the boot node. This gives no new power to the node: it may vote, so it could also write a binding.
+ * Creates a nonce for the booting `machine`. Rejects with JGD_NOT_LEADER when this node does not have the key for
+ * nonces; the caller then asks another node. Rejects with JGD_CONFLICT when the address is supposed to come from this
+ * cluster's DHCP but is not bound to the machine. For an address from another DHCP server, the voter has to trust the
+ * boot node. This gives no new power to the node: it may vote, so it could also write a binding.
  */
 export async function createBootNonce(
   {

@@ -111,8 +111,7 @@ export class ClusterKeys {
   /**
    * Decrypts data that was encrypted for the key of the CA or of the previous CA: after a rotation, the leader takes
    * a while to re-encrypt unit secrets and registry credentials. Undefined for data that was encrypted for any other
-   * key.
-   * Rejects like `requireCa`.
+   * key. Rejects like `requireCa`.
    */
   async decrypt(box: Uint8Array): Promise<Uint8Array | undefined> {
     const { crypto } = this.#options

@@ -66,8 +66,7 @@ export interface ImageMachine extends UpgradeMachine {
 
 /**
  * Extends `all` with the fields that a system image upgrade needs. A machine is skipped if it does not boot this
- * image, or if
- * only an operator may reboot it. Reads this node's copy of the store.
+ * image, or if only an operator may reboot it. Reads this node's copy of the store.
  */
 export async function readImageMachines(
   store: RecordReader,

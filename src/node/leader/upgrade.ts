@@ -167,8 +167,7 @@ export class UpgradeController {
   /**
    * Ends drains that the upgrade of an image no longer needs, for example during a rollback, or because a binary
    * upgrade has superseded it. Forgets absent machines that have come back and need no reboot. Resolves to true if it
-   * has
-   * written something.
+   * has written something.
    */
   async #cleanUp(upgrade: Stored<UpgradeRecord>, all: readonly UpgradeMachine[]): Promise<boolean> {
     const { image, absent, machine: current, turn } = upgrade.value
@@ -202,7 +201,7 @@ export class UpgradeController {
     const { turn, ...withoutTurn } = upgrade.value
     const target = findTarget(upgrade.value, (await readImageVersions(store, image)).manifests)
     if (target === undefined) {
-      // After the upgrade, an operator may import another image. A returning machine then boots the new image.
+      // After the upgrade, an operator may import another image. A returning machine then boots that image.
       if (upgrade.value.state === 'done') {
         const stored = this.#views?.machines.get(id)
         const writes = stored === undefined ? { operations: [] } : this.#imageSteps.undrain(stored)

@@ -21,8 +21,7 @@ export const asideHint =
 
 /**
  * Returns a name for the log that is about to be set aside. Its timestamp is later than that of every other set-aside
- * log,
- * whatever the clock says.
+ * log, whatever the clock says.
  */
 export async function nameAside(disk: Disk, wallMs: number): Promise<string> {
   const newest = (await asideTimestamps(disk)).at(-1) ?? -1

@@ -41,11 +41,10 @@ const mebibyte = 1_048_576
 type Timers = Pick<RaftConfig, 'electionTimeoutMs' | 'voteRefusalMs' | 'heartbeatMs'>
 
 /**
- * `delayMs`: the 99.9th percentile of the delays of this event loop, or of the messages from other members if
- * that is longer. `voteRefusalMs`: how long this member refuses its vote after a message from the leader. It is half
- * of the member's election timeout, but no less than the shortest election timeout. Half is enough, because a
- * candidate has already waited
- * for a whole election timeout of its own.
+ * `delayMs`: the 99.9th percentile of the delays of this event loop, or of the messages from other members if that is
+ * longer. `voteRefusalMs`: how long this member refuses its vote after a message from the leader. It is half of the
+ * member's election timeout, but no less than the shortest election timeout. Half is enough, because a candidate has
+ * already waited for a whole election timeout of its own.
  */
 export function timers(delayMs: number): Timers {
   const requiredMs = Math.ceil((delayMs * timeoutInDelays) / timeoutStepMs) * timeoutStepMs

@@ -1,8 +1,7 @@
 /**
- * Keeps access decisions from using stale records. A node reads its own copy of the store,
- * which may be very old: a follower may wait a long time for a snapshot, even though it keeps getting the leader's
- * heartbeats.
- * A linearizable read confirms that the copy is current.
+ * Keeps access decisions from using stale records. A node reads its own copy of the store, which may be very old: a
+ * follower may wait a long time for a snapshot, even though it keeps getting the leader's heartbeats. A linearizable
+ * read confirms that the copy is current.
  */
 import { clusterSettings } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'

@@ -4,8 +4,7 @@
  * offline when it was replaced. Its machine would read an old copy of the store for ever.
  *
  * A member that has lost contact with the leader therefore asks the other members. A member's record is written
- * before the
- * member enters the configuration and deleted only after it has left, and its id is never reused. If a
+ * before the member enters the configuration and deleted only after it has left, and its id is never reused. If a
  * linearizable read does not find the record, the member has been removed for good.
  */
 import { describeError } from '../../base/errors.ts'

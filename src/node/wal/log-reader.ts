@@ -146,9 +146,8 @@ async function removeSpare(
 
 /**
  * Syncs the last sealed segment. If the previous process crashed without a reboot, its last writes may still be only
- * in the page cache, where this process can read them. They must be on
- * the disk before anything is written after them. `continueIn` does the same for the segment where writing
- * continues.
+ * in the page cache, where this process can read them. They must be on the disk before anything is written after
+ * them. `continueIn` does the same for the segment where writing continues.
  */
 async function syncSealed(disk: Disk, sealed: FullSegment | undefined): Promise<void> {
   if (sealed === undefined) return

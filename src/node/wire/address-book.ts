@@ -7,8 +7,7 @@
 import type { StreamAddress } from '../../ports/streams.ts'
 
 /**
- * The largest cluster size that Jangada is designed for. The machine that changed its address longest ago is
- * forgotten first.
+ * The maximum number of remembered addresses. When the map is full, its oldest entry is evicted.
  */
 const machinesMax = 20_000
 

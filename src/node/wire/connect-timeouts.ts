@@ -5,7 +5,7 @@
  */
 const timeoutMsMin = 1000
 const timeoutMsMax = 8000
-/** Exceeds the number of machines in the largest cluster. */
+/** The maximum number of slow hosts that are remembered. */
 const slowHostsMax = 8192
 
 export class ConnectTimeouts {

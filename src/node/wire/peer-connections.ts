@@ -32,8 +32,7 @@ const silenceLimitsMs = {
   opened: 1200,
   /**
    * Failover does not depend on detecting that these streams are dead. A short limit would disconnect slow machines,
-   * and make them even
-   * slower with new TLS handshakes.
+   * and make them even slower with new TLS handshakes.
    */
   accepted: 15_000,
   transfer: 15_000,

@@ -1,7 +1,6 @@
 /**
  * Commands can write to the terminal only through these functions. Names, messages and output come from machines and
- * containers,
- * and an escape sequence in them could forge rows of a table or change the terminal. `runCli` gives every
+ * containers, and an escape sequence in them could forge rows of a table or change the terminal. `runCli` gives every
  * command these functions in place of the process's own, so that no command can forget to escape.
  */
 import { escapeControlCharacters, escapeTerminalControls } from '../../base/control-characters.ts'

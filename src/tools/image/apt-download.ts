@@ -8,8 +8,7 @@ const downloadMsMax = 10 * 60_000
 /**
  * Downloads the packages `names` below `directory`, and returns the paths of their files. `sources` has the format of
  * sources.list(5). apt uses a separate state directory, so the configuration of this machine does not change. Rejects
- * with
- * `JGD_COMMAND_FAILED`.
+ * with `JGD_COMMAND_FAILED`.
  */
 export async function downloadPackages(
   directory: string,

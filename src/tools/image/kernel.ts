@@ -45,9 +45,8 @@ const modulesDirectory = ({ tree, release }: KernelModules): string =>
 /**
  * The files of the modules `names` and of everything that they need, sorted, as paths below `lib/modules/RELEASE`.
  * modprobe resolves them, as it does on the booted machine, so soft dependencies are included. For example, the
- * network driver r8169 gets
- * no link without the module realtek, although modules.dep does not list it as needed. A module that is built into the
- * kernel is left out. Rejects with `JGD_COMMAND_FAILED` when the kernel lacks a module.
+ * network driver r8169 gets no link without the module realtek, although modules.dep does not list it as needed. A
+ * module that is built into the kernel is left out. Rejects with `JGD_COMMAND_FAILED` when the kernel lacks a module.
  */
 export async function moduleFiles(
   kernel: KernelModules,

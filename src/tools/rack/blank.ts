@@ -32,9 +32,8 @@ const processorShare = 4
 
 /**
  * Kernel arguments that make an emulated machine faster. With address space randomization, QEMU translates each
- * library again for
- * every process. The mitigations protect against flaws that an emulated processor does not have. The timer check fails
- * when timer interrupts come late, as they do with a slow clock (`slow-clock.ts`).
+ * library again for every process. The mitigations protect against flaws that an emulated processor does not have.
+ * The timer check fails when timer interrupts come late, as they do with a slow clock (`slow-clock.ts`).
  */
 export const emulationArguments = ['norandmaps', 'mitigations=off', 'no_timer_check'] as const
 

@@ -1,8 +1,7 @@
 /**
  * Overloads the leader of a three-node cluster from an outside host, with one kind of client at a time. It measures
  * the effects: the latency of `/health` for other clients, elections, machines that are declared lost, and the memory
- * of the node. A second build can take the same load in the
- * same run.
+ * of the node. A second build can take the same load in the same run.
  */
 import path from 'node:path'
 import { formatBearer, parseToken } from '../../../src/core/trust/token-text.ts'

@@ -168,7 +168,7 @@ t.test('a leaving unit is released only after it is completely removed', async (
   t.ok(isReleased())
   machine.place('db.service', { desired: 'loaded' })
   machine.reconcile()
-  t.notOk(isReleased(), 'a unit that is only loaded may run again')
+  t.notOk(isReleased(), 'a loaded unit that is not leaving is not released')
 })
 
 t.test('a start that is no longer wanted is cancelled', async (t) => {
@@ -257,7 +257,7 @@ t.test('labels that `docker commit` copied from another unit are ignored', async
     restarts: 0,
     stop: { before: [], signal: undefined, graceMs: undefined },
   }
-  const ofImage = writeLabels({
+  const imageLabels = writeLabels({
     ...owner,
     unit: 'db.service' as UnitName,
     bootId: 'boot',
@@ -266,7 +266,7 @@ t.test('labels that `docker commit` copied from another unit are ignored', async
     stop: { before: ['SIGHUP'], signal: 'SIGINT', graceMs: 1000 },
   })
   // The engine merges labels in this way.
-  t.same(readLabels({ ...ofImage, ...writeLabels(owner) }), owner)
+  t.same(readLabels({ ...imageLabels, ...writeLabels(owner) }), owner)
 })
 
 t.test('labels are read back as written, and incomplete labels name no owner', async (t) => {

@@ -47,8 +47,7 @@ const readFields = new Set(
 
 /**
  * Whether placement, reconcile or node code refers to the field by name. Code that only passes on the whole object,
- * such as
- * `spec.placement`, does not count.
+ * such as `spec.placement`, does not count.
  */
 const isNamed = (field: string): boolean =>
   otherSources.some(({ path, text: source }) => {

@@ -258,7 +258,7 @@ await t.test('the unit state shows a failing health check and a lack of memory',
     const recorded = await events()
     return expected.every((event) => recorded.includes(event)) || undefined
   }
-  const what = 'the events are recorded, even if the main process continues'
+  const what = 'all events are recorded, including an OOM kill of a child process'
   await until(deps.clock, { what, timeoutMs, errorDetails }, allRecorded)
   t.equal(subState('parent.service'), 'active/running')
   const restarted = {
@@ -592,7 +592,7 @@ t.test('a container has its secrets before its first process starts', async (t) 
   t.match(await rack.sh('n1', ['ls', directory]), 'secret.d')
   unplace('secret.service')
   unplace('secret-keys.service')
-  const removed = { what: 'nothing is left in memory', timeoutMs }
+  const removed = { what: 'the secrets directory is empty', timeoutMs }
   await until(deps.clock, removed, async () =>
     (await rack.sh('n1', ['ls', directory])) === '' ? true : undefined,
   )

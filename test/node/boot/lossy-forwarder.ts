@@ -1,7 +1,6 @@
 /**
  * `lossy-forwarder.ts SERVER PERCENT SEED` forwards TFTP from port 69 of the loopback address to SERVER, and drops
- * PERCENT
- * of the packets in each direction. Prints `ready`, and runs until its standard input ends.
+ * PERCENT of the packets in each direction. Prints `ready`, and runs until its standard input ends.
  */
 import { createSocket } from 'node:dgram'
 import type { Socket } from 'node:dgram'

@@ -25,7 +25,7 @@ t.setTimeout(600_000)
 const clients = 8
 const firstWrites = 200
 /** The member writes no more than `firstWrites`, so the size of its log does not depend on the speed of the test. */
-const pausing = { writesBeforePause: firstWrites / clients }
+const pauseAfterFirstWrites = { writesBeforePause: firstWrites / clients }
 
 /** A member that has acknowledged some writes, on its own disk. */
 async function writingMember(
@@ -62,7 +62,7 @@ async function expectNoLostWrites(
   for (const [client, n] of before.acknowledged) {
     const { value = 0, version = 0 } = values[client] ?? {}
     if (value < n || version !== value)
-      t.fail(`client ${client}: ${n} acknowledged, ${value} there`)
+      t.fail(`client ${client}: ${n} acknowledged, but ${value} stored`)
   }
   t.pass('every acknowledged write is there')
 }
@@ -89,7 +89,7 @@ const smallDisk = { megabytes: 64 }
 const tornBytes = 100
 
 const manySegments = {
-  ...pausing,
+  ...pauseAfterFirstWrites,
   valueBytes: 16_384,
   sizes: { segmentBytes: 1024 * 1024, entriesBetweenSnapshots: 1_000_000 },
 }
@@ -113,11 +113,11 @@ t.test(
   'a write that was torn in the middle is truncated, and the member reports it',
   { skip },
   async (t) => {
-    const { disk, member, restart, segments } = await writingMember(t, smallDisk, pausing)
+    const { disk, member, restart, segments } = await writingMember(t, smallDisk, pauseAfterFirstWrites)
     await member.stop()
     const [file = ''] = segments()
     const end = endOf(readFileSync(file))
-    const next = new MemberProcess(disk.directory, { clients, ...pausing })
+    const next = new MemberProcess(disk.directory, { clients, ...pauseAfterFirstWrites })
     await next.waitForWrites(100)
     await next.kill()
     const bytes = readFileSync(file)
@@ -134,7 +134,7 @@ t.test(
 )
 
 t.test('a log that is damaged in the middle is set aside', { skip }, async (t) => {
-  const { member, restart, logs, segments } = await writingMember(t, smallDisk, pausing)
+  const { member, restart, logs, segments } = await writingMember(t, smallDisk, pauseAfterFirstWrites)
   await member.stop()
   const [first = ''] = segments()
   const bytes = readFileSync(first)
@@ -157,7 +157,7 @@ t.test('a log with a missing segment is set aside', { skip }, async (t) => {
 })
 
 t.test('a log with the identity file of another member is set aside', { skip }, async (t) => {
-  const { member, restart, logs, at } = await writingMember(t, smallDisk, pausing)
+  const { member, restart, logs, at } = await writingMember(t, smallDisk, pauseAfterFirstWrites)
   await member.stop()
   const [line = ''] = readFileSync(at('wal/identity'), 'utf8').split('\n')
   const other = line.replace('"memberId":1', '"memberId":2')
@@ -171,7 +171,7 @@ t.test(
   'a log without its identity file is set aside, not mistaken for a new log',
   { skip },
   async (t) => {
-    const { member, restart, logs, at } = await writingMember(t, smallDisk, pausing)
+    const { member, restart, logs, at } = await writingMember(t, smallDisk, pauseAfterFirstWrites)
     await member.stop()
     rmSync(at('wal/identity'))
     await expectLogSetAside(t, restart(), logs, 'JGD_WAL_DAMAGED')

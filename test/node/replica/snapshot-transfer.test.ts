@@ -180,7 +180,7 @@ t.test('pieces of a different snapshot with the same name are discarded', async 
   t.same(
     await shorter.readAll(),
     concat(pieces.slice(0, 2)),
-    'so are the pieces of a longer snapshot',
+    'the pieces of a longer snapshot are discarded too',
   )
 })
 
@@ -244,7 +244,7 @@ t.test('a transfer fails after repeated breaks without progress', async (t) => {
     'JGD_OUTCOME_UNKNOWN',
     'the same piece again is not progress',
   )
-  t.equal(older.arrivedPieces(), 3 * 6, 'three pieces in each attempt: the first, and five more')
+  t.equal(older.arrivedPieces(), 3 * 6, 'six attempts, with three pieces each')
 })
 
 /**
@@ -332,7 +332,7 @@ t.test(
   },
 )
 
-t.test('a transfer must end with the term and the state with which it began', async (t) => {
+t.test('a transfer must end with the same term and snapshot metadata as it began with', async (t) => {
   const receiver = await createReceiver()
   await receiver.arrive('snapshot.begin', messageFields)
   await receiver.arrive('snapshot.piece', { index: 40, at: 0, piece: pieces[0] })

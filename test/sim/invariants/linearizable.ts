@@ -1,9 +1,8 @@
 /**
  * Reads and writes are linearizable. The store's revisions give the order of all operations, so each response is
  * compared with the committed records. No response is older than one that any client received before the request.
- * Each
- * acknowledged write is at its reported revision, no write happens twice, and a write that was reported as failed
- * never takes effect.
+ * Each acknowledged write is at its reported revision, no write happens twice, and a write that was reported as
+ * failed never takes effect.
  */
 import type { Clients, Operation } from '../clients.ts'
 import { clientPrefix, valueOf } from '../clients.ts'

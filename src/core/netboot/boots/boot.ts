@@ -96,8 +96,7 @@ export function withStep(
 
 /**
  * Adds the stage `other-system` when a machine has loaded the image of another operating system, and moves it to the
- * end after each further
- * download. Nothing else shows that this boot has ended.
+ * end after each further download. Nothing else shows that this boot has ended.
  */
 function withOtherSystem(stages: readonly BootStage[], atMs: number): readonly BootStage[] {
   const subject = stages.findLast(({ kind }) => kind === 'script')?.subject ?? ''

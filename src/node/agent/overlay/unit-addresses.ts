@@ -165,8 +165,7 @@ export class UnitAddresses {
 
   /**
    * Creates the network. First removes the networks of a previous subnet, and a private bridge whose internal flag
-   * must change. Other unused
-   * networks stay: there are at most 128.
+   * must change. Other unused networks stay: there are at most 128.
    */
   async #createNetwork(network: NetworkSpec, subnet: string): Promise<void> {
     const { networks } = this.#options

@@ -67,8 +67,7 @@ export function publicRoutes(context: ApiContext): Route[] {
 
 /**
  * HEAD has a route of its own, because its response gives the length of a file without sending the file. GRUB looks
- * for its
- * configuration in `/grub/`.
+ * for its configuration in `/grub/`.
  */
 const bootFileRoutes = (context: ApiContext): Route[] =>
   (['HEAD', 'GET'] as const).flatMap((method) =>

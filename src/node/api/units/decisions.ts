@@ -200,8 +200,7 @@ async function requireSecretAccess(
 
 /**
  * Setting the desired state, even to its current value, clears the unit's crashes, so that the cluster retries the
- * unit. A unit
- * that has ended stays ended: to run it again, `jangada start` stops it before it starts it.
+ * unit. A unit that has ended stays ended: to run it again, `jangada start` stops it before it starts it.
  */
 export async function decideDesired(
   context: StoreContext,

@@ -31,8 +31,8 @@ export function execRoutes(context: ApiContext): Route[] {
     route({
       method: 'POST',
       url: execUrl,
-      // A client that may submit the unit could also submit one that runs the command, with the same image,
-      // volumes and rights. `requireMayExec` checks that the client may submit the unit. This also covers a command
+      // Exec needs the same rights as submitting the unit, because such a client could run the command in a unit of
+      // its own. `requireMayExec` checks that the client may submit the unit. This also covers a command
       // that runs as root, because `--user`, `--env` and `--workdir` are not privileged settings.
       access: 'deploy',
       limitedTokens: 'filtered',

@@ -53,8 +53,7 @@ const textCharactersMax = 8 * 1024 * 1024
 const patternsMax = 4096
 /**
  * Maximum total number of ports in the units of one request. Each port is a record in memory, and ten characters can
- * name thousands
- * of ports.
+ * name thousands of ports.
  */
 const portsMax = 100_000
 /**

@@ -38,7 +38,7 @@ export function machineEncryptionText({ overlay }: Machine): string {
   return overlay.isEncrypted ? 'encrypted' : `not encrypted (${reasonTexts[overlay.reason]})`
 }
 
-/** The warning to print after a deployment. Never rejects, because a limited token cannot list the machines. */
+/** The warning to print after a deployment. Never rejects, because the deployment has already succeeded. */
 export async function encryptionWarning(node: NodeClient): Promise<string | undefined> {
   const { machines } = await node
     .get<MachinesAnswer>('/v1/machines')

@@ -11,8 +11,8 @@ const blankSteps: readonly string[] = ['blank', 'logs']
 
 export interface Ending {
   /**
-   * The caller must remove the rack: a step failed, so the last step, which removes the rack, did not run or
-   * did not finish. False if the rack is kept.
+   * True if a step failed and the rack is not kept. The cleanup step has not finished then, so the caller must remove
+   * the rack. False if the rack is kept.
    */
   readonly mustRemoveRack: boolean
   readonly lines: readonly string[]
