@@ -238,6 +238,8 @@ t.test('a blank machine waits for an operator once, and later rejoins by itself'
   t.same(await pendingMachines(cluster.access), [])
 
   await recordMachine(cluster, facts, firstKey.keyHash, 'ready')
+  // The nonce changes every second.
+  cluster.shiftWall(1000)
   const secondNonce = await nonceFor(cluster, facts)
   await t.rejects(boot(cluster, secondNonce, facts, secondKey), { code: 'JGD_MACHINE_LIVE' })
   await recordMachine(cluster, facts, firstKey.keyHash, 'lost')

@@ -156,7 +156,8 @@ function startServer(
 export const joinDeps: JoinDeps = {
   https: nodePinnedHttps(),
   crypto,
-  clock: systemClock(),
+  // A machine that waits for its admission asks again every two seconds. The tests need not wait that long.
+  clock: { ...systemClock(), after: (delayMs, fire) => systemClock().after(delayMs / 20, fire) },
   entropy,
 }
 
