@@ -56,7 +56,8 @@ async function environment(): Promise<CliEnvironment> {
   const config = await import('./daemon/config.ts')
   const { sleep } = await import('./ports/clock.ts')
   const clock = systemClock()
-  const signal = interruptSignal()
+  const interrupt = interruptOnSignals()
+  const { signal } = interrupt
   return {
     version: version(),
     stdout: (text) => void process.stdout.write(text),
@@ -96,6 +97,7 @@ async function environment(): Promise<CliEnvironment> {
     wallMs: () => clock.wallMs(),
     sleep: (ms) => sleep(clock, ms, signal),
     signal,
+    interruptOnHangUp: () => interruptOnHangUp(interrupt),
     up: async (options) => {
       const { runDaemon } = await import('./daemon/daemon.ts')
       await runDaemon(options, signal)
@@ -186,7 +188,7 @@ const imageBuild: CliEnvironment['imageBuild'] = async (options) => {
 }
 
 /** Aborts on the first SIGINT or SIGTERM. A second signal ends the process immediately. */
-function interruptSignal(): AbortSignal {
+function interruptOnSignals(): AbortController {
   const controller = new AbortController()
   for (const name of ['SIGINT', 'SIGTERM'] as const) {
     process.on(name, () => {
@@ -194,16 +196,19 @@ function interruptSignal(): AbortSignal {
       controller.abort()
     })
   }
-  return controller.signal
+  return controller
 }
 
-/** Resolves when the stream accepts more bytes. */
-function writeBytes(stream: NodeJS.WriteStream, bytes: Uint8Array): Promise<void> {
-  return new Promise((resolve) => {
-    if (stream.write(bytes)) resolve()
-    else stream.once('drain', resolve)
-  })
+function interruptOnHangUp(controller: AbortController): void {
+  const abort = (): void => controller.abort()
+  process.on('SIGHUP', abort)
+  for (const stream of [process.stdout, process.stderr])
+    stream.removeAllListeners('error').on('error', abort)
 }
+
+/** Resolves when the bytes are written, or when that has failed. */
+const writeBytes = (stream: NodeJS.WriteStream, bytes: Uint8Array): Promise<void> =>
+  new Promise((resolve) => stream.write(bytes, () => resolve()))
 
 // A reader such as `head` may close the pipe early. That is not an error.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {

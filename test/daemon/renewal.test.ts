@@ -171,31 +171,37 @@ t.test('a node that stops during a rotation of the CA continues at its next star
   }
 })
 
-t.test('on rotation, a machine certificate without its chain gets the old CA appended', async (t) => {
-  const { time, state, crypto, changes, startRenewal, ca, files } = await machine()
-  const first = ca.current
-  // The simulated certificate has three lines. The certificate of its CA follows.
-  const certificatePem = files.certificatePem.split('\n').slice(0, 3).join('\n')
-  t.same(crypto.issuerKeyHashes(certificatePem), [])
-  state.hasQuorum = false
-  await ca.rotate()
-  startRenewal({ certificatePem })
-  await time.runFor(minuteMs)
-  t.equal(changes.at(-1)?.caCertificatePem, ca.current.certificatePem)
-  t.same(crypto.issuerKeyHashes(changes.at(-1)?.certificatePem ?? ''), [first.key.keyHash])
-})
+t.test(
+  'on rotation, a machine certificate without its chain gets the old CA appended',
+  async (t) => {
+    const { time, state, crypto, changes, startRenewal, ca, files } = await machine()
+    const first = ca.current
+    // The simulated certificate has three lines. The certificate of its CA follows.
+    const certificatePem = files.certificatePem.split('\n').slice(0, 3).join('\n')
+    t.same(crypto.issuerKeyHashes(certificatePem), [])
+    state.hasQuorum = false
+    await ca.rotate()
+    startRenewal({ certificatePem })
+    await time.runFor(minuteMs)
+    t.equal(changes.at(-1)?.caCertificatePem, ca.current.certificatePem)
+    t.same(crypto.issuerKeyHashes(changes.at(-1)?.certificatePem ?? ''), [first.key.keyHash])
+  },
+)
 
-t.test('when the quorum returns after hours, a machine quickly gets a certificate from the new CA', async (t) => {
-  const { time, state, crypto, changes, startRenewal, ca } = await machine()
-  state.hasQuorum = false
-  await ca.rotate()
-  startRenewal()
-  await time.runFor(dayMs / 4)
-  state.hasQuorum = true
-  await time.runFor(2 * minuteMs)
-  const [issuer] = crypto.issuerKeyHashes(changes.at(-1)?.certificatePem ?? '')
-  t.equal(issuer, ca.current.key.keyHash)
-})
+t.test(
+  'when the quorum returns after hours, a machine quickly gets a certificate from the new CA',
+  async (t) => {
+    const { time, state, crypto, changes, startRenewal, ca } = await machine()
+    state.hasQuorum = false
+    await ca.rotate()
+    startRenewal()
+    await time.runFor(dayMs / 4)
+    state.hasQuorum = true
+    await time.runFor(2 * minuteMs)
+    const [issuer] = crypto.issuerKeyHashes(changes.at(-1)?.certificatePem ?? '')
+    t.equal(issuer, ca.current.key.keyHash)
+  },
+)
 
 t.test('after a recovery forgets a rotation, a machine still accepts the next CA', async (t) => {
   const { time, changes, startRenewal, ca } = await machine()

@@ -81,7 +81,7 @@ volumes: {log: }`,
     code: 3,
     stdout: /^x\nx\nonce\nx\n$/,
   })
-  const piped = `head -c 300000 /dev/urandom >/run/in; jangada compose run --no-deps --entrypoint cat web </run/in | cmp - /run/in`
+  const piped = `head -c 300000 /dev/urandom >/run/in; jangada compose run --no-deps --entrypoint 'sh -c' web cat </run/in | cmp - /run/in`
   t.equal(
     await shop.run(piped),
     '',
@@ -91,6 +91,7 @@ volumes: {log: }`,
     code: 1,
     stderr: /"no-such-program": executable file not found/,
   })
+  t.equal(await shop.run('jangada compose run --no-deps web yes | head -1'), 'y\n')
   t.notMatch(await jangada('unit-files'), 'web-run', 'the one-off container is removed')
   await shop.run('jangada compose down')
   t.match(await jangada('volumes'), /shop_log/, 'the volumes stay')

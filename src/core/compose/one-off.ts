@@ -11,9 +11,17 @@ export interface OneOffOptions {
   readonly hasTerminal: boolean
   /** The container does not wait for other services, unless it joins their namespaces. */
   readonly skipsDependencies: boolean
-  /** The program that replaces both the entrypoint and the command of the service. */
-  readonly entrypoint: string | undefined
+  /** These words replace both the entrypoint and the command of the service. */
+  readonly entrypoint: readonly string[] | undefined
 }
+
+/** The name that the container has in place of a service's name. */
+export const oneOffName = (service: string, nowMs: number): string =>
+  `${service}-run-${nowMs.toString(36)}`
+
+/** Whether the description of a unit says that it is a one-off container of the project. */
+export const describesOneOff = (description: string, project: string): boolean =>
+  /^Service \S+-run-[0-9a-z]{8,} of the project (\S+)$/.exec(description)?.[1] === project
 
 const replacedFlags = ['publish', 'name', 'tty']
 
@@ -31,7 +39,7 @@ export function oneOffOf(
     // Proxies that read labels skip such containers.
     { name: 'label', value: 'com.docker.compose.oneoff=True' },
     ...(hasTerminal ? [{ name: 'tty', value: undefined }] : []),
-    ...(entrypoint === undefined ? [] : [{ name: 'entrypoint', value: entrypoint }]),
+    ...(entrypoint === undefined ? [] : [{ name: 'entrypoint', value: entrypoint[0] ?? '' }]),
   ]
   const entrypointWords = service.command.slice(0, service.entrypointLength ?? 0)
   const words = command.length === 0 ? service.command : [...entrypointWords, ...command]
@@ -46,7 +54,7 @@ export function oneOffOf(
     overlayNetworks: service.overlayNetworks.map((each) => ({ ...each, aliases: [] })),
     restart: { policy: 'no' },
     flags: [...kept, ...own, ...flags],
-    command: entrypoint === undefined ? words : command,
+    command: entrypoint === undefined ? words : [...entrypoint.slice(1), ...command],
     waitsForAttach: true,
   }
 }

@@ -146,7 +146,10 @@ const nextWord = /[^ \t\r\n]|$/
 /** Splits a text as Docker Compose does: much like a shell, but nothing is expanded. */
 function wordsOf(field: Field): readonly string[] {
   if (field.value?.kind !== 'scalar') return field.texts()
-  const text = field.text() ?? ''
+  return splitWords(field.text() ?? '', field)
+}
+
+export function splitWords(text: string, field: Pick<Field, 'error' | 'warn'>): readonly string[] {
   const words: string[] = []
   for (let at = text.search(nextWord); at < text.length; at += text.slice(at).search(nextWord)) {
     shellWord.lastIndex = at

@@ -131,7 +131,7 @@ export const preparing = (view: UnitView): UnitState => ({
  */
 export function pullingNewImage(view: UnitView): UnitState {
   const { newImagePull = 'unknown' } = view.history ?? {}
-  const message = 'its earlier content keeps running until the new one can start'
+  const message = 'its old container keeps running until the new one can start'
   return {
     ...preparing(view),
     sub: 'pulling',
@@ -146,7 +146,7 @@ export function pullingNewImage(view: UnitView): UnitState {
 export const waitingForTurn = (view: UnitView, reason: string): UnitState => ({
   ...waiting(
     view,
-    `its earlier content keeps running${reason.startsWith('waits until') ? reason.slice('waits'.length) : `: it ${reason}`}`,
+    `its old container keeps running${reason.startsWith('waits until') ? reason.slice('waits'.length) : `: it ${reason}`}`,
   ),
   ...containerFields(view.containers.find(isRunning)),
 })
@@ -154,7 +154,7 @@ export const waitingForTurn = (view: UnitView, reason: string): UnitState => ({
 /** The new container of a start-first update runs, but has not taken over yet. */
 export function startingBeside(view: UnitView): UnitState {
   const running = ofCurrentContainer(view) ?? preparing(view)
-  const message = running.message || 'its earlier content keeps running until the new one is ready'
+  const message = running.message || 'its old container keeps running until the new one is ready'
   return { ...running, active: 'activating', sub: 'waiting', message }
 }
 

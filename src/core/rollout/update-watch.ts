@@ -65,7 +65,8 @@ export class UpdateWatch {
       health === 'unhealthy'
     )
       return message
-    if (state.restarts > restarts) return 'its container has ended and was started again'
+    if (state.restarts > restarts)
+      return `its container has ended and was started again (jangada logs --previous ${state.unit})`
     const isUp = isReady(state, state.hash)
     const hasCompleted = active === 'inactive' && (final === true || state.containerId !== '')
     if (hasCompleted || (isUp && nowMs - readySinceMs >= this.#monitorMs)) this.#passed.add(key)

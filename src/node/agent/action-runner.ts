@@ -160,7 +160,7 @@ export class ActionRunner {
     )
     if (outcome.kind === 'engine-down') await sleep(clock, engineDownPauseMs, signal)
     if (outcome.kind === 'failed') {
-      log.warn('cannot replace a unit; its earlier content keeps running', {
+      log.warn('cannot replace a unit; its old container keeps running', {
         unit,
         cause: outcome.message,
       })

@@ -68,6 +68,8 @@ export interface CliEnvironment {
   readonly sleep: (ms: number) => Promise<void>
   /** Aborts on Ctrl-C. */
   readonly signal: AbortSignal
+  /** From now on, a closed terminal or output pipe aborts `signal` instead of ending the process, which can then clean up. */
+  interruptOnHangUp(): void
   /** Runs the node until the signal aborts. */
   readonly up: (config: UpConfig) => Promise<void>
   readonly init: (config: InitConfig) => Promise<NewCluster>

@@ -131,7 +131,7 @@ t.test('a new unit file with a missing secret does not stop the running containe
   t.match(fixture.state(unit), {
     containerId,
     message:
-      'its earlier content keeps running until the new one can start: the secret password does not exist. Next: jangada secret set password',
+      'its old container keeps running until the new one can start: the secret password does not exist. Next: jangada secret set password',
   })
   t.equal(fixture.engine.running.length, 1)
   secrets.set('password', 'hunter2')

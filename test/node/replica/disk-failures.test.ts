@@ -113,7 +113,11 @@ t.test(
   'a write that was torn in the middle is truncated, and the member reports it',
   { skip },
   async (t) => {
-    const { disk, member, restart, segments } = await writingMember(t, smallDisk, pauseAfterFirstWrites)
+    const { disk, member, restart, segments } = await writingMember(
+      t,
+      smallDisk,
+      pauseAfterFirstWrites,
+    )
     await member.stop()
     const [file = ''] = segments()
     const end = endOf(readFileSync(file))
@@ -134,7 +138,11 @@ t.test(
 )
 
 t.test('a log that is damaged in the middle is set aside', { skip }, async (t) => {
-  const { member, restart, logs, segments } = await writingMember(t, smallDisk, pauseAfterFirstWrites)
+  const { member, restart, logs, segments } = await writingMember(
+    t,
+    smallDisk,
+    pauseAfterFirstWrites,
+  )
   await member.stop()
   const [first = ''] = segments()
   const bytes = readFileSync(first)

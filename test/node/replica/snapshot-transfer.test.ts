@@ -332,33 +332,36 @@ t.test(
   },
 )
 
-t.test('a transfer must end with the same term and snapshot metadata as it began with', async (t) => {
-  const receiver = await createReceiver()
-  await receiver.arrive('snapshot.begin', messageFields)
-  await receiver.arrive('snapshot.piece', { index: 40, at: 0, piece: pieces[0] })
-  const { snapshot } = message
-  const config = { ...snapshot.config, voters: [memberId(6), memberId(7)] }
-  for (const other of [
-    { ...messageFields, term: 2 ** 50 },
-    { ...messageFields, term: 2 },
-    { ...messageFields, snapshot: { ...snapshot, index: 41 } },
-    { ...messageFields, snapshot: { ...snapshot, term: 1 } },
-    { ...messageFields, snapshot: { ...snapshot, config } },
-  ]) {
-    await t.rejects(receiver.arrive('snapshot.end', other), { code: 'JGD_CONFLICT' })
-  }
-  t.same(receiver.reports, [])
-  t.equal(receiver.wal.failure, undefined)
+t.test(
+  'a transfer must end with the same term and snapshot metadata as it began with',
+  async (t) => {
+    const receiver = await createReceiver()
+    await receiver.arrive('snapshot.begin', messageFields)
+    await receiver.arrive('snapshot.piece', { index: 40, at: 0, piece: pieces[0] })
+    const { snapshot } = message
+    const config = { ...snapshot.config, voters: [memberId(6), memberId(7)] }
+    for (const other of [
+      { ...messageFields, term: 2 ** 50 },
+      { ...messageFields, term: 2 },
+      { ...messageFields, snapshot: { ...snapshot, index: 41 } },
+      { ...messageFields, snapshot: { ...snapshot, term: 1 } },
+      { ...messageFields, snapshot: { ...snapshot, config } },
+    ]) {
+      await t.rejects(receiver.arrive('snapshot.end', other), { code: 'JGD_CONFLICT' })
+    }
+    t.same(receiver.reports, [])
+    t.equal(receiver.wal.failure, undefined)
 
-  const changed = { ...messageFields, snapshot: { ...snapshot, config }, resume: true }
-  t.match(
-    await receiver.arrive('snapshot.begin', changed),
-    { taken: { bytes: 0 } },
-    'a transfer is not resumed with a different membership',
-  )
-  t.equal(await send(receiver.dial([])), undefined)
-  t.match(receiver.reports, [{ term: 3, snapshot }])
-})
+    const changed = { ...messageFields, snapshot: { ...snapshot, config }, resume: true }
+    t.match(
+      await receiver.arrive('snapshot.begin', changed),
+      { taken: { bytes: 0 } },
+      'a transfer is not resumed with a different membership',
+    )
+    t.equal(await send(receiver.dial([])), undefined)
+    t.match(receiver.reports, [{ term: 3, snapshot }])
+  },
+)
 
 t.test('a snapshot that Raft does not accept is not kept', async (t) => {
   const receiver = await createReceiver()

@@ -5,6 +5,7 @@ import t, { type Test } from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
+import { oneOffName } from '../../../src/core/compose/one-off.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { projectFiles } from '../../../src/platform/project-files.ts'
@@ -265,4 +266,37 @@ t.test('"run" does not attach again after its machine has restarted', async (t) 
   })
   write(db)
   t.match(await compose('run db migrate'), { code: 1, err: /may have run only in part/ })
+})
+
+t.test('"down" removes the container of a killed "run" only with --remove-orphans', async (t) => {
+  const { node, write, compose, jangada } = await shop(t)
+  write(web)
+  await compose('up')
+  const { out: file } = await jangada('cat shop-web@1')
+  const orphan = file.replace('Service web of', `Service ${oneOffName('web', Date.now())} of`)
+  await node.ask('PUT', '/v1/units/shop-orphan.service', { file: orphan })
+  t.match((await compose('down')).err, 'orphan: this container of "compose run" stays')
+  t.match(await compose('down --remove-orphans'), { code: 0, err: 'orphan: removed' })
+  t.notMatch((await jangada('unit-files')).out, 'orphan')
+})
+
+t.test('"up --no-deps" leaves the dependencies as they are', async (t) => {
+  const { write, compose } = await shop(t)
+  const both = [web.replace('}', ', depends_on: [db]}'), db]
+  write(...both)
+  await compose('up')
+  write(...both.map((service) => service.replace(':1', ':2')))
+  t.same((await compose('up --no-deps web')).err.match(/\S+: replaced/g), ['web-1: replaced'])
+})
+
+t.test('commands and options that only Docker Compose has say what to do instead', async (t) => {
+  const { write, compose } = await shop(t)
+  write(web)
+  for (const options of ['-v ./a:/a', '-p 90:80', '--service-ports', '-d', '--name x'])
+    t.match(
+      await compose(`run ${options} web true`),
+      { code: 2, err: /does not support -/ },
+      options,
+    )
+  t.match(await compose('pull web'), { code: 2, err: /pull_policy: always/ })
 })

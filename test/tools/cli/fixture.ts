@@ -137,6 +137,7 @@ const testEnvironment = (
   wallMs: () => Date.now(),
   sleep: () => new Promise((resolve) => setImmediate(resolve)),
   signal: new AbortController().signal,
+  interruptOnHangUp: () => undefined,
   up: notAvailable,
   init: notAvailable,
   join: notAvailable,

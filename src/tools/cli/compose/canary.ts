@@ -32,5 +32,5 @@ export const canaryLines = (services: readonly ServiceRecord[]): readonly string
   services.flatMap(({ name, replicas, canary }) =>
     canary === undefined || canary.replicas >= Number(replicas)
       ? []
-      : `${name}: ${canary.replicas} of ${replicas} containers run the new version. To update the others: jangada compose up; to undo: jangada compose rollback`,
+      : `${name}: ${canary.replicas} of ${replicas} containers run the new version. To update the others: jangada compose up; to undo: jangada compose rollback, with --to if the project has changed since`,
   )

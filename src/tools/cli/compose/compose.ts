@@ -1,5 +1,6 @@
 /** `jangada compose`, with the subcommands and options of Docker Compose. */
 import type { CommandModule } from 'yargs'
+import { usageError } from '../command.ts'
 import { config } from './config.ts'
 import { exec, logs } from './logs.ts'
 import { projectOptions } from './project.ts'
@@ -10,6 +11,19 @@ import { scale } from './scale.ts'
 import { down, restart, start, stop } from './stop.ts'
 import { up } from './up.ts'
 
+/** Commands of Docker Compose that have no meaning here, and what to do instead. */
+const replacedCommands = {
+  build: 'jangada compose up --build',
+  pull: 'set "pull_policy: always", then: jangada compose up --force-recreate',
+  push: 'the machines get built images from each other; use: jangada compose up',
+}
+
+const refusal = ([name, hint]: readonly [string, string]): CommandModule => ({
+  command: `${name} [services..]`,
+  describe: false,
+  handler: () => Promise.reject(usageError(`there is no command "compose ${name}"`, hint)),
+})
+
 export const compose: CommandModule = {
   command: 'compose',
   describe: 'Run the services of a Compose file',
@@ -17,13 +31,14 @@ export const compose: CommandModule = {
     yargs
       .options(projectOptions)
       .command([up, down, ps, logs, exec, run, stop, start, restart, scale, rollback, config, ls])
+      .command(Object.entries(replacedCommands).map(refusal))
       .demandCommand(1, '"compose" needs a subcommand'),
   handler: () => undefined,
 }
 
 /** The options of `compose`, `compose exec` and `compose run` that are followed by a value. */
 const takesValue =
-  /^(?:-[fpeuw]|--(?:file|project-name|project-directory|env-file|profile|endpoint|token-file|cert-file|index|machine|env|user|workdir|entrypoint|upload|volume))$/
+  /^(?:-[fpeuwv]|--(?:file|project-name|project-directory|env-file|profile|endpoint|token-file|cert-file|index|machine|env|user|workdir|entrypoint|publish|name|upload|volume))$/
 
 /**
  * Rewrites the two forms of Docker Compose's command lines that yargs cannot parse. `-f` means `--file` before the
@@ -41,7 +56,15 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
   if (argv[subcommand] === 'logs')
     return argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word))
   const command = nextWord(subcommand + 1) + 1
+  // After `run`, Docker Compose reads `-p` as `--publish`. The name of a project has no colon.
+  const isPublish = (word: string, at: number): boolean =>
+    argv[subcommand] === 'run' &&
+    at > subcommand &&
+    at < command &&
+    word === '-p' &&
+    argv[at + 1]?.includes(':') === true
+  const words = argv.map((word, at) => (isPublish(word, at) ? '--publish' : word))
   const needsDashes =
     /^(?:exec|run)$/.test(argv[subcommand] ?? '') && command < argv.length && argv[command] !== '--'
-  return needsDashes ? argv.toSpliced(command, 0, '--') : argv
+  return needsDashes ? words.toSpliced(command, 0, '--') : words
 }

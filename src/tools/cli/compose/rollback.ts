@@ -2,7 +2,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
-import { deploy, projectNameOf, readRevision, withProjectOptions } from './project.ts'
+import { deploy, projectNameOf, readRevision, readState, withProjectOptions } from './project.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 
 export const rollback = defineCommand({
@@ -26,6 +26,14 @@ export const rollback = defineCommand({
       throw new JangadaError('JGD_NOT_FOUND', `the project ${project} has no earlier revision`, {
         hint: 'to remove it: jangada compose down',
       })
+    const { rollbackCause } =
+      (await readState(node, project)).history.find((each) => each.number === number) ?? {}
+    if (args.to === undefined && rollbackCause !== undefined) {
+      const message = `revision ${wanted} has failed, and the cluster has already rolled it back`
+      throw new JangadaError('JGD_CONFLICT', message, {
+        hint: `to deploy a revision anyway: jangada compose rollback --to NUMBER`,
+      })
+    }
     const { services } = await readRevision(node, project, wanted)
     const start = services.map(({ name }) => name)
     if (!args.json)

@@ -1,9 +1,10 @@
 /** `compose run`. The container is a unit of the project, but belongs to no revision. */
-import { oneOffOf } from '../../../core/compose/one-off.ts'
+import { oneOffName, oneOffOf } from '../../../core/compose/one-off.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { splitWords } from '../../../core/compose/process.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import type { UnitAnswer, UnitRow } from '../../../node/api/answers.ts'
-import { defineCommand, type GlobalArguments, wordsAfterDashes } from '../command.ts'
+import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
 import { text, texts } from '../options.ts'
 import { printJson } from '../output.ts'
@@ -21,6 +22,31 @@ const nodeRestartMsMax = 60_000
 
 const unitPath = (unit: string): string => `/v1/units/${encodeUrlPart(unit)}`
 
+/** Options of `docker compose run`. They are declared so that the error can say what to do instead. */
+const unsupportedOptions = {
+  v: { type: 'string', hidden: true },
+  publish: { type: 'string', hidden: true },
+  name: { type: 'string', hidden: true },
+  'service-ports': { type: 'boolean', hidden: true },
+  detach: { alias: 'd', type: 'boolean', hidden: true },
+} as const
+
+function entrypointWords(written: string): readonly string[] {
+  const refuse = (reason: string): never => {
+    throw usageError(`--entrypoint: ${reason}`)
+  }
+  return splitWords(written, { error: refuse, warn: refuse })
+}
+
+function refuseUnsupportedOptions(args: Readonly<Record<string, unknown>>): void {
+  const option = Object.keys(unsupportedOptions).find((name) => args[name] !== undefined)
+  if (option === undefined) return
+  throw usageError(
+    `"compose run" does not support ${option.length === 1 ? '-' : '--'}${option}`,
+    'add a service with these settings and a profile to the file, and start it with "compose up SERVICE"',
+  )
+}
+
 export const run = defineCommand({
   command: 'run <service>',
   describe: 'Run a command once, in a new container of a service',
@@ -37,13 +63,14 @@ export const run = defineCommand({
         user: { alias: 'u', ...text('User of the container') },
         workdir: { alias: 'w', ...text('Working directory in the container') },
         rm: { type: 'boolean', describe: 'Has no effect: the container is always removed' },
-        entrypoint: text("Run this program in place of the service's entrypoint and command"),
+        entrypoint: text("Run this in place of the service's entrypoint and command"),
         deps: {
           type: 'boolean',
           default: true,
           describe: 'Start the services that it depends on first; --no-deps does not',
         },
         T: { type: 'boolean', describe: 'Give the command no terminal' },
+        ...unsupportedOptions,
         i: { type: 'boolean', hidden: true },
         t: { type: 'boolean', hidden: true },
         ...uploadOptions,
@@ -54,14 +81,16 @@ export const run = defineCommand({
         ['$0 compose run -T db psql -h db < dump.sql', ''],
       ]),
   handler: async (args) => {
+    refuseUnsupportedOptions(args)
     const { plan, current, prepare } = await planForCluster(args, [args.service])
     const { node } = prepare
-    const { environment, entrypoint, deps } = args
+    const { environment, deps } = args
+    const entrypoint = args.entrypoint === undefined ? undefined : entrypointWords(args.entrypoint)
     if (deps) await startDependencies(plan, args.service, current.number, prepare)
     const flags = (['env', 'user', 'workdir'] as const).flatMap((name) =>
       [args[name] ?? []].flat().map((value) => ({ name, value })),
     )
-    const name = `${args.service}-run-${environment.wallMs().toString(36)}`
+    const name = oneOffName(args.service, environment.wallMs())
     const hasTerminal =
       environment.terminal.isInputTty && environment.isOutputTty && !args.json && !args.T
     const command = wordsAfterDashes(args)
@@ -71,6 +100,7 @@ export const run = defineCommand({
     )
     const [prepared] = await prepareServices(plan, prepare, services)
     const unit = `${plan.name}-${name}@1.service`
+    environment.interruptOnHangUp()
     try {
       await node.call('PUT', unitPath(unit), { file: prepared?.file, desired: 'launched' })
       args.setExitCode(await runAttached(args, node, { unit, hasTerminal }))

@@ -1,9 +1,11 @@
 /** The commands that stop the containers of a project, or start them again: `down`, `stop`, `start` and `restart`. */
+import { isJangadaError } from '../../../base/errors.ts'
 import { unitsOfService } from '../../../base/projects.ts'
-import type { UnitsAnswer } from '../../../node/api/answers.ts'
+import { describesOneOff } from '../../../core/compose/one-off.ts'
+import type { UnitFilesAnswer, UnitsAnswer } from '../../../node/api/answers.ts'
 import type { DeploymentAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
-import { type NodeClient, openNode } from '../node-client.ts'
+import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { requestState } from '../unit-changes/change-units.ts'
 import { pollMs } from '../unit-changes/options.ts'
@@ -61,7 +63,7 @@ export const down = defineCommand({
       .options({
         'remove-orphans': {
           type: 'boolean',
-          describe: 'Has no effect: all services of the project are removed',
+          describe: 'Also remove the containers of "compose run"',
         },
         volumes: { alias: 'v', type: 'boolean', hidden: true },
         ...waitOptions,
@@ -75,7 +77,14 @@ export const down = defineCommand({
       )
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]
-    const answer = await node.call<DeploymentAnswer>('DELETE', projectPath(project))
+    const hasRemoved = await handleOneOffs(args, node, project)
+    const answer = await node
+      .call<DeploymentAnswer>('DELETE', projectPath(project))
+      .catch((error: unknown) => {
+        // `run` needs no deployed project, so its containers may be all that there was.
+        if (hasRemoved && isJangadaError(error, 'JGD_NOT_FOUND')) return { units: [] }
+        throw error
+      })
     if (args.wait)
       await waitUntilStopped(
         args,
@@ -90,6 +99,30 @@ export const down = defineCommand({
       )
   },
 })
+
+/**
+ * `compose run` leaves its container behind if the client is killed. Another user's command may still run in such a
+ * container, so it is removed only on request. Resolves with true if one was removed.
+ */
+async function handleOneOffs(
+  {
+    environment,
+    'remove-orphans': removes,
+  }: WaitArguments & { readonly 'remove-orphans': boolean | undefined },
+  node: NodeClient,
+  project: string,
+): Promise<boolean> {
+  const { unitFiles } = await node.get<UnitFilesAnswer>('/v1/unit-files')
+  const oneOffs = unitFiles.filter(({ description }) => describesOneOff(description, project))
+  for (const { name } of oneOffs) {
+    if (removes) await node.call('DELETE', `/v1/units/${encodeUrlPart(name)}`)
+    const text = removes
+      ? 'removed'
+      : 'this container of "compose run" stays. To remove it: --remove-orphans'
+    environment.stderr(`${containerName(project, name)}: ${text}\n`)
+  }
+  return removes === true && oneOffs.length > 0
+}
 
 async function stopServices(
   args: WaitArguments & { services: string[] },

@@ -58,6 +58,11 @@ export const up = defineCommand({
           type: 'boolean',
           describe: 'Also restart the services that have not changed',
         },
+        deps: {
+          type: 'boolean',
+          default: true,
+          describe: 'Also update the services that the named ones depend on; --no-deps does not',
+        },
         scale: texts('SERVICE=NUMBER: run this many containers of the service'),
         canary: wholeNumber(
           'Update only this many containers of each changed service. The next "up" updates the others',
@@ -74,9 +79,14 @@ export const up = defineCommand({
         'Only services that have changed are restarted. This computer needs no Docker, and the cluster needs no registry for built images.',
       ),
   handler: async (args) => {
-    const { plan, loaded, current, prepare } = await planForCluster(args, args.services)
+    const { plan: whole, loaded, current, prepare } = await planForCluster(args, args.services)
     const { node } = prepare
-    const prepared = await prepareServices(plan, prepare)
+    const takesAll = args.deps || args.services.length === 0
+    const plan = {
+      ...whole,
+      services: whole.services.filter(({ name }) => takesAll || args.services.includes(name)),
+    }
+    const prepared = await prepareServices(whole, prepare, plan.services)
     const start = prepared.map(({ name }) => name)
     const others = keptServices(args, { plan, loaded, current })
     const sorted = [...prepared, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1))
