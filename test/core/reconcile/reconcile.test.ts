@@ -69,7 +69,7 @@ t.test('an outdated container keeps running while the new image is missing', asy
   t.match(machine.reconcile(), [{ kind: 'pull-images' }])
   machine.recordPull('web.service', 'no such image')
   t.same(machine.reconcile(), [])
-  t.match(machine.message('web.service'), /earlier content.*no such image/)
+  t.match(machine.message('web.service'), /old container.*no such image/)
   t.equal(machine.last?.nextReconcileMs, machine.nowMs + 1000)
   machine.nowMs += 1000
   t.match(machine.reconcile(), [{ kind: 'pull-images' }])

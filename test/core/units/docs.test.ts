@@ -38,7 +38,7 @@ for (const [section = '', key = '', example] of keyRows) {
     t.same(refusals(unitWith(section, line)), [], 'the example is accepted')
     const misspelt = unitWith(section, line.replace(key, `${key}x`))
     t.match(refusals(misspelt).join('\n'), `${key}x= in [${section}] is not supported`)
-    const hasEffect = !/no effect|for readers/.test(text.split(line)[1]?.split('\n')[0] ?? '')
+    const hasEffect = !/no effect|informational/.test(text.split(line)[1]?.split('\n')[0] ?? '')
     const textWithoutLine =
       section === 'Service' && key === 'ExecStart' ? withService() : unitWith(section, '')
     const changed =
