@@ -190,9 +190,11 @@ const imageBuild: CliEnvironment['imageBuild'] = async (options) => {
 /** Aborts on the first SIGINT or SIGTERM. A second signal ends the process immediately. */
 function interruptOnSignals(): AbortController {
   const controller = new AbortController()
+  let isSecond = false
   for (const name of ['SIGINT', 'SIGTERM'] as const) {
     process.on(name, () => {
-      if (controller.signal.aborted) process.exit(130)
+      if (isSecond) process.exit(130)
+      isSecond = true
       controller.abort()
     })
   }
@@ -202,13 +204,19 @@ function interruptOnSignals(): AbortController {
 function interruptOnHangUp(controller: AbortController): void {
   const abort = (): void => controller.abort()
   process.on('SIGHUP', abort)
-  for (const stream of [process.stdout, process.stderr])
-    stream.removeAllListeners('error').on('error', abort)
+  process.stderr.on('error', abort)
+  process.stdout.removeAllListeners('error').on('error', (error: NodeJS.ErrnoException) => {
+    if (error.code !== 'EPIPE' && !controller.signal.aborted)
+      process.stderr.write(`jangada: cannot write the output: ${error.message}\n`)
+    abort()
+  })
 }
 
-/** Resolves when the bytes are written, or when that has failed. */
+/** Resolves when the bytes are written. After a failure, it resolves when the stream has emitted its error. */
 const writeBytes = (stream: NodeJS.WriteStream, bytes: Uint8Array): Promise<void> =>
-  new Promise((resolve) => stream.write(bytes, () => resolve()))
+  new Promise((resolve) =>
+    stream.write(bytes, (error) => (error ? setImmediate(resolve) : resolve())),
+  )
 
 // A reader such as `head` may close the pipe early. That is not an error.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {

@@ -92,6 +92,10 @@ volumes: {log: }`,
     stderr: /"no-such-program": executable file not found/,
   })
   t.equal(await shop.run('jangada compose run --no-deps web yes | head -1'), 'y\n')
+  t.match(await shop.shell('jangada compose run --no-deps web echo dump >/dev/full'), {
+    code: 130,
+    stderr: 'ENOSPC',
+  })
   t.notMatch(await jangada('unit-files'), 'web-run', 'the one-off container is removed')
   await shop.run('jangada compose down')
   t.match(await jangada('volumes'), /shop_log/, 'the volumes stay')

@@ -19,10 +19,6 @@ export interface OneOffOptions {
 export const oneOffName = (service: string, nowMs: number): string =>
   `${service}-run-${nowMs.toString(36)}`
 
-/** Whether the description of a unit says that it is a one-off container of the project. */
-export const describesOneOff = (description: string, project: string): boolean =>
-  /^Service \S+-run-[0-9a-z]{8,} of the project (\S+)$/.exec(description)?.[1] === project
-
 const replacedFlags = ['publish', 'name', 'tty']
 
 /** As in Docker Compose, the copy has neither the ports nor the names of the service, so no request reaches it. */

@@ -66,11 +66,16 @@ export function changesNetwork(before: string, after: string): boolean {
   return networksOf(after).some(([line, name]) => (earlier.get(name) ?? line) !== line)
 }
 
-function unitSection(project: ProjectPlan, { name, restart, dependencies }: ServicePlan): string[] {
-  const bound = new Set(dependencies.flatMap(({ service, isBound }) => (isBound ? service : [])))
+/** `down` finds the containers of `compose run` by this `Description=`. */
+export const oneOffDescription = (project: string): string =>
+  `One-off container of the project ${project}`
+
+function unitSection(project: ProjectPlan, service: ServicePlan): string[] {
+  const { name, restart, dependencies, waitsForAttach } = service
+  const bound = new Set(dependencies.flatMap((each) => (each.isBound ? each.service : [])))
   const { attemptsMax } = restart
   return [
-    `Description=Service ${name} of the project ${project.name}`,
+    `Description=${waitsForAttach ? oneOffDescription(project.name) : `Service ${name} of the project ${project.name}`}`,
     ...[...bound].map((other) => `BindsTo=${project.name}-${other}@1.service`),
     // Docker restarts a container for ever, and many services rely on that while their database starts.
     attemptsMax === undefined

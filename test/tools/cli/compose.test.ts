@@ -5,7 +5,7 @@ import t, { type Test } from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
-import { oneOffName } from '../../../src/core/compose/one-off.ts'
+import { oneOffDescription } from '../../../src/core/compose/unit-file.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { projectFiles } from '../../../src/platform/project-files.ts'
@@ -273,7 +273,7 @@ t.test('"down" removes the container of a killed "run" only with --remove-orphan
   write(web)
   await compose('up')
   const { out: file } = await jangada('cat shop-web@1')
-  const orphan = file.replace('Service web of', `Service ${oneOffName('web', Date.now())} of`)
+  const orphan = file.replace(/(?<=Description=).*/, oneOffDescription('shop'))
   await node.ask('PUT', '/v1/units/shop-orphan.service', { file: orphan })
   t.match((await compose('down')).err, 'orphan: this container of "compose run" stays')
   t.match(await compose('down --remove-orphans'), { code: 0, err: 'orphan: removed' })
@@ -292,7 +292,15 @@ t.test('"up --no-deps" leaves the dependencies as they are', async (t) => {
 t.test('commands and options that only Docker Compose has say what to do instead', async (t) => {
   const { write, compose } = await shop(t)
   write(web)
-  for (const options of ['-v ./a:/a', '-p 90:80', '--service-ports', '-d', '--name x'])
+  for (const options of [
+    '-v ./a:/a',
+    '--volume ./a:/a',
+    '-p 90:80',
+    '-p 90',
+    '--service-ports',
+    '-d',
+    '--name x',
+  ])
     t.match(
       await compose(`run ${options} web true`),
       { code: 2, err: /does not support -/ },

@@ -56,13 +56,13 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
   if (argv[subcommand] === 'logs')
     return argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word))
   const command = nextWord(subcommand + 1) + 1
-  // After `run`, Docker Compose reads `-p` as `--publish`. The name of a project has no colon.
+  // After `run`, Docker Compose reads `-p` as `--publish`. A value that looks like a port is taken for one.
   const isPublish = (word: string, at: number): boolean =>
     argv[subcommand] === 'run' &&
     at > subcommand &&
     at < command &&
     word === '-p' &&
-    argv[at + 1]?.includes(':') === true
+    /:|^[\d-]+$/.test(argv[at + 1] ?? '')
   const words = argv.map((word, at) => (isPublish(word, at) ? '--publish' : word))
   const needsDashes =
     /^(?:exec|run)$/.test(argv[subcommand] ?? '') && command < argv.length && argv[command] !== '--'

@@ -39,7 +39,11 @@ function entrypointWords(written: string): readonly string[] {
 }
 
 function refuseUnsupportedOptions(args: Readonly<Record<string, unknown>>): void {
-  const option = Object.keys(unsupportedOptions).find((name) => args[name] !== undefined)
+  // Jangada's own `--volume` takes only a path.
+  const mounts = String(args['volume']).includes(':')
+  const option = mounts
+    ? 'v'
+    : Object.keys(unsupportedOptions).find((name) => args[name] !== undefined)
   if (option === undefined) return
   throw usageError(
     `"compose run" does not support ${option.length === 1 ? '-' : '--'}${option}`,

@@ -1,7 +1,7 @@
 /** The commands that stop the containers of a project, or start them again: `down`, `stop`, `start` and `restart`. */
 import { isJangadaError } from '../../../base/errors.ts'
 import { unitsOfService } from '../../../base/projects.ts'
-import { describesOneOff } from '../../../core/compose/one-off.ts'
+import { oneOffDescription } from '../../../core/compose/unit-file.ts'
 import type { UnitFilesAnswer, UnitsAnswer } from '../../../node/api/answers.ts'
 import type { DeploymentAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
@@ -113,7 +113,7 @@ async function handleOneOffs(
   project: string,
 ): Promise<boolean> {
   const { unitFiles } = await node.get<UnitFilesAnswer>('/v1/unit-files')
-  const oneOffs = unitFiles.filter(({ description }) => describesOneOff(description, project))
+  const oneOffs = unitFiles.filter(({ description }) => description === oneOffDescription(project))
   for (const { name } of oneOffs) {
     if (removes) await node.call('DELETE', `/v1/units/${encodeUrlPart(name)}`)
     const text = removes

@@ -110,6 +110,8 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
       }
       if (frame.type === 'stdout' || frame.type === 'stderr') {
         await output.write(frame.type, frame.payload)
+        // The write may have failed. The exit code must then not report success.
+        if (signal.aborted) return interruptedCode
       }
     }
   } catch (error) {
