@@ -22,8 +22,11 @@ class ScriptedEngine {
    */
   readonly delayed = new Set<string>()
   readonly signals: string[] = []
+  /** The engine refuses every new container with this message and the status 404. */
+  createError = ''
   /** The result of the health checks of all containers. Undefined: they have no check. */
   health: 'starting' | 'healthy' | 'unhealthy' | undefined
+  failedChecks = 1
   /** The time until the engine confirms a signal. */
   signalMs = 0
   /** The time from the kill request until the container exits. */
@@ -101,11 +104,14 @@ class ScriptedEngine {
       const Status = `Up 2 seconds${health === undefined ? '' : ` (${health})`}`
       json(ids.map((each) => ({ Id: each, State: 'running', Status })))
     } else if (what === 'json') {
-      if (!this.delayed.has(id)) return json(running(id, this.health))
+      if (!this.delayed.has(id)) return json(running(id, this.health, this.failedChecks))
       this.#delayedAnswers.push(() => json(running(id)))
       this.#onDelayed()
     } else if (pathname.endsWith('/images/create')) {
       void this.#pull(response, this.pulls.get(searchParams.get('fromImage') ?? ''))
+    } else if (pathname.endsWith('/containers/create')) {
+      response.statusCode = 404
+      json({ message: this.createError })
     } else if (what === 'kill') {
       this.signals.push(searchParams.get('signal') ?? '')
       setTimeout(() => response.writeHead(204).end(), this.signalMs)
@@ -115,14 +121,14 @@ class ScriptedEngine {
   }
 }
 
-const running = (id: string, health?: string) => ({
+const running = (id: string, health?: string, failedChecks?: number) => ({
   Id: id,
   Name: `/${id.slice(0, 4)}`,
   Image: 'sha256:0',
   State: {
     Status: 'running',
     StartedAt: '2026-01-01T00:00:00Z',
-    ...(health && { Health: { Status: health } }),
+    ...(health && { Health: { Status: health, FailingStreak: failedChecks } }),
   },
   Config: { Image: 'app', Labels: {} },
   HostConfig: {},
@@ -177,6 +183,21 @@ t.test('a change of health is seen although its event was lost', async (t) => {
     scriptedEngine.health = status
     t.equal((await engine.list('label', 'x'))[0]?.health?.status, status)
   }
+})
+
+t.test('a container is not unhealthy only because it was paused', async (t) => {
+  const { scriptedEngine, engine } = await startEngine(t)
+  scriptedEngine.health = 'unhealthy'
+  scriptedEngine.failedChecks = 0
+  t.equal((await engine.list('label', 'x'))[0]?.health?.status, 'starting')
+})
+
+t.test('a missing volume plugin is not reported as a missing image', async (t) => {
+  const { scriptedEngine, engine } = await startEngine(t)
+  scriptedEngine.createError = 'No such image: app:latest'
+  await t.rejects(engine.create('web', { Image: 'app' }), { code: 'JGD_IMAGE_MISSING' })
+  scriptedEngine.createError = 'create data: error looking up volume plugin x: plugin "x" not found'
+  await t.rejects(engine.create('web', { Image: 'app' }), { code: 'JGD_BAD_REQUEST' })
 })
 
 t.test('an engine may be upgraded, and later downgraded, while its agent runs', async (t) => {

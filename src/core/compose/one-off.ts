@@ -15,7 +15,7 @@ export interface OneOffOptions {
   readonly entrypoint: readonly string[] | undefined
 }
 
-/** The name that the container has in place of a service's name. */
+/** The service name of a one-off container. The time makes it unique. */
 export const oneOffName = (service: string, nowMs: number): string =>
   `${service}-run-${nowMs.toString(36)}`
 

@@ -8,7 +8,7 @@ export interface BootProblem {
   /** What the operator sees, as the rest of a sentence about the machine. */
   readonly symptom: string
   readonly cause: string
-  /** What to do. Commands are in double quotes. */
+  /** The operator's next step. Commands are in double quotes. */
   readonly remedy: string
 }
 

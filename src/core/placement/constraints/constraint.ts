@@ -54,7 +54,7 @@ export interface Constraint<O extends { readonly kind: string }> {
   describe(obstacle: O, context: DescribeContext): string
 
   /**
-   * What an operator can do so that the machine may run the unit. Undefined if the fix lies on another machine, whose
+   * The action by which an operator can let the machine run the unit. Undefined if the fix lies on another machine, whose
    * own obstacle then shows it.
    */
   remedy?(obstacle: O, context: RemedyContext): string | undefined

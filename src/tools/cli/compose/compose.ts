@@ -41,7 +41,7 @@ const takesValue =
   /^(?:-[fpeuwv]|--(?:file|project-name|project-directory|env-file|profile|endpoint|token-file|cert-file|index|machine|env|user|workdir|entrypoint|publish|name|upload|volume))$/
 
 /**
- * Rewrites the two forms of Docker Compose's command lines that yargs cannot parse. `-f` means `--file` before the
+ * Rewrites the forms of Docker Compose's command lines that yargs cannot parse. `-f` means `--file` before the
  * subcommand, and `--follow` after `logs`. All words after the service of `exec` or `run` belong to the command.
  */
 export function normalizeComposeArguments(argv: readonly string[]): readonly string[] {
@@ -56,7 +56,7 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
   if (argv[subcommand] === 'logs')
     return argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word))
   const command = nextWord(subcommand + 1) + 1
-  // After `run`, Docker Compose reads `-p` as `--publish`. A value that looks like a port is taken for one.
+  // After `run`, Docker Compose reads `-p` as `--publish`. Here it does so if the value looks like a port.
   const isPublish = (word: string, at: number): boolean =>
     argv[subcommand] === 'run' &&
     at > subcommand &&

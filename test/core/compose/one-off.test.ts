@@ -1,0 +1,27 @@
+import t from 'tap'
+import { oneOffOf, type OneOffOptions } from '../../../src/core/compose/one-off.ts'
+import { oneOffDescription, placeholders, unitFileOf } from '../../../src/core/compose/unit-file.ts'
+import { compose } from './helpers.ts'
+
+const { plan, service } = compose(
+  'services: {db: {image: db}, web: {image: web, tty: true, depends_on: [db]}}',
+)
+const fileWith = (options: Partial<OneOffOptions>): string => {
+  const defaults = { name: 'job', command: [], flags: [], entrypoint: undefined }
+  const all = { ...defaults, hasTerminal: false, skipsDependencies: false, ...options }
+  return unitFileOf(plan, oneOffOf(plan.name, service(), all), placeholders)
+}
+
+t.test('a one-off container has a terminal only if its client has one', async (t) => {
+  t.notMatch(fileWith({}), '--tty')
+  t.match(fileWith({ hasTerminal: true }), '--tty')
+})
+
+t.test('with --no-deps, a one-off container does not wait for other services', async (t) => {
+  t.match(fileWith({}), 'DependsOn=')
+  t.notMatch(fileWith({ skipsDependencies: true }), 'DependsOn=')
+})
+
+t.test('a one-off container has the description by which "down" finds it', async (t) => {
+  t.match(fileWith({}), `Description=${oneOffDescription(plan.name)}\n`)
+})
