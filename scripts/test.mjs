@@ -57,6 +57,7 @@ const groups = [
     isUnit: false,
     processes: cores + 1,
     paths: [
+      'test/etcd/',
       'test/tools/image/addresses',
       'test/tools/image/downloads',
       'test/tools/image/initramfs-disk',

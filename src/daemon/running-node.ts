@@ -59,6 +59,7 @@ import type { UpConfig } from './config.ts'
 import { maintainContainerFirewall } from './container-firewall.ts'
 import { maintainDiskBoot, openBootSlots } from './disk-boot.ts'
 import { type EngineAccess, openBlobs, openEngine } from './engine.ts'
+import { EtcdPorts } from './etcd-ports.ts'
 import { FencerClient } from './fencer-client.ts'
 import { NodeForwarder } from './forward.ts'
 import { readDisks } from './disk-report.ts'
@@ -123,6 +124,11 @@ export class RunningNode {
     entropy: () => this.#entropy,
     api: () => this.#api,
     connectToMember: () => this.#startedCore().connectToMember(),
+  })
+  readonly #etcdPorts = new EtcdPorts({
+    entropy: this.#entropy,
+    core: () => this.#startedCore(),
+    identity: () => this.#files,
   })
   #files: IdentityFiles
   /** The name from `--name`, given now or when the machine joined; otherwise the host name. */
@@ -225,6 +231,7 @@ export class RunningNode {
       metrics: metricsRegistry.metrics,
       isMachineAddress: (address) => core.isMachineAddress(address),
     })
+    this.#etcdPorts.start(context, metricsRegistry.metrics, this.#stopController.signal)
     void upgrade?.confirm()
     void blobs.run()
     void this.#openBoot(service, assets, images)
@@ -418,6 +425,7 @@ export class RunningNode {
         this.#files = files
         this.#agent?.factsChanged()
         streams.setIdentity(files)
+        this.#etcdPorts.identityChanged()
         for (const listener of this.#listeners)
           if (listener.kind === 'tls') listener.replaceIdentity(files)
       },
@@ -447,6 +455,7 @@ export class RunningNode {
   async stop(): Promise<void> {
     const startedMs = this.#clock.monotonicMs()
     this.#stopping = 'closing the listeners'
+    this.#etcdPorts.close()
     const closed = Promise.all(this.#listeners.map((listener) => listener.close()))
     const isMachineShuttingDown = isShuttingDown()
     // Hand over leadership first, because the next leader must remember the planned silence.
@@ -748,6 +757,7 @@ export class RunningNode {
     return [
       nodeForwarder.methods(),
       this.#apiForwarder.methods(),
+      this.#etcdPorts.methods(),
       this.#agentMethods(),
       bootFileMethods(() => this.#images),
       ownImageMethods(

@@ -23,7 +23,10 @@ export async function debianPrograms(packages: readonly string[]): Promise<strin
       const unpack = ['dpkg', '-x', path.join(draft, name), draft]
       await runOrThrow(unpack, { timeoutMs: fetchTimeoutMs })
     }
-    await rename(draft, directory)
+    await rename(draft, directory).catch((error: unknown) => {
+      // Another test may have unpacked the same packages meanwhile.
+      if (!existsSync(directory)) throw error
+    })
   } finally {
     await rm(draft, { recursive: true, force: true })
   }

@@ -23,7 +23,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
   // node:zlib is for `crc32`, and node:async_hooks for `AsyncLocalStorage`.
   'node/*': {
     folders: ['base', 'ports', 'core', 'node'],
-    packages: ['msgpackr', 'typebox', 'node:zlib', 'node:async_hooks'],
+    packages: ['msgpackr', 'typebox', '@bufbuild/protobuf', 'node:zlib', 'node:async_hooks'],
   },
   'tools/cli': {
     folders: ['base', 'core/units', 'core/trust', 'core/compose'],

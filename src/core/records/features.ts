@@ -64,6 +64,8 @@ export const features = {
   exclusions: 5,
   /** The variables, user and directory of `agent.exec`. An agent of an earlier release would ignore them. */
   execSettings: 5,
+  /** The setting `etcd`, and `lease.timeToLive` between machines. */
+  etcd: 5,
   /** The field `disk` of a volume. */
   volumeDisks: 5,
   /**

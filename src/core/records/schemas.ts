@@ -810,6 +810,8 @@ export const clusterSettingsSchema = Type.Object({
    * their state on a disk. `linked`: only nodes with the option `--link`.
    */
   bootNodes: Type.Optional(Type.Union([Type.Literal('all'), Type.Literal('linked')])),
+  /** How every node serves etcd's APIs: see docs/etcd.md. Absent: not at all. */
+  etcd: Type.Optional(Type.Union([Type.Literal('local'), Type.Literal('tls')])),
   /** All machines that boot over the network may use an empty disk. Absent: only those that an operator chose. */
   netbootDisks: Type.Optional(Type.Literal('all')),
   /** The addresses of the overlay, such as `10.192.0.0/10`. */

@@ -116,6 +116,19 @@ export const settingsList: readonly Setting[] = [
     },
   },
   {
+    name: 'etcd',
+    values: 'off, local, tls',
+    description:
+      "etcd's APIs on ports 2379 and 4001: for all processes of each machine (local), " +
+      'or for clients with a token or certificate (tls)',
+    read: ({ etcd = 'off' }) => etcd,
+    withValue: (settings, text) => {
+      const { etcd: _before, ...others } = settings
+      if (text === 'local' || text === 'tls') return { ...others, etcd: text }
+      return text === '' || text === 'off' ? others : undefined
+    },
+  },
+  {
     name: 'image-gc-ceiling-percent',
     values: `${ceilingPercentMin} to ${ceilingPercentMax}, or off`,
     description:

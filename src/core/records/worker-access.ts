@@ -251,4 +251,7 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'own-image.read',
   'api.request',
   'api.request-body',
+  'etcd.http',
+  'etcd.grpc',
+  'etcd.grpc-input',
 ])

@@ -134,7 +134,7 @@ export function createApi(nodeContext: ApiContext): Api {
 /**
  * Checks the sender of each request against recent records, and repeats the check while a long request runs.
  */
-function checkedAccess(
+export function checkedAccess(
   context: ApiContext,
 ): Pick<Api, 'authorize'> & { readonly openRequests: OpenRequests } {
   const copy = new RecentCopy(context.store, context.clock)

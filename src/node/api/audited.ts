@@ -54,7 +54,7 @@ export function auditedGroup(context: AuditContext, group: RouteGroup): RouteGro
     routes: group.routes.map((route) => auditedRoute(context, route, recordedErrors)),
     toErrorBody: (error, request, reply) => {
       const isRecorded = typeof error === 'object' && error !== null && recordedErrors.has(error)
-      if (!isRecorded && isRefusal(error)) recordRefusal(context, request, resultOf(error))
+      if (!isRecorded && isRefusal(error)) recordRefusal(context, request, error)
       return group.toErrorBody(error, request, reply)
     },
   }
@@ -68,17 +68,19 @@ function auditedRoute(context: AuditContext, route: Route, recordedErrors: WeakS
     handler: isAudited
       ? async (request, reply) => {
           noteUse(audit, request.caller)
-          const writes: RequestWrites = { revision: undefined }
+          // `...request` would miss the fields that fastify defines in the prototype.
+          const { method, url, client, caller, body, params } = request
+          const { name } = params as Readonly<Record<string, string | undefined>>
+          const unit = route.url.includes('/units/:name') ? name : undefined
           try {
-            const answer = await currentWrites.run(writes, () => route.handler(request, reply))
-            await record(context, route, request, {
-              ...writes,
-              result: route.recordsResult ? 'started' : 'ok',
-            })
-            return answer
+            return await runAudited(
+              context,
+              { method, url, client, caller, body, unit },
+              async () => route.handler(request, reply),
+              () => (route.recordsResult ? 'started' : 'ok'),
+            )
           } catch (error) {
             if (typeof error === 'object' && error !== null) recordedErrors.add(error)
-            void record(context, route, request, { ...writes, result: resultOf(error) })
             throw error
           }
         }
@@ -86,6 +88,31 @@ function auditedRoute(context: AuditContext, route: Route, recordedErrors: WeakS
           noteUse(audit, request.caller)
           return route.handler(request, reply)
         },
+  }
+}
+
+export interface AuditedRequest extends FailedRequest {
+  readonly caller: Caller
+  readonly body?: unknown
+  /** The unit that the request changes. */
+  readonly unit?: string | undefined
+}
+
+/** Runs `work`, and records the request with its result and the revision that it wrote. Rejects like `work`. */
+export async function runAudited<T>(
+  context: AuditContext,
+  request: AuditedRequest,
+  work: () => Promise<T>,
+  resultOfValue: (value: T) => string = () => 'ok',
+): Promise<T> {
+  const writes: RequestWrites = { revision: undefined }
+  try {
+    const value = await currentWrites.run(writes, work)
+    await record(context, request, { ...writes, result: resultOfValue(value) })
+    return value
+  } catch (error) {
+    void record(context, request, { ...writes, result: resultOf(error) })
+    throw error
   }
 }
 
@@ -103,12 +130,10 @@ function noteUse(audit: ApiContext['audit'], caller: Caller): void {
 
 async function record(
   context: AuditContext,
-  route: Route,
-  request: ApiRequest,
+  request: AuditedRequest,
   { revision, result }: RequestWrites & { readonly result: string },
 ): Promise<void> {
-  const { name } = request.params as Readonly<Record<string, string | undefined>>
-  const unit = route.url.includes('/units/:name') ? name : undefined
+  const { unit } = request
   const entry: AuditEntry = {
     ...entryOf(context, request, result),
     ...senderOf(request),
@@ -135,7 +160,7 @@ const entryOf = (
   result,
 })
 
-function senderOf({ caller, url, body }: ApiRequest): Pick<AuditEntry, 'caller' | 'id'> {
+function senderOf({ caller, url, body }: AuditedRequest): Pick<AuditEntry, 'caller' | 'id'> {
   switch (caller.kind) {
     case 'token':
     case 'user':
@@ -170,7 +195,9 @@ function claimedIdentity({ bearer, user }: ApiClient): Pick<AuditEntry, 'caller'
   return id === undefined ? { caller: 'anonymous' } : { caller: 'token', id }
 }
 
-function recordRefusal(context: AuditContext, request: FailedRequest, result: string): void {
+/** Records a request whose sender could not prove who it is, or has too few rights. */
+export function recordRefusal(context: AuditContext, request: FailedRequest, error: unknown): void {
+  const result = resultOf(error)
   const { client } = request
   context.audit.recordCounted({
     ...entryOf(context, request, result),

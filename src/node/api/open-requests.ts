@@ -14,6 +14,7 @@ import {
   type Caller,
   type ClientRights,
   type Route,
+  type RouteRights,
   uploadOf,
 } from './route.ts'
 
@@ -24,14 +25,14 @@ interface OpenRequest {
   readonly client: ApiClient
   /** The rights that the client had when the request began. */
   readonly rights: ClientRights
-  readonly route: Route
+  readonly route: RouteRights
   readonly revoked: AbortController
 }
 
 export interface OpenRequestsOptions {
   readonly clock: Clock
   /** Rejects when the client may not send this request any more. Reads records that are current. */
-  readonly authorize: (client: ApiClient, route: Route) => Promise<Caller>
+  readonly authorize: (client: ApiClient, route: RouteRights) => Promise<Caller>
 }
 
 export class OpenRequests {
@@ -77,7 +78,7 @@ export class OpenRequests {
     }
     const answer = (): unknown => route.handler(guarded, this.#replyOf(open, reply))
     if (upload === undefined) return answer()
-    const end = this.#begin(open)
+    const end = this.begin(open)
     return Promise.resolve().then(answer).finally(end)
   }
 
@@ -96,15 +97,15 @@ export class OpenRequests {
         return guarded
       },
       stream: (chunks, heldBytes) => {
-        const begin = (): (() => void) => this.#begin(open)
+        const begin = (): (() => void) => this.begin(open)
         return reply.stream(untilAborted(chunks, open.revoked.signal, begin), heldBytes)
       },
     }
     return guarded
   }
 
-  /** Returns the function to call at the end. */
-  #begin(request: OpenRequest): () => void {
+  /** Checks the sender repeatedly, until it disconnects or the returned function is called. */
+  begin(request: OpenRequest): () => void {
     const entry = { request }
     this.#open.add(entry)
     if (this.#checking === undefined) {

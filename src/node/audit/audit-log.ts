@@ -30,6 +30,9 @@ const quotas = {
   refusals: 4 * mebibyte,
 } as const
 
+/** The APIs for keys: Jangada's own, and those of etcd. */
+const keysUrl = /^\/(v1\/kv|v2\/|v3\/)/
+
 /** Requests with the same address, result and id are counted for this long before the count is written. */
 const countForMs = 600_000
 /** The number of different refusals that are counted separately in this time. */
@@ -86,7 +89,7 @@ export class AuditLog {
     if (this.#isClosed) return Promise.resolve()
     const { changes, keys, failures } = this.#files
     const hasFailed = entry.result !== 'ok' && entry.result !== 'started'
-    const file = hasFailed ? failures : entry.url.startsWith('/v1/kv') ? keys : changes
+    const file = hasFailed ? failures : keysUrl.test(entry.url) ? keys : changes
     return file.append(JSON.stringify(entry))
   }
 

@@ -6,6 +6,7 @@ import { printJson } from './output.ts'
 export const documentationPages = {
   boot: 'Boot machines over the network',
   compose: 'Run Compose files',
+  etcd: "Use etcd's clients",
   fleet: 'Differences from fleet',
   glossary: 'Terms, and their names in other systems',
   'known-limits': 'What Jangada does not do yet',

@@ -16,6 +16,7 @@ import type { SettingsAnswer } from '../operation-answers.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
+import { readAndRequireFeature } from './feature-level.ts'
 
 const changesSchema = Type.Object({
   /** By setting name; an empty text restores the default. */
@@ -82,6 +83,7 @@ async function decide(
   }
   const conflict = findSettingsConflict(value)
   if (conflict !== undefined) throw badRequest(conflict)
+  if (value.etcd !== undefined) await readAndRequireFeature(context.store, 'etcd')
   const compare = [unchanged(stored.key, stored)]
   if (changeTexts.length === 0) return { value: stored.value, compare, then: [] }
   const events = changeTexts.map((message) =>

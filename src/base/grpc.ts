@@ -1,0 +1,111 @@
+/** The status codes and message frames of gRPC: https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md */
+import { concat, utf8 } from './bytes.ts'
+
+export const grpcCodes = {
+  ok: 0,
+  unknown: 2,
+  invalidArgument: 3,
+  notFound: 5,
+  permissionDenied: 7,
+  resourceExhausted: 8,
+  failedPrecondition: 9,
+  aborted: 10,
+  outOfRange: 11,
+  unimplemented: 12,
+  internal: 13,
+  unavailable: 14,
+  unauthenticated: 16,
+} as const
+
+/** A call that failed. The client receives the code and the message. */
+export class GrpcError extends Error {
+  override readonly name = 'GrpcError'
+  readonly code: number
+
+  constructor(code: number, message: string) {
+    super(message)
+    this.code = code
+  }
+}
+
+/** One byte for the compression, and four for the length. */
+const prefixBytes = 5
+
+export function grpcFrame(message: Uint8Array): Uint8Array {
+  const { length } = message
+  const frame = new Uint8Array(prefixBytes + length)
+  // An element of the array keeps the lowest byte of a number.
+  frame[1] = length >>> 24
+  frame[2] = length >>> 16
+  frame[3] = length >>> 8
+  frame[4] = length
+  frame.set(message, prefixBytes)
+  return frame
+}
+
+/** Splits a stream of bytes into messages. */
+export class GrpcFrameReader {
+  readonly #messageBytesMax: number
+  /** Invariant: the chunks start at a frame, and have `#bytes` < `#neededBytes` bytes in total. */
+  #chunks: Uint8Array[] = []
+  #bytes = 0
+  #neededBytes = prefixBytes
+
+  constructor(messageBytesMax: number) {
+    this.#messageBytesMax = messageBytesMax
+  }
+
+  /** The size of the incomplete frame. */
+  get bufferedBytes(): number {
+    return this.#bytes
+  }
+
+  /**
+   * Returns the messages that `chunk` completes. Throws `GrpcError` for a compressed or oversized message, as soon
+   * as its prefix has arrived.
+   */
+  read(chunk: Uint8Array): Uint8Array[] {
+    this.#chunks.push(chunk)
+    this.#bytes += chunk.length
+    if (this.#bytes < this.#neededBytes) return []
+    const bytes = this.#chunks.length === 1 ? chunk : concat(this.#chunks)
+    const messages: Uint8Array[] = []
+    let at = 0
+    for (;;) {
+      const left = bytes.length - at
+      this.#neededBytes = prefixBytes + (left < prefixBytes ? 0 : this.#lengthAt(bytes, at))
+      if (left < this.#neededBytes) break
+      messages.push(bytes.subarray(at + prefixBytes, at + this.#neededBytes))
+      at += this.#neededBytes
+    }
+    this.#bytes = bytes.length - at
+    this.#chunks = this.#bytes === 0 ? [] : [bytes.subarray(at)]
+    return messages
+  }
+
+  #lengthAt(bytes: Uint8Array, at: number): number {
+    if (bytes[at] !== 0) {
+      throw new GrpcError(
+        grpcCodes.unimplemented,
+        'jangada: compressed messages are not supported; turn compression off in the client',
+      )
+    }
+    let length = 0
+    for (let offset = 1; offset < prefixBytes; offset += 1) {
+      length = length * 256 + (bytes[at + offset] ?? 0)
+    }
+    if (length <= this.#messageBytesMax) return length
+    throw new GrpcError(
+      grpcCodes.resourceExhausted,
+      `grpc: received message larger than max (${length} vs. ${this.#messageBytesMax})`,
+    )
+  }
+}
+
+/** The value of the header `grpc-message`. Clients compare texts, so printable ASCII stays as it is. */
+export const encodeGrpcMessage = (text: string): string =>
+  text.replace(/[^ -$&-~]+/g, (run) =>
+    Array.from(utf8(run), (byte) => `%${byte.toString(16).toUpperCase().padStart(2, '0')}`).join(
+      '',
+    ),
+  )

@@ -1,0 +1,97 @@
+/**
+ * Decides who may use etcd's APIs. With `etcd=local`, every client that reaches the port may. With `etcd=tls`,
+ * a client has the rights of its token or certificate, as on `/v1/kv`.
+ */
+import type { ApiScope } from '../../../core/trust/token-check.ts'
+import { checkedAccess } from '../api.ts'
+import { type AuditedRequest, recordRefusal, runAudited } from '../audited.ts'
+import type { ApiContext } from '../context.ts'
+import { isRefusal } from '../errors.ts'
+import type { ApiClient, Caller } from '../route.ts'
+import type { EtcdClient } from './exchange.ts'
+
+/** A request as the audit log names it. The URL must not contain a value. */
+export interface Action {
+  readonly client: EtcdClient
+  readonly method: string
+  readonly url: string
+}
+
+const localCaller: Caller = { kind: 'anonymous' }
+const neverAborted = new AbortController().signal
+
+export class EtcdAccess {
+  readonly #context: ApiContext
+  readonly #access: ReturnType<typeof checkedAccess>
+
+  constructor(context: ApiContext) {
+    this.#context = context
+    this.#access = checkedAccess(context)
+  }
+
+  /** Rejects like `authorize` of `auth.ts`, and records the refusal. */
+  async authorize(action: Action, scope: ApiScope): Promise<Caller> {
+    const { client } = action
+    if (client.mode === 'local') return localCaller
+    try {
+      const caller = await this.#access.authorize(apiClientOf(client), { access: scope })
+      if ('id' in caller) this.#context.audit.noteUse(caller.id)
+      client.onVerified?.()
+      return caller
+    } catch (error) {
+      if (isRefusal(error)) recordRefusal(this.#context, requestOf(action), error)
+      throw error
+    }
+  }
+
+  /**
+   * Returns a signal that aborts with `signal`, and within a second after the caller has lost its rights. In that
+   * case its reason is a `JangadaError`. The checks continue until `signal` aborts.
+   */
+  untilRevoked(
+    client: EtcdClient,
+    caller: Caller,
+    scope: ApiScope,
+    signal: AbortSignal,
+  ): AbortSignal {
+    if (!('rights' in caller) || signal.aborted) return signal
+    const revoked = new AbortController()
+    signal.addEventListener('abort', () => revoked.abort(signal.reason), { once: true })
+    this.#access.openRequests.begin({
+      client: apiClientOf(client, signal),
+      rights: caller.rights,
+      route: { access: scope },
+      revoked,
+    })
+    return revoked.signal
+  }
+
+  /** Runs a write and records it. The writes of local clients are only counted, because they have no identity. */
+  audited<T>(
+    action: Action,
+    caller: Caller,
+    write: () => Promise<T>,
+    resultOf?: (value: T) => string,
+  ): Promise<T> {
+    return runAudited(this.#context, { ...requestOf(action), caller }, write, resultOf)
+  }
+}
+
+const requestOf = ({ client, method, url }: Action): Omit<AuditedRequest, 'caller'> => ({
+  method,
+  url,
+  client: apiClientOf(client),
+})
+
+const apiClientOf = (
+  { address, bearer, user }: EtcdClient,
+  disconnectSignal = neverAborted,
+): ApiClient => ({
+  // Never `socket`, whose clients are root.
+  listener: 'tls',
+  address,
+  localAddress: '',
+  disconnectSignal,
+  ...(bearer !== undefined && { bearer }),
+  ...(user !== undefined && { user }),
+})

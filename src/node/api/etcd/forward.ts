@@ -1,0 +1,319 @@
+/**
+ * Serves etcd's APIs on a restricted worker, whose own key may not read or write the keys of users. The worker
+ * sends each request to a member. The member applies its own copy of the setting `etcd`, and checks the token. So a
+ * stolen worker gets no more than any process on any machine gets.
+ */
+import * as Type from 'typebox'
+import { toHex } from '../../../base/bytes.ts'
+import { describeError, JangadaError } from '../../../base/errors.ts'
+import {
+  grpcRequestBytesMax,
+  httpBodyBytesMax,
+  responseBytesMax,
+} from '../../../base/etcd-limits.ts'
+import { grpcCodes, GrpcError, grpcFrame, GrpcFrameReader } from '../../../base/grpc.ts'
+import { machineId } from '../../../base/ids.ts'
+import { cutText } from '../../../base/text.ts'
+import type { Entropy } from '../../../ports/entropy.ts'
+import { checker } from '../../replica/wire-schemas.ts'
+import type { CallContext, CallMethods, CallStream } from '../../wire/calls.ts'
+import { badRequest } from '../errors.ts'
+import {
+  type EtcdApi,
+  type EtcdClient,
+  type EtcdMode,
+  type GrpcCall,
+  type HttpRequest,
+  type HttpResponse,
+  textResponse,
+} from './exchange.ts'
+
+/** Responses travel in pieces of this size, so that heartbeats on the same connection do not wait. */
+const pieceBytes = 65_536
+/** For each worker. Its own calls need the rest of `maxInFlight` (`wire/calls.ts`). */
+const requestsMax = 1024
+/** A worker with this many bytes in requests and unread responses gets no further responses. */
+const heldBytesMax = 2 * responseBytesMax
+/** Leaves room for the worker's own address in an entry of the audit log. */
+const addressLengthMax = 32
+
+const text = Type.String({ maxLength: 16_384 })
+const clientSchema = Type.Object({ address: text, url: text, bearer: Type.Optional(text) })
+const checkHttp = checker(
+  Type.Object({
+    client: clientSchema,
+    method: Type.String({ maxLength: 16 }),
+    path: text,
+    query: text,
+    contentType: text,
+    body: Type.Unknown(),
+  }),
+)
+const checkGrpc = checker(
+  Type.Object({
+    client: clientSchema,
+    path: text,
+    requiresLeader: Type.Boolean(),
+    /** The message of a unary call. For a stream, the name under which the member fetches the messages. */
+    input: Type.Unknown(),
+  }),
+)
+const checkInput = checker(Type.Object({ name: text }))
+const checkHead = checker(
+  Type.Object({
+    status: Type.Integer({ minimum: 200, maximum: 599 }),
+    headers: Type.Record(text, text),
+  }),
+)
+const checkStatus = checker(Type.Object({ code: Type.Integer(), message: Type.String() }))
+
+/** The API that a node serves under the current setting. */
+export interface ServedApi {
+  readonly mode: EtcdMode
+  readonly api: EtcdApi
+  /** Aborts when the setting changes. */
+  readonly signal: AbortSignal
+}
+
+export interface EtcdForwarderOptions {
+  readonly entropy: Entropy
+  /** Undefined while the setting is `off`. */
+  readonly served: () => ServedApi | undefined
+  readonly isRestrictedWorker: () => boolean
+  /** Rejects with JGD_UNREACHABLE. */
+  readonly connectToMember: () => Promise<Pick<CallStream, 'streamingCall'>>
+}
+
+/** A forwarded request, as the member answers it. */
+interface Answering {
+  readonly api: EtcdApi
+  readonly signal: AbortSignal
+  readonly callsToPeer: CallContext['callsToPeer']
+  clientOf(sent: Type.Static<typeof clientSchema>): EtcdClient
+  /** Sets the number of bytes that the request holds. Throws JGD_OVERLOADED. */
+  hold(bytes: number): void
+}
+
+type StreamingHandler = NonNullable<ReturnType<CallMethods['streamingCalls']['get']>>
+
+export class EtcdForwarder {
+  readonly #options: EtcdForwarderOptions
+  /** The messages of streams that the member has not fetched yet, by a random name. */
+  readonly #inputs = new Map<string, AsyncIterable<Uint8Array>>()
+  /** On a member: the open requests of each worker. Invariant: `requests` > 0. */
+  readonly #usage = new Map<string, { requests: number; bytes: number }>()
+  /** On a worker: the number of forwarded requests that are open. */
+  #sentRequests = 0
+
+  constructor(options: EtcdForwarderOptions) {
+    this.#options = options
+  }
+
+  /** Returns an API that uses `own`, except while this machine is a restricted worker. */
+  wrap(own: EtcdApi): EtcdApi {
+    const { isRestrictedWorker } = this.#options
+    return {
+      isStream: (path) => own.isStream(path),
+      http: (request) => (isRestrictedWorker() ? this.#sendHttp(request) : own.http(request)),
+      unary: (call, request) =>
+        isRestrictedWorker() ? this.#sendUnary(call, request) : own.unary(call, request),
+      stream: (...args) => (isRestrictedWorker() ? this.#sendStream(...args) : own.stream(...args)),
+    }
+  }
+
+  methods(): CallMethods {
+    return {
+      calls: new Map(),
+      streamingCalls: new Map<string, StreamingHandler>([
+        ['etcd.http', (...args) => this.#answer(answerHttp, ...args)],
+        ['etcd.grpc', (...args) => this.#answer(answerGrpc, ...args)],
+        ['etcd.grpc-input', (body) => this.#takeInput(checkInput(body).name)],
+      ]),
+    }
+  }
+
+  async #sendHttp({ client, signal, ...request }: HttpRequest): Promise<HttpResponse> {
+    const items = this.#send('etcd.http', { ...request, client: sentClient(client) }, signal)
+    // The listener does not read the body of a response whose client has gone.
+    signal.addEventListener('abort', () => void items.return(undefined).catch(() => undefined))
+    try {
+      const head = checkHead((await items.next()).value)
+      return { ...head, body: items as AsyncIterable<string> }
+    } catch (error) {
+      return textResponse(503, unreachableText(error))
+    }
+  }
+
+  async #sendUnary(call: GrpcCall, request: Uint8Array): Promise<Uint8Array> {
+    const { signal } = new AbortController()
+    for await (const response of this.#sendGrpc(call, request, signal)) return response
+    throw new GrpcError(grpcCodes.unavailable, 'jangada: the member sent no response')
+  }
+
+  async *#sendStream(
+    call: GrpcCall,
+    requests: AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
+    const name = toHex(this.#options.entropy.bytes(16))
+    this.#inputs.set(name, requests)
+    try {
+      yield* this.#sendGrpc(call, name, signal)
+    } finally {
+      this.#inputs.delete(name)
+    }
+  }
+
+  async *#sendGrpc(
+    call: GrpcCall,
+    input: Uint8Array | string,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
+    const reader = new GrpcFrameReader(Infinity)
+    const body = { ...call, client: sentClient(call.client), input }
+    try {
+      for await (const item of this.#send('etcd.grpc', body, signal)) {
+        if (!(item instanceof Uint8Array)) {
+          const { code, message } = checkStatus(item)
+          throw new GrpcError(code, message)
+        }
+        yield* reader.read(item)
+      }
+    } catch (error) {
+      if (error instanceof GrpcError) throw error
+      throw new GrpcError(grpcCodes.unavailable, unreachableText(error))
+    }
+  }
+
+  async *#send(method: string, body: unknown, signal: AbortSignal): AsyncGenerator {
+    if (this.#sentRequests >= requestsMax) throw overloadedError()
+    this.#sentRequests += 1
+    try {
+      yield* (await this.#options.connectToMember()).streamingCall(method, body, signal)
+    } finally {
+      this.#sentRequests -= 1
+    }
+  }
+
+  #takeInput(name: string): AsyncIterable<Uint8Array> {
+    const input = this.#inputs.get(name)
+    this.#inputs.delete(name)
+    if (input !== undefined) return input
+    throw new JangadaError('JGD_NOT_FOUND', 'this node forwards no such stream')
+  }
+
+  async *#answer(
+    answer: (body: unknown, answering: Answering) => AsyncIterable<unknown>,
+    body: unknown,
+    { peer, callsToPeer }: CallContext,
+    signal: AbortSignal,
+  ): AsyncGenerator {
+    const served = this.#options.served()
+    if (served === undefined) throw settingChangedError()
+    const usage = this.#usage.get(peer.machineId) ?? { requests: 0, bytes: 0 }
+    if (usage.requests >= requestsMax) throw overloadedError()
+    this.#usage.set(peer.machineId, usage)
+    usage.requests += 1
+    let heldBytes = 0
+    const hold = (bytes: number): void => {
+      usage.bytes += bytes - heldBytes
+      heldBytes = bytes
+      if (bytes > pieceBytes && usage.bytes > heldBytesMax) throw overloadedError()
+    }
+    const clientOf: Answering['clientOf'] = ({ address, url, bearer }) => ({
+      mode: served.mode,
+      machineId: machineId(peer.machineId),
+      // The worker could forge its client's address, so the worker's own address is appended.
+      address: `${cutText(address, addressLengthMax)} via ${peer.remoteAddress}`,
+      url,
+      ...(bearer !== undefined && { bearer }),
+    })
+    const ended = new AbortController()
+    const end = (): void => ended.abort('closed')
+    for (const each of [signal, served.signal]) each.addEventListener('abort', end)
+    try {
+      yield* answer(body, { api: served.api, signal: ended.signal, callsToPeer, clientOf, hold })
+      if (served.signal.aborted) throw settingChangedError()
+    } finally {
+      for (const each of [signal, served.signal]) each.removeEventListener('abort', end)
+      end()
+      hold(0)
+      usage.requests -= 1
+      if (usage.requests === 0) this.#usage.delete(peer.machineId)
+    }
+  }
+}
+
+/** Yields the status and the headers, and then the body in pieces. */
+async function* answerHttp(sent: unknown, answering: Answering): AsyncGenerator {
+  const { method, path, query, contentType, ...request } = checkHttp(sent)
+  const body = requireBytes(request.body, httpBodyBytesMax)
+  answering.hold(body.length)
+  const { api, signal } = answering
+  const client = answering.clientOf(request.client)
+  const response = await api.http({ method, path, query, contentType, body, client, signal })
+  const chunks = typeof response.body === 'string' ? [response.body] : response.body
+  if (typeof response.body === 'string') answering.hold(response.body.length)
+  yield { status: response.status, headers: response.headers }
+  for await (const chunk of chunks) {
+    answering.hold(chunk.length)
+    for (let at = 0; at < chunk.length;) {
+      // A piece must not end between the halves of a surrogate pair.
+      const end = at + pieceBytes + ((chunk.codePointAt(at + pieceBytes - 1) ?? 0) > 0xffff ? 1 : 0)
+      yield chunk.slice(at, end)
+      at = end
+    }
+    answering.hold(0)
+  }
+}
+
+/** Yields the frames of the responses in pieces, and then the status if the call fails. */
+async function* answerGrpc(sent: unknown, answering: Answering): AsyncGenerator {
+  const { path, requiresLeader, client, input } = checkGrpc(sent)
+  const { api, signal, callsToPeer } = answering
+  const call = { path, requiresLeader, client: answering.clientOf(client) }
+  async function* requests(): AsyncGenerator<Uint8Array> {
+    const items = callsToPeer.streamingCall('etcd.grpc-input', { name: input }, signal)
+    for await (const item of items) yield requireBytes(item, grpcRequestBytesMax)
+  }
+  const answerUnary = (request: Uint8Array): Promise<Uint8Array> => {
+    answering.hold(request.length)
+    return api.unary(call, request)
+  }
+  try {
+    const responses = api.isStream(path)
+      ? api.stream(call, requests(), signal)
+      : [await answerUnary(requireBytes(input, grpcRequestBytesMax))]
+    for await (const response of responses) {
+      answering.hold(response.length)
+      const frame = grpcFrame(response)
+      for (let at = 0; at < frame.length; at += pieceBytes)
+        yield frame.subarray(at, at + pieceBytes)
+      answering.hold(0)
+    }
+  } catch (error) {
+    if (!(error instanceof GrpcError)) throw error
+    yield { code: error.code, message: error.message }
+  }
+}
+
+/** A worker cannot prove that a user has connected with a certificate, so it forwards only the token. */
+const sentClient = ({ address, url, bearer }: EtcdClient): Type.Static<typeof clientSchema> => ({
+  address,
+  url,
+  ...(bearer !== undefined && { bearer }),
+})
+
+function requireBytes(value: unknown, bytesMax: number): Uint8Array {
+  if (value instanceof Uint8Array && value.length <= bytesMax) return value
+  throw badRequest(`a forwarded message must be at most ${bytesMax} bytes`)
+}
+
+const overloadedError = (): JangadaError =>
+  new JangadaError('JGD_OVERLOADED', 'this worker forwards too many requests at the same time')
+
+const settingChangedError = (): JangadaError =>
+  new JangadaError('JGD_UNREACHABLE', 'the member has another value of the setting etcd')
+
+const unreachableText = (error: unknown): string =>
+  `jangada: this worker cannot forward the request to a member: ${describeError(error)}`

@@ -1,0 +1,49 @@
+/** Describes the cluster as the members of an etcd cluster. */
+import { machines, members } from '../../../core/records/keyspace.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import type { EtcdClient, EtcdContext } from './exchange.ts'
+
+/** The release of etcd whose behaviour the APIs follow. Clients parse it, so it has no suffix. */
+export const etcdVersion = { etcdserver: '3.4.23', etcdcluster: '3.4.0' } as const
+
+export interface EtcdMember {
+  readonly id: bigint
+  readonly name: string
+  /** Empty: no member of etcd could use the peer port. */
+  readonly peerUrls: readonly string[]
+  readonly clientUrls: readonly string[]
+  readonly isLearner: boolean
+}
+
+/**
+ * Folds the id of a cluster or a machine into 64 bits. Both halves are used, because the ids that come from MAC
+ * addresses share their first half.
+ */
+export const etcdId = (id: string): bigint =>
+  BigInt(`0x${id.slice(0, 16)}`) ^ BigInt(`0x${id.slice(16)}`)
+
+/**
+ * Clients replace their endpoints with the URLs of this list, so it has only URLs that the client can reach. The
+ * node that the client has connected to comes first. With `etcd=tls`, the machines of the other members follow.
+ * Needs no quorum.
+ */
+export async function listMembers(
+  { store }: Pick<EtcdContext, 'store'>,
+  client: EtcdClient,
+): Promise<readonly EtcdMember[]> {
+  const records = client.mode === 'tls' ? await listRecords(store, members, 'local') : []
+  const ids = new Set([client.machineId, ...records.map(({ value }) => value.machineId)])
+  const port = client.url.slice(client.url.lastIndexOf(':') + 1)
+  const listed: EtcdMember[] = []
+  for (const id of ids) {
+    const machine = (await readLocalRecord(store, machines, id))?.value
+    const url =
+      id === client.machineId ? client.url : machine && `https://${machine.address}:${port}`
+    if (url === undefined) continue
+    const name = machine?.name ?? id
+    // Clients avoid learners, because those of etcd refuse most requests. Every node here answers all of them.
+    listed.push({ id: etcdId(id), name, peerUrls: [], clientUrls: [url], isLearner: false })
+  }
+  return listed
+}
