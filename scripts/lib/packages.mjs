@@ -13,7 +13,8 @@ const forDemo = [
   ['radvd', 'radvd', 'the IPv6 router of the network on which blank machines boot'],
   ['busybox', 'busybox-static', "the initramfs, and the demo's containers"],
   ['docker-registry', 'docker-registry', 'the registry from which a blank machine pulls an image'],
-  ['tini', 'tini', 'the first process in a host'],
+  ['/lib/systemd/systemd', 'systemd', 'process 1 of each host, and the reference for unit files'],
+  ['/lib/systemd/system/dbus.service', 'dbus', 'the system bus of each host'],
   ['ip', 'iproute2', 'network namespaces, bridges and virtual cables'],
   ['iptables', 'iptables', 'Docker needs it for published ports'],
   ['nft', 'nftables', 'network faults between hosts'],
@@ -39,7 +40,6 @@ const forBuild = [
 /** Files that `npm test` needs in addition to `forDemo` and `forBuild`. */
 const forTests = [
   ['debootstrap', 'debootstrap', 'a minimal Debian for the tests of the binary'],
-  ['/lib/systemd/systemd', 'systemd', 'the reference for the meaning of unit files'],
   ['tcpdump', 'tcpdump', 'records a boot, to search for secrets on the network'],
   ['dnsmasq', 'dnsmasq-base', 'another DHCP and TFTP server, and a DHCP relay'],
   ['ps', 'procps', 'finds processes that were left behind'],

@@ -19,8 +19,6 @@ import { containersContract } from './containers.ts'
 t.setTimeout(120_000)
 /** A long timeout for a busy engine: unlike the agent, the contract tests do not retry requests. */
 const readTimeoutMs = 60_000
-/** Starts the host's dockerd again after `stopService`. */
-const dockerd = ['sh', '-c', 'rm -f /run/docker.pid; exec dockerd']
 
 await t.test('the simulated engine', (t) => {
   const random = new SeededRandom(1)
@@ -96,7 +94,7 @@ await t.test('a real Docker engine', async (t) => {
       clock: deps.clock,
       run: (promise) => promise,
       crash: async () => {
-        await rack.stopService('n1', 'dockerd', { signal: 'KILL' })
+        await rack.stopService('n1', 'docker', { signal: 'KILL' })
       },
       makeImage: async (reference) => {
         imageCount += 1
@@ -106,7 +104,7 @@ await t.test('a real Docker engine', async (t) => {
         await container.remove()
       },
       restart: async () => {
-        await rack.startService('n1', 'dockerd', dockerd)
+        await rack.startService('n1', 'docker')
         const wait = { what: 'the engine answers', timeoutMs: 20_000 }
         await until(deps.clock, wait, async () => {
           return engine.info().then(

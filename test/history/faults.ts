@@ -58,7 +58,7 @@ export class Faults {
     switch (name) {
       case 'kill':
         say(`${host} is killed`)
-        // The init process of the host restarts the node.
+        // systemd restarts the node.
         await rack.signalService(host, nodeService, 'KILL')
         await sleep(durationMs)
         return

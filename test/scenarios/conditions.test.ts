@@ -118,13 +118,13 @@ await t.test(
     const containers = await listUnitContainers(initPid)
     const { id = '' } = containers.find(({ unit }) => unit === 'ends.service') ?? {}
     const { pid } = await containerStart(initPid, id)
-    await pauseService(rack, faultyHost, 'dockerd')
+    await pauseService(rack, faultyHost, 'docker')
     try {
       await waitUntilEngineNotReady(faultyHost)
       await rack.exec(faultyHost, ['kill', '-9', String(pid)])
       await client.waitUntilEachRunsOnce(['ends.service'], othersThan(faultyHost))
     } finally {
-      await rack.signalService(faultyHost, 'dockerd', 'CONT')
+      await rack.signalService(faultyHost, 'docker', 'CONT')
     }
     const after = await client.waitUntilEachRunsOnce(['ends.service', 'stays.service'])
     t.equal(after('stays.service'), faultyHost, 'the unit that kept running was not moved')
@@ -134,7 +134,7 @@ await t.test(
 
 /** Both services hang at once to save time: a condition takes 20 s to be raised and 10 s to clear. */
 const hangs = [
-  { service: 'dockerd', host: hostWithHungDockerd },
+  { service: 'docker', host: hostWithHungDockerd },
   { service: 'containerd', host: leader },
 ] as const
 const hungHosts = hangs.map(({ host }) => host)
@@ -200,7 +200,7 @@ await t.test(
       },
     )
     t.equal((await rack.exec(hostWithoutRules, ['bash', '-c', findPortRule])).code, 1)
-    await rack.signalService(hostWithoutRules, 'dockerd', 'TERM')
+    await rack.signalService(hostWithoutRules, 'docker', 'TERM')
     const hasRule = async (): Promise<boolean> =>
       (await rack.exec(hostWithoutRules, ['bash', '-c', findPortRule])).code === 0
     await waitFor(rack, 'its port is published again', hasRule, 500)

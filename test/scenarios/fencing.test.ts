@@ -141,12 +141,12 @@ await t.test('the engine hangs, the agent is killed, and the host is cut off', a
   const since = await now()
   await failAndRecover(
     async (host) => {
-      await pauseService(rack, host, 'dockerd')
+      await pauseService(rack, host, 'docker')
       await rack.cut(host)
       await rack.signalService(host, 'jangada', 'KILL')
     },
     async (host) => {
-      await rack.signalService(host, 'dockerd', 'CONT')
+      await rack.signalService(host, 'docker', 'CONT')
       await rack.reconnect(host)
     },
   )

@@ -394,7 +394,7 @@ await t.test(
     // The agent waits for the cluster, and one of its units waits for a restart. Neither delays the exit of
     // the node.
     await restartNodeOnN3('TERM')
-    t.match(await rack.logs('n3', 'jangada', 200), /rack: jangada ended with 0/)
+    t.match(await rack.logs('n3', 'jangada', 200), /jangada.service: Deactivated successfully/)
     t.same(await onN3(), containersOnN3)
     const replaced = await containerStarts(rack, others)
     for (const [id, text] of containersBefore) t.equal(replaced.get(id), text)

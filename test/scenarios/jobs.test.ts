@@ -119,8 +119,8 @@ await t.test(
     const stubborn = ['run', '--detach', '--stop-timeout', '5', 'busybox:jangada', 'sleep', '1000']
     await rack.sh(host, ['docker', ...stubborn])
     for (const [at, agent] of ['the same agent', 'a restarted agent'].entries()) {
-      const before = await rack.servicePid(host, 'dockerd')
-      await rack.signalService(host, 'dockerd', 'TERM')
+      const before = await rack.servicePid(host, 'docker')
+      await rack.signalService(host, 'docker', 'TERM')
       if (agent === 'a restarted agent') await restartNode(rack, host, 'KILL')
       const wait = { what: `${agent} starts the server again`, timeoutMs: 60_000, pollMs: 200 }
       await until(
@@ -128,7 +128,7 @@ await t.test(
         wait,
         async () => (await countRuns(host, serverRunsFile)) === at + 2 || undefined,
       )
-      t.not(await rack.servicePid(host, 'dockerd'), before)
+      t.not(await rack.servicePid(host, 'docker'), before)
       await client.waitUntilEachRunsOnce(['server.service'])
       await client.waitUntilActive('server.service')
     }

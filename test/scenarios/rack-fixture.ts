@@ -21,7 +21,6 @@ import {
   type ExpectedUnits,
 } from '../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning, statusOf } from '../../src/tools/rack/demo/view.ts'
-import { supervisorDir } from '../../src/tools/rack/host-init.ts'
 import { openRack, rackDown, type RackOptions, rackUp } from '../../src/tools/rack/lifecycle.ts'
 import { findLeftovers, snapshotSystem } from '../../src/tools/rack/leftovers.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
@@ -178,7 +177,7 @@ export async function restartNode(
 
 /** Kills the engine, and resolves when the restarted engine answers. */
 export async function killEngine(rack: Rack, host: string): Promise<void> {
-  await restartService(rack, host, 'dockerd', 'KILL')
+  await restartService(rack, host, 'docker', 'KILL')
   await rack.hostUp(host)
 }
 
@@ -191,7 +190,7 @@ truncate -s 192M /run/disk.img
 mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 /run/disk.img
 mkdir -p /run/disk
 mount -o loop /run/disk.img /run/disk
-pid=$(cat ${supervisorDir}/jangada.pid)
+pid=$(systemctl show --property MainPID --value ${nodeService})
 kill -STOP $pid
 cp -a ${clusterStateDir}/. /run/disk
 umount /run/disk

@@ -79,12 +79,12 @@ for (const name of ['start', 'test'] as const) {
 }
 
 t.test('on a system other than Debian 12 and 13 the error names the missing programs', (t) => {
-  const find = (file: string) => (/^(tini|zstd)$/.test(file) ? undefined : file)
+  const find = (file: string) => (/^(radvd|zstd)$/.test(file) ? undefined : file)
   const packagesOn = (name: string, release?: number) =>
     missingPackages({ name, ...(release && { release }) }, { tests: false, find })
-  t.same(packagesOn('Debian', 12), ['tini', 'zstd'])
+  t.same(packagesOn('Debian', 12), ['radvd', 'zstd'])
   t.throws(() => packagesOn('Fedora Linux 41'), {
-    message: /this is Fedora Linux 41, .* missing: tini, zstd\.$/,
+    message: /this is Fedora Linux 41, .* missing: radvd, zstd\.$/,
   })
   t.end()
 })

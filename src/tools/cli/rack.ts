@@ -108,7 +108,10 @@ const logs = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('host', hostPositional)
-      .positional('service', { type: 'string', describe: 'Name of the service (default jangada)' })
+      .positional('service', {
+        type: 'string',
+        describe: 'Name of the systemd unit (default jangada)',
+      })
       .options({ ...rackOptions, lines: { alias: 'n', ...wholeNumber('Number of lines') } }),
   handler: async (args) => {
     const { environment, host, service, lines } = args

@@ -37,6 +37,12 @@ const processorShare = 4
  */
 export const emulationArguments = ['norandmaps', 'mitigations=off', 'no_timer_check'] as const
 
+/** libfaketime leaves files in /dev/shm when its process is killed. */
+const withOwnSharedMemory = [
+  ...['unshare', '--mount', '--propagation', 'slave'],
+  ...['sh', '-c', 'mount -t tmpfs tmpfs /dev/shm && exec "$@"', 'sh'],
+]
+
 export const serialLog = (rack: RackSpec, blank: string): string =>
   path.join(rackPaths(rack.stateDir).blank(blank), 'serial.log')
 
@@ -99,7 +105,8 @@ export async function startBlank(
   if (blank.diskBytes !== undefined) await createDisk(diskFile(serialFile), blank.diskBytes)
   await prepareFirmware(blank.firmware ?? 'bios', serialFile)
   const qemu = withRackClock(rack.slowClock, deps.clock.wallMs(), qemuArguments(blank, serialFile))
-  const argv = [...inNetwork(rack.switch.pid), ...qemu]
+  const wrapper = rack.slowClock === undefined ? [] : withOwnSharedMemory
+  const argv = [...inNetwork(rack.switch.pid), ...wrapper, ...qemu]
   const log = path.join(directory, 'qemu.log')
   const vm = await startDetached(withCgroups(cgroupDirs(layout, cgroup), argv), log)
   await writeBoot(directory, { init: vm })

@@ -5,7 +5,7 @@
  */
 import { mkdir, readFile, readdir, rmdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { type ProcessRef, isAlive, killNow } from './processes.ts'
+import { type ProcessRef, isAlive, killNow, processRef } from './processes.ts'
 import { type RackDependencies, orUndefined, rackError, until } from './until.ts'
 
 export interface Hierarchy {
@@ -16,7 +16,12 @@ export interface Hierarchy {
 }
 
 export type CgroupLayout =
-  | { readonly version: 1; readonly hierarchies: readonly Hierarchy[] }
+  | {
+      readonly version: 1
+      readonly hierarchies: readonly Hierarchy[]
+      /** The mount point of version 2 in the hybrid layout. systemd tracks the processes of its units there. */
+      readonly unified?: string
+    }
   | { readonly version: 2; readonly root: string }
 
 const killTimeoutMs = 20_000
@@ -56,8 +61,10 @@ export function parseCgroupLayout(mountinfo: string, cgroup: string): CgroupLayo
     const options = controllers.startsWith('name=') ? `none,${controllers}` : controllers
     return mount === undefined ? [] : [{ root: mount.root, options }]
   })
-  if (hierarchies.length > 0) return { version: 1, hierarchies }
   const unified = mounts.find(({ type }) => type === 'cgroup2')
+  if (hierarchies.length > 0) {
+    return { version: 1, hierarchies, ...(unified !== undefined && { unified: unified.root }) }
+  }
   if (unified !== undefined) return { version: 2, root: unified.root }
   throw rackError(
     'no cgroups are mounted',
@@ -65,17 +72,21 @@ export function parseCgroupLayout(mountinfo: string, cgroup: string): CgroupLayo
   )
 }
 
-const roots = (layout: CgroupLayout): string[] =>
-  layout.version === 1 ? layout.hierarchies.map(({ root }) => root) : [layout.root]
+export function cgroupRoots(layout: CgroupLayout): string[] {
+  if (layout.version === 2) return [layout.root]
+  const roots = layout.hierarchies.map(({ root }) => root)
+  return layout.unified === undefined ? roots : [...roots, layout.unified]
+}
 
 export const cgroupDirs = (layout: CgroupLayout, name: string): string[] =>
-  roots(layout).map((root) => path.join(root, name))
+  cgroupRoots(layout).map((root) => path.join(root, name))
 
-/** The arguments that tell the host's init which hierarchies to mount. */
-export const hierarchyArguments = (layout: CgroupLayout): string[] =>
-  layout.version === 2
-    ? ['v2']
-    : layout.hierarchies.map(({ root, options }) => `${path.basename(root)}:${options}`)
+/** The arguments that tell the host's boot script which hierarchies to mount. */
+export function hierarchyArguments(layout: CgroupLayout): string[] {
+  if (layout.version === 2) return ['v2']
+  const words = layout.hierarchies.map(({ root, options }) => `${path.basename(root)}:${options}`)
+  return layout.unified === undefined ? words : [...words, 'unified:v2']
+}
 
 /**
  * Enables all controllers for the children of the root cgroup. In version 2, a host gets only the controllers that
@@ -146,23 +157,10 @@ export function withCgroups(dirs: readonly string[], argv: readonly string[]): s
 
 /**
  * The cgroups in which the programs of a host run. In version 2, a cgroup cannot hold both processes and
- * child cgroups with controllers, so the processes are in a child cgroup `init`.
+ * child cgroups with controllers, so the processes are in `init.scope`, the cgroup of systemd itself.
  */
 export const innerCgroupDirs = (layout: CgroupLayout, name: string): string[] =>
-  cgroupDirs(layout, name).map((dir) => (layout.version === 2 ? path.join(dir, 'init') : dir))
-
-/** Moves a process, which must already be in the cgroups of `name`, to the cgroups in which programs run. */
-export async function moveToInnerCgroups(
-  layout: CgroupLayout,
-  name: string,
-  pid: number,
-): Promise<void> {
-  if (layout.version === 1) return
-  for (const dir of innerCgroupDirs(layout, name)) {
-    await mkdir(dir, { recursive: true })
-    await writeFile(path.join(dir, 'cgroup.procs'), String(pid))
-  }
-}
+  cgroupDirs(layout, name).map((dir) => (layout.version === 2 ? path.join(dir, 'init.scope') : dir))
 
 /** All processes in the cgroups of `name`, including those of its containers. */
 export async function processesIn(layout: CgroupLayout, name: string): Promise<number[]> {
@@ -236,10 +234,17 @@ export async function killAll(
   first?: ProcessRef,
 ): Promise<void> {
   if (first !== undefined) killNow(first.pid)
+  const killed = new Map([[first?.pid, first]])
   const sweep = async (): Promise<true | undefined> => {
     const pids = await processesIn(layout, name)
-    // A dying process leaves its cgroup a moment before it is dead.
-    if (pids.length === 0) return (await isAlive(first)) ? undefined : true
+    if (pids.length === 0) {
+      // A dying process leaves its cgroup before it is dead.
+      const alive = await Promise.all([...killed.values()].map(isAlive))
+      return alive.includes(true) ? undefined : true
+    }
+    for (const pid of pids) {
+      if (!killed.has(pid)) killed.set(pid, await processRef(pid))
+    }
     for (const pid of pids) killNow(pid)
     // In version 1 a frozen process dies only when it is thawed. SIGKILL is already pending, so it does not run again.
     if (layout.version === 1 && (await isFrozen(layout, name))) {
@@ -275,7 +280,7 @@ export async function removeCgroups(
 /** The machines of `rack` that have a cgroup, regardless of the state files. */
 export async function machinesWithCgroups(layout: CgroupLayout, rack: string): Promise<string[]> {
   const names = new Set<string>()
-  for (const root of roots(layout)) {
+  for (const root of cgroupRoots(layout)) {
     for (const entry of (await orUndefined(readdir(root))) ?? []) {
       if (entry.startsWith(`${rack}-`)) names.add(entry.slice(rack.length + 1))
     }

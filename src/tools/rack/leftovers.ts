@@ -4,7 +4,7 @@
  */
 import { readFile, readdir, readlink } from 'node:fs/promises'
 import path from 'node:path'
-import { type Hierarchy, readCgroupLayout } from './cgroups.ts'
+import { cgroupRoots, readCgroupLayout } from './cgroups.ts'
 import { checkRackName, defaultRackName, defaultStateDir } from './names.ts'
 import { processRef } from './processes.ts'
 import type { RackLocation } from './lifecycle.ts'
@@ -70,6 +70,9 @@ async function processItems(rack: ResolvedRack): Promise<SystemResource[]> {
   const namespaces = new Map<string, boolean>()
   const processes: SystemResource[] = []
   for (const pid of pids) {
+    // A dead process keeps its pid namespace until its parent collects it, which may be the computer's init.
+    const reference = await processRef(Number(pid))
+    if (reference === undefined) continue
     const cgroup = (await orUndefined(readFile(`/proc/${pid}/cgroup`, 'utf8'))) ?? ''
     const isOfRack =
       inRackCgroup(cgroup, rack.name) || (await hasWorkingDirectoryIn(pid, rack.stateDir))
@@ -77,8 +80,7 @@ async function processItems(rack: ResolvedRack): Promise<SystemResource[]> {
     for (const namespace of foreign) {
       namespaces.set(namespace, isOfRack || namespaces.get(namespace) === true)
     }
-    const reference = await processRef(Number(pid))
-    if (reference === undefined || (foreign.length === 0 && !isOfRack)) continue
+    if (foreign.length === 0 && !isOfRack) continue
     const command = (await orUndefined(readFile(`/proc/${pid}/comm`, 'utf8')))?.trim() ?? '?'
     const id = `${pid} since ${reference.startTicks}`
     processes.push({ kind: 'process', id, label: `${command} (${pid})`, isOfRack })
@@ -138,11 +140,7 @@ async function interfaceItems(rack: ResolvedRack): Promise<SystemResource[]> {
 }
 
 async function cgroupItems(rack: ResolvedRack): Promise<SystemResource[]> {
-  const layout = await readCgroupLayout()
-  const roots =
-    layout.version === 2
-      ? [layout.root]
-      : layout.hierarchies.map((hierarchy: Hierarchy) => hierarchy.root)
+  const roots = cgroupRoots(await readCgroupLayout())
   const found = await Promise.all(
     roots.map(async (root) => {
       const entries = (await orUndefined(readdir(root, { withFileTypes: true }))) ?? []

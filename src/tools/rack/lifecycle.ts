@@ -23,7 +23,7 @@ import {
 import { announceRouter, switchUp } from './network.ts'
 import { isAlive } from './processes.ts'
 import { Rack } from './rack.ts'
-import { checkRequirements, checkSystem } from './requirements.ts'
+import { checkCgroups, checkRequirements, checkSystem } from './requirements.ts'
 import type { BlankSpec, HostSpec, RackSpec } from './spec.ts'
 import { readJson, readSpec, writeJson } from './spec.ts'
 import { type RackDependencies, orUndefined } from './until.ts'
@@ -87,11 +87,12 @@ export async function rackUp(deps: RackDependencies, options: RackOptions): Prom
     blanks: blanks.length > 0,
     uefi: blanks.some(({ firmware = 'bios' }) => firmware !== 'bios'),
   })
+  const layout = await readCgroupLayout()
+  checkCgroups(layout)
   await rackDown(deps, { name, stateDir })
   try {
     await mkdir(stateDir, { recursive: true })
     const paths = rackPaths(stateDir)
-    const layout = await readCgroupLayout()
     const marker = { version: 1, name, stateDir, hosts, blanks, binary: options.binary }
     // Write the marker first: `rackDown` removes only a directory that the marker identifies.
     await writeJson(paths.spec, marker)

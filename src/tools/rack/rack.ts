@@ -3,7 +3,7 @@
  * operation reads the files and processes. So any process can continue with a rack that another process has
  * started.
  */
-import { access, readdir, rm, writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
 import { serialLog, startBlank } from './blank.ts'
@@ -17,16 +17,17 @@ import {
   withLoss,
   withPartition,
 } from './faults.ts'
-import { waitForEngine, execIn, extraDaemonSettingsFile, startHost } from './host.ts'
+import { waitForEngine, execIn, startHost } from './host.ts'
+import { extraDaemonSettingsFile } from './host-disk.ts'
 import { type HostStatus, type RackStatus, readStatus } from './status.ts'
 import { tail } from './logs.ts'
 import { cgroupName, rackPaths } from './names.ts'
 import { removePort, setPort } from './network.ts'
 import { exitText, type ProcessRef, type RunOptions, type RunResult, isAlive } from './processes.ts'
-import * as services from './services.ts'
 import type { BlankSpec, HostSpec, MachineSpec, RackSpec } from './spec.ts'
 import { readBoot, readJson, writeJson } from './spec.ts'
-import { ProgramFailed, rackError, type RackDependencies } from './until.ts'
+import * as systemd from './systemd.ts'
+import { ProgramFailed, type RackDependencies } from './until.ts'
 
 export interface PowerCut {
   /**
@@ -108,7 +109,7 @@ export class Rack {
     // If the host died by itself, its port lingers until the kernel has cleaned up.
     await killAll(this.#deps, this.#layout, cgroupName(this.spec.name, host.name))
     await removePort(this.spec.switch.pid, host.name)
-    return startHost(this.#deps, this.#layout, this.spec, host)
+    return startHost(this.#layout, this.spec, host)
   }
 
   /** Switches a virtual machine on and resolves when its firmware runs. */
@@ -143,7 +144,7 @@ export class Rack {
     return { cutAtMs, deadAtMs }
   }
 
-  /** Cuts the power of a host. A host cannot be shut down in an orderly way. */
+  /** Cuts the power of a host. For an orderly shutdown, run `systemctl poweroff` on it. */
   async hostDown(name: string): Promise<void> {
     await this.powerOff(this.host(name).name)
   }
@@ -231,30 +232,26 @@ export class Rack {
     )
   }
 
-  /** See `services.startService`. The service also starts whenever the host is switched on. */
-  async startService(name: string, service: string, argv: readonly string[]): Promise<void> {
-    await services.startService(this.#deps, await this.#requireRunningHost(name), service, argv)
+  /** See `systemd.startService`. The service also starts whenever the host is switched on. */
+  async startService(name: string, service: string, argv?: readonly string[]): Promise<void> {
+    await systemd.startService(this.#runningHost(name), service, argv)
   }
 
   async stopService(
     name: string,
     service: string,
-    options?: Parameters<typeof services.stopService>[3],
+    options?: Parameters<typeof systemd.stopService>[2],
   ): Promise<void> {
-    await services.stopService(this.#deps, await this.#requireRunningHost(name), service, options)
+    await systemd.stopService(this.#runningHost(name), service, options)
   }
 
-  async signalService(
-    name: string,
-    service: string,
-    signal: services.ServiceSignal,
-  ): Promise<void> {
-    await services.signalService(await this.#requireRunningHost(name), service, signal)
+  async signalService(name: string, service: string, signal: systemd.ServiceSignal): Promise<void> {
+    await systemd.signalService(this.#runningHost(name), service, signal)
   }
 
   /** The pid of the service's process in the host's pid namespace. */
   async servicePid(name: string, service: string): Promise<number | undefined> {
-    return services.servicePid(await this.#requireRunningHost(name), service)
+    return systemd.servicePid(this.#runningHost(name), service)
   }
 
   /**
@@ -277,20 +274,13 @@ export class Rack {
   }
 
   /**
-   * The last lines of a machine's log. A host has logs of `init`, `containerd`, `dockerd` and each service;
+   * The last lines of a machine's log, even if it is off. A host has a log for each systemd unit, such as `docker`;
    * the default is `jangada`. A virtual machine has the log of its serial line.
    */
   async logs(name: string, service = 'jangada', lines = logLinesDefault): Promise<string> {
     const machine = this.machine(name)
     if (machine.kind === 'blank') return tail(serialLog(this.spec, name), lines)
-    const log = services.serviceLog(this.#directory(machine), service)
-    const isThere = await access(log).then(
-      () => true,
-      () => false,
-    )
-    if (isThere) return tail(log, lines)
-    const names = await readdir(path.dirname(log)).catch(() => [])
-    throw rackError(`${name} has no service ${service}`, `It has ${names.join(', ')}.`)
+    return systemd.readUnitLog(this.#directory(machine), service, lines)
   }
 
   // Status
@@ -317,9 +307,8 @@ export class Rack {
     })
   }
 
-  async #requireRunningHost(name: string): Promise<services.RunningHost> {
-    const host = this.host(name)
-    return { name, directory: this.#directory(host), init: await this.#requireRunning(host) }
+  #runningHost(name: string): systemd.RunningHost {
+    return { directory: this.#directory(this.host(name)), sh: (argv) => this.sh(name, argv) }
   }
 
   /** Applies one change at a time, each to the result of the previous one. */

@@ -3,6 +3,7 @@ import { constants, existsSync } from 'node:fs'
 import { access } from 'node:fs/promises'
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
+import type { CgroupLayout } from './cgroups.ts'
 import { ovmfDirectory } from './firmware.ts'
 
 const searchPath = ['/usr/local/sbin', '/usr/local/bin', '/usr/sbin', '/usr/bin', '/sbin', '/bin']
@@ -14,7 +15,9 @@ const hostPrograms = {
   nsenter: 'util-linux',
   unshare: 'util-linux',
   tar: 'tar',
-  tini: 'tini',
+  pivot_root: 'util-linux',
+  systemctl: 'systemd',
+  'dbus-daemon': 'dbus',
   containerd: 'containerd',
   dockerd: 'docker.io',
   busybox: 'busybox-static',
@@ -45,6 +48,18 @@ export async function checkRequirements(options: {
       hint: `On Debian: apt-get install --no-install-recommends ${packages}`,
     },
   )
+}
+
+/**
+ * Throws `JGD_RACK` if systemd cannot boot with these cgroups. With version 1 it needs its own hierarchy, which a
+ * host cannot create.
+ */
+export function checkCgroups(layout: CgroupLayout): void {
+  if (layout.version === 2) return
+  if (layout.hierarchies.some(({ options }) => options === 'none,name=systemd')) return
+  throw new JangadaError('JGD_RACK', 'the cgroup hierarchy of systemd is not mounted', {
+    hint: 'Run: mkdir /sys/fs/cgroup/systemd && mount -t cgroup -o none,name=systemd cgroup /sys/fs/cgroup/systemd',
+  })
 }
 
 export function checkSystem(platform: string, uid: number | undefined): void {

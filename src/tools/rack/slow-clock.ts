@@ -14,11 +14,6 @@ export interface SlowClock {
 
 /** The dynamic linker replaces `$LIB` by the directory for this architecture. */
 const library = '/usr/$LIB/faketime/libfaketimeMT.so.1'
-/** libfaketime leaves files in /dev/shm when its process is killed. */
-const withOwnSharedMemory = [
-  ...['unshare', '--mount', '--propagation', 'slave'],
-  ...['sh', '-c', 'mount -t tmpfs tmpfs /dev/shm && exec "$@"', 'sh'],
-]
 
 /** Returns a command that runs `argv` with the rack's clock. `nowMs` is the real time at which it will start. */
 export function withRackClock(
@@ -30,5 +25,5 @@ export function withRackClock(
   const rate = 1 / clock.slowdown
   const behindSeconds = ((nowMs - clock.sinceMs) * (1 - rate)) / 1000
   const variables = [`LD_PRELOAD=${library}`, `FAKETIME=-${behindSeconds.toFixed(3)} x${rate}`]
-  return [...withOwnSharedMemory, 'env', ...variables, 'NO_FAKE_STAT=1', ...argv]
+  return ['env', ...variables, 'NO_FAKE_STAT=1', ...argv]
 }

@@ -101,7 +101,7 @@ async function startEtcd(rack: Rack, security: Security): Promise<RunningStore> 
       ...['env', '-C', etcdSocketDirectory, path.join(programs, 'etcd')],
       ...etcdFlags(rack, name, security),
     ])
-    await Promise.all(members.map((name, at) => rack.startService(name, etcdService, argvs[at]!)))
+    await Promise.all(members.map((name, at) => rack.startService(name, etcdService, argvs[at])))
     const errorDetails = () => rack.logs('n1', etcdService, 20)
     const wait = { what: 'etcd has a leader', timeoutMs: readyTimeoutMs, errorDetails }
     await until(rack.clock, wait, async () => {
@@ -187,7 +187,7 @@ async function generate(rack: Rack, request: LoadRequest): Promise<LoadReport> {
 
 async function killAll(rack: Rack, service: string): Promise<void> {
   await Promise.all(members.map((name) => rack.signalService(name, service, 'KILL')))
-  // Meanwhile, the init of each host starts the service again. So the caller's `start` only waits for it.
+  // Meanwhile, systemd on each host starts the service again. So the caller's `start` only waits for it.
   await sleep(rack.clock, settleMs)
 }
 

@@ -84,7 +84,7 @@ async function readProcess(
 function kindOf(program: string, cgroupBelow: string): Kind {
   const name = path.basename(program)
   if (name.startsWith('containerd-shim')) return 'shims'
-  if (cgroupBelow.includes('/docker/')) return 'containers'
+  if (/\/docker[/-]/.test(cgroupBelow)) return 'containers'
   if (name === 'jangada' || name === 'dockerd' || name === 'containerd') return name
   return 'rest'
 }

@@ -1,5 +1,5 @@
 /** Finds, freezes, kills and removes cgroups, in every version that this kernel has mounted. */
-import { readFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
 import {
@@ -11,7 +11,6 @@ import {
   withCgroups,
   killAll,
   machinesWithCgroups,
-  moveToInnerCgroups,
   processesIn,
   readCgroupLayout,
   removeCgroups,
@@ -47,10 +46,11 @@ for (const layout of await possibleLayouts()) {
     const sleep = ['sh', '-c', 'sleep 1000 & sleep 1000']
     const parent = await startDetached(withCgroups(cgroupDirs(layout, name), sleep), log)
     while ((await processesIn(layout, name)).length < 3) await new Promise(setImmediate)
-    await moveToInnerCgroups(layout, name, parent.pid)
+    for (const dir of innerCgroupDirs(layout, name)) {
+      await mkdir(dir, { recursive: true })
+      await writeFile(path.join(dir, 'cgroup.procs'), String(parent.pid))
+    }
     t.ok((await processesIn(layout, name)).includes(parent.pid), 'found in an inner cgroup too')
-    const inner = await readFile(`${innerCgroupDirs(layout, name)[0]}/cgroup.procs`, 'utf8')
-    t.ok(inner.split('\n').includes(String(parent.pid)))
     t.same(await machinesWithCgroups(layout, rack), ['n1'])
 
     t.notOk(await isFrozen(layout, name))

@@ -85,9 +85,11 @@ await t.test(
     t.match(await rack.sh('n1', ['jangada', '--version']), process.version)
     const write = await rack.exec('n1', ['sh', '-c', 'echo >/usr/local/bin/jangada'])
     t.not(write.code, 0, 'it is read-only')
-    const marks = ['/etc', '/var/lib', '/tmp', '/run', '/usr/local/bin'].map((directory) =>
-      path.join(directory, `mark-${name}`),
-    )
+    const setting = await rack.exec('n1', ['test', '-w', '/proc/sys/fs/file-max'])
+    t.not(setting.code, 0, 'the settings of the kernel are read-only too')
+    const directories =
+      '/ /dev /etc /mnt /opt /run /srv /tmp /usr/bin /usr/local/bin /var/lib /var/log'
+    const marks = directories.split(' ').map((directory) => path.join(directory, `mark-${name}`))
     await rack.sh('n1', ['touch', ...marks])
     for (const mark of marks) await t.rejects(access(mark), mark)
     t.not(
@@ -114,7 +116,7 @@ await t.test('a host sees edits that are made outside the rack', async (t) => {
   writeFileSync(`${file}.new`, 'second')
   renameSync(`${file}.new`, file)
   t.equal(await rack.sh('n1', ['cat', file]), 'second')
-  await t.rejects(rack.logs('n1', 'nosuch'), { code: 'JGD_RACK', hint: /dockerd/ })
+  await t.rejects(rack.logs('n1', 'nosuch'), { code: 'JGD_RACK', hint: /docker\.service/ })
 })
 
 await t.test('every engine runs containers, without a registry', async (t) => {
@@ -143,9 +145,43 @@ await t.test('a service keeps running until it is stopped', async (t) => {
     const pid = await rack.servicePid('n1', 'agent')
     return pid !== undefined && pid !== first
   })
-  await waitForLog(/a \$word\nrack: agent ended with 137.*\nstarted/)
+  await waitForLog(/a \$word\n.*code=killed, status=9\/KILL.*\nstarted/s)
   await rack.stopService('n1', 'agent')
   t.equal(await rack.servicePid('n1', 'agent'), undefined)
+})
+
+await t.test('systemd is process 1, and runs none of the services of this computer', async (t) => {
+  t.equal(await rack.sh('n1', ['cat', '/proc/1/comm']), 'systemd\n')
+  t.equal(await rack.sh('n1', ['systemctl', 'is-system-running', '--wait']), 'running\n')
+  const list = ['systemctl', 'list-units', '--type=service,timer,path', '--plain', '--no-legend']
+  t.same((await rack.sh('n1', list)).match(/^\S+/gm), [
+    'containerd.service',
+    'dbus.service',
+    'docker.service',
+    'systemd-journal-flush.service',
+    'systemd-journald.service',
+  ])
+  const ping =
+    'dbus-send --system --print-reply --dest=org.freedesktop.systemd1 / org.freedesktop.DBus.Peer.Ping'
+  t.match(await rack.sh('n1', ping.split(' ')), /^method return/, 'it answers on the system bus')
+})
+
+await t.test('timers, paths, sockets and mounts work as on a real machine', async (t) => {
+  const script = `
+    systemd-run --unit=by-timer --on-active=1ms --timer-property=AccuracySec=1ms echo triggered
+    systemd-run --unit=by-path --path-property=PathExists=/run/trigger sh -c 'rm /run/trigger; echo triggered'
+    systemd-run --unit=by-socket --socket-property=ListenDatagram=/run/trigger.sock sh -c 'echo triggered; sleep 1000'
+    touch /run/trigger
+    logger --socket /run/trigger.sock hello
+    printf '[Mount]\\nWhat=tmpfs\\nType=tmpfs\\nWhere=/srv/data\\n' >/run/systemd/system/srv-data.mount
+    systemctl start srv-data.mount`
+  await rack.sh('n1', ['sh', '-ec', script])
+  for (const unit of ['by-timer', 'by-path', 'by-socket']) {
+    await waitUntil(`${unit} has run`, async () =>
+      /^triggered$/m.test(await rack.sh('n1', ['journalctl', '--output=cat', `--unit=${unit}`])),
+    )
+  }
+  t.equal(await rack.sh('n1', ['stat', '--file-system', '--format=%T', '/srv/data']), 'tmpfs\n')
 })
 
 await t.test('onUnitStart reports the start of a unit, and of no other container', async (t) => {
@@ -167,10 +203,10 @@ await t.test('onUnitStart reports the start of a unit, and of no other container
 await t.test('dockerd restarts after a kill, and its containers keep running', async (t) => {
   const inspect = ['docker', 'inspect', '-f', '{{.State.Pid}} {{.State.StartedAt}}', 'work']
   const running = await rack.sh('n1', inspect)
-  const pid = await rack.servicePid('n1', 'dockerd')
-  await rack.signalService('n1', 'dockerd', 'KILL')
+  const pid = await rack.servicePid('n1', 'docker')
+  await rack.signalService('n1', 'docker', 'KILL')
   await waitUntil('there is a new dockerd', async () => {
-    const now = await rack.servicePid('n1', 'dockerd')
+    const now = await rack.servicePid('n1', 'docker')
     return now !== undefined && now !== pid
   })
   await rack.hostUp('n1')
@@ -278,6 +314,15 @@ await t.test('a frozen host answers only pings; after a thaw it continues', asyn
   await rack.freeze('n3')
   await rack.powerOff('n3')
   t.equal((await rack.status('n3')).state, 'off', 'a frozen host can be switched off too')
+})
+
+await t.test('a host that shuts down stops its services, and its log stays readable', async (t) => {
+  await rack.powerOn('n3')
+  await rack.startService('n3', 'sleeper', ['sleep', '1000'])
+  // The shutdown may kill the command before it ends.
+  await rack.exec('n3', ['systemctl', 'poweroff'])
+  await waitUntil('n3 is off', async () => (await rack.status('n3')).state === 'off')
+  t.match(await rack.logs('n3', 'sleeper'), /Stopped sleeper\.service/)
 })
 
 await t.test('a blank machine boots only over the network', async (t) => {

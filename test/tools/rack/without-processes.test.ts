@@ -12,10 +12,11 @@ import {
   withPartition,
 } from '../../../src/tools/rack/faults.ts'
 import { checkMachineName, checkRackName } from '../../../src/tools/rack/names.ts'
+import { canShare } from '../../../src/tools/rack/host-disk.ts'
 import { findLeftovers, inRackCgroup } from '../../../src/tools/rack/leftovers.ts'
 import type { SystemResource } from '../../../src/tools/rack/leftovers.ts'
-import { checkSystem } from '../../../src/tools/rack/requirements.ts'
-import { shellQuote } from '../../../src/tools/rack/services.ts'
+import { checkCgroups, checkSystem } from '../../../src/tools/rack/requirements.ts'
+import { execQuote } from '../../../src/tools/rack/systemd.ts'
 
 await t.test('the error for an unsupported system or user contains the next step', async (t) => {
   const refusal = (platform: string, uid: number | undefined): unknown => {
@@ -59,7 +60,11 @@ await t.test('both cgroup versions are read, and the hybrid layout is version 1'
     'systemd:none,name=systemd',
     'cpu,cpuacct:cpu,cpuacct',
     'freezer:freezer',
+    'unified:v2',
   ])
+  t.doesNotThrow(() => checkCgroups(hybrid))
+  const withoutSystemd = parseCgroupLayout(mounts, '2:freezer:/\n')
+  t.throws(() => checkCgroups(withoutSystemd), { code: 'JGD_RACK', hint: /name=systemd/ })
   const unified = parseCgroupLayout('35 25 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw', '0::/\n')
   t.same(unified, { version: 2, root: '/sys/fs/cgroup' })
   t.throws(() => parseCgroupLayout('', '0::/\n'), { code: 'JGD_RACK' })
@@ -141,8 +146,14 @@ await t.test('only items with the name of the rack count as left behind', async 
   t.notOk(inRackCgroup('4:memory:/outer/jgdx-n1\n0::/jgd\n', 'jgd'))
 })
 
-await t.test('shellQuote quotes spaces, quotes and variables', async (t) => {
-  t.equal(shellQuote("it's $HOME"), `'it'\\''s $HOME'`)
+await t.test('hosts share the working directory, unless they need it for themselves', async (t) => {
+  const shared = ['/home/ann/jangada', '/root', '/tmp/clone', '/usr/src/jangada', '/var/lib/ci/job']
+  const own = ['/', '/etc', '/etc/systemd', '/run/user/0', '/tmp', '/usr/local/bin', '/var/lib']
+  t.same([...shared, ...own].filter(canShare), shared)
+})
+
+await t.test('execQuote keeps systemd from expanding a word', async (t) => {
+  t.equal(execQuote('say "$HOME" 100%\\\n'), String.raw`"say \"$$HOME\" 100%%\\\n"`)
 })
 
 await t.test('the table has a line for each machine', async (t) => {
