@@ -2,6 +2,7 @@
 import { type BlobMount, blobOfImage } from '../../base/blobs.ts'
 import type { ContainerSpec, Mount } from '../../base/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { KeyedQueues } from '../../base/keyed-queues.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
 import type { BlobDirectories, ImageArchives } from '../../ports/blobs.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -9,7 +10,6 @@ import type { ContainerFacts } from '../../ports/containers.ts'
 import type { Images } from '../../ports/images.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Blobs } from '../blobs/blobs.ts'
-import { DigestQueues } from '../blobs/digest-queues.ts'
 
 const firstRetryMs = 1000
 const retryMsMax = 15_000
@@ -35,7 +35,7 @@ export interface UnitBlobsOptions {
 export class UnitBlobs {
   readonly #options: UnitBlobsOptions
   /** Serializes the changes to each blob, because several units may mount the same blob. */
-  readonly #changes = new DigestQueues()
+  readonly #changes = new KeyedQueues()
   /** Downloads run one after the other, because a member sends only two files to a machine at once. Never rejects. */
   #lastDownload: Promise<unknown> = Promise.resolve()
   /** Unused blobs that stay, because a container has written to them. */

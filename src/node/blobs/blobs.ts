@@ -9,6 +9,7 @@
  */
 import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { KeyedQueues } from '../../base/keyed-queues.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
 import { placements, projects, units } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -24,7 +25,6 @@ import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
 import { BlobFiles } from './blob-files.ts'
-import { DigestQueues } from './digest-queues.ts'
 
 /** With two copies, a blob survives the loss of one machine. */
 const copiesMin = 2
@@ -67,7 +67,7 @@ export class Blobs {
   readonly #files: BlobFiles
   readonly #transfers = new TransferLimit(transfersMax)
   /** Serializes the copying and removal of each blob on this node. */
-  readonly #changes = new DigestQueues()
+  readonly #changes = new KeyedQueues()
   /** The blobs of projects that this member could not copy at its last attempt. */
   readonly #failedCopies = new Map<string, { readonly pauseMs: number; readonly retryMs: number }>()
   /** For each digest, the monotonic time since which the blob has been neither used nor requested on this node. */

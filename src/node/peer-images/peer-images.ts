@@ -8,6 +8,7 @@
 import * as Type from 'typebox'
 import { blobOfImage } from '../../base/blobs.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { KeyedQueues } from '../../base/keyed-queues.ts'
 import { isRestrictedLabel } from '../../base/restricted-label.ts'
 import { engineName } from '../../core/image-gc/image-names.ts'
 import { placements, units } from '../../core/records/keyspace.ts'
@@ -19,7 +20,6 @@ import type { CopyImage, Images } from '../../ports/images.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerIdentity } from '../../ports/streams.ts'
 import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
-import { DigestQueues } from '../blobs/digest-queues.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
@@ -84,7 +84,7 @@ export class PeerImages {
   /** Each receiver gets one transfer at most, so that a stolen worker cannot occupy both. */
   readonly #transfers = new TransferLimit(transfersMax, 1)
   /** Many units on a machine may need the same missing image. Only the first unit copies it. */
-  readonly #copies = new DigestQueues()
+  readonly #copies = new KeyedQueues()
   /** The images whose copies have failed within `pauseAfterFailureMs`. */
   readonly #recentFailures = new Set<string>()
 
