@@ -1,6 +1,7 @@
 /** All kinds of records that the system stores, with their prefixes. All other keys belong to users. */
 import { generation, type Generation } from '../../base/ids.ts'
 import { recordKind, type Stored } from './record.ts'
+import { etcdV2NodeSchema } from './etcd-v2-schemas.ts'
 import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
 import * as schemas from './schemas.ts'
 import {
@@ -177,6 +178,17 @@ export const quotaAlarm = defineRecords<typeof schemas.quotaAlarmSchema, [name: 
   'quota',
   schemas.quotaAlarmSchema,
 )
+
+/** The tree of etcd's v2 API. `etcd-v2-keys.ts` builds the keys below this prefix. */
+export const etcdV2Prefix = `${systemPrefix}etcd-v2/`
+export const etcdV2Nodes = defineRecords<typeof etcdV2NodeSchema, []>(
+  'etcd-v2/nodes',
+  etcdV2NodeSchema,
+)
+
+/** Whether the key counts against the users' share of the quota. */
+export const isUserData = (key: string): boolean =>
+  !key.startsWith(systemPrefix) || key.startsWith(etcdV2Nodes.prefix)
 
 /** A placement's generation is the revision that created its key (see `placementSchema`). */
 export const generationOf = (placement: Stored<schemas.PlacementRecord>): Generation =>

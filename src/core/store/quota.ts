@@ -40,22 +40,22 @@ export interface QuotaInput {
   readonly store: Store
   readonly command: Command
   readonly quotaBytes: number
-  /** Keys with this prefix are the system's. */
-  readonly systemPrefix: string
+  /** Whether a key holds the data of users. All other keys are the system's. */
+  readonly isUserData: (key: string) => boolean
 }
 
 /**
  * Returns whether a command may be proposed. These are always admitted: commands that do not grow the store, small
  * system writes (`smallGrowthBytes`), and the leader's own decisions, which carry its term.
  */
-export function isAdmitted({ store, command, quotaBytes, systemPrefix }: QuotaInput): boolean {
+export function isAdmitted({ store, command, quotaBytes, isUserData }: QuotaInput): boolean {
   const used = usedBytes(store)
   const userQuotaBytes = quotaBytes - reserveOf(quotaBytes)
   if (command.kind === 'leaseGrant') return used + leaseOverheadBytes <= userQuotaBytes
   if (command.kind !== 'transaction' || command.transaction.term !== undefined) return true
   const branches = [command.transaction.then, command.transaction.otherwise]
   const writesUserKeys = branches.some((branch) =>
-    branch.some((operation) => operation.kind === 'put' && !operation.key.startsWith(systemPrefix)),
+    branch.some((operation) => operation.kind === 'put' && isUserData(operation.key)),
   )
   const limit = writesUserKeys ? userQuotaBytes : quotaBytes
   // Usually the store is far below the quota, so there is no need to read the items that a write replaces.

@@ -76,7 +76,7 @@ export async function commitAndAwaitLocal<T>(
 }
 
 /** Ignores every `JangadaError`, because the decision is already written. */
-async function waitForLocalCopy(
+export async function waitForLocalCopy(
   store: RecordReader & Pick<StoreAccess, 'view'>,
   to: Revision,
 ): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Keeps the store small: deletes old events, old redeemed nonces, crash records that no longer have an
- * effect, and old history.
+ * effect, the contents of removed directories of etcd's v2 API, and old history.
  */
 import { describeError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
@@ -9,6 +9,7 @@ import { oldestRanges } from '../../core/records/latest.ts'
 import { isObsolete } from '../../core/placement/constraints/crash-loop.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
+import { sweepDirectories } from '../cluster-state/etcd-v2-sweep.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 
 const roundEveryMs = 60_000
@@ -44,6 +45,8 @@ export class Housekeeping {
   #noncesSeen: ReadonlyMap<string, number> = new Map()
   /** The next round checks the crash records from this key on. */
   #nextCrashKey = crashes.range.key
+  /** The next round looks for removed directories from this key on; undefined: from the first key. */
+  #nextSweepKey: string | undefined
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
@@ -61,6 +64,7 @@ export class Housekeeping {
       try {
         await this.#deleteOldRecords()
         await this.#compactHistory()
+        this.#nextSweepKey = await sweepDirectories(this.#context.store, this.#nextSweepKey)
       } catch (error) {
         this.#context.log.debug('housekeeping failed; trying again later', {
           cause: describeError(error),

@@ -1,7 +1,7 @@
 /** Checks the store's quota before a command enters the leader's log. */
 import { JangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
-import { quotaLimit, systemPrefix } from '../../core/records/keyspace.ts'
+import { quotaLimit, isUserData } from '../../core/records/keyspace.ts'
 import {
   defaultQuotaBytes,
   isAdmitted,
@@ -45,7 +45,7 @@ export class QuotaGate {
       )
     }
     const { quotaBytes } = this
-    if (isAdmitted({ store, command, quotaBytes, systemPrefix })) return
+    if (isAdmitted({ store, command, quotaBytes, isUserData })) return
     this.#refusedAtMs = this.#clock.monotonicMs()
     const { used, available } = quotaInMiB(this.usage())
     throw new JangadaError(

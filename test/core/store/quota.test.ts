@@ -12,11 +12,11 @@ import { compact, deletion, grant, Log, put, revoke, transaction } from './fixtu
 
 /** The reserve is an eighth, so users have 70,000 bytes. Each key counts 256 bytes in addition to its value. */
 const quotaBytes = 80_000
-const systemPrefix = '/sys/'
+const isUserData = (key: string): boolean => !key.startsWith('/sys/')
 
 function admits(log: Log, command: Command | readonly Operation[]): boolean {
   const submitted = 'kind' in command ? command : transaction(command)
-  return isAdmitted({ store: log.store, command: submitted, quotaBytes, systemPrefix })
+  return isAdmitted({ store: log.store, command: submitted, quotaBytes, isUserData })
 }
 const value = (bytes: number): string => 'x'.repeat(bytes)
 

@@ -49,7 +49,7 @@ const firstValue = (value: string | readonly string[] = ''): string =>
  * Sorted by unit, then by machine. Leaves out lost machines, on which the state is unknown. In fleet, their
  * records expire.
  */
-const statesOf = (records: ClusterRecords): UnitStateRecord[] =>
+export const statesOf = (records: ClusterRecords): UnitStateRecord[] =>
   [...records.states.values()]
     .filter(
       ({ unit, machine }) =>

@@ -1,0 +1,54 @@
+/**
+ * The keys that hold the tree of etcd's v2 API (docs/decisions/etcd-v2-tree.md). Below `etcdV2Prefix`:
+ *
+ *     nodes/a//b     the file or directory /a/b
+ *     nodes/a/       written whenever a child of /a is created
+ *     sweep/a        /a has a TTL or was deleted, so its contents may outlive it
+ *     deletion       written by every deletion, to tell it from an expiry
+ *
+ * A path has no empty name. So the double slash puts the children of a directory into one range, inside the range
+ * of all its descendants.
+ *
+ * A node exists only while all its parents exist. A directory of any size therefore ends with the deletion of one
+ * key. Its contents are deleted later, but before a node is created at its path again.
+ */
+import { maxKeyLength } from '../store/types.ts'
+import { etcdV2Nodes, etcdV2Prefix } from './keyspace.ts'
+import { prefixEnd } from './record.ts'
+
+/** The names from the root down to a node. The root is `[]`. A name is not empty, and has no slash. */
+export type Path = readonly string[]
+
+/** The maximum length of `pathText`, in UTF-16 units. */
+export const pathLengthMax = maxKeyLength - 64
+/** Each request reads and guards all parents of its node. */
+export const pathDepthMax = 64
+
+export const pathText = (path: Path): string => `/${path.join('/')}`
+export const parsePath = (text: string): Path => text.split('/').filter((name) => name !== '')
+export const parentOf = (path: Path): Path => path.slice(0, -1)
+/** Whether `path` is `ancestor` or is below it. */
+export const isWithin = (path: Path, ancestor: Path): boolean =>
+  ancestor.every((name, depth) => path[depth] === name)
+
+const rangeOf = (prefix: string) => ({ key: prefix, rangeEnd: prefixEnd(prefix) })
+const sweepPrefix = `${etcdV2Prefix}sweep/`
+
+export const treeRange = rangeOf(etcdV2Prefix)
+export const deletionKey = `${etcdV2Prefix}deletion`
+
+export const creationKey = (directory: Path): string =>
+  etcdV2Nodes.prefix + directory.map((name) => `${name}/`).join('')
+/** The root has no key. */
+export const nodeKey = (path: Path): string => `${creationKey(parentOf(path))}/${path.at(-1)}`
+export const childrenRange = (directory: Path) => rangeOf(`${creationKey(directory)}/`)
+/** Includes the creation keys of the directory and of its descendants. */
+export const descendantsRange = (directory: Path) => rangeOf(creationKey(directory))
+
+export const isNodeKey = (key: string): boolean =>
+  key.startsWith(etcdV2Nodes.prefix) && !key.endsWith('/')
+export const pathOfNodeKey = (key: string): Path => parsePath(key.slice(etcdV2Nodes.prefix.length))
+
+export const sweepRange = rangeOf(sweepPrefix)
+export const sweepKey = (directory: Path): string => sweepPrefix + directory.join('/')
+export const pathOfSweepKey = (key: string): Path => parsePath(key.slice(sweepPrefix.length))

@@ -1,0 +1,120 @@
+/**
+ * `/_coreos.com/fleet`: a read-only view of the cluster's records, at the keys and in the JSON of fleet's registry
+ * (`registry/*.go` of fleet 1.0).
+ */
+import { fromHex } from '../../../../base/bytes.ts'
+import { inParts } from '../../../../base/parts.ts'
+import { isWithin, type Path, pathText } from '../../../../core/records/etcd-v2-keys.ts'
+import { TimeSlices } from '../../../../ports/time-slices.ts'
+import {
+  type ClusterRecords,
+  readClusterWithFiles,
+} from '../../../cluster-state/cluster-records.ts'
+import { unitFileOf } from '../../../cluster-state/unit-files.ts'
+import type { StoreContext } from '../../context.ts'
+import { statesOf } from '../../fleet/states.ts'
+import type { Caller } from '../../route.ts'
+import { isTemplate, scheduleOf } from '../../rows.ts'
+import { V2Error } from './errors.ts'
+import { treeJson, type TreeNode } from './nodes.ts'
+import type { KeysRequest } from './request.ts'
+import { listedNodesMax, tooLargeListError } from './tree.ts'
+import type { Outcome } from './writer.ts'
+
+const viewRoot: Path = ['_coreos.com']
+const registry: Path = [...viewRoot, 'fleet']
+
+/** A path below `registry`, and the value there. A directory has no value. */
+type Entry = readonly [path: Path, value?: string]
+
+export const isInFleetView = (path: Path): boolean => isWithin(path, viewRoot)
+
+/**
+ * Any process on any machine can be an anonymous caller. It sees no more than the public status shows. Unit files
+ * may hold secrets, so only callers with a credential see them. Rejects with `V2Error`.
+ */
+export async function readFleetView(
+  context: StoreContext,
+  { method, path, recursive, quorum, wait }: KeysRequest,
+  caller: Caller,
+): Promise<Outcome> {
+  if (method !== 'GET' && method !== 'HEAD') {
+    throw new V2Error(
+      'readOnly',
+      `${pathText(viewRoot)} is a view: change units with jangada or fleetctl`,
+    )
+  }
+  if (wait)
+    throw new V2Error('invalidField', `"wait" does not work below ${pathText(viewRoot)}: poll it`)
+  const records = await readClusterWithFiles(context, quorum ? 'linearizable' : 'local')
+  const { revision, settings } = records
+  const isPublic = caller.kind === 'anonymous'
+  if (isPublic && (settings?.status ?? 'full') !== 'full') {
+    const cause = `the setting status=${settings?.status} hides units and machines: use a token, with etcd=tls`
+    throw new V2Error('unauthorized', cause)
+  }
+  const nodes = await new TimeSlices(context.clock).runToEnd(
+    nodesInParts(records, isPublic, path, recursive),
+  )
+  const pathToTop = path.map((_, depth) => pathText(path.slice(0, depth + 1)))
+  const missing = pathToTop.find((key) => !nodes.has(key))
+  const top = nodes.get(pathText(path))
+  if (top === undefined) throw new V2Error('keyNotFound', missing ?? '', revision)
+  if (nodes.size > listedNodesMax) throw tooLargeListError(path, revision)
+  return { event: { action: 'get', node: treeJson(top, [...nodes.values()], 0) }, revision }
+}
+
+/** The nodes on the way to `top`, and those that its list shows, by `pathText`. All have the current revision. */
+function* nodesInParts(
+  records: ClusterRecords,
+  isPublic: boolean,
+  top: Path,
+  isRecursive: boolean,
+): Generator<undefined, ReadonlyMap<string, TreeNode>> {
+  const nodes = new Map<string, TreeNode>()
+  const indexes = { createdIndex: records.revision, modifiedIndex: records.revision }
+  const depthMax = isRecursive ? Infinity : top.length + 1
+  yield* inParts(entriesOf(records, isPublic), ([below, value]) => {
+    const full = [...registry, ...below]
+    for (let depth = 1; depth <= Math.min(full.length, depthMax); depth += 1) {
+      const path = full.slice(0, depth)
+      if (!isWithin(top, path) && !isWithin(path, top)) return
+      const isFile = depth === full.length && value !== undefined
+      nodes.set(pathText(path), { path, ...indexes, ...(isFile && { value }) })
+    }
+  })
+  return nodes
+}
+
+function* entriesOf(records: ClusterRecords, isPublic: boolean): Generator<Entry> {
+  for (const directory of ['job', 'machines', 'state', 'states']) yield [[directory]]
+  for (const { id, status, address, metadata } of records.machines.values()) {
+    if (status === 'ready')
+      yield [['machines', id, 'object'], JSON.stringify(machineState(id, address, metadata))]
+  }
+  const scheduled = scheduleOf(records)
+  for (const unit of records.units.values()) {
+    const { name, hash, desired, file } = unit
+    if (isPublic && isTemplate(name)) continue
+    if (!isPublic) yield [['unit', hash], JSON.stringify({ Raw: file })]
+    yield [['job', name, 'object'], JSON.stringify({ Name: name, UnitHash: [...fromHex(hash)] })]
+    yield [['job', name, 'target-state'], desired]
+    const { machine, state } = scheduled(name)
+    if (machine === undefined || unitFileOf(unit).isGlobal) continue
+    yield [['job', name, 'target'], machine]
+    if (state === 'launched') yield [['job', name, 'job-state'], machine]
+  }
+  for (const { unit, machine, load, active, sub, hash } of statesOf(records)) {
+    const states = { loadState: load, activeState: active, subState: sub }
+    const value = JSON.stringify({ ...states, machineState: machineState(machine), unitHash: hash })
+    yield [['state', unit], value]
+    yield [['states', unit, machine], value]
+  }
+}
+
+/** In the state of a unit, fleet fills in only the id. */
+const machineState = (
+  id: string,
+  address = '',
+  metadata: Readonly<Record<string, string>> | null = null,
+) => ({ ID: id, PublicIP: address, Metadata: metadata, Capabilities: null, Version: '' })

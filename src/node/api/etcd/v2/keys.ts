@@ -1,0 +1,92 @@
+/** `/v2/keys`: sends each request to its reader or writer, and turns the result into etcd's response. */
+import { isJangadaError, type JangadaError } from '../../../../base/errors.ts'
+import type { Revision } from '../../../../base/ids.ts'
+import { slicedReader } from '../../../cluster-state/cluster-records.ts'
+import type { StoreContext } from '../../context.ts'
+import type { AuthorizedRequest, HttpResponse } from '../exchange.ts'
+import { timeoutError, V2Error } from './errors.ts'
+import { isInFleetView, readFleetView } from './fleet-view.ts'
+import { isDirectory, jsonLine, root, treeJson, type V2Event } from './nodes.ts'
+import { type KeysRequest, parseKeysRequest } from './request.ts'
+import { Tree } from './tree.ts'
+import { eventLines, startOfWait } from './wait.ts'
+import { type Outcome, Writer } from './writer.ts'
+
+export class Keys {
+  readonly #context: StoreContext
+  readonly #writer: Writer
+
+  constructor(context: StoreContext) {
+    this.#context = context
+    this.#writer = new Writer(context)
+  }
+
+  async answer(http: AuthorizedRequest, method: KeysRequest['method']): Promise<HttpResponse> {
+    try {
+      const request = parseKeysRequest(http, method)
+      // The term is read first, so that a failure of this call cannot hide a committed write.
+      const { term } = await this.#context.store.view()
+      const { status, revision, body } = await this.#run(request, http)
+      const raft = { 'X-Raft-Index': String(revision), 'X-Raft-Term': String(term) }
+      return { status, headers: { ...headersAt(revision), ...raft }, body }
+    } catch (error) {
+      const refusal = isJangadaError(error) ? v2ErrorOf(error) : error
+      if (!(refusal instanceof V2Error)) throw error
+      const { status, body } = refusal
+      return { status, headers: headersAt(body.index), body: jsonLine(body) }
+    }
+  }
+
+  async #run(request: KeysRequest, { caller, signal }: AuthorizedRequest): Promise<Answer> {
+    const context = this.#context
+    const { method, path, wait, quorum } = request
+    if (isInFleetView(path)) return answerOf(await readFleetView(context, request, caller), request)
+    if (method !== 'GET' && method !== 'HEAD') {
+      return answerOf(await this.#writer.change(request, signal), request)
+    }
+    const tree = await Tree.latest(slicedReader(context), quorum ? 'linearizable' : 'local')
+    if (!wait) return answerOf(await this.#get(tree, request), request)
+    const from = await startOfWait(context, tree, request, signal)
+    return {
+      status: 200,
+      revision: tree.revision,
+      body: eventLines(context, request, from, signal),
+    }
+  }
+
+  async #get(tree: Tree, { path, recursive }: KeysRequest): Promise<Outcome> {
+    const top = path.length === 0 ? root : tree.requireNode(await tree.lookUp(path))
+    const contents = isDirectory(top) ? await tree.contentsOf(path, recursive) : []
+    const node = treeJson(top, contents, this.#context.clock.wallMs())
+    return { event: { action: 'get', node }, revision: tree.revision }
+  }
+}
+
+interface Answer extends Pick<HttpResponse, 'status' | 'body'> {
+  readonly revision: Revision
+}
+
+function answerOf({ event, revision }: Outcome, { method, noValueOnSuccess }: KeysRequest): Answer {
+  const { action, prevNode } = event
+  const isCreated = action === 'create' || (action === 'set' && prevNode === undefined)
+  const isShort = noValueOnSuccess && (method === 'PUT' || method === 'POST')
+  const shown: V2Event = isShort ? { action } : event
+  return { status: isCreated ? 201 : 200, revision, body: jsonLine(shown) }
+}
+
+const headersAt = (index: number): HttpResponse['headers'] => ({
+  'Content-Type': 'application/json',
+  'X-Etcd-Index': String(index),
+})
+
+const timeoutCodes = new Set([
+  'JGD_NO_QUORUM',
+  'JGD_NOT_LEADER',
+  'JGD_UNREACHABLE',
+  'JGD_OUTCOME_UNKNOWN',
+])
+
+function v2ErrorOf({ code, message, hint }: JangadaError): V2Error {
+  if (timeoutCodes.has(code)) return timeoutError()
+  return new V2Error('internal', hint === undefined ? message : `${message}; ${hint}`)
+}

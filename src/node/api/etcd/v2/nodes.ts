@@ -1,0 +1,142 @@
+/** The files and directories of the v2 tree, and their JSON. */
+import { JangadaError } from '../../../../base/errors.ts'
+import {
+  parentOf,
+  type Path,
+  pathOfNodeKey,
+  pathText,
+} from '../../../../core/records/etcd-v2-keys.ts'
+import type { EtcdV2NodeRecord } from '../../../../core/records/etcd-v2-schemas.ts'
+import { etcdV2Nodes } from '../../../../core/records/keyspace.ts'
+import type { KeyValue } from '../../../../core/store/types.ts'
+
+export interface TreeNode extends Pick<EtcdV2NodeRecord, 'value' | 'ttl'> {
+  readonly path: Path
+  readonly createdIndex: number
+  readonly modifiedIndex: number
+}
+
+export interface StoredNode extends TreeNode, Pick<EtcdV2NodeRecord, 'action'> {
+  readonly item: KeyValue
+}
+
+/** The fields are in etcd's order. Undefined fields are left out. */
+export interface NodeJson {
+  readonly key?: string | undefined
+  readonly value?: string | undefined
+  readonly dir?: true | undefined
+  readonly expiration?: string | undefined
+  readonly ttl?: number | undefined
+  readonly nodes?: readonly NodeJson[] | undefined
+  readonly modifiedIndex?: number
+  readonly createdIndex?: number
+}
+
+export type WriteAction = NonNullable<EtcdV2NodeRecord['action']>
+export type DeleteAction = 'delete' | 'compareAndDelete'
+
+/** The response to a request, and the message to a waiting client. */
+export interface V2Event {
+  readonly action: 'get' | 'expire' | WriteAction | DeleteAction
+  readonly node?: NodeJson
+  readonly prevNode?: NodeJson | undefined
+}
+
+export const root: TreeNode = { path: [], createdIndex: 0, modifiedIndex: 0 }
+
+export const isDirectory = ({ value }: TreeNode): boolean => value === undefined
+
+/** Lists and waits skip a hidden node, unless they name it or a node below it. */
+export const isHidden = (name: string): boolean => name.startsWith('_')
+
+/** Throws JGD_FEATURE_LEVEL for the record of a newer release. */
+export function readNode(item: KeyValue): StoredNode {
+  const path = pathOfNodeKey(item.key)
+  const record = etcdV2Nodes.read(item)?.value
+  if (record === undefined) {
+    throw new JangadaError('JGD_FEATURE_LEVEL', `this node cannot read ${pathText(path)}`, {
+      hint: 'upgrade it: jangada upgrade --help',
+    })
+  }
+  const createdIndex = record.createdIndex ?? item.modRevision
+  // etcd never changes the `modifiedIndex` of a directory.
+  const modifiedIndex = record.value === undefined ? createdIndex : item.modRevision
+  return { ...record, path, createdIndex, modifiedIndex, item }
+}
+
+/** `nowMs` is on the wall clock. */
+export function nodeJson(node: TreeNode, nowMs: number, nodes: readonly NodeJson[] = []): NodeJson {
+  const { path, value, ttl, modifiedIndex, createdIndex } = node
+  const dir = isDirectory(node) || undefined
+  const children = nodes.length === 0 ? undefined : nodes
+  if (path.length === 0) return { dir, nodes: children }
+  const expiry = ttl && expiryJson(ttl, nowMs)
+  return {
+    key: pathText(path),
+    value,
+    dir,
+    ...expiry,
+    nodes: children,
+    modifiedIndex,
+    createdIndex,
+  }
+}
+
+/** A node may outlive its date after a leader change, and the clocks of two machines may differ. */
+function expiryJson({ seconds, writtenMs }: NonNullable<TreeNode['ttl']>, nowMs: number): NodeJson {
+  const expiresMs = writtenMs + 1000 * seconds
+  const secondsLeft = Math.min(seconds, Math.max(1, Math.ceil((expiresMs - nowMs) / 1000)))
+  return { expiration: new Date(expiresMs).toISOString(), ttl: secondsLeft || undefined }
+}
+
+/** Returns `top` with those of `contents` that are connected to it and not hidden, sorted by name. */
+export function treeJson(top: TreeNode, contents: readonly TreeNode[], nowMs: number): NodeJson {
+  const visible = contents.filter(({ path }) => !isHidden(nameOf(path)))
+  const byParent = Map.groupBy(visible, ({ path }) => pathText(parentOf(path)))
+  const render = (node: TreeNode): NodeJson => {
+    const children = byParent.get(pathText(node.path)) ?? []
+    const sorted = children.toSorted((a, b) => (nameOf(a.path) < nameOf(b.path) ? -1 : 1))
+    return nodeJson(node, nowMs, sorted.map(render))
+  }
+  return render(top)
+}
+
+const nameOf = (path: Path): string => path.at(-1) ?? ''
+
+/** The event shows the TTLs as of the write, if the write has recorded its date. */
+export function writeEvent(
+  action: WriteAction,
+  node: StoredNode,
+  previous: TreeNode | undefined,
+  nowMs: number,
+): V2Event {
+  const atMs = node.ttl?.writtenMs ?? nowMs
+  return {
+    action,
+    node: nodeJson({ ...node, modifiedIndex: node.item.modRevision }, atMs),
+    prevNode: previous && nodeJson(previous, atMs),
+  }
+}
+
+export function removalEvent(
+  action: DeleteAction | 'expire',
+  previous: TreeNode,
+  modifiedIndex: number,
+  nowMs: number,
+): V2Event {
+  const prevNode = nodeJson(previous, nowMs)
+  const { key, dir } = prevNode
+  const node = { key, dir, modifiedIndex, createdIndex: previous.createdIndex }
+  return {
+    action,
+    node,
+    prevNode: action === 'expire' ? { ...prevNode, ttl: undefined } : prevNode,
+  }
+}
+
+/** One line, with the escapes of Go's encoder. */
+export const jsonLine = (value: unknown): string =>
+  `${JSON.stringify(value).replace(/[<>&\u2028\u2029]/g, escapeCharacter)}\n`
+
+const escapeCharacter = (character: string): string =>
+  `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`

@@ -1,0 +1,113 @@
+/** `GET …?wait=true`: finds the v2 events in the store's history. A revision has at most one. */
+import { fromUtf8 } from '../../../../base/bytes.ts'
+import { isJangadaError } from '../../../../base/errors.ts'
+import { type Revision, revision } from '../../../../base/ids.ts'
+import {
+  deletionKey,
+  isNodeKey,
+  isWithin,
+  type Path,
+  pathOfNodeKey,
+  treeRange,
+} from '../../../../core/records/etcd-v2-keys.ts'
+import type { EventBatch, StoreEvent } from '../../../../core/store/types.ts'
+import type { StoreContext } from '../../context.ts'
+import { keyOfEvent } from '../../kv/watch-output.ts'
+import { V2Error } from './errors.ts'
+import {
+  type DeleteAction,
+  isDirectory,
+  isHidden,
+  jsonLine,
+  readNode,
+  removalEvent,
+  type V2Event,
+  writeEvent,
+} from './nodes.ts'
+import type { KeysRequest } from './request.ts'
+import { Tree } from './tree.ts'
+
+/** Returns the first revision to report. Rejects with `V2Error` if the history no longer has it. */
+export async function startOfWait(
+  { store }: StoreContext,
+  latest: Tree,
+  { path, waitIndex }: KeysRequest,
+  signal: AbortSignal,
+): Promise<Revision> {
+  const next = revision(latest.revision + 1)
+  if (waitIndex === 0 || waitIndex >= next) return revision(waitIndex || next)
+  // The history is compacted by age, and etcd's is not. A file that has not changed needs no history.
+  const { node } = await latest.lookUp(path)
+  if (node !== undefined && !isDirectory(node) && node.modifiedIndex < waitIndex) return next
+  try {
+    // The `prevNode` of an event is read at the revision before it. Only a watch tells where the history begins.
+    const probe = { key: deletionKey, fromRevision: revision(waitIndex - 1) }
+    for await (const _ of store.watch(probe, signal)) break
+    return revision(waitIndex)
+  } catch (error) {
+    if (!isJangadaError(error, 'JGD_COMPACTED')) throw error
+    const { floor } = error.details as { readonly floor: number }
+    const cause = `the requested history has been cleared [${floor + 1}/${waitIndex}]`
+    throw new V2Error('historyCleared', cause, latest.revision)
+  }
+}
+
+/**
+ * Yields the first event as a line of JSON, or with `stream` every event. It ends early if the client falls behind the
+ * history or the store fails. Clients then ask again, as they do when etcd drops a slow watcher.
+ */
+export async function* eventLines(
+  context: StoreContext,
+  request: KeysRequest,
+  fromRevision: Revision,
+  signal: AbortSignal,
+): AsyncGenerator<string> {
+  try {
+    for await (const batch of context.store.watch({ ...treeRange, fromRevision }, signal)) {
+      const event = await eventOf(context, batch, request)
+      if (event === undefined) continue
+      yield jsonLine(event)
+      if (!request.stream) return
+    }
+  } catch (error) {
+    if (!isJangadaError(error)) throw error
+  }
+}
+
+/** Undefined if the revision has no event for this request. */
+async function eventOf(
+  { store, clock }: StoreContext,
+  batch: EventBatch,
+  request: KeysRequest,
+): Promise<V2Event | undefined> {
+  const change = deepestChange(batch)
+  if (change === undefined) return undefined
+  const path = pathOfNodeKey(keyOfEvent(change))
+  const isRemovedParent = change.kind === 'delete' && isWithin(request.path, path)
+  if (!isRemovedParent && !isWatched(path, request)) return undefined
+  const { node: previous } = await new Tree(store, revision(batch.revision - 1)).lookUp(path)
+  if (change.kind === 'put') {
+    const node = readNode(change.item)
+    return node.action && writeEvent(node.action, node, previous, clock.wallMs())
+  }
+  // The contents of a removed directory have already ended with its event.
+  if (previous === undefined) return undefined
+  if (path.length < request.path.length && !isDirectory(previous)) return undefined
+  return removalEvent(deleteActionOf(batch) ?? 'expire', previous, batch.revision, clock.wallMs())
+}
+
+/** A write also creates the missing parents of its node, and their keys are shorter. */
+function deepestChange({ events }: EventBatch): StoreEvent | undefined {
+  const changes = events.filter((event) => isNodeKey(keyOfEvent(event)))
+  return changes.toSorted((a, b) => keyOfEvent(b).length - keyOfEvent(a).length)[0]
+}
+
+function isWatched(path: Path, { path: watched, recursive }: KeysRequest): boolean {
+  const below = path.slice(watched.length)
+  return isWithin(path, watched) && (below.length === 0 || (recursive && !below.some(isHidden)))
+}
+
+function deleteActionOf({ events }: EventBatch): DeleteAction | undefined {
+  const event = events.find((each) => keyOfEvent(each) === deletionKey)
+  return event?.kind === 'put' ? (fromUtf8(event.item.value) as DeleteAction) : undefined
+}
