@@ -102,7 +102,8 @@ const etcdctlCommands = [
   'watch --after-index $(index /services/web | xargs expr -1 +) /services/web',
   '-o extended watch --recursive --after-index $(index /lock | xargs expr -1 +) /',
   '-o json set /short lived --ttl 1 >put; etcdctl watch -r --after-index $(written put) /short; etcdctl get /short',
-  'cluster-health',
+  // The output has the port, which etcdctl would choose at random.
+  '--endpoints http://127.0.0.1:2379 cluster-health',
   'member list',
 ].map((command) => `etcdctl ${command}`)
 
