@@ -72,6 +72,15 @@ export const canShare = (directory: string): boolean =>
   !/^\/(dev|etc|proc|run|sys)(\/|$)/.test(directory) &&
   !/^\/(|opt|tmp|usr|usr\/(lib|local|local\/bin)|var|var\/(lib|lib\/dbus|log))$/.test(directory)
 
+/**
+ * systemd 252 loads these kernel modules at its start, even in a container, unless they are on a blacklist. Other
+ * programs can still load them by name.
+ */
+const systemdModules = [
+  ...['autofs4', 'dmi-sysfs', 'ip_tables', 'ipv6', 'qemu_fw_cfg', 'unix'],
+  ...['virtio_pci', 'virtio_rng', 'virtiofs'],
+]
+
 function systemFiles(rack: RackSpec, host: HostSpec): Files {
   // systemd derives the machine id of a virtual machine from its UUID in the same way.
   const machineId = `${host.uuid.replaceAll('-', '')}\n`
@@ -84,6 +93,7 @@ function systemFiles(rack: RackSpec, host: HostSpec): Files {
     // The rack does not use containerd's Kubernetes plug-in, which costs memory and start time.
     'etc/containerd/config.toml':
       'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n[debug]\nlevel = "warn"\n',
+    'etc/modprobe.d/rack.conf': systemdModules.map((name) => `blacklist ${name}\n`).join(''),
     // These settings of the computer do not apply to a host.
     'etc/fstab': '',
     'etc/default/docker': '',
@@ -131,6 +141,14 @@ async function readPackagedUnits(): Promise<Files> {
 
 const rackUnits = (): Files => ({
   'jangada.service': embeddedAsset('systemd/jangada.service'),
+  // With its hardening, the node gets a new /proc, which has the computer's boot id. Newer versions of systemd also
+  // mount a new /sys.
+  'jangada.service.d/rack.conf': `[Service]
+BindReadOnlyPaths=/run/rack/boot_id:/proc/sys/kernel/random/boot_id /sys/class
+`,
+  // These mounts hide the computer's units and shutdown hooks, so a shutdown must not unmount them.
+  'etc-.mount.d/rack.conf': '[Unit]\nDefaultDependencies=no\n',
+  'usr-.mount.d/rack.conf': '[Unit]\nDefaultDependencies=no\n',
   'sysinit.target.d/rack.conf':
     '[Unit]\nWants=systemd-journald.service systemd-journal-flush.service\n',
   'sockets.target.d/rack.conf': '[Unit]\nWants=systemd-journald-dev-log.socket dbus.socket\n',

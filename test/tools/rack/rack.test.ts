@@ -166,6 +166,15 @@ await t.test('systemd is process 1, and runs none of the services of this comput
   t.match(await rack.sh('n1', ping.split(' ')), /^method return/, 'it answers on the system bus')
 })
 
+await t.test('the node’s hardened service sees the identity of its host', async (t) => {
+  const files = ['/proc/sys/kernel/random/boot_id', '/sys/class/dmi/id/product_uuid']
+  const script = `grep NoNewPrivs /proc/self/status; cat ${files.join(' ')}; echo end; exec sleep 1000`
+  await rack.startService('n2', 'jangada', ['sh', '-c', script])
+  await waitUntil('it has printed', async () => /^end$/m.test(await rack.logs('n2')))
+  t.match(await rack.logs('n2'), `NoNewPrivs:\t1\n${await rack.sh('n2', ['cat', ...files])}`)
+  await rack.stopService('n2', 'jangada')
+})
+
 await t.test('timers, paths, sockets and mounts work as on a real machine', async (t) => {
   const script = `
     systemd-run --unit=by-timer --on-active=1ms --timer-property=AccuracySec=1ms echo triggered
@@ -323,6 +332,9 @@ await t.test('a host that shuts down stops its services, and its log stays reada
   await rack.exec('n3', ['systemctl', 'poweroff'])
   await waitUntil('n3 is off', async () => (await rack.status('n3')).state === 'off')
   t.match(await rack.logs('n3', 'sleeper'), /Stopped sleeper\.service/)
+  const mounts = await rack.logs('n3', 'init.scope', Infinity)
+  t.match(mounts, /Unmounted tmp\.mount/)
+  t.notMatch(mounts, /Unmounted (etc|usr)-/, 'the units of this computer stay hidden to the end')
 })
 
 await t.test('a blank machine boots only over the network', async (t) => {
