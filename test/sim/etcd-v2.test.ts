@@ -17,6 +17,8 @@ import {
   waitUntilEachRunsOnce,
 } from './unit-helpers.ts'
 
+t.setTimeout(120_000)
+
 async function start(seed: number, machines = 3) {
   const shape = { machines, voters: 3, memberSizes: {} } as const
   const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })

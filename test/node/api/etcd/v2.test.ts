@@ -166,6 +166,15 @@ t.test('a wait skips hidden keys below its directory', async (t) => {
   t.match(await v2.send(`GET /d/_hidden?${wait}`), { node: { key: '/d/_hidden/key' } })
 })
 
+t.test('the event loop runs while many clients get a large change', async (t) => {
+  const { v2 } = start(t)
+  const waits = await Promise.all(Array.from({ length: 40 }, () => v2.follow('/big?')))
+  await v2.send(`PUT /big?value=${'x'.repeat(1_000_000)}`)
+  const counts = new Set<number>()
+  for (; !counts.has(waits.length); await nextTurn()) counts.add(waits.flat().length)
+  t.ok(counts.size > 2, 'some turns of the loop saw only a part of the clients served')
+})
+
 t.test('a full store refuses new keys, but lets clients renew and delete', async (t) => {
   const { store, v2 } = start(t)
   await v2.send('PUT /services/web?value=up&ttl=60')

@@ -16,10 +16,9 @@ import { statesOf } from '../../fleet/states.ts'
 import type { Caller } from '../../route.ts'
 import { isTemplate, scheduleOf } from '../../rows.ts'
 import { V2Error } from './errors.ts'
-import { treeJson, type TreeNode } from './nodes.ts'
+import type { Listing, TreeNode } from './nodes.ts'
 import type { KeysRequest } from './request.ts'
 import { listedNodesMax, tooLargeListError } from './tree.ts'
-import type { Outcome } from './writer.ts'
 
 const viewRoot: Path = ['_coreos.com']
 const registry: Path = [...viewRoot, 'fleet']
@@ -37,7 +36,7 @@ export async function readFleetView(
   context: StoreContext,
   { method, path, recursive, quorum, wait }: KeysRequest,
   caller: Caller,
-): Promise<Outcome> {
+): Promise<Listing> {
   if (method !== 'GET' && method !== 'HEAD') {
     throw new V2Error(
       'readOnly',
@@ -61,7 +60,7 @@ export async function readFleetView(
   const top = nodes.get(pathText(path))
   if (top === undefined) throw new V2Error('keyNotFound', missing ?? '', revision)
   if (nodes.size > listedNodesMax) throw tooLargeListError(path, revision)
-  return { event: { action: 'get', node: treeJson(top, [...nodes.values()], 0) }, revision }
+  return { top, contents: nodes.values(), revision }
 }
 
 /** The nodes on the way to `top`, and those that its list shows, by `pathText`. All have the current revision. */

@@ -1,24 +1,27 @@
 /** `/v2/keys`: sends each request to its reader or writer, and turns the result into etcd's response. */
 import { isJangadaError, type JangadaError } from '../../../../base/errors.ts'
 import type { Revision } from '../../../../base/ids.ts'
+import { TimeSlices } from '../../../../ports/time-slices.ts'
 import { slicedReader } from '../../../cluster-state/cluster-records.ts'
 import type { StoreContext } from '../../context.ts'
 import type { AuthorizedRequest, HttpResponse } from '../exchange.ts'
 import { timeoutError, V2Error } from './errors.ts'
 import { isInFleetView, readFleetView } from './fleet-view.ts'
-import { isDirectory, jsonLine, root, treeJson, type V2Event } from './nodes.ts'
+import { isDirectory, jsonLine, type Listing, listInParts, root, type V2Event } from './nodes.ts'
 import { type KeysRequest, parseKeysRequest } from './request.ts'
 import { Tree } from './tree.ts'
-import { eventLines, startOfWait } from './wait.ts'
+import { startOfWait, Waits } from './wait.ts'
 import { type Outcome, Writer } from './writer.ts'
 
 export class Keys {
   readonly #context: StoreContext
   readonly #writer: Writer
+  readonly #waits: Waits
 
   constructor(context: StoreContext) {
     this.#context = context
     this.#writer = new Writer(context)
+    this.#waits = new Waits(context)
   }
 
   async answer(http: AuthorizedRequest, method: KeysRequest['method']): Promise<HttpResponse> {
@@ -40,25 +43,25 @@ export class Keys {
   async #run(request: KeysRequest, { caller, signal }: AuthorizedRequest): Promise<Answer> {
     const context = this.#context
     const { method, path, wait, quorum } = request
-    if (isInFleetView(path)) return answerOf(await readFleetView(context, request, caller), request)
+    if (isInFleetView(path)) return this.#list(await readFleetView(context, request, caller))
     if (method !== 'GET' && method !== 'HEAD') {
       return answerOf(await this.#writer.change(request, signal), request)
     }
     const tree = await Tree.latest(slicedReader(context), quorum ? 'linearizable' : 'local')
-    if (!wait) return answerOf(await this.#get(tree, request), request)
-    const from = await startOfWait(context, tree, request, signal)
-    return {
-      status: 200,
-      revision: tree.revision,
-      body: eventLines(context, request, from, signal),
+    const { revision } = tree
+    if (wait) {
+      const from = await startOfWait(context, tree, request, signal)
+      return { status: 200, revision, body: this.#waits.lines(request, from, signal) }
     }
+    const top = path.length === 0 ? root : tree.requireNode(await tree.lookUp(path))
+    const contents = isDirectory(top) ? await tree.contentsOf(path, request.recursive) : []
+    return this.#list({ top, contents, revision })
   }
 
-  async #get(tree: Tree, { path, recursive }: KeysRequest): Promise<Outcome> {
-    const top = path.length === 0 ? root : tree.requireNode(await tree.lookUp(path))
-    const contents = isDirectory(top) ? await tree.contentsOf(path, recursive) : []
-    const node = treeJson(top, contents, this.#context.clock.wallMs())
-    return { event: { action: 'get', node }, revision: tree.revision }
+  async #list(listing: Listing): Promise<Answer> {
+    const { clock } = this.#context
+    const body = await new TimeSlices(clock).runToEnd(listInParts(listing, clock.wallMs()))
+    return { status: 200, revision: listing.revision, body }
   }
 }
 
@@ -69,8 +72,7 @@ interface Answer extends Pick<HttpResponse, 'status' | 'body'> {
 function answerOf({ event, revision }: Outcome, { method, noValueOnSuccess }: KeysRequest): Answer {
   const { action, prevNode } = event
   const isCreated = action === 'create' || (action === 'set' && prevNode === undefined)
-  const isShort = noValueOnSuccess && (method === 'PUT' || method === 'POST')
-  const shown: V2Event = isShort ? { action } : event
+  const shown: V2Event = noValueOnSuccess && method !== 'DELETE' ? { action } : event
   return { status: isCreated ? 201 : 200, revision, body: jsonLine(shown) }
 }
 

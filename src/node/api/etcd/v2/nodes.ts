@@ -1,5 +1,7 @@
 /** The files and directories of the v2 tree, and their JSON. */
 import { JangadaError } from '../../../../base/errors.ts'
+import type { Revision } from '../../../../base/ids.ts'
+import { inParts, sortInParts } from '../../../../base/parts.ts'
 import {
   parentOf,
   type Path,
@@ -42,6 +44,13 @@ export interface V2Event {
   readonly prevNode?: NodeJson | undefined
 }
 
+/** The result of a GET. */
+export interface Listing {
+  readonly top: TreeNode
+  readonly contents: Iterable<TreeNode>
+  readonly revision: Revision
+}
+
 export const root: TreeNode = { path: [], createdIndex: 0, modifiedIndex: 0 }
 
 export const isDirectory = ({ value }: TreeNode): boolean => value === undefined
@@ -65,21 +74,12 @@ export function readNode(item: KeyValue): StoredNode {
 }
 
 /** `nowMs` is on the wall clock. */
-export function nodeJson(node: TreeNode, nowMs: number, nodes: readonly NodeJson[] = []): NodeJson {
+function nodeJson(node: TreeNode, nowMs: number): NodeJson {
   const { path, value, ttl, modifiedIndex, createdIndex } = node
+  if (path.length === 0) return { dir: true }
   const dir = isDirectory(node) || undefined
-  const children = nodes.length === 0 ? undefined : nodes
-  if (path.length === 0) return { dir, nodes: children }
   const expiry = ttl && expiryJson(ttl, nowMs)
-  return {
-    key: pathText(path),
-    value,
-    dir,
-    ...expiry,
-    nodes: children,
-    modifiedIndex,
-    createdIndex,
-  }
+  return { key: pathText(path), value, dir, ...expiry, modifiedIndex, createdIndex }
 }
 
 /** A node may outlive its date after a leader change, and the clocks of two machines may differ. */
@@ -89,18 +89,37 @@ function expiryJson({ seconds, writtenMs }: NonNullable<TreeNode['ttl']>, nowMs:
   return { expiration: new Date(expiresMs).toISOString(), ttl: secondsLeft || undefined }
 }
 
-/** Returns `top` with those of `contents` that are connected to it and not hidden, sorted by name. */
-export function treeJson(top: TreeNode, contents: readonly TreeNode[], nowMs: number): NodeJson {
-  const visible = contents.filter(({ path }) => !isHidden(nameOf(path)))
-  const byParent = Map.groupBy(visible, ({ path }) => pathText(parentOf(path)))
-  const render = (node: TreeNode): NodeJson => {
-    const children = byParent.get(pathText(node.path)) ?? []
-    const sorted = children.toSorted((a, b) => (nameOf(a.path) < nameOf(b.path) ? -1 : 1))
-    return nodeJson(node, nowMs, sorted.map(render))
+/** The body of a GET: `top`, with those of `contents` that are connected to it and not hidden, sorted by name. */
+export function* listInParts(
+  { top, contents }: Listing,
+  nowMs: number,
+): Generator<undefined, string> {
+  const byParent = new Map<string, TreeNode[]>()
+  yield* inParts(contents, (node) => {
+    if (isHidden(nameOf(node.path))) return
+    const parent = pathText(parentOf(node.path))
+    const siblings = byParent.get(parent)
+    if (siblings === undefined) byParent.set(parent, [node])
+    else siblings.push(node)
+  })
+  function* render(node: TreeNode): Generator<undefined, string> {
+    const json = nodeJson(node, nowMs)
+    const children = byParent.get(pathText(node.path))
+    yield undefined
+    if (children === undefined) return JSON.stringify(json)
+    let nodes = ''
+    for (const child of yield* sortInParts(children, byName)) {
+      nodes += `${nodes === '' ? '' : ','}${yield* render(child)}`
+    }
+    const { modifiedIndex, createdIndex, ...head } = json
+    const indexes =
+      node === root ? '' : `,"modifiedIndex":${modifiedIndex},"createdIndex":${createdIndex}`
+    return `${JSON.stringify(head).slice(0, -1)},"nodes":[${nodes}]${indexes}}`
   }
-  return render(top)
+  return `{"action":"get","node":${yield* render(top)}}\n`
 }
 
+const byName = (a: TreeNode, b: TreeNode): number => (nameOf(a.path) < nameOf(b.path) ? -1 : 1)
 const nameOf = (path: Path): string => path.at(-1) ?? ''
 
 /** The event shows the TTLs as of the write, if the write has recorded its date. */
@@ -134,9 +153,4 @@ export function removalEvent(
   }
 }
 
-/** One line, with the escapes of Go's encoder. */
-export const jsonLine = (value: unknown): string =>
-  `${JSON.stringify(value).replace(/[<>&\u2028\u2029]/g, escapeCharacter)}\n`
-
-const escapeCharacter = (character: string): string =>
-  `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
+export const jsonLine = (value: unknown): string => `${JSON.stringify(value)}\n`

@@ -15,7 +15,7 @@ import type { Consistency } from '../../../replica/store-access.ts'
 import { V2Error } from './errors.ts'
 import { isDirectory, readNode, type StoredNode } from './nodes.ts'
 
-/** The v2 API has no pages. Rendering a larger response would delay the heartbeats of this node. */
+/** The v2 API has no pages, so a whole list is in memory. */
 export const listedNodesMax = 20_000
 const listedBytesMax = 16 * 1_048_576
 const keysPerPage = 500

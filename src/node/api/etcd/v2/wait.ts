@@ -11,6 +11,7 @@ import {
   treeRange,
 } from '../../../../core/records/etcd-v2-keys.ts'
 import type { EventBatch, StoreEvent } from '../../../../core/store/types.ts'
+import { TimeSlices } from '../../../../ports/time-slices.ts'
 import type { StoreContext } from '../../context.ts'
 import { keyOfEvent } from '../../kv/watch-output.ts'
 import { V2Error } from './errors.ts'
@@ -52,25 +53,46 @@ export async function startOfWait(
   }
 }
 
-/**
- * Yields the first event as a line of JSON, or with `stream` every event. It ends early if the client falls behind the
- * history or the store fails. Clients then ask again, as they do when etcd drops a slow watcher.
- */
-export async function* eventLines(
-  context: StoreContext,
-  request: KeysRequest,
-  fromRevision: Revision,
-  signal: AbortSignal,
-): AsyncGenerator<string> {
-  try {
-    for await (const batch of context.store.watch({ ...treeRange, fromRevision }, signal)) {
-      const event = await eventOf(context, batch, request)
-      if (event === undefined) continue
-      yield jsonLine(event)
-      if (!request.stream) return
+export class Waits {
+  readonly #context: StoreContext
+  /** All waits take turns in these slices, so that a change that many clients wait for does not delay heartbeats. */
+  readonly #slices: TimeSlices
+  /** Settles when the latest turn has ended. Never rejects. */
+  #lastTurn: Promise<unknown> = Promise.resolve()
+
+  constructor(context: StoreContext) {
+    this.#context = context
+    this.#slices = new TimeSlices(context.clock)
+  }
+
+  /**
+   * Yields the first event as a line of JSON, or with `stream` every event. It ends early if the client falls behind
+   * the history or the store fails. Clients then ask again, as they do when etcd drops a slow watcher.
+   */
+  async *lines(
+    request: KeysRequest,
+    fromRevision: Revision,
+    signal: AbortSignal,
+  ): AsyncGenerator<string> {
+    try {
+      for await (const batch of this.#context.store.watch({ ...treeRange, fromRevision }, signal)) {
+        const event = await this.#inTurn(() => eventOf(this.#context, batch, request))
+        if (event === undefined) continue
+        yield jsonLine(event)
+        if (!request.stream) return
+      }
+    } catch (error) {
+      if (!isJangadaError(error)) throw error
     }
-  } catch (error) {
-    if (!isJangadaError(error)) throw error
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const turn = this.#lastTurn.then(async () => {
+      if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
+      return work()
+    })
+    this.#lastTurn = turn.catch(() => undefined)
+    return turn
   }
 }
 
