@@ -110,6 +110,10 @@ t.test(
   async (t) => {
     const { cluster, settle } = await start(4, 6)
     const clients = cluster.machines.map((machine) => clientOn(machine))
+    // Other writes make the machines read different revisions, and so choose different numbers.
+    for (const [at, v2] of clients.entries()) {
+      for (let count = 0; count < 30; count += 1) void v2.send(`PUT /other${at}`)
+    }
     const posts = clients.flatMap((v2) =>
       Array.from({ length: 8 }, () => v2.send('POST /lock?ttl=60')),
     )

@@ -115,6 +115,16 @@ t.test('a decision is made again when another node writes first', async (t) => {
   }
 })
 
+t.test('a POST that is overtaken gets a higher number than the faster one', async (t) => {
+  const { v2, other, beforeNextCommit } = start(t)
+  await v2.send('PUT /lock?dir=true')
+  beforeNextCommit(() =>
+    other.send('PUT /unrelated').then(() => other.send('POST /lock?value=fast')),
+  )
+  await v2.send('POST /lock?value=slow')
+  t.same(Object.values(await v2.files('/lock')), ['fast', 'slow'])
+})
+
 t.test('a write into a directory that has just expired creates it again', async (t) => {
   const { v2, expire, beforeNextCommit } = start(t)
   await v2.send('PUT /app?dir=true&ttl=60')
