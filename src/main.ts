@@ -20,6 +20,12 @@ async function main(argv: readonly string[]): Promise<number> {
     await runFencer(argv[1] ?? '')
     return 0
   }
+  // A hidden command: systemd starts it for host units.
+  if (argv.length === 3 && argv[0] === 'docker-proxy') {
+    const { runDockerProxy } = await import('./daemon/docker-proxy.ts')
+    await runDockerProxy(argv[1] ?? '', argv[2] ?? '')
+    return 0
+  }
   // Two hidden commands for upgrades: the first shows that a binary works, and the second watches the first start of a new one.
   if (argv.length === 1 && argv[0] === 'release-info') {
     const { binaryFeatureLevel } = await import('./core/records/features.ts')

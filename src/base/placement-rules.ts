@@ -58,6 +58,8 @@ export interface PlacementRules {
   readonly maxPerMachine: number | undefined
   /** The units of one group are placed on one machine, and move together. */
   readonly group: string | undefined
+  /** The unit is a host unit. */
+  readonly needsSystemd?: true
 }
 
 export const startConditionKinds = ['started', 'healthy', 'completed'] as const

@@ -1,10 +1,11 @@
-/** Connects a node to its container engine, and to the blobs that units mount and run. */
+/** Connects a node to its container engine, to systemd, and to the blobs that units mount and run. */
 import path from 'node:path'
 import type { AgentBlobs } from '../node/agent/unit-blobs.ts'
 import { Blobs, type BlobsOptions } from '../node/blobs/blobs.ts'
 import { Builds } from '../node/blobs/builds.ts'
 import type { ClusterCore } from '../node/cluster-core.ts'
 import { PeerImages, type PeerImagesOptions } from '../node/peer-images/peer-images.ts'
+import { isBinary } from '../platform/assets.ts'
 import { blobDirectories } from '../platform/blob-directories.ts'
 import { newSha256 } from '../platform/digest.ts'
 import { dockerArchives } from '../platform/docker-archives.ts'
@@ -14,9 +15,12 @@ import { DockerConnection } from '../platform/docker-connection.ts'
 import { dockerNetworks } from '../platform/docker-networks.ts'
 import { dockerVolumes } from '../platform/docker-volumes.ts'
 import { dockerContainers } from '../platform/docker.ts'
+import { HostUnitRecords } from '../platform/host-units/records.ts'
+import { SystemdHostUnits } from '../platform/host-units/systemd-host-units.ts'
 import { KernelOverlay } from '../platform/overlay-device.ts'
 import type { SocketServer } from '../ports/cluster-socket.ts'
 import type { Containers } from '../ports/containers.ts'
+import type { HostUnits } from '../ports/host-units.ts'
 import type { Networks } from '../ports/networks.ts'
 import type { Volumes } from '../ports/volumes.ts'
 import type { OverlayDevice } from '../ports/overlay.ts'
@@ -25,6 +29,7 @@ import type { UpConfig } from './config.ts'
 
 export interface EngineAccess {
   readonly containers: Containers
+  readonly hostUnits: HostUnits
   readonly networks: Networks
   readonly volumes: Volumes
   readonly socketServer: SocketServer
@@ -79,6 +84,12 @@ export function openEngine(
   const archives = dockerArchives(connection)
   return {
     containers,
+    hostUnits: new SystemdHostUnits({
+      records: new HostUnitRecords(path.resolve(path.dirname(socketPath))),
+      engineSocket: path.resolve(dockerSocket),
+      ownCommand: [process.execPath, ...(isBinary() ? [] : process.argv.slice(1, 2))],
+      signal,
+    }),
     networks: dockerNetworks(connection),
     volumes: dockerVolumes(connection),
     socketServer: socketServer(

@@ -6,9 +6,11 @@
  */
 import { rmSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
+import path from 'node:path'
 import { FencerState } from '../core/liveness/fencer.ts'
 import { ContainerKiller } from '../platform/container-killer.ts'
 import { kernelMonotonicMs, suspendedMs, systemClock } from '../platform/clock.ts'
+import { HostUnitRecords } from '../platform/host-units/records.ts'
 import type { Timer } from '../ports/clock.ts'
 import { LineReader, pidFile, readRequest } from './fencer-messages.ts'
 
@@ -26,7 +28,7 @@ const suspendedMsMin = 100
 const connectionsMax = 8
 
 export function runFencer(socketPath: string): Promise<void> {
-  const fencer = new FencerProcess()
+  const fencer = new FencerProcess(new HostUnitRecords(path.dirname(socketPath)))
   return fencer.serve(socketPath)
 }
 
@@ -34,11 +36,16 @@ class FencerProcess {
   readonly #state = new FencerState()
   readonly #killer = new ContainerKiller()
   readonly #clock = systemClock()
+  readonly #hostUnits: HostUnitRecords
   #timer: Timer | undefined
   #suspendedMs = suspendedMs()
   /** When there was last a container to guard. */
   #lastGuardedMs = kernelMonotonicMs()
   #finish: () => void = () => undefined
+
+  constructor(hostUnits: HostUnitRecords) {
+    this.#hostUnits = hostUnits
+  }
 
   async serve(socketPath: string): Promise<void> {
     // The agent starts a fencer only when none answers on this socket. So an existing socket file is stale.
@@ -85,6 +92,8 @@ class FencerProcess {
     this.#recordSuspension()
     const nowMs = kernelMonotonicMs()
     const { terminate, kill } = this.#state.takeActions(nowMs)
+    // Otherwise systemd would restart a host unit after the kill.
+    for (const id of [...terminate, ...kill]) this.#hostUnits.revokePermit(id)
     if (kill.length > 0) this.#killer.kill(kill)
     if (terminate.length > 0) this.#killer.terminate(terminate)
     const nextMs = this.#state.nextActionMs(nowMs)

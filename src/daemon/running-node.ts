@@ -35,6 +35,7 @@ import { ContainerFirewall } from '../platform/container-firewall.ts'
 import { containerBridges } from '../platform/docker-bridges.ts'
 import { udpDatagrams } from '../platform/datagrams.ts'
 import { DockerConnection } from '../platform/docker-connection.ts'
+import { hasSystemd } from '../platform/host-units/manager.ts'
 import { directorySecretFiles } from '../platform/secret-files.ts'
 import { kernelEntropy } from '../platform/entropy.ts'
 import { localAddresses, systemHost } from '../platform/host.ts'
@@ -481,7 +482,7 @@ export class RunningNode {
 
   #startAgent(
     core: ClusterCore,
-    { containers, networks, volumes, socketServer, overlay, agentBlobs, peerImages }: EngineAccess,
+    { agentBlobs, peerImages, builds: _builds, ...engine }: EngineAccess,
     keyHash: string,
     disk: Disk,
     metricsRegistry: MetricsRegistry,
@@ -491,11 +492,7 @@ export class RunningNode {
       machineId,
       clusterId,
       store: core.store,
-      containers,
-      networks,
-      volumes,
-      socketServer,
-      overlay,
+      ...engine,
       blobs: agentBlobs,
       copyImage: (...args) => peerImages.copy(...args),
       disk,
@@ -517,6 +514,7 @@ export class RunningNode {
         ...this.#disks,
         version: version(),
         featureLevel: binaryFeatureLevel,
+        ...(hasSystemd() && { hasSystemd: true }),
       },
       address: () => core.address,
       hasBootSlot: () => this.#hasBootSlot,

@@ -2,12 +2,10 @@
  * Opens UDP sockets that belong to one network interface. Node.js cannot set the socket option for this
  * (SO_BINDTODEVICE), so koffi calls the C library. Afterwards `node:dgram` takes over the socket.
  */
-import { closeSync, rmSync, writeFileSync } from 'node:fs'
-import path from 'node:path'
+import { closeSync } from 'node:fs'
 import { getSystemErrorName } from 'node:util'
-import type * as Koffi from 'koffi'
 import { assert } from '../base/assert.ts'
-import { embeddedAsset } from './assets.ts'
+import { loadKoffi } from './koffi.ts'
 
 /** The calls return -1 on failure, and a new descriptor or 0 otherwise. */
 interface CLibrary {
@@ -143,22 +141,4 @@ function loadLibrary(codeDirectory: string): CLibrary {
     errno: () => koffi.errno(),
   }
   return loaded
-}
-
-/**
- * Loads koffi's native part, which works without the package's JavaScript. The kernel loads code only from a
- * file, so this writes one to `codeDirectory`, and removes it once it is loaded.
- */
-function loadKoffi(codeDirectory: string): typeof Koffi {
-  const file = path.join(codeDirectory, 'koffi.node')
-  // A process that was killed while loading the file may have left it behind.
-  rmSync(file, { force: true })
-  try {
-    writeFileSync(file, embeddedAsset('koffi.node'), { flag: 'wx', mode: 0o700 })
-    const module = { exports: {} }
-    process.dlopen(module, file)
-    return module.exports as typeof Koffi
-  } finally {
-    rmSync(file, { force: true })
-  }
 }

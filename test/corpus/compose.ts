@@ -19,7 +19,7 @@ import { placeholders, unitFileOf } from '../../src/core/compose/unit-file.ts'
 import { Report } from '../../src/core/compose/values.ts'
 import { containerFor } from '../../src/core/units/container.ts'
 import { parseEnvironmentFile } from '../../src/core/units/environment.ts'
-import { parseUnit } from '../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { projectFiles } from '../../src/platform/project-files.ts'
 import { project, referenceOf, type ReferenceService, variables } from './compose-reference.ts'
 
@@ -36,7 +36,7 @@ function differencesOf(
   service: ServicePlan,
   expected: ReferenceService = {},
 ): string[] {
-  const parsed = parseUnit(
+  const parsed = parseContainerUnit(
     `${project}-${service.name}@1.service`,
     unitFileOf(plan, service, placeholders),
   )

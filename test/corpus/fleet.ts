@@ -9,14 +9,14 @@ import path from 'node:path'
 import { machineId } from '../../src/base/ids.ts'
 import { containerFor } from '../../src/core/units/container.ts'
 import { parseUnitName } from '../../src/core/units/names.ts'
-import type { ParseResult, UnitSpec } from '../../src/core/units/types.ts'
-import { parseUnit } from '../../src/core/units/unit.ts'
+import type { ContainerParseResult, ContainerUnitSpec } from '../../src/core/units/types.ts'
+import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 
 export interface StartCase {
   /** The name of the unit. Templates get an instance name. */
   readonly name: string
   readonly text: string
-  readonly spec: UnitSpec
+  readonly spec: ContainerUnitSpec
   /** The files that the machine must have. */
   readonly files: readonly string[]
 }
@@ -71,7 +71,7 @@ class Cluster {
 
   #outcome(name: string, text: string, visited: Set<string>): Outcome {
     visited.add(name)
-    const parsed = parseUnit(name, text, { isNew: true })
+    const parsed = parseContainerUnit(name, text, { isNew: true })
     if (!parsed.ok) return { kind: 'refused', reasons: reasonsOf(parsed) }
     const { spec } = parsed
     const deadDependency = dependenciesOf(spec).find(
@@ -95,7 +95,7 @@ class Cluster {
   }
 }
 
-const dependenciesOf = ({ dependencies, placement }: UnitSpec): readonly string[] =>
+const dependenciesOf = ({ dependencies, placement }: ContainerUnitSpec): readonly string[] =>
   [...dependencies.requires, ...dependencies.bindsTo, ...placement.machineOf].filter(
     (other) => !dependencies.hostServices.includes(other),
   )
@@ -111,7 +111,7 @@ export const stubFile = (text: string): string =>
     .join('')
 
 /** Returns the files that the unit needs on its machine, or the reason why it cannot start even with them. */
-function filesFor(spec: UnitSpec, text: string): readonly string[] | string {
+function filesFor(spec: ContainerUnitSpec, text: string): readonly string[] | string {
   const files = new Map<string, string | null>([['/etc/environment', null]])
   for (;;) {
     const result = containerFor(spec, {
@@ -127,7 +127,7 @@ function filesFor(spec: UnitSpec, text: string): readonly string[] | string {
 }
 
 /** Returns each reason once, without file-specific values, so that equal reasons can be counted. */
-const reasonsOf = (parsed: ParseResult): readonly string[] => [
+const reasonsOf = (parsed: ContainerParseResult): readonly string[] => [
   ...new Set(parsed.ok ? [] : parsed.problems.map(({ reason }) => withoutDetails(reason))),
 ]
 

@@ -7,7 +7,7 @@ import { acceptedKeys } from '../../src/core/units/keys.ts'
 import { expandNames, parseUnitName } from '../../src/core/units/names.ts'
 import { formatOptions, parseOptions, unitHash } from '../../src/core/units/options.ts'
 import { parseTimeSpan } from '../../src/core/units/time-span.ts'
-import { parseUnit } from '../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { splitWords } from '../../src/core/units/words.ts'
 import { onMachine } from '../core/units/helpers.ts'
 
@@ -53,8 +53,8 @@ const unitName = fc.constantFrom('web.service', 'web@.service', 'web@1.service')
 t.test('any text is either a valid unit or has a list of problems', async () => {
   fc.assert(
     fc.property(unitName, fc.oneof(anyText, file), (name, text) => {
-      const result = parseUnit(name, text)
-      if (JSON.stringify(parseUnit(name, text)) !== JSON.stringify(result)) return false
+      const result = parseContainerUnit(name, text)
+      if (JSON.stringify(parseContainerUnit(name, text)) !== JSON.stringify(result)) return false
       if (!result.ok) return result.problems.length > 0 && result.problems.length <= 50
       const reparsed = parseOptions(formatOptions(result.options))
       if (!reparsed.ok || unitHash(reparsed.options) !== unitHash(result.options)) return false
@@ -77,7 +77,7 @@ t.test('a new unit that is accepted and needs no files can start on a machine', 
   let accepted = 0
   fc.assert(
     fc.property(runLine, (run) => {
-      const result = parseUnit('web.service', `[Service]\n${run}`, { isNew: true })
+      const result = parseContainerUnit('web.service', `[Service]\n${run}`, { isNew: true })
       if (!result.ok) return true
       accepted += 1
       return onMachine(result.spec).kind !== 'problem'

@@ -2,7 +2,7 @@ import t from 'tap'
 import { assert } from '../../src/base/assert.ts'
 import { clusterId, generation, machineId, unitName } from '../../src/base/ids.ts'
 import { SeededRandom } from '../../src/base/random.ts'
-import { parseUnit } from '../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { Attachments } from '../../src/node/agent/attachments.ts'
 import { Starts } from '../../src/node/agent/starts.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
@@ -50,7 +50,7 @@ t.test('cancelling a start just as it begins to wait causes no unhandled rejecti
     beforeRemoval: () => Promise.resolve(),
     requireStartAllowed: () => Promise.resolve(),
   })
-  const parsed = parseUnit('web.service', file)
+  const parsed = parseContainerUnit('web.service', file)
   assert(parsed.ok, 'the unit file is valid')
   const cancel = new AbortController()
   const action = {

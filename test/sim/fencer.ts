@@ -26,6 +26,8 @@ export class SimulatedFencer {
   fenced: ReadonlySet<string> = new Set()
   /** The number of containers that the fencer killed, for tests. */
   kills = 0
+  /** Called with each id that the fencer kills. The id may be that of a host unit. */
+  onKill: (id: string) => void = () => undefined
 
   constructor(time: SimulatedTime, random: SeededRandom, engine: SimulatedEngine, rate: number) {
     this.#time = time
@@ -82,6 +84,7 @@ export class SimulatedFencer {
     for (const id of this.#state.takeActions(nowMs).kill) {
       if (this.#engine.running.some((each) => each.id === id)) this.kills += 1
       this.#engine.killContainer(id)
+      this.onKill(id)
     }
     const nextMs = this.#state.nextActionMs(nowMs)
     this.#timer?.cancel()

@@ -29,6 +29,7 @@ import { connectEngine, type ContainerStop } from './engine-connection.ts'
 import { seededEntropy } from './entropy.ts'
 import type { RoleCeiling } from '../../src/base/role-ceiling.ts'
 import { SimulatedFencer } from './fencer.ts'
+import { SimulatedSystemd } from './host-units.ts'
 import type { SimulatedNetwork } from './network.ts'
 import { simulatedHttps } from './pinned-https.ts'
 import { SimulatedProcess } from './process.ts'
@@ -82,6 +83,7 @@ export class SimulatedMachine {
   readonly disk: SimulatedDisk
   readonly engine: SimulatedEngine
   readonly fencer: SimulatedFencer
+  readonly systemd: SimulatedSystemd
   readonly overlay = new SimulatedOverlay()
   readonly socketServer = new SimulatedSocketServer()
   readonly secretFiles = new SimulatedSecretFiles()
@@ -147,6 +149,8 @@ export class SimulatedMachine {
       registry: [pulledImage],
     })
     this.fencer = new SimulatedFencer(time, random.fork(), this.engine, spec.clockRate)
+    this.systemd = new SimulatedSystemd(time)
+    this.fencer.onKill = (id) => this.systemd.fence(id)
     this.#bootId = toHex(random.bytes(8))
     this.#clockRate = spec.clockRate
   }
@@ -218,6 +222,7 @@ export class SimulatedMachine {
         untilRunning: () => this.#untilRunning(newProcess),
         onStop: (stop) => this.#environment.onContainerStop({ ...stop, machine: this }),
       }),
+      hostUnits: this.systemd.connect(() => this.#untilRunning(newProcess)),
       archives: this.engine.imageStore.archives(clock),
       fencer: this.fencer.connect(
         clock,
@@ -293,6 +298,7 @@ export class SimulatedMachine {
     this.#process = undefined
     this.disk.losePower()
     this.engine.powerOff()
+    this.systemd.powerOff()
     this.secretFiles.clear()
     this.overlay.tables = undefined
     this.fencer.crash()

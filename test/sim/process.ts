@@ -26,6 +26,7 @@ import type { Crypto, KeyPair } from '../../src/ports/crypto.ts'
 import type { Disk } from '../../src/ports/disk.ts'
 import type { Entropy } from '../../src/ports/entropy.ts'
 import type { Fencer } from '../../src/ports/fencer.ts'
+import type { HostUnits } from '../../src/ports/host-units.ts'
 import type { Host } from '../../src/ports/host.ts'
 import type { Log } from '../../src/ports/log.ts'
 import type { Metrics } from '../../src/ports/metrics.ts'
@@ -64,6 +65,7 @@ export interface ProcessOptions {
   readonly containers: Containers
   readonly archives: PeerImagesOptions['archives']
   readonly fencer: Fencer
+  readonly hostUnits: HostUnits
   readonly socketServer: SocketServer
   readonly overlay: SimulatedOverlay
   readonly secretFiles: SecretFiles
@@ -375,6 +377,7 @@ export class SimulatedProcess {
       containers,
       disk,
       fencer: this.#options.fencer,
+      hostUnits: this.#options.hostUnits,
       clock,
       entropy,
       host: this.#host(),
@@ -385,6 +388,7 @@ export class SimulatedProcess {
         keyHash: key.keyHash,
         metadata: machine.metadata,
         durable: system?.hasDisk ?? true,
+        hasSystemd: true,
         ...(system && { rootImage: system.rootImage }),
         ...(system?.hasDisk === true && { hasBootSlot: true }),
         version,

@@ -3,8 +3,8 @@ import { machineId } from '../../src/base/ids.ts'
 import { SeededRandom } from '../../src/base/random.ts'
 import { containerFor } from '../../src/core/units/container.ts'
 import { parseTimeSpan } from '../../src/core/units/time-span.ts'
-import type { UnitSpec } from '../../src/core/units/types.ts'
-import { parseUnit } from '../../src/core/units/unit.ts'
+import type { ContainerUnitSpec } from '../../src/core/units/types.ts'
+import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { runSystemd, systemdHost } from '../support/systemd.ts'
 import { commandCase, settingsCase, variableNames } from './generate.ts'
 import type { CommandCase, SettingsCase } from './generate.ts'
@@ -141,8 +141,8 @@ function theirCommand(results: ReadonlyMap<string, string>, name: string): unkno
 const variablesOf = (lines: readonly string[]): readonly string[] =>
   lines.filter((line) => variableNames.some((name) => line.startsWith(`${name}=`))).toSorted()
 
-function specOf(name: string, text: string): UnitSpec | { readonly refused: string } {
-  const parsed = parseUnit(name, text, { isNew: true })
+function specOf(name: string, text: string): ContainerUnitSpec | { readonly refused: string } {
+  const parsed = parseContainerUnit(name, text, { isNew: true })
   return parsed.ok ? parsed.spec : { refused: parsed.problems[0]?.reason ?? '' }
 }
 

@@ -35,6 +35,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
     packages: [
       ...nodeBuiltins,
       'fastify',
+      'dbus-native',
       'dns-packet',
       'dockerode',
       'koffi',

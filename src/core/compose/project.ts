@@ -5,7 +5,7 @@
  * stack are spread over the machines (`spread.ts`). `docs/compose.md` describes what each key means.
  */
 import { unitsOfService } from '../../base/projects.ts'
-import { parseUnit } from '../units/unit.ts'
+import { parseContainerUnit } from '../units/container-unit.ts'
 import { readImage } from './build.ts'
 import { checkExclusions, readDeploy, readPullPolicy } from './deploy.ts'
 import type { LoadedProject } from './load.ts'
@@ -315,6 +315,8 @@ function groupOf(project: string, services: readonly ServicePlan[], root: Field)
 function checkUnitFile(project: ProjectPlan, service: ServicePlan, field: Field): void {
   const replicas = service.replicas === 'global' ? 'global' : 1
   const [unit = ''] = unitsOfService(project.name, { name: service.name, replicas })
-  const parsed = parseUnit(unit, unitFileOf(project, service, placeholders), { isNew: true })
+  const parsed = parseContainerUnit(unit, unitFileOf(project, service, placeholders), {
+    isNew: true,
+  })
   if (!parsed.ok) for (const { reason } of parsed.problems) field.error(reason)
 }

@@ -3,10 +3,12 @@ import { spreadValueOf } from '../../base/placement-rules.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { SchedulerMachine } from './types.ts'
 
-/** `web@` for `web@3.service`; undefined for a unit that is not an instance. */
+/** `web@` for `web@3.service`, and `web@.timer` for `web@3.timer`; undefined for a unit that is not an instance. */
 export const templateOf = (unit: UnitName): string | undefined => {
   const at = unit.indexOf('@')
-  return at < 0 ? undefined : unit.slice(0, at + 1)
+  if (at < 0) return undefined
+  const prefix = unit.slice(0, at + 1)
+  return unit.endsWith('.service') ? prefix : prefix + unit.slice(unit.lastIndexOf('.'))
 }
 
 /** Whether both units are instances of one template, or the same unit. */

@@ -19,6 +19,8 @@ export interface SchedulerMachine {
    * The Jangada release on the machine has no fencer, so units with `Fencing=stop` are not placed there.
    */
   readonly cannotFence?: true
+  /** The machine can run host units. */
+  readonly hasSystemd?: true
   /** The container engine does not answer; see `constraints/engine-ready.ts`. */
   readonly engineDown?: true
   /** The container engine cannot write to its disk; see `constraints/readonly-filesystem.ts`. */

@@ -2,6 +2,7 @@
  * The names and labels by which an agent recognises the containers that it, or an earlier agent process,
  * created. The engine keeps both, so this works after a restart of the agent and without its state directory.
  */
+import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/host-units.ts'
 import type { Generation, UnitName } from '../../base/ids.ts'
 import { parseIpv4 } from '../../base/ipv4.ts'
 import type { StopRule } from './types.ts'
@@ -115,6 +116,37 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
     restarts,
     stop: { before: before.split(',').filter(Boolean), signal: signal || undefined, graceMs },
   }
+}
+
+/**
+ * Changes a host unit's request to create a container. The labels let the agent stop the container with its unit.
+ * With `Fencing=stop`, the container gets a cgroup in which the fencer finds it, and the engine must not restart it.
+ */
+export function containerOfHostUnit(
+  request: { readonly Labels?: object | null; readonly HostConfig?: object | null },
+  unit: string,
+  { clusterId, fence }: HostUnitOwner,
+): object {
+  const Labels = {
+    ...request.Labels,
+    [unitContainerLabel.name]: unitContainerLabel.value,
+    'jangada.cluster': clusterId,
+    [hostUnitLabel]: unit,
+  }
+  if (fence === undefined) return { ...request, Labels }
+  const fenced = { CgroupParent: fenceSliceOf(fence.id), RestartPolicy: { Name: 'no' } }
+  return { ...request, Labels, HostConfig: { ...request.HostConfig, ...fenced } }
+}
+
+/** The host unit that has created a container; undefined for any other container. */
+export function hostUnitOf(
+  container: Parameters<typeof ownerOf>[0],
+): Pick<Ownership, 'clusterId' | 'unit'> | undefined {
+  const { [hostUnitLabel]: unit, 'jangada.cluster': clusterId } = container.labels
+  // The container of a container unit may have the label from its file or its image.
+  if (unit === undefined || clusterId === undefined || ownerOf(container) !== undefined)
+    return undefined
+  return { clusterId, unit: unit as UnitName }
 }
 
 function readCount(text: string | undefined): number | undefined {

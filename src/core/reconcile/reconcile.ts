@@ -22,7 +22,7 @@ import {
   reasonToWait,
   type DependencyState,
 } from './dependencies.ts'
-import { ownerOf } from './labels.ts'
+import { hostUnitOf, ownerOf } from './labels.ts'
 import {
   chooseCurrentContainer,
   newHistory,
@@ -35,7 +35,7 @@ import {
 } from './history.ts'
 import { missingPermit, unmetCondition } from './start-conditions.ts'
 import { addressesOf, earlierContainer } from './start-first.ts'
-import { remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
+import { finalAfterMs, remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
 import { awaitsTurn, steadySinceMs, waitForTurn } from './rolling-update.ts'
 import type {
   Action,
@@ -54,11 +54,20 @@ interface Decision {
   readonly reconcileAtMs?: number
 }
 
-export function reconcile(input: ReconcileInput): ReconcileResult {
+export interface ContainerReconcileResult extends ReconcileResult {
+  /** The units of both kinds, for the dependencies of host units. Absent while the engine does not answer. */
+  readonly localUnits?: LocalUnits
+}
+
+/** `hostUnits` are the launched host units of the machine, for dependencies. They are not in `input.desired`. */
+export function reconcile(
+  input: ReconcileInput,
+  hostUnits?: Pick<LocalUnits, 'states' | 'rules'>,
+): ContainerReconcileResult {
   if (input.containers === undefined) return reconcileWithoutEngine(input)
   const { owned, foreign } = splitByOwner(input.containers, input.clusterId)
   const views = makeViews(input, owned)
-  const localUnits = readLocalUnits(views, input.nowMs)
+  const localUnits = readLocalUnits(views, input.nowMs, hostUnits)
   const actions: Action[] = []
   const history = new Map<UnitName, UnitHistory>()
   const statesByUnit = new Map<UnitName, UnitState>()
@@ -73,7 +82,7 @@ export function reconcile(input: ReconcileInput): ReconcileResult {
     if (reconcileAtMs !== undefined)
       nextReconcileMs = Math.min(nextReconcileMs ?? Infinity, reconcileAtMs)
   }
-  return { actions, history, unitStates: statesByUnit, foreign, nextReconcileMs }
+  return { actions, history, unitStates: statesByUnit, foreign, localUnits, nextReconcileMs }
 }
 
 function withAddresses(unitState: UnitState, view: UnitView, { rules }: LocalUnits): UnitState {
@@ -120,7 +129,7 @@ function splitByOwner(
   for (const container of containers) {
     const owner = ownerOf(container)
     if (owner?.clusterId !== clusterId) {
-      foreign.push(container.id)
+      if (hostUnitOf(container)?.clusterId !== clusterId) foreign.push(container.id)
       continue
     }
     const unitContainers = owned.get(owner.unit) ?? []
@@ -171,9 +180,13 @@ function withFenced<View extends Omit<UnitView, 'current'>>(
   }
 }
 
-function readLocalUnits(views: readonly UnitView[], nowMs: number): LocalUnits {
-  const states = new Map<string, DependencyState>()
-  const rules = new Map<string, UnitRules>()
+function readLocalUnits(
+  views: readonly UnitView[],
+  nowMs: number,
+  hostUnits: Pick<LocalUnits, 'states' | 'rules'> | undefined,
+): LocalUnits {
+  const states = new Map<string, DependencyState>(hostUnits?.states)
+  const rules = new Map<string, UnitRules>(hostUnits?.rules)
   for (const view of views) {
     const { desired, name } = view
     if (desired?.desiredState !== 'launched') continue
@@ -420,13 +433,6 @@ function decideWhileNotRunning(
     action: { kind: 'start', unit: name, generation, hash, restarts: restarts, leftovers },
   }
 }
-
-/**
- * Wait this long before reporting that a unit has ended for good. A shutdown of the machine may stop
- * containers and the agent at the same time, while the engine is still running. Such an exit must not prevent the
- * unit from starting after the next boot.
- */
-const finalAfterMs = 3000
 
 /** Reports that the unit has ended for good, but only if its container exited on its own. */
 function decideAfterEnd(

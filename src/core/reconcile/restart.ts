@@ -16,6 +16,13 @@ const delayMsMin = 100
 /** The delay doubles up to this value. A longer `RestartSec=` is used unchanged. */
 const delayMsMax = 60_000
 
+/**
+ * Wait this long before reporting that a unit has ended for good. A shutdown of the machine may stop
+ * containers and the agent at the same time, while the engine is still running. Such an exit must not prevent the
+ * unit from starting after the next boot.
+ */
+export const finalAfterMs = 3000
+
 type ResultClass = 'clean' | 'exit-code' | 'timeout'
 
 const signalMax = 64

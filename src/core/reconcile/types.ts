@@ -232,6 +232,7 @@ export type ContainerAddress = NonNullable<UnitStateRecord['addresses']>[number]
 
 /** The state of a unit in systemd's words. */
 export interface UnitState {
+  readonly isHostUnit?: true
   readonly load: 'loaded' | 'not-found' | 'error'
   readonly active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
   readonly sub: string

@@ -74,6 +74,8 @@ export const features = {
    * including workers.
    */
   ended: 5,
+  /** Units that the systemd of a machine runs, and `RunAs=`. */
+  hostUnits: 5,
 } as const
 export type Feature = keyof typeof features
 

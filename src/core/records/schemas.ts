@@ -179,6 +179,8 @@ export const machineSchema = Type.Object({
   /** The highest feature level that the machine's binary knows. Absent: the first level. */
   featureLevel: Type.Optional(count),
   liveRestore: Type.Boolean(),
+  /** The agent can hand host units to the machine's systemd. */
+  hasSystemd: Type.Optional(Type.Literal(true)),
   /** Absent until the machine has joined the overlay. Other machines use the copy in its subnet's record. */
   encryption: Type.Optional(encryptionSchema),
 })
@@ -231,6 +233,11 @@ export const unitSchema = Type.Object({
    * of the cluster: earlier releases ignore it, and keep it when they change `desired`.
    */
   acceptedLevel: Type.Optional(count),
+  /**
+   * The sender of the file was allowed to submit host units. A container unit then runs as a host unit on a machine
+   * where a timer, path or socket activates it.
+   */
+  mayRunOnHost: Type.Optional(Type.Literal(true)),
   /**
    * The final state, and the machine where the unit ended. Deleted when `desired` changes. Never present for
    * a global unit, because it ends on each machine separately.
@@ -342,6 +349,9 @@ export const unitStateSchema = Type.Object({
   ]),
   /** systemd's sub state, or `pulling` or `waiting` while the unit prepares to start. */
   sub: text,
+  /** The machine's systemd runs the unit. */
+  isHostUnit: Type.Optional(Type.Literal(true)),
+  /** Identifies the latest run; empty before it. For a host unit, this is systemd's invocation id. */
   containerId: text,
   image: text,
   imageDigest: text,
@@ -605,6 +615,8 @@ const apiScopes = [
 const rightsFields = {
   /** With the scope `deploy`: units with privileged settings may be submitted. */
   privileged: Type.Optional(Type.Literal(true)),
+  /** With the scope `deploy`: host units may be submitted. */
+  hostUnits: Type.Optional(Type.Literal(true)),
   /** Patterns of unit names. If set, access is limited to matching units. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: tokenLimitsMax })),
   /**
@@ -812,6 +824,8 @@ export const clusterSettingsSchema = Type.Object({
   bootNodes: Type.Optional(Type.Union([Type.Literal('all'), Type.Literal('linked')])),
   /** How every node serves etcd's APIs: see docs/etcd.md. Absent: not at all. */
   etcd: Type.Optional(Type.Union([Type.Literal('local'), Type.Literal('tls')])),
+  /** Host units may be submitted and started. */
+  hostUnits: Type.Optional(Type.Literal(true)),
   /** All machines that boot over the network may use an empty disk. Absent: only those that an operator chose. */
   netbootDisks: Type.Optional(Type.Literal('all')),
   /** The addresses of the overlay, such as `10.192.0.0/10`. */

@@ -129,6 +129,18 @@ export const settingsList: readonly Setting[] = [
     },
   },
   {
+    name: 'host-units',
+    values: 'off, on',
+    description:
+      'whether units that are not containers may run, as root under the systemd of their machine',
+    read: ({ hostUnits }) => (hostUnits === true ? 'on' : 'off'),
+    withValue: (settings, text) => {
+      const { hostUnits: _before, ...others } = settings
+      if (text === 'on') return { ...others, hostUnits: true }
+      return text === '' || text === 'off' ? others : undefined
+    },
+  },
+  {
     name: 'image-gc-ceiling-percent',
     values: `${ceilingPercentMin} to ${ceilingPercentMax}, or off`,
     description:

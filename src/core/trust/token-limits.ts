@@ -23,7 +23,9 @@ export const limitsOf = ({ units, machines }: TokenLimits): TokenLimits | undefi
  */
 export function parseUnitPattern(text: string): string | undefined {
   if (!/^[A-Za-z0-9:_.@*-]{1,256}$/.test(text)) return undefined
-  return text.endsWith('*') || text.endsWith('.service') ? text : `${text}.service`
+  return /(?:\*|\.(?:service|timer|socket|path|mount|automount))$/.test(text)
+    ? text
+    : `${text}.service`
 }
 
 export const coversName = ({ units }: TokenLimits, name: string): boolean =>
@@ -165,9 +167,13 @@ export function limitsText({ units, machines }: TokenLimits): string {
 }
 
 /** Describes a token's rights other than its scope, for lists and events. */
-export function rightsText(token: TokenLimits & Pick<TokenRecord, 'privileged'>): string {
+export function rightsText(
+  token: TokenLimits & Pick<TokenRecord, 'privileged' | 'hostUnits'>,
+): string {
   const limits = limitsText(token)
-  return [...(token.privileged ? ['privileged'] : []), ...(limits === '' ? [] : [limits])].join(
-    '; ',
-  )
+  return [
+    ...(token.privileged ? ['privileged'] : []),
+    ...(token.hostUnits ? ['host-units'] : []),
+    ...(limits === '' ? [] : [limits]),
+  ].join('; ')
 }

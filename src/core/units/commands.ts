@@ -2,7 +2,7 @@
  * The `Exec…=` lines. `ExecStart=` is one `docker run` command. The other lines are Docker commands for the
  * unit's own container or for an image. They are parsed here, so that the machines need no shell and no
  * Docker client. Any other command is left out with a warning if nothing depends on it, and refused
- * otherwise.
+ * otherwise: the unit is then a host unit.
  */
 import { parseNetworkCreate } from './network-create.ts'
 import { isImageReference } from './docker-run.ts'
@@ -119,7 +119,7 @@ export function readContainerCommand({ commands, ignoreFailure }: CommandLine): 
     const docker = dockerWords(command)
     const subcommand = docker?.[0] === undefined ? undefined : describeTemplate(docker[0])
     if (command.joinedBy === '|' || (found !== undefined && subcommand !== undefined)) {
-      return { ok: false, reason: 'write one "docker run" line, because a unit is one container' }
+      return { ok: false, reason: 'a container unit has only one "docker run" command' }
     }
     if (docker === undefined) {
       const warning = noEffectWarning(command)
@@ -301,13 +301,13 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
 
 /**
  * Returns the warning for an `etcdctl` command that removes a key when the unit stops. Such a command is left
- * out, because no such key exists here.
+ * out, because no other line of a container unit can have written the key.
  */
 function etcdKeyRemoval(phase: Step['phase'], { program, words }: HostCommand): string | undefined {
   const [subcommand = []] = words
   const isRemoval = program === 'etcdctl' && /^(?:rm|rmdir|del)$/.test(describeTemplate(subcommand))
   if (!isRemoval || (phase !== 'stop' && phase !== 'stop-post')) return undefined
-  return 'etcdctl: this line has no effect, because the machines do not run etcd'
+  return 'etcdctl: this line has no effect in a container unit. To run it, set RunAs=host'
 }
 
 /** Subcommands that change nothing. */
@@ -334,7 +334,7 @@ const adviceForStep: Readonly<Record<string, string>> = {
     'let the image run this command when the container starts, or run it in another unit that connects to the ' +
     'port of this container',
   run:
-    'a unit is one container: write it in ExecStart= without -d, or create another unit for this command ' +
+    'a container unit is one container: write it in ExecStart= without -d, or create another unit for this command ' +
     'and write that unit in After=',
   start: 'write its "docker run" line in another unit, and write that unit in After=',
 }

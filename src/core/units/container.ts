@@ -15,13 +15,13 @@ import type { RunLine } from './docker-run.ts'
 import { problemsMax } from './options.ts'
 import { nameKeyOfFlag } from './quadlet.ts'
 import { stopRule } from './service.ts'
-import type { ContainerResult, MachineFacts, UnitProblem, UnitSpec } from './types.ts'
+import type { ContainerResult, MachineFacts, UnitProblem, ContainerUnitSpec } from './types.ts'
 import { expandValue, placeholderReason } from './words.ts'
 import type { Resolver } from './words.ts'
 
 /** The fields of a unit that determine its container. */
 export type PlannedUnit = Pick<
-  UnitSpec,
+  ContainerUnitSpec,
   | 'container'
   | 'environment'
   | 'environmentFiles'
@@ -211,7 +211,7 @@ export interface SubmitCheck {
   readonly resolver: Resolver
   readonly result: { readonly ok: true; readonly run: RunLine } | { readonly ok: false }
   readonly problems: readonly UnitProblem[]
-  /** See `UnitSpec.hasMachineVolume`. */
+  /** See `ContainerUnitSpec.hasMachineVolume`. */
   readonly hasMachineVolume?: boolean
 }
 

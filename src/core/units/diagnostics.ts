@@ -16,6 +16,7 @@ export class Diagnostics {
   readonly #problems: UnitProblem[] = []
   readonly #warnings: UnitWarning[] = []
   readonly #features = new Set<Feature>()
+  readonly #needingSystemd = new Set<UnitProblem | undefined>()
 
   constructor({ file, isNew }: { readonly file: string; readonly isNew: boolean }) {
     this.#file = file
@@ -24,6 +25,12 @@ export class Diagnostics {
 
   /** The unit is refused. */
   readonly error: Report = (line, reason) => this.add(line, reason, 'JGD_UNIT_UNSUPPORTED')
+
+  /** The unit cannot run as a container, but systemd could run it. */
+  readonly needsSystemd: Report = (line, reason) => {
+    this.error(line, reason)
+    this.#needingSystemd.add(this.#problems.at(-1))
+  }
 
   /**
    * Refuses the unit only when it is being submitted. A unit that an earlier release accepted stays valid.
@@ -58,6 +65,10 @@ export class Diagnostics {
   /** In the order of the file. */
   get problems(): readonly UnitProblem[] {
     return this.#problems.toSorted((a, b) => a.line - b.line)
+  }
+
+  get firstNeedingSystemd(): UnitProblem | undefined {
+    return this.problems.find((problem) => this.#needingSystemd.has(problem))
   }
 
   get features(): readonly Feature[] {

@@ -10,7 +10,7 @@ import { parseUnitName } from './names.ts'
 import { type FleetRules, valuesOf } from './placement.ts'
 import { valuesOfKey } from './service.ts'
 import { parseTimeSpan } from './time-span.ts'
-import type { LocatedOption, ParsedUnitName, UnitSpec } from './types.ts'
+import type { LocatedOption, ParsedUnitName, ContainerUnitSpec } from './types.ts'
 
 export const groupKeys: readonly string[] = [
   'Group',
@@ -72,7 +72,7 @@ export function readStartConditions(
 export function readUpdateRule(
   options: readonly LocatedOption[],
   report: Report,
-): UnitSpec['update'] {
+): ContainerUnitSpec['update'] {
   const [count, delay] = ['UpdateParallelism', 'UpdateDelay'].map((key) =>
     valuesOfKey(options, 'X-Fleet', key).at(-1),
   )
@@ -116,7 +116,7 @@ export function readChoice<const T extends string>(
 
 /** With `UpdateOrder=start-first`, two containers of the unit run on one machine for a while. */
 export function checkStartFirst(
-  spec: Pick<UnitSpec, 'update' | 'placement' | 'needs' | 'keepsAnonymousVolumes'>,
+  spec: Pick<ContainerUnitSpec, 'update' | 'placement' | 'needs' | 'keepsAnonymousVolumes'>,
   options: readonly LocatedOption[],
   report: Report,
 ): void {

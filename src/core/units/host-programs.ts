@@ -1,6 +1,6 @@
 /**
  * Handles the commands in `Exec…=` lines that are not `docker` commands, such as `sleep` or `etcdctl`.
- * systemd would run these programs on the machine. Jangada runs none of them: it ignores or refuses each.
+ * systemd would run these programs on the machine. A container unit runs none of them: it ignores or refuses each.
  */
 import type { ShellCommand } from './shell.ts'
 import type { TextTemplate } from './types.ts'
@@ -42,42 +42,21 @@ export function noEffectWarning({ program, words }: HostCommand): string | undef
   }
 }
 
-const discoveryTools = /^(?:etcdctl|etcdctl2|fleetctl|consul|skydns.*)$/
-const systemdTools = /^(?:systemctl|journalctl|loginctl|hostnamectl)$/
-
-const discoveryAdvice =
-  'the machines do not run etcd. To find out where a unit runs, use GET /v1/units, or let the ' +
-  'container write a key with a lease ("jangada docs fleet", Announcers)'
-
-/** The reason for refusing the program, and what to do instead. */
-export function programRefusal({ program, words }: HostCommand): string {
-  if (discoveryTools.test(program) || (program === 'curl' && isForEtcd(words))) {
-    return `${program}: ${discoveryAdvice}`
-  }
-  if (systemdTools.test(program)) {
-    return `${program}: a unit cannot control the systemd of its machine; use After=, Requires= or BindsTo=`
-  }
-  return (
-    `${program}: a unit is a container; write a docker command with the program in an image, ` +
-    'or run the program with the systemd of the machine'
-  )
-}
+/** Why a container unit cannot run the program. */
+export const programRefusal = ({ program }: HostCommand): string =>
+  `${program} is a program of the machine; a container unit needs it in an image`
 
 /** `why` says which construct in the script requires a shell. */
 export function scriptRefusal(script: string, why: string): string {
-  if (!/\bdocker\b/.test(script) && /\betcdctl\b/.test(script)) return discoveryAdvice
   const advice = /\bdocker run\b/.test(script)
-    ? 'write the "docker run" line, and set the values of the script with Environment= or EnvironmentFile='
-    : 'put the script into an image, and run the image'
+    ? 'a container unit needs a plain "docker run" line, with values from Environment= or EnvironmentFile='
+    : 'a container unit needs the script in an image'
   const address = findsAddress.test(script)
     ? '. The variable ${COREOS_PRIVATE_IPV4} has the address of the machine'
     : ''
-  return `${why}, and no shell runs on the machines: ${advice}${address}`
+  return `${why}, which needs a shell; ${advice}${address}`
 }
 
 /** Matches commands that print the machine's own address, not that of the engine's bridge. */
 const findsAddress =
   /\bhostname -[iI]\b|\b(?:ifconfig|ip\b[^|;)]{0,40}\baddr\w*)(?![^|;)]{0,80}\bdocker0\b)/
-
-const isForEtcd = (words: HostCommand['words']): boolean =>
-  words.some((word) => /:(?:2379|4001)\/|\/v2\/keys/.test(describeTemplate(word)))

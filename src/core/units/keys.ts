@@ -10,6 +10,7 @@ import { groupKeys } from './group.ts'
 import { overlayKeys } from './overlay.ts'
 import { fleetKeys } from './placement.ts'
 import { containerKeyAdvice, containerKeys } from './quadlet.ts'
+import { isSystemdKey } from './host/systemd-keys.ts'
 import { isOldKeyName, reasonIgnored } from './ignored-keys.ts'
 import type { Feature } from '../records/features.ts'
 import type { UnitOption } from './types.ts'
@@ -51,6 +52,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
     ...fencingKeys,
     ...groupKeys,
     ...overlayKeys,
+    'RunAs',
   ],
   'X-Compose': ['Project', 'Service'],
 }
@@ -80,6 +82,7 @@ export function featureOfKey({ section, name, value }: UnitOption): Feature | un
   if (section === 'Service' && name.startsWith('Exec') && shellText.test(value)) {
     return 'shellText'
   }
+  if (section === 'X-Fleet' && name === 'RunAs') return 'hostUnits'
   if (failureKeys.has(`${section}.${name}`)) return 'failureKeys'
   const isFleetKey = fleetUnitKeys.has(`${section}.${name}`) || isOldKeyName(section, name)
   if (isFleetKey || reasonIgnored(section, name) !== undefined) return 'fleetUnits'
@@ -93,9 +96,6 @@ export function featureOfKey({ section, name, value }: UnitOption): Feature | un
   const isUnknownToFleet = section === 'X-Fleet' && Object.hasOwn(preferenceKeys, name)
   return isUnknownToFleet ? preferenceKeys[name] : undefined
 }
-
-export const timerAdvice =
-  'timers are not supported: run the schedule in a container, or with the systemd of one machine'
 
 const secretAdvice =
   'store the value with "jangada secret set NAME", and add --secret NAME to the "docker run" line'
@@ -120,7 +120,8 @@ const adviceForKey: Readonly<Record<string, string>> = {
 export function keyRefusal(section: string, key: string): string | undefined {
   const keys = Object.hasOwn(acceptedKeys, section) ? acceptedKeys[section] : undefined
   if (keys === undefined) {
-    if (section === 'Timer') return `[Timer]: ${timerAdvice}`
+    if (section === 'Timer')
+      return '[Timer] belongs in a unit of its own, whose name ends in .timer'
     const sections = Object.keys(acceptedKeys)
     const suggestion = nearestWord(section, sections)
     if (suggestion !== undefined)
@@ -133,5 +134,5 @@ export function keyRefusal(section: string, key: string): string | undefined {
   const hint =
     adviceForKey[`${section}.${key}`] ??
     (suggestion === undefined ? undefined : `did you mean ${suggestion}=?`)
-  return `${key}= in [${section}] is not supported${hint === undefined ? '' : `: ${hint}`}`
+  return `${key}= in [${section}] is not supported${isSystemdKey(section, key) ? ' for containers' : ''}${hint === undefined ? '' : `: ${hint}`}`
 }

@@ -1,6 +1,6 @@
 /**
  * Unit names. The allowed characters and the length are those of fleet's `api/units.go` (after systemd's
- * `unit_name_is_valid`). Only services are allowed, because a unit here is a container.
+ * `unit_name_is_valid`).
  */
 import { utf8 } from '../../base/bytes.ts'
 import { unitName } from '../../base/ids.ts'
@@ -9,7 +9,17 @@ import type { ParsedUnitName } from './types.ts'
 const unitNameBytesMax = 256
 /** The maximum number of names that one `{a..b}` may expand to. */
 const expandedNamesMax = 1000
-const suffix = '.service'
+
+/** The types of units that can be submitted. All but services are host units. */
+const unitTypes = ['service', 'timer', 'socket', 'path', 'mount', 'automount'] as const
+export type UnitType = (typeof unitTypes)[number]
+
+/** `timer` for `backup.timer`. Undefined for a name without a supported type. */
+export const unitTypeOf = (name: string): UnitType | undefined =>
+  unitTypes.find((type) => name.endsWith(`.${type}`))
+
+/** The name without its type: `web@3` for `web@3.service`. */
+export const stemOf = (name: string): string => name.slice(0, name.lastIndexOf('.'))
 
 export type NameResult =
   | { readonly ok: true; readonly name: ParsedUnitName }
@@ -19,7 +29,7 @@ export type NameResult =
 export function parseUnitName(text: string): NameResult {
   const reason = invalidNameReason(text)
   if (reason !== undefined) return { ok: false, reason }
-  const stem = text.slice(0, -suffix.length)
+  const stem = stemOf(text)
   const at = stem.indexOf('@')
   const name = unitName(text)
   if (at < 0) {
@@ -31,7 +41,8 @@ export function parseUnitName(text: string): NameResult {
   const prefix = stem.slice(0, at)
   const instance = stem.slice(at + 1)
   const kind = instance === '' ? 'template' : 'instance'
-  const templateName = kind === 'template' ? undefined : unitName(`${prefix}@${suffix}`)
+  const templateName =
+    kind === 'template' ? undefined : unitName(`${prefix}@${text.slice(stem.length)}`)
   return { ok: true, name: { name, prefix, kind, instance, templateName } }
 }
 
@@ -42,10 +53,15 @@ function invalidNameReason(text: string): string | undefined {
   }
   const bad = /[^0-9A-Za-z:\-_.\\@]/u.exec(text)
   if (bad !== null) return `a unit name cannot contain ${JSON.stringify(bad[0])}`
-  if (!text.includes('.')) return `a unit name must end in ${suffix}: write ${text}${suffix}`
-  if (!text.endsWith(suffix))
-    return `only services are supported: a unit name must end in ${suffix}`
-  if (text === suffix) return `a unit name needs characters before ${suffix}`
+  if (!text.includes('.')) return `a unit name must end in .service: write ${text}.service`
+  const type = unitTypeOf(text)
+  if (type === undefined) {
+    return `a unit name must end in one of ${unitTypes.map((each) => `.${each}`).join(', ')}`
+  }
+  if (stemOf(text) === '') return `a unit name needs characters before .${type}`
+  if (type.endsWith('mount') && text.includes('@')) {
+    return `systemd has no templates of ${type} units: write \\x40 for @`
+  }
   if (text.startsWith('@')) return 'a unit name cannot start with @'
   return undefined
 }
@@ -56,7 +72,7 @@ export const withServiceSuffix = (text: string): string =>
     text,
   )
     ? text
-    : `${text}${suffix}`
+    : `${text}.service`
 
 export type NamesResult =
   | { readonly ok: true; readonly names: readonly string[] }

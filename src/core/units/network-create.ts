@@ -2,7 +2,7 @@
 import type { IpamRange, NetworkSpec } from '../../base/container-spec.ts'
 import { reservedLabelPrefix, toRecord } from './docker-setters.ts'
 import { cut, isIp } from './docker-values.ts'
-import type { UnitSpec } from './types.ts'
+import type { ContainerUnitSpec } from './types.ts'
 import { unknownValue } from './words.ts'
 
 const longNames: Readonly<Record<string, string>> = { '-d': '--driver', '-o': '--opt' }
@@ -21,7 +21,9 @@ export interface CreatedNetwork {
   readonly acceptsExisting: boolean
 }
 
-export const createdNetworks = ({ steps }: Pick<UnitSpec, 'steps'>): readonly CreatedNetwork[] =>
+export const createdNetworks = ({
+  steps,
+}: Pick<ContainerUnitSpec, 'steps'>): readonly CreatedNetwork[] =>
   steps.flatMap(({ action, ignoreFailure }) =>
     action.kind === 'create-network'
       ? { network: action.network, acceptsExisting: ignoreFailure }

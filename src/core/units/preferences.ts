@@ -38,7 +38,7 @@ const priorityMax = 100
 /** The rules that fleet does not have, except those of `exclusions.ts`, `fencing.ts` and `group.ts`. */
 type OwnRules = Omit<
   PlacementRules,
-  keyof FleetRules | keyof ExclusionRules | keyof FencingRules | 'group'
+  keyof FleetRules | keyof ExclusionRules | keyof FencingRules | 'group' | 'needsSystemd'
 >
 
 export function readPreferences(

@@ -18,8 +18,8 @@ import { containerFor } from './container.ts'
 import { isUserDefinedNetwork } from './docker-setters.ts'
 import { createdNetworks } from './network-create.ts'
 import { valuesOfKey } from './service.ts'
-import type { ContainerPlan, ContainerResult, LocatedOption, UnitSpec } from './types.ts'
-import { parseUnitOptions } from './unit.ts'
+import type { ContainerPlan, ContainerResult, LocatedOption, ContainerUnitSpec } from './types.ts'
+import { parseContainerOptions } from './container-unit.ts'
 import { describeTemplate, expandValue } from './words.ts'
 import type { Resolver } from './words.ts'
 
@@ -37,9 +37,9 @@ export interface PrivilegedSetting extends Effect {
   readonly setting: string
 }
 
-/** The result of `parseUnit`. */
+/** The result of `parseContainerUnit`. */
 export interface ParsedFile {
-  readonly spec: UnitSpec
+  readonly spec: ContainerUnitSpec
   readonly options: readonly LocatedOption[]
 }
 
@@ -322,7 +322,7 @@ export function namedNetworks({ spec, options }: ParsedFile): readonly string[] 
  * A custom subnet can shadow the routes to other machines. Network drivers and their options can change the host's
  * interfaces.
  */
-const privilegedNetworks = (spec: UnitSpec): readonly PrivilegedSetting[] =>
+const privilegedNetworks = (spec: ContainerUnitSpec): readonly PrivilegedSetting[] =>
   createdNetworks(spec).flatMap(({ network: { Name, Driver, Options, IPAM } }) => {
     const flags = [
       ...(Driver === 'bridge' ? [] : [`--driver ${Driver}`]),
@@ -336,13 +336,16 @@ const privilegedNetworks = (spec: UnitSpec): readonly PrivilegedSetting[] =>
     }))
   })
 
-function anyInstance({ prefix }: UnitSpec, options: ParsedFile['options']): ParsedFile | undefined {
-  const instance = parseUnitOptions(`${prefix}@instance.service`, options)
+function anyInstance(
+  { prefix }: ContainerUnitSpec,
+  options: ParsedFile['options'],
+): ParsedFile | undefined {
+  const instance = parseContainerOptions(`${prefix}@instance.service`, options)
   return instance.ok ? instance : undefined
 }
 
 /** An empty variable may remove a part of a value. The rest of the value is still checked. */
-const engineRequest = (spec: UnitSpec, files: ReadFiles): ContainerResult =>
+const engineRequest = (spec: ContainerUnitSpec, files: ReadFiles): ContainerResult =>
   containerFor({ ...spec, mayUseEmptyVariables: true }, { ...anyMachine, files })
 
 function usesOf({ HostConfig: host = {}, NetworkingConfig }: ContainerSpec): readonly Use[] {
@@ -371,7 +374,7 @@ const environmentFiles = (options: readonly LocatedOption[]): readonly Privilege
 
 /** `--env-file` and `--label-file`. */
 function fileFlags(
-  { container, environmentFiles: named }: UnitSpec,
+  { container, environmentFiles: named }: ContainerUnitSpec,
   { paths }: ReadFiles,
   uses: readonly Use[],
 ) {

@@ -4,7 +4,7 @@
 import { parseInteger } from './docker-values.ts'
 import { isVariableName } from './environment.ts'
 import { reasonIgnored } from './ignored-keys.ts'
-import { parseUnitName } from './names.ts'
+import { parseUnitName, unitTypeOf } from './names.ts'
 import type { Diagnostics, Report } from './diagnostics.ts'
 import { readBoolean } from './placement.ts'
 import { parseTimeSpan } from './time-span.ts'
@@ -18,7 +18,7 @@ import type {
   StartLimit,
   StopRule,
   TextTemplate,
-  UnitSpec,
+  ContainerUnitSpec,
 } from './types.ts'
 import { describeTemplate, splitWords, toTemplate } from './words.ts'
 
@@ -94,7 +94,7 @@ export function readEnvironment(
 export function readEnvironmentFiles(
   options: readonly LocatedOption[],
   name: ParsedUnitName,
-  { error: report, errorIfNew }: Diagnostics,
+  { needsSystemd, error: report, errorIfNew }: Diagnostics,
 ): readonly EnvironmentFile[] {
   return valuesOfKey(options, 'Service', 'EnvironmentFile').flatMap(({ value, line }) => {
     const optional = value.startsWith('-')
@@ -103,8 +103,9 @@ export function readEnvironmentFiles(
     const refuse = (reason: string): void => report(line, `EnvironmentFile=${value}: ${reason}`)
     if (!path.ok) refuse(path.reason)
     else if (!text.startsWith('/')) refuse('expected an absolute path')
-    else if (/[*?[]/.test(text)) refuse('expected one file, not a pattern')
-    else {
+    else if (/[*?[]/.test(text)) {
+      needsSystemd(line, `EnvironmentFile=${value}: expected one file, not a pattern`)
+    } else {
       const written = describeTemplate(path.template)
       if (written.includes('\\')) {
         const reason = 'systemd reads the path as a pattern and removes the backslash'
@@ -245,13 +246,17 @@ function readChoice<T extends string>(
  * Services that every machine has, or that have started before its agent runs. A dependency on one of them has no
  * effect, just like a dependency on a target.
  */
-const servicesOnEveryMachine = new Set(['docker.service', 'docker.socket', 'containerd.service'])
+export const servicesOnEveryMachine: ReadonlySet<string> = new Set([
+  'docker.service',
+  'docker.socket',
+  'containerd.service',
+])
 
 /**
  * Other services that CoreOS ran on every host. A dependency on one of them counts only if the cluster has a unit
  * with that name.
  */
-const hostServices: ReadonlySet<string> = new Set([
+export const coreosServices: ReadonlySet<string> = new Set([
   ...['etcd.service', 'etcd2.service', 'etcd-member.service', 'flanneld.service', 'fleet.service'],
   ...['early-docker.service', 'flannel-docker-opts.service', 'coreos-metadata.service'],
   ...['sshd.service', 'ntpd.service', 'systemd-timesyncd.service', 'systemd-networkd.service'],
@@ -282,7 +287,13 @@ export function readDependencies(
         errorIfNew(line, `${key}=${value}: write the names without quotes`)
       return (split.ok ? split.words : []).flatMap((word) => {
         const dependency = readDependency(word, name)
-        if (typeof dependency !== 'string') return dependency
+        if (typeof dependency !== 'string') {
+          for (const other of dependency.filter((each) => unitTypeOf(each) !== 'service')) {
+            if (!optionalKeys.has(key)) warn(line, `${key}=${other}: ${machineUnitWarning}`)
+            requireFeature('hostUnits')
+          }
+          return dependency
+        }
         const mountReason = reasonToIgnoreMount(word)
         if ((optionalKeys.has(key) || mountReason !== undefined) && !/%[mH]/.test(word)) {
           warn(line, `${key}=${word} has no effect: ${mountReason ?? dependency}`)
@@ -295,7 +306,7 @@ export function readDependencies(
   const bindsTo = read('BindsTo')
   for (const key of ['Requires', 'BindsTo']) {
     for (const { value, line } of valuesOfKey(options, 'Unit', key)) {
-      const matching = value.split(/\s+/).filter((other) => hostServices.has(other))
+      const matching = value.split(/\s+/).filter((other) => coreosServices.has(other))
       for (const other of matching) warn(line, `${key}=${other}: ${hostServiceWarning(other)}`)
     }
   }
@@ -310,16 +321,19 @@ export function readDependencies(
     requires,
     wants,
     bindsTo,
-    hostServices: [...new Set([...requires, ...bindsTo])].filter((other) =>
-      hostServices.has(other),
+    hostServices: [...new Set([...requires, ...bindsTo])].filter(
+      (other) => coreosServices.has(other) || unitTypeOf(other) !== 'service',
     ),
   }
 }
 
+const machineUnitWarning =
+  'the unit does not wait for a unit of the machine, only for a unit of the cluster with this name'
+
 const hostServiceWarning = (name: string): string =>
   name.startsWith('etcd')
-    ? 'the machines do not run etcd; the unit waits only for a unit of the cluster with this name'
-    : 'the unit does not wait for a service of the machine, only for a unit of the cluster with this name'
+    ? 'the unit waits only for a unit of the cluster with this name. For the API of etcd: jangada settings etcd=local'
+    : machineUnitWarning
 
 /** Returns the dependency's name in a list (empty if the dependency is ignored), or the reason for refusing the word. */
 function readDependency(word: string, name: ParsedUnitName): readonly string[] | string {
@@ -377,6 +391,6 @@ export function stopRule(
   }
 }
 
-type StoppedUnit = Pick<UnitSpec, 'steps' | 'timeoutStopMs' | 'killMode' | 'container'>
+type StoppedUnit = Pick<ContainerUnitSpec, 'steps' | 'timeoutStopMs' | 'killMode' | 'container'>
 
 const isKill = (signal: string): boolean => signal === 'SIGKILL' || signal === '9'

@@ -136,8 +136,8 @@ export interface Dependencies {
   readonly wants: readonly string[]
   readonly bindsTo: readonly string[]
   /**
-   * The entries of `requires` and `bindsTo` that were host services under fleet, such as `etcd.service`. A
-   * unit waits for such a service only if the cluster has a unit with this name.
+   * The entries of `requires` and `bindsTo` that may belong to the machine, such as `etcd.service` or a mount. A
+   * unit waits for such a unit only if the cluster has a unit with this name.
    */
   readonly hostServices: readonly string[]
 }
@@ -161,7 +161,31 @@ export interface StartLimit {
   readonly resetAfterMs: number
 }
 
-export interface UnitSpec extends ParsedUnitName {
+export type UnitSpec = ContainerUnitSpec | HostUnitSpec
+
+/** A unit that the systemd of its machine runs. */
+export interface HostUnitSpec extends ParsedUnitName {
+  readonly runsAs: 'host'
+  /** Why the unit does not run as a container. */
+  readonly cause: Omit<UnitWarning, 'file'>
+  /** All lines of the file. */
+  readonly options: readonly LocatedOption[]
+  readonly description: string
+  /** The value of `Restart=`, as written. */
+  readonly restart: string
+  /** `RestartPreventExitStatus=` is set: the service can end in a way that `Restart=` does not undo. */
+  readonly mayStayStopped: boolean
+  readonly isOneshot: boolean
+  /** The unit that this timer, path, socket or automount starts. */
+  readonly activates: string | undefined
+  readonly dependencies: Dependencies
+  readonly placement: PlacementRules
+  readonly needs: Needs
+}
+
+/** A unit that the agent runs as one container. */
+export interface ContainerUnitSpec extends ParsedUnitName {
+  readonly runsAs: 'container'
   readonly description: string
   /**
    * The image as written in the file, with variables not expanded. Only for display. The engine gets
@@ -232,10 +256,12 @@ export interface UnitSpec extends ParsedUnitName {
   readonly mayUseEmptyVariables?: true
 }
 
-export type ParseResult =
+export type ContainerParseResult = ParseResult<ContainerUnitSpec>
+
+export type ParseResult<Spec = UnitSpec> =
   | {
       readonly ok: true
-      readonly spec: UnitSpec
+      readonly spec: Spec
       readonly options: readonly LocatedOption[]
       readonly warnings: readonly UnitWarning[]
       /**
@@ -248,6 +274,8 @@ export type ParseResult =
       readonly ok: false
       /** All errors, in the order of the file. */
       readonly problems: readonly UnitProblem[]
+      /** The first of `problems` that a host unit would not have. */
+      readonly needsSystemd?: UnitProblem
       readonly warnings: readonly UnitWarning[]
     }
 

@@ -1,350 +1,65 @@
-/** Parses a unit file to its `UnitSpec`, or to all reasons for refusing it, with file and line. */
-import { blobOfImage } from '../../base/blobs.ts'
-import { noNeeds } from '../../base/resources.ts'
-import { readPreferences, readNeeds } from './preferences.ts'
-import { phaseOfKey, readCommandLine, readContainerCommand, readSteps } from './commands.ts'
-import type { OwnContainer } from './commands.ts'
-import { checkAtSubmit } from './container.ts'
+/**
+ * Parses a unit file. A unit runs as a container if it can, and otherwise as a host unit: the systemd of its machine
+ * runs it. `RunAs=` overrides this choice.
+ */
+import { parseContainerOptions, type ParseOptions, parseContainerUnit } from './container-unit.ts'
 import { Diagnostics } from './diagnostics.ts'
-import { keyRefusal } from './keys.ts'
-import { withCurrentKeyNames, reasonIgnored } from './ignored-keys.ts'
-import { wordBudget } from './budget.ts'
-import { parseUnitName } from './names.ts'
+import { readHostUnit } from './host/host-unit.ts'
+import { parseUnitName, unitTypeOf } from './names.ts'
 import { parseOptions } from './options.ts'
-import { readPlacement } from './placement.ts'
-import type { RunLine } from './docker-run.ts'
-import {
-  checkStartFirst,
-  readGroup,
-  readSwitch,
-  readOrderScope,
-  readStartConditions,
-  readUpdateRule,
-} from './group.ts'
-import { readClusterSocket, readForwardedPorts, readOverlay } from './overlay.ts'
-import { readExclusions } from './exclusions.ts'
-import { readFencing } from './fencing.ts'
-import {
-  nameKeyOfFlag,
-  hasContainerSection,
-  readContainerSection,
-  refuseQuadletFiles,
-  variablesOf,
-} from './quadlet.ts'
-import * as service from './service.ts'
-import type {
-  ContainerPlan,
-  LocatedOption,
-  ParsedUnitName,
-  ParseResult,
-  Step,
-  UnitOption,
-  UnitSpec,
-} from './types.ts'
-import { refuseImpossibleNames } from './impossible-names.ts'
-import { describeTemplate, placeholderReason, placeholders, unknownValue } from './words.ts'
-import type { Resolver } from './words.ts'
+import { valuesOfKey } from './service.ts'
+import type { HostUnitSpec, LocatedOption, ParseResult, UnitSpec, UnitWarning } from './types.ts'
 
-export interface ParseOptions {
-  /** The file name to use in error messages. Default: the unit's name. */
-  readonly file?: string
-  /** The unit is being submitted. The checks are stricter than for a unit that is already stored. */
-  readonly isNew?: boolean
-}
-
-/** Parses the text of a unit file. */
-export function parseUnit(name: string, text: string, options: ParseOptions = {}): ParseResult {
-  const parsed = parseOptions(text)
-  if (parsed.ok) return parseUnitOptions(name, parsed.options, options)
-  const diagnostics = diagnosticsFor(name, options)
-  for (const { line, reason } of parsed.problems) diagnostics.add(line, reason, 'JGD_UNIT_SYNTAX')
-  return parseWith(diagnostics, name, parsed.options, options)
-}
-
-const diagnosticsFor = (name: string, { file = name, isNew = false }: ParseOptions): Diagnostics =>
-  new Diagnostics({ file, isNew })
-
-/**
- * Makes the instance `name` (`hello@3.service`) from the text of its template. As `parseUnit`, but fails
- * unless `name` is an instance.
- */
-export function instantiate(name: string, templateText: string): ParseResult {
-  const parsed = parseUnitName(name)
-  if (parsed.ok && parsed.name.templateName === undefined) {
-    const reason = `${name} is not an instance of a template`
-    const problems = [{ file: name, line: 0, reason, code: 'JGD_UNIT_NAME' as const }]
-    return { ok: false, problems, warnings: [] }
-  }
-  const file = parsed.ok ? (parsed.name.templateName ?? name) : name
-  return parseUnit(name, templateText, { file })
-}
-
-/** As `parseUnit`, for the options that fleet's API transfers. Options without a line number get line 0. */
-export const parseUnitOptions = (
+/** Returns the unit's spec, or all reasons for refusing the file, with their lines. */
+export function parseUnit(
   name: string,
-  given: readonly (UnitOption & { readonly line?: number })[],
-  options: ParseOptions = {},
-): ParseResult => parseWith(diagnosticsFor(name, options), name, given, options)
+  text: string,
+  given: ParseOptions = {},
+): ParseResult<UnitSpec> {
+  const parsed = parseOptions(text)
+  const { options } = parsed
+  const runAs = valuesOfKey(options, 'X-Fleet', 'RunAs').at(-1)
+  const type = unitTypeOf(name)
+  if (type !== 'service' && type !== undefined) {
+    return parseHostUnit(
+      name,
+      text,
+      { line: 0, reason: `only systemd can run a ${type} unit` },
+      given,
+    )
+  }
+  if (runAs?.value === 'host') {
+    return parseHostUnit(name, text, { line: runAs.line, reason: 'RunAs=host is set' }, given)
+  }
+  const container = parsed.ok
+    ? parseContainerOptions(name, options, given)
+    : parseContainerUnit(name, text, given)
+  const mustBeContainer = runAs !== undefined || options.some(isContainerSection)
+  if (container.ok || container.needsSystemd === undefined || mustBeContainer) return container
+  const { line, reason } = container.needsSystemd
+  return parseHostUnit(name, text, { line, reason }, given)
+}
 
-/** `diagnostics` may already contain errors. The file is then refused, but still checked to its end. */
-function parseWith(
-  diagnostics: Diagnostics,
+const isContainerSection = ({ section }: LocatedOption): boolean =>
+  section === 'Container' || section === 'X-Compose'
+
+/** Parses the file as a host unit, even if it could run as a container. `cause` says why. */
+export function parseHostUnit(
   nameText: string,
-  given: readonly (UnitOption & { readonly line?: number })[],
-  { file = nameText }: ParseOptions,
-): ParseResult {
-  const written = given.map((option): LocatedOption => ({ line: 0, ...option }))
-  const parsed = parseUnitName(nameText)
-  if (!parsed.ok) diagnostics.add(0, parsed.reason, 'JGD_UNIT_NAME')
-  for (const { section, name, value, line } of written) {
-    if (placeholders.test(value)) diagnostics.errorIfNew(line, `${name}=: ${placeholderReason}`)
-    const refusal = keyRefusal(section, name)
-    const ignored = reasonIgnored(section, name)
-    if (refusal !== undefined) diagnostics.error(line, refusal)
-    if (ignored !== undefined) diagnostics.warn(line, `${name}= has no effect: ${ignored}`)
+  text: string,
+  cause: Omit<UnitWarning, 'file'>,
+  { file = nameText, isNew = false }: ParseOptions = {},
+): ParseResult<HostUnitSpec> {
+  const diagnostics = new Diagnostics({ file, isNew })
+  const parsed = parseOptions(text)
+  for (const { line, reason } of parsed.ok ? [] : parsed.problems) {
+    diagnostics.add(line, reason, 'JGD_UNIT_SYNTAX')
   }
-  const options = withCurrentKeyNames(written)
-  const overlong = firstTooLong(nameText, options)
-  if (overlong !== undefined) {
-    diagnostics.error(overlong.line, `${overlong.name}=: ${wordBudget().reason}`)
-    return { ok: false, problems: diagnostics.problems, warnings: [] }
-  }
-  refuseQuadletFiles(options, diagnostics.errorIfNew)
-  refuseImpossibleNames(options, diagnostics.errorIfNew)
-  const spec = parsed.ok ? readSpec(parsed.name, options, file, diagnostics) : undefined
-  const { problems, warnings, features } = diagnostics
+  const name = parseUnitName(nameText)
+  if (!name.ok) diagnostics.add(0, name.reason, 'JGD_UNIT_NAME')
+  const { options } = parsed
+  const spec = name.ok ? readHostUnit(name.name, options, cause, diagnostics) : undefined
+  const { problems, warnings } = diagnostics
   if (spec === undefined || problems.length > 0) return { ok: false, problems, warnings }
-  return { ok: true, spec, options: written, warnings, features }
-}
-
-/**
- * Finds the first option at which the file exceeds `wordBudget`, once its specifiers are
- * expanded. `%n` has two characters and expands to the unit's name, which may have 256. This check comes first,
- * because reading a value already expands the specifiers for the unit's name.
- */
-function firstTooLong(name: string, options: readonly LocatedOption[]): LocatedOption | undefined {
-  const budget = wordBudget()
-  return options.find(({ value }) => {
-    const specifiers = value.split('%').length - 1
-    return !budget.spend(value.length + specifiers * name.length)
-  })
-}
-
-/** Undefined when the container could not be read. `diagnostics` then contains the reason. */
-function readSpec(
-  name: ParsedUnitName,
-  options: readonly LocatedOption[],
-  file: string,
-  diagnostics: Diagnostics,
-): UnitSpec | undefined {
-  const settings = readSettings(name, options, diagnostics)
-  const container = readContainer(name, options, file, diagnostics)
-  // An empty command takes the place of a faulty one, so that the unit's other commands are checked too.
-  const plan = container ?? { words: [], ignoreFailure: false, file, line: 0 }
-  const check = checkAtSubmit({ ...settings, container: plan })
-  if (container !== undefined) {
-    for (const { line, reason, code } of check.problems) diagnostics.add(line, reason, code)
-  }
-  const run = check.result.ok ? check.result.run : undefined
-  if (run !== undefined) reportRunLine(run, { ...settings, container: plan }, options, diagnostics)
-  const ownContainer = run === undefined ? { isKnown: false } : { isKnown: true, name: run.name }
-  const isTooLong = check.resolver.budget.exceeded !== undefined
-  const steps = isTooLong
-    ? []
-    : readAllSteps(name, options, check.resolver, ownContainer, diagnostics)
-  const killModeLine = service.valuesOfKey(options, 'Service', 'KillMode').at(-1)?.line ?? 0
-  if (settings.killMode === 'none' && !steps.some(({ phase }) => phase === 'stop')) {
-    diagnostics.warn(killModeLine, 'KillMode=none has no effect: the container is stopped anyway')
-    diagnostics.requireFeature('fleetUnits')
-  }
-  const needs = readNeeds(options, run?.needs ?? noNeeds, diagnostics.error)
-  checkStartFirst({ ...settings, needs }, options, diagnostics.error)
-  if (container === undefined || run === undefined) return undefined
-  const blobs = [...run.blobMounts.map(({ digest }) => digest), blobOfImage(run.image ?? '') ?? []]
-  if (blobs.flat().length > 0 || steps.some(({ action }) => action.kind === 'create-network')) {
-    diagnostics.requireFeature('projects')
-  }
-  return {
-    ...settings,
-    image: run.image ?? container.words.map(describeTemplate).join(' '),
-    container,
-    pullPolicy: run.pullPolicy,
-    containerName: run.name?.includes(unknownValue) === true ? undefined : run.name,
-    links: run.links,
-    needs,
-    forwardedPorts: readForwardedPorts(options, needs, diagnostics),
-    ...(check.hasMachineVolume === true && { hasMachineVolume: true }),
-    secrets: [...new Set(run.secrets.map((use) => use.name))],
-    blobs: [...new Set(blobs.flat())],
-    steps,
-  }
-}
-
-/** Reads everything but the commands. */
-function readSettings(
-  name: ParsedUnitName,
-  options: readonly LocatedOption[],
-  diagnostics: Diagnostics,
-) {
-  const report = diagnostics.error
-  service.readType(options, diagnostics)
-  const environment = service.readEnvironment(options, name, diagnostics)
-  const environmentFiles = service.readEnvironmentFiles(options, name, diagnostics)
-  const timeoutStopMs = service.readTimeout(options, 'TimeoutStopSec', report)
-  const fleetOptions = options.filter((option) => option.section === 'X-Fleet')
-  const rules = readPlacement(fleetOptions, name, report)
-  return {
-    ...name,
-    description: service.readDescription(options, name),
-    restart: service.readRestart(options, report),
-    restartDelayMs: service.readRestartDelay(options, report),
-    startLimit: service.readStartLimit(options, report),
-    timeoutStartMs: service.readTimeout(options, 'TimeoutStartSec', report),
-    timeoutCoversPulls: service.valuesOfKey(options, 'Service', 'TimeoutStartSec').length > 0,
-    timeoutStopMs,
-    killMode: service.readKillMode(options, diagnostics),
-    remainsAfterExit: service.readRemainAfterExit(options, report),
-    dependencies: service.readDependencies(options, name, diagnostics),
-    startConditions: readStartConditions(options, name, report),
-    update: readUpdateRule(options, report),
-    orderScope: readOrderScope(options, report),
-    keepsAnonymousVolumes: readSwitch(options, 'KeepAnonymousVolumes', report),
-    restartsUnhealthy: readSwitch(options, 'RestartUnhealthy', report),
-    waitsForAttach: readSwitch(options, 'WaitForAttach', report),
-    clusterSocket: readClusterSocket(options, report),
-    overlay: readOverlay(options, name, report),
-    environment,
-    environmentFiles,
-    placement: {
-      ...rules,
-      ...readExclusions(options, name, report),
-      ...readPreferences(options, name, report),
-      ...readFencing(options, rules, report),
-      ...readGroup(options, name, rules, report),
-    },
-  }
-}
-
-/** Reports the errors and warnings of a `docker run` line that could be read. */
-function reportRunLine(
-  run: RunLine,
-  { kind, container: plan, placement }: Pick<UnitSpec, 'kind' | 'container' | 'placement'>,
-  options: readonly LocatedOption[],
-  diagnostics: Diagnostics,
-): void {
-  // `errorsIfNew` mainly refuses shell syntax such as `$(…)`. In a unit from a Compose file, that is plain text.
-  const isFromCompose = options.some(({ section }) => section === 'X-Compose')
-  for (const reason of [...(isFromCompose ? [] : run.errorsIfNew), ...run.unsafeEmptyVariables]) {
-    diagnostics.errorIfNew(plan.line, reason)
-  }
-  for (const text of run.warnings) {
-    const { line, reason } = nameKeyOfFlag(text, plan)
-    diagnostics.warn(line, reason)
-  }
-  const { links } = run
-  if (run.hasOldFlags || links.length > 0) diagnostics.requireFeature('fleetUnits')
-  const isTogether = placement.machineOf.length > 0 || placement.group !== undefined
-  if (links.length > 0 && !isTogether && !placement.global) {
-    diagnostics.warn(
-      plan.line,
-      `the unit waits until ${links.join(' and ')} runs on its machine. To place them together, use Group= or MachineOf=`,
-    )
-  }
-  if (run.secrets.length > 0) diagnostics.requireFeature('secrets')
-  if (run.hasUnknownSecret && kind !== 'template') {
-    const { line, reason } = nameKeyOfFlag(`--secret: ${unknownSecret}`, plan)
-    diagnostics.error(line, reason)
-  }
-}
-
-const unknownSecret =
-  'the name of a secret cannot depend on the machine, because the cluster checks which units may read it. ' +
-  'Write the name without %m, %H and variables of an environment file'
-
-function readContainer(
-  name: ParsedUnitName,
-  options: readonly LocatedOption[],
-  file: string,
-  diagnostics: Diagnostics,
-): ContainerPlan | undefined {
-  const report = diagnostics.error
-  const [start, second] = service.valuesOfKey(options, 'Service', 'ExecStart')
-  if (hasContainerSection(options)) {
-    if (start === undefined) return readContainerSection(options, name, file, diagnostics)
-    report(
-      start.line,
-      'ExecStart=: a unit has either ExecStart= or a [Container] section, not both',
-    )
-    return undefined
-  }
-  if (start === undefined) {
-    if (diagnostics.hasSyntaxErrors) return undefined
-    report(
-      0,
-      'ExecStart= is missing in [Service]: write a "docker run" line, or a [Container] section',
-    )
-    return undefined
-  }
-  if (second !== undefined) {
-    report(second.line, 'ExecStart=: a unit is one container, so it can have only one ExecStart=')
-  }
-  const read = readCommandLine(start.value, name)
-  const command = read.ok ? readContainerCommand(read.line) : read
-  if (!command.ok) report(start.line, `ExecStart=: ${command.reason}`)
-  if (!command.ok || second !== undefined) return undefined
-  if (read.ok && read.errorIfNew !== undefined) {
-    diagnostics.errorIfNew(start.line, `ExecStart=: ${read.errorIfNew}`)
-  }
-  for (const warning of command.warnings) diagnostics.warn(start.line, `ExecStart=: ${warning}`)
-  if (read.ok && !read.line.isPlain) diagnostics.requireFeature('fleetUnits')
-  const { words, ignoreFailure } = command
-  const knownVariables = variablesOf(options)
-  const used = words.flat().flatMap((part) => (part.kind === 'variable' ? part.name : []))
-  for (const variable of new Set(used)) {
-    if (knownVariables?.has(variable) !== false) continue
-    diagnostics.warn(
-      start.line,
-      `ExecStart=: \${${variable}} is not set, so it is empty. Set it with Environment=, or write ` +
-        `$\${${variable}} to pass it to a shell in the container`,
-    )
-  }
-  return { words, ignoreFailure, file, line: start.line }
-}
-
-function readAllSteps(
-  name: ParsedUnitName,
-  options: readonly LocatedOption[],
-  resolver: Resolver,
-  ownContainer: OwnContainer,
-  diagnostics: Diagnostics,
-): readonly Step[] {
-  const report = diagnostics.error
-  const steps: Step[] = []
-  for (const [key, phase] of Object.entries(phaseOfKey)) {
-    for (const { value, line } of service.valuesOfKey(options, 'Service', key)) {
-      const read = readCommandLine(value, name)
-      if (!read.ok) {
-        report(line, `${key}=: ${read.reason}`)
-        continue
-      }
-      if (read.errorIfNew !== undefined) diagnostics.errorIfNew(line, `${key}=: ${read.errorIfNew}`)
-      const found = readSteps(phase, read.line, resolver, ownContainer)
-      const { exceeded } = resolver.budget
-      if (exceeded !== undefined) {
-        report(line, `${key}=: ${exceeded}`)
-        return steps
-      }
-      if (!read.line.isPlain || found.warnings.length > 0) diagnostics.requireFeature('fleetUnits')
-      if (found.steps.length > 0 && phase === 'start-post') {
-        diagnostics.warn(
-          line,
-          `${key}= has no effect, because it would stop or remove the container that has just started`,
-        )
-      }
-      steps.push(...found.steps)
-      for (const reason of found.reasons) report(line, `${key}=: ${reason}`)
-      for (const warning of found.warnings) diagnostics.warn(line, `${key}=: ${warning}`)
-    }
-  }
-  return steps
+  return { ok: true, spec, options, warnings, features: ['hostUnits'] }
 }

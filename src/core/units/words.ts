@@ -7,6 +7,7 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import type { Budget } from './budget.ts'
+import { stemOf } from './names.ts'
 import type { ParsedUnitName, Part, TextTemplate } from './types.ts'
 
 /** Exceeds the number of words in any real line. Limits the cost of one line. */
@@ -238,9 +239,7 @@ function specifier(letter: string | undefined, name: ParsedUnitName): SpecifierR
     case 'n':
       return isTemplateUnit ? { ok: true, part: { kind: 'specifier', letter } } : name.name
     case 'N':
-      return isTemplateUnit
-        ? { ok: true, part: { kind: 'specifier', letter } }
-        : name.name.replace(/\.service$/, '')
+      return isTemplateUnit ? { ok: true, part: { kind: 'specifier', letter } } : stemOf(name.name)
     case 'i':
       return isTemplateUnit ? { ok: true, part: { kind: 'specifier', letter } } : name.instance
     case 'H':

@@ -6,7 +6,7 @@ import { assert, assertNever } from '../../base/assert.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { Action, ContainerToRemove, Work } from '../../core/reconcile/types.ts'
-import type { UnitSpec } from '../../core/units/types.ts'
+import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { sleep, type Timer } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import {
@@ -26,7 +26,7 @@ const progressEveryMs = 500
 
 export interface ActionRunnerOptions extends Omit<StartsOptions, 'isStoppingContainers'> {
   readonly log: Log
-  readonly specOf: (unit: UnitName, hash: string) => UnitSpec | undefined
+  readonly specOf: (unit: UnitName, hash: string) => ContainerUnitSpec | undefined
   /** Lists the engine's containers again. Resolves when a listing that began after this call is complete. */
   readonly refresh: () => Promise<void>
   /**

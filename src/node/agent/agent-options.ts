@@ -6,6 +6,7 @@ import type { Disk } from '../../ports/disk.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Fencer } from '../../ports/fencer.ts'
 import type { Host } from '../../ports/host.ts'
+import type { HostUnits } from '../../ports/host-units.ts'
 import type { CopyImage } from '../../ports/images.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
@@ -27,7 +28,14 @@ import type { UnitSecretsOptions } from './unit-secrets.ts'
  */
 export type OwnFacts = Pick<
   MachineFacts,
-  'name' | 'keyHash' | 'metadata' | 'durable' | 'rootImage' | 'version' | 'featureLevel'
+  | 'name'
+  | 'keyHash'
+  | 'metadata'
+  | 'durable'
+  | 'rootImage'
+  | 'version'
+  | 'featureLevel'
+  | 'hasSystemd'
 >
 
 export interface AgentOptions {
@@ -35,6 +43,7 @@ export interface AgentOptions {
   readonly clusterId: ClusterId
   readonly store: StoreAccess
   readonly containers: Containers
+  readonly hostUnits: HostUnits
   readonly networks: Networks
   readonly volumes: Volumes
   readonly socketServer: SocketServer

@@ -13,6 +13,7 @@ import type { UnitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import { recordImagePull } from '../../core/reconcile/history.ts'
+import { hostDependencies } from '../../core/reconcile/host-units.ts'
 import { reconcile } from '../../core/reconcile/reconcile.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../core/reconcile/types.ts'
 import type { UnitStateRecord } from '../../core/records/schemas.ts'
@@ -31,6 +32,7 @@ import { DataMounts, type RunningUnit } from './data-mounts.ts'
 import { ExecSessions } from './exec.ts'
 import { Fence, fencedEvent } from './fence.ts'
 import { ForeignContainers } from './foreign-containers.ts'
+import { HostUnitRunner } from './host-unit-runner.ts'
 import { ImageGc } from './image-gc.ts'
 import { LastOutputLines } from './last-output-lines.ts'
 import { UnlistedContainers } from './unlisted-containers.ts'
@@ -93,6 +95,7 @@ export class Agent {
   readonly #engineWatch: EngineWatch
   readonly #heartbeatLoop: HeartbeatLoop
   readonly #fence: Fence
+  readonly #hostUnits: HostUnitRunner
   readonly #registerTask: CoalescedTask
   readonly #reportGoneTask: CoalescedTask
   readonly #removedPlacements = new RemovedPlacements()
@@ -166,6 +169,7 @@ export class Agent {
     this.#attachments = new Attachments(containers)
     this.exec = new ExecSessions(this.#logsContext, this.#attachments)
     this.#fence = this.#createFence()
+    this.#hostUnits = this.#createHostUnitRunner()
     this.#registerTask = new CoalescedTask(() => this.#registerUntilDone())
     this.#heartbeatLoop = this.#createHeartbeatLoop()
   }
@@ -175,6 +179,7 @@ export class Agent {
     const { signal } = this.#stop
     void this.#heartbeatLoop.run(signal)
     this.#registerTask.request()
+    this.#hostUnits.start()
     void this.#placedUnits.run(signal)
     void this.#resources.addresses.run()
     void this.#retryUntilDone('cannot read the last unit states', async () => {
@@ -234,13 +239,14 @@ export class Agent {
   }
 
   /**
-   * The units that are running, starting or stopping. Empty while the engine does not answer, because then none can
-   * be stopped.
+   * The units that are running, starting or stopping. Containers are left out while the engine does not answer,
+   * because then none can be stopped.
    */
   busyUnits(): readonly string[] {
-    if (!this.hasEngine) return []
+    const hostUnits = this.#hostUnits.busyUnits
+    if (!this.hasEngine) return hostUnits
     const running = this.#runningUnits().map(({ unit }) => unit)
-    return [...running, ...(this.#actionRunner?.inFlight.keys() ?? [])]
+    return [...running, ...hostUnits, ...(this.#actionRunner?.inFlight.keys() ?? [])]
   }
 
   /** The states of all units that are placed on this machine or have a container on it. */
@@ -280,7 +286,11 @@ export class Agent {
     const { previousRuns } = this
     const listedContainers = (): ReturnType<UsageContext['listedContainers']> =>
       this.#engineWatch.containers
-    return { clusterId, containers, clock, signal, previousRuns, listedContainers }
+    const journals: UsageContext['journals'] = {
+      has: (unit) => this.#hostUnits.has(unit),
+      logs: (...args) => this.#options.hostUnits.logs(...args),
+    }
+    return { clusterId, containers, clock, signal, previousRuns, listedContainers, journals }
   }
 
   #createPlacedUnits(): PlacedUnits {
@@ -437,6 +447,17 @@ export class Agent {
     })
   }
 
+  #createHostUnitRunner(): HostUnitRunner {
+    return new HostUnitRunner({
+      ...this.#options,
+      placedUnits: this.#placedUnits,
+      fence: this.#fence,
+      refreshContainers: () => this.#engineWatch.refresh(),
+      onChange: () => this.#reconcile('work'),
+      signal: this.#stop.signal,
+    })
+  }
+
   /** Resolves a container name from a unit file to the engine's name for the running container, for `--link`. */
   #engineContainerName(name: string): string | undefined {
     const placedUnit = this.#placedUnits.desired?.find(
@@ -526,47 +547,76 @@ export class Agent {
     const canBegin = !this.#stop.signal.aborted && this.#engineWatch.isFirstRequestDone
     if (actionRunner === undefined || !canBegin) return
     const { containers } = this.#engineWatch
-    const { addresses, permits } = this.#resources
+    const { addresses } = this.#resources
     const work = actionRunner.inFlight
     if (containers !== undefined) addresses.update(containers, (unit) => work.has(unit))
     // Tell the fencer about the containers even without contact to the cluster, because that is when it may
     // have to kill them. Reconcile only after the fencer has answered for the first time.
-    if (containers !== undefined && !this.#fence.updateContainers(containers)) return
+    const { guarded } = this.#hostUnits
+    if (guarded === undefined) return
+    const isFencerReady = this.#fence.updateHostUnits(guarded)
+    if ((containers !== undefined && !this.#fence.updateContainers(containers)) || !isFencerReady)
+      return
     const { desired } = this.#placedUnits
-    if (desired === undefined || this.#previousStates === undefined) return
+    const reported = this.#previousStates
+    if (desired === undefined || reported === undefined) return
     if (containers !== undefined) this.#imageGc.updateContainers(containers)
+    countReconcile(this.#options.metrics, cause)
+    this.#reconcileUnits(desired, reported, actionRunner)
+  }
+
+  #reconcileUnits(
+    desired: readonly DesiredUnit[],
+    reported: ReadonlyMap<UnitName, UnitStateRecord>,
+    actionRunner: ActionRunner,
+  ): void {
     const { clock, clusterId, metrics } = this.#options
-    countReconcile(metrics, cause)
+    const { containers } = this.#engineWatch
     const nowMs = clock.monotonicMs()
-    const result = reconcile({
-      clusterId,
-      bootId: actionRunner.bootId,
-      nowMs,
-      desired: this.#keepsUnitsStopped ? desired.map(toStopped) : permits.addTo(desired),
-      containers:
-        containers && this.#withoutSecrets(this.#stuckContainers.excludeStuck(containers)),
-      exitedContainers: this.#exitsWhileEngineDown.exited,
-      history: this.#history,
-      reported: this.#previousStates,
-      work: actionRunner.inFlight,
-      fenced: this.#fence.fenced,
-    })
+    const work = actionRunner.inFlight
+    const byKind = this.#hostUnits.split(
+      this.#keepsUnitsStopped ? desired.map(toStopped) : this.#resources.permits.addTo(desired),
+      (unit) =>
+        containers === undefined ||
+        work.has(unit) ||
+        this.#runningUnits().some((each) => each.unit === unit),
+    )
+    const result = reconcile(
+      {
+        clusterId,
+        bootId: actionRunner.bootId,
+        nowMs,
+        desired: byKind.containerUnits,
+        containers:
+          containers && this.#withoutSecrets(this.#stuckContainers.excludeStuck(containers)),
+        exitedContainers: this.#exitsWhileEngineDown.exited,
+        history: this.#history,
+        reported,
+        work,
+        fenced: this.#fence.fenced,
+      },
+      hostDependencies(byKind.host),
+    )
+    const hostResult = this.#hostUnits.reconcile(byKind, containers, result)
+    const unitStates = new Map([...result.unitStates, ...hostResult.unitStates])
     this.#history = result.history
     if (containers !== undefined) this.#previousStates = new Map()
     const hasChanged = this.#publish(
-      result.unitStates,
+      unitStates,
       new Map(desired.map((unit) => [unit.name, unit])),
       nowMs,
     )
     for (const action of result.actions) actionRunner.carryOut(action)
     if (hasChanged) this.#heartbeatLoop.sendSoon()
     this.#foreignContainers.report(result.foreign)
-    metrics.gauge('jangada_agent_units', result.unitStates.size)
+    metrics.gauge('jangada_agent_units', unitStates.size)
     this.#reconcileTimer?.cancel()
+    const nextMs = Math.min(
+      result.nextReconcileMs ?? Infinity,
+      hostResult.nextReconcileMs ?? Infinity,
+    )
     this.#reconcileTimer =
-      result.nextReconcileMs === undefined
-        ? undefined
-        : clock.after(result.nextReconcileMs - nowMs, () => this.#reconcile('clock'))
+      nextMs === Infinity ? undefined : clock.after(nextMs - nowMs, () => this.#reconcile('clock'))
   }
 
   /** Hides secrets in the output of health checks, which the state of a unit quotes. */

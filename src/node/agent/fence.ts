@@ -66,6 +66,8 @@ export class Fence {
   readonly #dropped = new Set<string>()
   /** Containers that were passed to `onStoppedByFencer`. */
   readonly #reported = new Set<string>()
+  /** The ids of the installed host units with `Fencing=stop`. The engine's list does not contain them. */
+  #hostUnitIds: ReadonlySet<string> = new Set()
   #isFirstRequestDone = false
   readonly #requestTask = new CoalescedTask(() => this.#sendRequestSafely())
   readonly #createdMs: number
@@ -112,11 +114,33 @@ export class Fence {
     }
     for (const id of this.#guarded.keys()) {
       const state = containersById.get(id)?.state
-      if ((state === undefined || hasEnded(state)) && !this.#starting.has(id)) this.#drop(id)
+      if ((state === undefined || hasEnded(state)) && !this.#isKept(id)) this.#drop(id)
     }
     for (const id of this.#fenced.keys()) {
-      if (!containersById.has(id) && !this.#starting.has(id)) this.#drop(id)
+      if (!containersById.has(id) && !this.#isKept(id)) this.#drop(id)
     }
+    return this.#requestIfNeeded(hasUnitsWithFencing)
+  }
+
+  /**
+   * Like `updateContainers`, for the installed host units, and called before it. The fencer treats the slice of such a
+   * unit like a container.
+   */
+  updateHostUnits(units: readonly GuardedContainer[]): boolean {
+    const earlierIds = this.#hostUnitIds
+    if (units.length === 0 && earlierIds.size === 0) return true
+    this.#checkDeadline()
+    this.#hostUnitIds = new Set(units.map(({ id }) => id))
+    for (const unit of units) if (!this.#fenced.has(unit.id)) this.#guarded.set(unit.id, unit)
+    for (const id of earlierIds) if (!this.#isKept(id)) this.#drop(id)
+    return this.#requestIfNeeded(units.length > 0)
+  }
+
+  #isKept(id: string): boolean {
+    return this.#starting.has(id) || this.#hostUnitIds.has(id)
+  }
+
+  #requestIfNeeded(hasUnitsWithFencing: boolean): boolean {
     if (this.#dropped.size > 0) this.#requestTask.request()
     else if (hasUnitsWithFencing && !this.#isFirstRequestDone) this.#scheduleFirstRequest()
     return this.#isFirstRequestDone || !hasUnitsWithFencing
@@ -154,6 +178,8 @@ export class Fence {
    */
   async guard(permit: number, container: GuardedContainer): Promise<void> {
     const { id } = container
+    // A host unit has the same id at every start. The fencer must first have forgotten the previous one.
+    if (this.#fenced.has(id) || this.#dropped.has(id)) throw new StartNotAllowed()
     this.#starting.add(id)
     this.#guarded.set(id, container)
     let guardedCount = 0

@@ -1,8 +1,9 @@
-/** Reads the output of a unit's container on this machine, for other machines and the API. */
+/** Reads the output of a unit on this machine, for other machines and the API. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../base/errors.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import type { ContainerFacts, Containers } from '../../ports/containers.ts'
+import type { HostUnits } from '../../ports/host-units.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
 import { lastLines, type PreviousRuns } from './previous-runs.ts'
@@ -41,6 +42,8 @@ export interface LogsContext {
   /** Undefined while the engine does not answer. */
   readonly listedContainers: () => readonly ContainerFacts[] | undefined
   readonly previousRuns: Pick<PreviousRuns, 'read'>
+  /** The journals of the host units. Absent where no unit can be a host unit. */
+  readonly journals?: Pick<HostUnits, 'logs'> & { readonly has: (unit: string) => boolean }
 }
 
 /**
@@ -62,10 +65,20 @@ export function logMethods(context: LogsContext): CallMethods {
 
 /** Rejects with JGD_ENGINE_DOWN, or JGD_NOT_FOUND when the unit has no container here. */
 export async function* readLogs(
-  { containers, listedContainers, clusterId, previousRuns }: LogsContext,
+  { containers, listedContainers, clusterId, previousRuns, journals }: LogsContext,
   { unit, tail, follow, previous = false }: LogsRequest,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
+  if (journals?.has(unit) === true) {
+    if (!previous) return yield* journals.logs(unit, { tail, follow }, signal)
+    throw new JangadaError(
+      'JGD_NOT_FOUND',
+      `${unit} is a host unit, whose journal has all its runs`,
+      {
+        hint: 'omit --previous',
+      },
+    )
+  }
   if (previous) {
     const output = await previousRuns.read(unit)
     if (output === undefined) {

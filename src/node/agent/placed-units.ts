@@ -16,8 +16,8 @@ import { generationOf, placements, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { PlacementRecord } from '../../core/records/schemas.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
-import type { UnitSpec } from '../../core/units/types.ts'
-import { parseUnit } from '../../core/units/unit.ts'
+import type { ContainerUnitSpec, HostUnitSpec, UnitSpec } from '../../core/units/types.ts'
+import { parseHostUnit, parseUnit } from '../../core/units/unit.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { type RangeCopy, follow } from '../cluster-state/follow.ts'
@@ -48,6 +48,8 @@ interface PlacedFile {
   readonly hash: string
   readonly fileState: DesiredUnit['fileState']
   readonly spec: UnitSpec | undefined
+  /** Parses the file of a container unit as a host unit. Absent unless the unit may run as one. */
+  readonly asHostUnit?: () => HostUnitSpec | undefined
   /** The revision at which the unit was created. Set together with `spec`. */
   readonly unitRevision?: Revision
 }
@@ -90,10 +92,26 @@ export class PlacedUnits implements RangeCopy {
     return this.#view.values.map(({ unit }) => this.#desiredUnit(unit))
   }
 
-  /** The parsed unit file with this hash; undefined while it has not been read, or if it cannot be parsed. */
-  specOf(unit: UnitName, hash: string): UnitSpec | undefined {
+  /** The container unit with this hash; undefined while it has not been read, or if it cannot be parsed. */
+  specOf(unit: UnitName, hash: string): ContainerUnitSpec | undefined {
+    const spec = this.#fileOf(unit, hash)?.spec
+    return spec?.runsAs === 'container' ? spec : undefined
+  }
+
+  /** Like `specOf`, for a host unit. */
+  hostSpecOf(unit: UnitName, hash: string): HostUnitSpec | undefined {
+    const spec = this.#fileOf(unit, hash)?.spec
+    return spec?.runsAs === 'host' ? spec : undefined
+  }
+
+  /** A container unit as a host unit, so that a timer, path or socket can activate it. Undefined if it may not be one. */
+  specIfActivated(unit: UnitName, hash: string): HostUnitSpec | undefined {
+    return this.#fileOf(unit, hash)?.asHostUnit?.()
+  }
+
+  #fileOf(unit: UnitName, hash: string): PlacedFile | undefined {
     const file = this.#files.get(unit)
-    return file?.hash === hash ? file.spec : undefined
+    return file?.hash === hash ? file : undefined
   }
 
   /**
@@ -104,10 +122,11 @@ export class PlacedUnits implements RangeCopy {
     return this.#files.get(unit)?.unitRevision
   }
 
-  /** The files of all placed units. Undefined while they are not all known. */
-  get specs(): readonly UnitSpec[] | undefined {
-    const specs = this.desired?.map(({ name, hash }) => this.specOf(name, hash))
-    return specs?.every((spec) => spec !== undefined) === true ? specs : undefined
+  /** The files of all placed container units. Undefined until the files of all units are known. */
+  get specs(): readonly ContainerUnitSpec[] | undefined {
+    const specs = this.desired?.map(({ name, hash }) => this.#fileOf(name, hash)?.spec)
+    if (specs?.every((spec) => spec !== undefined) !== true) return undefined
+    return specs.filter((spec) => spec.runsAs === 'container')
   }
 
   reset(items: readonly KeyValue[], at: Revision): void {
@@ -214,12 +233,25 @@ export class PlacedUnits implements RangeCopy {
     const { value: record, createRevision: unitRevision } = stored
     const parsed = parseUnit(name, record.file)
     if (parsed.ok) {
+      if (parsed.spec.runsAs === 'host') {
+        const rules = hostDependencyRules(parsed.spec)
+        return { hash, fileState: { kind: 'ready', rules }, spec: parsed.spec, unitRevision }
+      }
       const isFromOlderRelease = record.acceptedLevel === undefined
-      const spec: UnitSpec = {
+      const spec: ContainerUnitSpec = {
         ...parsed.spec,
         ...(isFromOlderRelease && { mayUseEmptyVariables: true }),
       }
-      return { hash, fileState: { kind: 'ready', rules: rulesOf(spec) }, spec, unitRevision }
+      // Docker's own client does not know secrets and blobs.
+      const mayRunOnHost =
+        record.mayRunOnHost === true && spec.secrets.length + spec.blobs.length === 0
+      return {
+        hash,
+        fileState: { kind: 'ready', rules: rulesOf(spec) },
+        spec,
+        unitRevision,
+        ...(mayRunOnHost && { asHostUnit: hostUnitParser(name, record.file) }),
+      }
     }
     const reasons = parsed.problems.map(({ line, reason }) => `line ${line}: ${reason}`)
     const message = reasons.slice(0, reasonsMax).join('; ')
@@ -230,16 +262,38 @@ export class PlacedUnits implements RangeCopy {
 /** No other machine can take over a global unit, so the number of its starts is not limited. */
 const noStartLimit = { burst: Infinity, resetAfterMs: 0 }
 
-const rulesOf = (spec: UnitSpec): UnitRules => ({
+/** Returns a function that parses the file at its first call. */
+function hostUnitParser(name: UnitName, file: string): () => HostUnitSpec | undefined {
+  let parsed: ReturnType<typeof parseHostUnit> | undefined
+  return () => {
+    parsed ??= parseHostUnit(name, file, { line: 0, reason: 'another unit activates it' })
+    return parsed.ok ? parsed.spec : undefined
+  }
+}
+
+const dependencyRules = ({ dependencies }: UnitSpec) => ({
+  after: dependencies.after,
+  requires: dependencies.requires,
+  bindsTo: dependencies.bindsTo,
+  before: dependencies.before,
+  mayBeAbsent: dependencies.hostServices,
+})
+
+/** systemd restarts a host unit and counts its failures. When systemd gives up, the unit moves. */
+export const hostDependencyRules = (spec: HostUnitSpec): UnitRules => ({
+  ...dependencyRules(spec),
+  restart: 'no',
+  restartDelayMs: 0,
+  startLimit: spec.placement.global ? noStartLimit : { burst: 1, resetAfterMs: 0 },
+  ignoreFailure: false,
+})
+
+const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
+  ...dependencyRules(spec),
   restart: spec.restart,
   restartDelayMs: spec.restartDelayMs,
   startLimit: spec.placement.global ? noStartLimit : spec.startLimit,
   ignoreFailure: spec.container.ignoreFailure,
-  after: spec.dependencies.after,
-  requires: spec.dependencies.requires,
-  bindsTo: spec.dependencies.bindsTo,
-  before: spec.dependencies.before,
-  mayBeAbsent: spec.dependencies.hostServices,
   remainsAfterExit: spec.remainsAfterExit,
   restartsUnhealthy: spec.restartsUnhealthy,
   containerName: spec.containerName,

@@ -19,7 +19,7 @@ import type {
 } from '../../core/reconcile/types.ts'
 import { hideValues } from '../../core/units/hidden-values.ts'
 import { defaultTimeoutMs } from '../../core/units/service.ts'
-import type { UnitSpec } from '../../core/units/types.ts'
+import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/containers.ts'
 import type { CopyImage, PullLimits } from '../../ports/images.ts'
@@ -128,7 +128,7 @@ class AlreadyRunning extends Error {
 
 interface Attempt {
   readonly action: StartAction
-  readonly spec: UnitSpec
+  readonly spec: ContainerUnitSpec
   readonly signal: AbortSignal
   readonly timeout: StartTimeout
   readonly report: (phase: StartPhase, message: string) => void
@@ -151,7 +151,7 @@ export class Starts {
 
   /** Pulls the images that a start would pull. Never rejects. `signal` cancels the pulls. */
   async pullImages(
-    spec: UnitSpec,
+    spec: ContainerUnitSpec,
     signal: AbortSignal,
     report: Attempt['report'],
   ): Promise<PullImagesOutcome> {
@@ -192,7 +192,7 @@ export class Starts {
   /** Never rejects. `signal` cancels the start, and a container that was created by then is removed. */
   async start(
     action: StartAction,
-    spec: UnitSpec,
+    spec: ContainerUnitSpec,
     signal: AbortSignal,
     { report, areImagesPulled }: Pick<Attempt, 'report' | 'areImagesPulled'>,
   ): Promise<StartOutcome> {

@@ -3,7 +3,7 @@ import { type BlobMount, blobOfImage } from '../../base/blobs.ts'
 import type { ContainerSpec, Mount } from '../../base/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { KeyedQueues } from '../../base/keyed-queues.ts'
-import type { UnitSpec } from '../../core/units/types.ts'
+import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import type { BlobDirectories, ImageArchives } from '../../ports/blobs.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { ContainerFacts } from '../../ports/containers.ts'
@@ -24,7 +24,7 @@ export interface AgentBlobs {
 export interface UnitBlobsOptions {
   readonly blobs: AgentBlobs
   /** The files of the units on this machine. Undefined while they are not all known. */
-  readonly specs: () => readonly UnitSpec[] | undefined
+  readonly specs: () => readonly ContainerUnitSpec[] | undefined
   /** Undefined while the engine does not answer. */
   readonly listedContainers: () => readonly ContainerFacts[] | undefined
   readonly clock: Clock

@@ -12,7 +12,7 @@ import { containerFor } from '../../core/units/container.ts'
 import { containerInMode } from '../../core/units/docker-setters.ts'
 import { environmentFileBytesMax } from '../../core/units/environment.ts'
 import { hideValues } from '../../core/units/hidden-values.ts'
-import type { ContainerResult, UnitSpec } from '../../core/units/types.ts'
+import type { ContainerResult, ContainerUnitSpec } from '../../core/units/types.ts'
 import type { Host } from '../../ports/host.ts'
 
 /**
@@ -41,7 +41,7 @@ export interface ContainerContext {
  */
 export async function containerForStart(
   context: ContainerContext,
-  spec: UnitSpec,
+  spec: ContainerUnitSpec,
   start: Extract<Action, { kind: 'start' }>,
 ): Promise<ReadyContainer> {
   const ready = await resolveContainer(context, spec)
@@ -106,7 +106,7 @@ function withSharedNamespaces(
 /** Rejects with JGD_UNIT_UNSUPPORTED and the reasons when the unit cannot start on this machine. */
 export async function resolveContainer(
   { host, machineId, address }: Pick<ContainerContext, 'host' | 'machineId' | 'address'>,
-  spec: UnitSpec,
+  spec: ContainerUnitSpec,
 ): Promise<ReadyContainer> {
   const files = new Map<string, string | null>()
   for (let round = 0; round < fileRoundsMax; round += 1) {
@@ -131,7 +131,7 @@ export async function resolveContainer(
  * Rejects blobs that `spec` does not list: access checks for tokens and workers rely on that list, and so does blob
  * cleanup.
  */
-function requireListedBlobs(ready: ReadyContainer, { blobs }: UnitSpec): ReadyContainer {
+function requireListedBlobs(ready: ReadyContainer, { blobs }: ContainerUnitSpec): ReadyContainer {
   const used = [blobOfImage(ready.container.Image), ...ready.blobMounts.map(({ digest }) => digest)]
   if (used.every((digest) => digest === undefined || blobs.includes(digest))) return ready
   throw new JangadaError(
@@ -143,7 +143,7 @@ function requireListedBlobs(ready: ReadyContainer, { blobs }: UnitSpec): ReadyCo
 function withAgentValues(
   { container, stop }: ReadyContainer,
   { clusterId, machineId, bootId }: ContainerContext,
-  spec: UnitSpec,
+  spec: ContainerUnitSpec,
   { unit, generation, hash, restarts }: Extract<Action, { kind: 'start' }>,
 ): ContainerSpec {
   const { placement } = spec

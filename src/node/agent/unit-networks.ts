@@ -7,7 +7,7 @@ import type { NetworkSpec } from '../../base/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
 import { type CreatedNetwork, createdNetworks } from '../../core/units/network-create.ts'
 import { namedNetworks } from '../../core/units/privileged-settings.ts'
-import type { UnitSpec } from '../../core/units/types.ts'
+import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import type { Log } from '../../ports/log.ts'
 import type { NetworkFacts, Networks } from '../../ports/networks.ts'
 import { StartNotAllowed } from './fence.ts'
@@ -20,7 +20,7 @@ export interface UnitNetworksOptions {
   readonly clusterId: string
   readonly networks: Networks
   /** The files of the units on this machine. Undefined while they are not all known. */
-  readonly specs: () => readonly UnitSpec[] | undefined
+  readonly specs: () => readonly ContainerUnitSpec[] | undefined
   readonly log: Log
 }
 
@@ -34,7 +34,7 @@ export class UnitNetworks {
   }
 
   /** Rejects with `StartNotAllowed` while other containers use a network that must be recreated. */
-  async create(spec: UnitSpec): Promise<void> {
+  async create(spec: ContainerUnitSpec): Promise<void> {
     for (const each of createdNetworks(spec)) await this.#change(() => this.#createOne(each))
   }
 

@@ -2,7 +2,7 @@
 import { CoalescedTask } from '../../base/coalesced-task.ts'
 import type { DesiredUnit } from '../../core/reconcile/types.ts'
 import { createdNetworks } from '../../core/units/network-create.ts'
-import type { UnitSpec } from '../../core/units/types.ts'
+import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 
 /** Long enough for most containers of removed units to stop. */
@@ -28,13 +28,17 @@ export class UnusedResources {
   }
 
   /**
-   * Call this when the placed units change. `specs` holds the parsed files of `units`, or is undefined until all are
+   * Call this when the placed units change. `specs` holds the parsed files of the containers among `units`, or is undefined until all are
    * known.
    */
-  update(specs: readonly UnitSpec[] | undefined, units: readonly DesiredUnit[] = []): void {
+  update(
+    specs: readonly ContainerUnitSpec[] | undefined,
+    units: readonly DesiredUnit[] = [],
+  ): void {
+    const generations = new Map(units.map(({ name, generation }) => [name, generation]))
     const used = specs
-      ?.flatMap((spec, at) => [
-        ...(spec.keepsAnonymousVolumes ? [spec.name, units[at]?.generation] : []),
+      ?.flatMap((spec) => [
+        ...(spec.keepsAnonymousVolumes ? [spec.name, generations.get(spec.name)] : []),
         ...spec.blobs,
         ...createdNetworks(spec).map(({ network }) => network.Name),
       ])

@@ -81,6 +81,9 @@ export interface UnitRow {
   readonly image?: string
   /** The id of the image itself: the same tag may mean another image on another machine. */
   readonly imageDigest?: string
+  /** The systemd of the machine runs the unit. */
+  readonly isHostUnit?: true
+  /** For a host unit, this is systemd's invocation id. */
   readonly containerId?: string
   /** When the unit entered this state. */
   readonly sinceMs?: number
@@ -101,7 +104,7 @@ export interface UnitRow {
 /** The public fields of a unit. */
 export type PublicUnitRow = Omit<
   UnitRow,
-  'message' | 'containerId' | 'sinceMs' | 'imageDigest' | 'load' | 'ended'
+  'message' | 'isHostUnit' | 'containerId' | 'sinceMs' | 'imageDigest' | 'load' | 'ended'
 >
 
 export interface PublicEvent {
@@ -310,6 +313,9 @@ export interface UnitAnswer extends Listing {
   readonly isGlobal: boolean
   readonly summary: {
     readonly description: string
+    /** Older nodes omit this field: they know only containers. */
+    readonly runsAs?: 'container' | 'host'
+    /** Empty for a host unit. */
     readonly image: string
     readonly restart: string
     readonly after: readonly string[]

@@ -22,6 +22,8 @@ import {
   type PrivilegedSetting,
   privilegedSettings,
 } from '../../core/units/privileged-settings.ts'
+import { parseContainerUnit } from '../../core/units/container-unit.ts'
+import type { HostUnitSpec, UnitSpec } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
@@ -31,6 +33,8 @@ import type { Caller } from './route.ts'
 export interface Rights {
   /** The sender may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
   readonly isPrivileged: boolean
+  /** The sender may submit host units. Invariant: only together with `isPrivileged`. */
+  readonly mayUseHostUnits: boolean
   /** Undefined: all units and machines. */
   readonly limits: TokenLimits | undefined
   /**
@@ -41,13 +45,15 @@ export interface Rights {
 }
 
 export function rightsOf(caller: Caller): Rights {
-  if (caller.kind === 'root') return { isPrivileged: true, limits: undefined, isMonitor: false }
   if (caller.kind !== 'token' && caller.kind !== 'user') {
-    return { isPrivileged: false, limits: undefined, isMonitor: false }
+    const isRoot = caller.kind === 'root'
+    return { isPrivileged: isRoot, mayUseHostUnits: isRoot, limits: undefined, isMonitor: false }
   }
-  const { scope, privileged } = caller.rights
+  const { scope, privileged, hostUnits } = caller.rights
+  const mayUseHostUnits = scope === 'admin' || (scope === 'deploy' && hostUnits === true)
   return {
-    isPrivileged: scope === 'admin' || (scope === 'deploy' && privileged === true),
+    isPrivileged: mayUseHostUnits || (scope === 'deploy' && privileged === true),
+    mayUseHostUnits,
     limits: limitsOf(caller.rights),
     isMonitor: scope === 'monitor',
   }
@@ -78,7 +84,33 @@ function coversUnit(limits: TokenLimits, record: UnitRecord): boolean {
 }
 
 /** Throws JGD_FORBIDDEN when the sender may not submit this unit file. `fileName` is used in messages. */
-export function requireMaySubmit(rights: Rights, parsed: ParsedFile, fileName: string): void {
+export function requireMaySubmit(
+  rights: Rights,
+  { spec, options }: { readonly spec: UnitSpec; readonly options: ParsedFile['options'] },
+  fileName: string,
+): void {
+  if (spec.runsAs === 'host') requireMaySubmitHostUnit(rights, spec, fileName)
+  else requireMaySubmitContainer(rights, { spec, options }, fileName)
+}
+
+function requireMaySubmitHostUnit(rights: Rights, spec: HostUnitSpec, fileName: string): void {
+  if (!rights.mayUseHostUnits) {
+    throw forbiddenError({
+      message: `you may not submit host units, and ${describeHostUnit(spec, fileName)}`,
+      hint: 'make the unit a container, or use a token that may: jangada token create --scope deploy --host-units',
+    })
+  }
+  const { name, placement: rules, dependencies } = spec
+  const unit = { name, rules, before: dependencies.before, volumes: [], networks: [], blobs: [] }
+  const problem = rights.limits && findLimitProblem(rights.limits, unit)
+  if (problem !== undefined) throw forbiddenError(problem)
+}
+
+/** Says that the file is a host unit, and why. */
+export const describeHostUnit = ({ cause }: HostUnitSpec, fileName: string): string =>
+  `${fileName} is a host unit (${cause.line === 0 ? '' : `line ${cause.line}: `}${cause.reason})`
+
+function requireMaySubmitContainer(rights: Rights, parsed: ParsedFile, fileName: string): void {
   const { spec } = parsed
   const [first, ...more] = rights.isPrivileged ? [] : privilegedSettings(parsed)
   if (first !== undefined) {
@@ -114,7 +146,12 @@ export function requireMaySubmit(rights: Rights, parsed: ParsedFile, fileName: s
  * submit. A command has the mounts, devices and namespaces of its container.
  */
 export function requireMayExec(rights: Rights, { name, file }: UnitRecord): void {
-  const parsed = parseUnit(name, file)
+  const parsed = parseContainerUnit(name, file)
+  if (!parsed.ok && parseUnit(name, file).ok) {
+    throw new JangadaError('JGD_CONFLICT', `${name} is a host unit, so it has no container`, {
+      hint: `log in to its machine: jangada status ${name}`,
+    })
+  }
   if (rights.limits !== undefined && parsed.ok && parsed.spec.clusterSocket !== undefined) {
     throw forbiddenError({
       message: `${name} can read the labels of other units through ClusterSocket=, but your rights are limited`,
@@ -164,7 +201,9 @@ export function visibleTo({ limits }: Rights, all: ClusterRecords): VisibleRecor
     units.has(name) ||
     (!all.units.has(name) && limits.machines === undefined && coversName(limits, name))
   const hideOthers = (text: string): string =>
-    text.replace(/[\w:.\\@-]+\.service/g, (name) => (isVisible(name) ? name : 'another unit'))
+    text.replace(/[\w:.\\@-]+\.(?:service|timer|socket|path|mount|automount)\b/g, (name) =>
+      isVisible(name) ? name : 'another unit',
+    )
   const machines = new Map(
     [...all.machines].filter(([, { metadata }]) => coversMachine(limits, metadata)),
   )

@@ -46,7 +46,10 @@ export interface ApiClient {
 }
 
 /** The rights of a token or a user: see `core/records/schemas.ts`. */
-export type ClientRights = Pick<TokenRecord, 'scope' | 'privileged' | 'units' | 'machines'>
+export type ClientRights = Pick<
+  TokenRecord,
+  'scope' | 'privileged' | 'hostUnits' | 'units' | 'machines'
+>
 
 /** The sender of a request, as `auth.ts` has verified it. */
 export type Caller =

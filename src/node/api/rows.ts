@@ -382,7 +382,7 @@ const endFields = ({
 
 function stateRow(records: ClusterRecords, unit: UnitRecord, state: UnitStateRecord): UnitRow {
   const { machine, load, active, sub, image, imageDigest, containerId, sinceMs } = state
-  const { restarts, message, hash, health, outOfMemory } = state
+  const { restarts, message, hash, health, outOfMemory, isHostUnit } = state
   return {
     name: unit.name,
     desired: unit.desired,
@@ -392,6 +392,7 @@ function stateRow(records: ClusterRecords, unit: UnitRecord, state: UnitStateRec
     sub,
     ...(image === '' ? {} : { image }),
     ...(imageDigest === '' ? {} : { imageDigest }),
+    ...(isHostUnit && { isHostUnit }),
     ...(containerId === '' ? {} : { containerId }),
     sinceMs,
     hash,

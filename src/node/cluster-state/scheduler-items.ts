@@ -82,6 +82,7 @@ export function toSchedulerMachine(record: MachineRecord, drainLeftMs: number): 
     ...((record.featureLevel ?? firstFeatureLevel) < features.failureKeys
       ? { cannotFence: true as const }
       : {}),
+    ...(record.hasSystemd && { hasSystemd: true }),
     ...conditionsOf(record),
   }
 }

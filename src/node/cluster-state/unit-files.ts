@@ -14,7 +14,7 @@ import type { UnitRecord } from '../../core/records/schemas.ts'
 import type { KeyValue } from '../../core/store/types.ts'
 import { parseUnitName } from '../../core/units/names.ts'
 import { createdNetworks } from '../../core/units/network-create.ts'
-import type { UnitSpec } from '../../core/units/types.ts'
+import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -26,10 +26,10 @@ import { listAll } from './follow.ts'
 export interface UnitFile {
   readonly description: string
   readonly isGlobal: boolean
-  /** See `UnitSpec.image`. */
+  /** See `ContainerUnitSpec.image`. */
   readonly image: string
   readonly needs: Needs
-  /** See `UnitSpec.hasMachineVolume`. */
+  /** See `ContainerUnitSpec.hasMachineVolume`. */
   readonly hasMachineVolume?: true
   /** The names of the secrets that the unit uses. */
   readonly secrets: readonly string[]
@@ -40,9 +40,9 @@ export interface UnitFile {
   /** The names of the engine's networks that the unit creates. Absent instead of empty. */
   readonly networks?: readonly string[]
   /** Absent instead of empty. */
-  readonly forwardedPorts?: UnitSpec['forwardedPorts']
+  readonly forwardedPorts?: ContainerUnitSpec['forwardedPorts']
   /** Only for `OrderScope=cluster`. */
-  readonly order?: Pick<UnitSpec, 'startConditions' | 'update'>
+  readonly order?: Pick<ContainerUnitSpec, 'startConditions' | 'update'>
   /** Undefined for a file that this binary does not understand. */
   readonly rules: PlacementRules | undefined
 }
@@ -66,9 +66,11 @@ export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
 
 function parseFile(name: string, text: string): UnitFile {
   const parsed = parseUnit(name, text)
-  if (!parsed.ok) {
-    const uses = { image: '', needs: noNeeds, secrets: [], blobs: [] }
-    return { description: '', isGlobal: false, ...uses, rules: undefined }
+  const noUses = { image: '', needs: noNeeds, secrets: [], blobs: [] }
+  if (!parsed.ok) return { description: '', isGlobal: false, ...noUses, rules: undefined }
+  if (parsed.spec.runsAs === 'host') {
+    const { description, needs, placement: rules } = parsed.spec
+    return { description, isGlobal: rules.global, ...noUses, needs, rules }
   }
   const { description, image, needs, secrets, blobs, placement, hasMachineVolume } = parsed.spec
   const { overlay, forwardedPorts, orderScope, startConditions, update } = parsed.spec

@@ -34,7 +34,7 @@ export const joinTokenUsesMax = 10_000
 export const tokenLifetimeMsMax = 20 * 365 * 86_400_000
 
 /** The rights that a token or user has in addition to its scope: see `core/records/schemas.ts`. */
-export type TokenRights = Pick<TokenRecord, 'privileged' | 'units' | 'machines'>
+export type TokenRights = Pick<TokenRecord, 'privileged' | 'hostUnits' | 'units' | 'machines'>
 
 export interface TokenRequest extends TokenRights {
   readonly scope: TokenScope
@@ -72,7 +72,7 @@ export async function createToken(
   caCertificatePem: string,
   request: TokenRequest,
 ): Promise<{ text: string; record: TokenRecord }> {
-  const { scope, roleCeiling, uses, lifetimeMs, privileged, units, machines } = request
+  const { scope, roleCeiling, uses, lifetimeMs, privileged, hostUnits, units, machines } = request
   const use = scope === 'machine' ? 'join' : 'api'
   if (use === 'join' && !isWithin(uses, 1, joinTokenUsesMax)) {
     throw outOfBoundsError(`a join token has 1 to ${joinTokenUsesMax} uses`)
@@ -80,6 +80,7 @@ export async function createToken(
   checkLifetime(lifetimeMs)
   const rights = checkRights(scope, {
     ...(privileged && { privileged }),
+    ...(hostUnits && { hostUnits }),
     ...(units && { units }),
     ...(machines && { machines }),
   })
@@ -112,8 +113,9 @@ export function checkLifetime(lifetimeMs: number): void {
 
 /** Throws JGD_BAD_REQUEST for rights that have no meaning with the scope. */
 export function checkRights(scope: TokenScope, rights: TokenRights): TokenRights {
-  if (rights.privileged && scope !== 'deploy') {
-    throw new JangadaError('JGD_BAD_REQUEST', `the scope ${scope} cannot be privileged`, {
+  if ((rights.privileged ?? rights.hostUnits) && scope !== 'deploy') {
+    const right = rights.privileged ? 'be privileged' : 'submit host units'
+    throw new JangadaError('JGD_BAD_REQUEST', `the scope ${scope} cannot ${right}`, {
       hint: 'only the scope deploy needs this right: admin has it',
     })
   }

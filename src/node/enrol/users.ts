@@ -23,6 +23,7 @@ import { checkLifetime, checkRights, type TokenRights } from './tokens.ts'
 export interface RequestedRights extends Pick<TokenRights, 'units' | 'machines'> {
   readonly scope?: ApiScope
   readonly privileged?: boolean
+  readonly hostUnits?: boolean
 }
 
 export interface UserRequest extends RequestedRights {
@@ -94,11 +95,13 @@ function rightsAfter(
   const kept = scope === 'admin' ? {} : old
   const {
     privileged = scope === 'deploy' && old.privileged === true,
+    hostUnits = scope === 'deploy' && old.hostUnits === true,
     units = kept.units,
     machines = kept.machines,
   } = requested
   const rights = {
     ...(privileged && { privileged }),
+    ...(hostUnits && { hostUnits }),
     ...(units && { units }),
     ...(machines && { machines }),
   }

@@ -4,7 +4,7 @@ import { textMax } from '../../core/records/fields.ts'
 import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
 import type { DescriptionRecord, EndpointRecord } from '../../core/records/service-schemas.ts'
 import { containerFor } from '../../core/units/container.ts'
-import { parseUnit } from '../../core/units/unit.ts'
+import { parseContainerUnit } from '../../core/units/container-unit.ts'
 
 /** A container whose labels exceed this length is not listed. */
 const labelCharactersMax = 32_768
@@ -19,7 +19,7 @@ export function describeContainer(
   machine: Pick<MachineRecord, 'id' | 'name' | 'address'>,
   ports: readonly number[],
 ): DescriptionRecord {
-  const parsed = parseUnit(unit, file)
+  const parsed = parseContainerUnit(unit, file)
   const spec = parsed.ok ? parsed.spec : undefined
   const facts = {
     machineId: machineId(machine.id),

@@ -7,7 +7,7 @@ import { JangadaError } from '../../base/errors.ts'
 import { placements, secrets, units } from '../../core/records/keyspace.ts'
 import type { CaCertificateRecord, SecretRecord } from '../../core/records/schemas.ts'
 import { secretRequestRefusal, unknownSecretError } from '../../core/trust/secret-access.ts'
-import { parseUnit } from '../../core/units/unit.ts'
+import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listAll } from '../cluster-state/follow.ts'
 import {
@@ -110,7 +110,7 @@ export async function openSecret(
   // Local reads are enough here, because the linearizable read above has brought this machine's copy up to date.
   const unitRecord = await readLocalRecord(store, units, unit)
   const record = (await readLocalRecord(store, secrets, name))?.value
-  const parsed = unitRecord && parseUnit(unit, unitRecord.value.file)
+  const parsed = unitRecord && parseContainerUnit(unit, unitRecord.value.file)
   const refusal = secretRequestRefusal({
     unit,
     name,

@@ -11,7 +11,7 @@ import { planProject } from '../../../src/core/compose/project.ts'
 import { placeholders, unitFileOf } from '../../../src/core/compose/unit-file.ts'
 import { type Problem, Report, toPlainData } from '../../../src/core/compose/values.ts'
 import { containerFor } from '../../../src/core/units/container.ts'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 
 export interface Setup extends Partial<PlanOptions> {
   /** By path, relative to `/home/ana/shop`. A path that ends in `/` is an empty directory. */
@@ -111,7 +111,7 @@ export const web = (keys: string, setup?: Setup, topLevel = ''): Outcome =>
   compose(`services: {web: {image: nginx, ${keys}}}\n${topLevel}`, setup)
 
 function containerOf(unit: string, file: string): ContainerSpec {
-  const parsed = parseUnit(unit, file, { isNew: true })
+  const parsed = parseContainerUnit(unit, file, { isNew: true })
   const facts = {
     machineId: 'a'.repeat(32) as MachineId,
     hostname: 'n1',

@@ -1,10 +1,10 @@
 import t from 'tap'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 
 /** The volumes that tie the unit to one machine. */
 const volumesOf = (flags: string, name = 'db@3.service'): readonly string[] | undefined => {
   const file = `[Service]\nExecStart=/usr/bin/docker run ${flags} busybox\n`
-  const parsed = parseUnit(name, file)
+  const parsed = parseContainerUnit(name, file)
   if (!parsed.ok) throw new Error(parsed.problems.map(({ reason }) => reason).join('; '))
   return parsed.spec.needs.volumes
 }
@@ -16,7 +16,7 @@ t.test('the needs of a unit include its named volumes of the local driver', (t) 
   t.same(volumesOf('--volume-driver local -v data:/d'), ['data'])
   t.same(volumesOf('--mount source=data,target=/d,volume-driver=local'), ['data'])
   const quadlet = '[Container]\nImage=busybox\nVolume=data:/d\nVolume=/srv:/s\n'
-  const parsed = parseUnit('db.service', quadlet)
+  const parsed = parseContainerUnit('db.service', quadlet)
   t.same(parsed.ok && parsed.spec.needs.volumes, ['data'])
   t.end()
 })

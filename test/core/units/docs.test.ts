@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
 import { acceptedKeys } from '../../../src/core/units/keys.ts'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import {
   withoutBackquotes,
   docText as text,
@@ -93,7 +93,7 @@ t.test('the listed examples exist', async (t) => {
   for (const [, name = ''] of names) {
     const file = readFileSync(new URL(`../../../examples/${name}`, import.meta.url), 'utf8')
     const id = '0123456789abcdef0123456789abcdef'
-    const result = parseUnit(name.replace(/\.in$/, ''), file.replace('@MACHINE_ID@', id))
+    const result = parseContainerUnit(name.replace(/\.in$/, ''), file.replace('@MACHINE_ID@', id))
     t.ok(result.ok, `${name}: ${JSON.stringify(result.ok || result.problems)}`)
   }
 })

@@ -4,8 +4,8 @@
  */
 import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
-import type { ParseResult } from '../../../src/core/units/types.ts'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import type { ContainerParseResult } from '../../../src/core/units/types.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { readSources } from '../../tidy/source.ts'
 import { withoutBackquotes, keyRows, unitWith } from './doc-rows.ts'
 import { onMachine } from './helpers.ts'
@@ -56,7 +56,7 @@ const isNamed = (field: string): boolean =>
   })
 
 /** Serializes all parts of a unit that other code reads. */
-function effectsOf(result: ParseResult): string {
+function effectsOf(result: ContainerParseResult): string {
   if (!result.ok) return JSON.stringify(result.problems)
   const { spec, warnings } = result
   const fields = [...readFields].map((path) => {
@@ -72,7 +72,7 @@ function effectsOf(result: ParseResult): string {
 
 /** With `-e A`, a change of the unit's variables changes the container. */
 const effects = (text: string): string =>
-  effectsOf(parseUnit('web.service', text.replace(' busybox', ' -e A busybox')))
+  effectsOf(parseContainerUnit('web.service', text.replace(' busybox', ' -e A busybox')))
 
 t.test('every accepted key has an effect, or a warning', async (t) => {
   t.ok(
@@ -103,7 +103,10 @@ t.test(
   'the agent waits for the time in `--stop-timeout` before it kills a container',
   async (t) => {
     const stopOf = (flags: string): unknown => {
-      const parsed = parseUnit('web.service', `[Service]\nExecStart=docker run ${flags} busybox`)
+      const parsed = parseContainerUnit(
+        'web.service',
+        `[Service]\nExecStart=docker run ${flags} busybox`,
+      )
       const ready = parsed.ok ? onMachine(parsed.spec) : undefined
       return ready?.kind === 'ready' ? ready.stop : undefined
     }

@@ -1,8 +1,11 @@
 import t from 'tap'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 
 function read(rules: string, name = 'web.service'): unknown {
-  const parsed = parseUnit(name, `[Service]\nExecStart=docker run busybox\n[X-Fleet]\n${rules}`)
+  const parsed = parseContainerUnit(
+    name,
+    `[Service]\nExecStart=docker run busybox\n[X-Fleet]\n${rules}`,
+  )
   if (!parsed.ok) return parsed.problems.map(({ line, reason }) => `${line}: ${reason}`).join('\n')
   const { excludedMachineIds, excludedMetadata } = parsed.spec.placement
   return [...excludedMachineIds, ...excludedMetadata]

@@ -1,11 +1,11 @@
 /** `Fencing=` and `FencingGrace=`: what a unit does when its machine is partitioned. */
 import t from 'tap'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 
 const fileWithRules = (...lines: readonly string[]): string =>
   ['[Service]', 'ExecStart=/usr/bin/docker run busybox', '[X-Fleet]', ...lines].join('\n')
 const read = (...lines: readonly string[]) => {
-  const parsed = parseUnit('db.service', fileWithRules(...lines))
+  const parsed = parseContainerUnit('db.service', fileWithRules(...lines))
   if (!parsed.ok) return parsed.problems.map(({ reason }) => reason)
   const { fencing, fencingGraceMs } = parsed.spec.placement
   return { fencing, fencingGraceMs }

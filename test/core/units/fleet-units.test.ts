@@ -5,11 +5,13 @@
 import t from 'tap'
 import { containerFor } from '../../../src/core/units/container.ts'
 import { ignoredKeys } from '../../../src/core/units/ignored-keys.ts'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { containerOf, onMachine, refusals, someMachine, specOf, withService } from './helpers.ts'
 
 const warnings = (text: string, name = 'web.service'): readonly string[] =>
-  parseUnit(name, text, { isNew: true }).warnings.map(({ line, reason }) => `${line}: ${reason}`)
+  parseContainerUnit(name, text, { isNew: true }).warnings.map(
+    ({ line, reason }) => `${line}: ${reason}`,
+  )
 
 const serviceFile = (...lines: readonly string[]): string => ['[Service]', ...lines].join('\n')
 
@@ -22,13 +24,13 @@ t.test('keys that concern the docker client are left out with a warning', async 
   const user = withService('User=core')
   t.equal(containerOf(specOf(user)).User, undefined, 'the container keeps the user of its image')
   t.notMatch(warnings(user).join(), /--user/)
-  const parsed = parseUnit('web.service', withService('TimeoutSec=7'))
+  const parsed = parseContainerUnit('web.service', withService('TimeoutSec=7'))
   t.match(parsed, { ok: true, spec: { timeoutStartMs: 7000, timeoutStopMs: 7000 } })
 })
 
 t.test('a unit file that older releases cannot read needs the feature `fleetUnits`', async (t) => {
   const featuresOf = (text: string): unknown => {
-    const parsed = parseUnit('web.service', text, { isNew: true })
+    const parsed = parseContainerUnit('web.service', text, { isNew: true })
     return parsed.ok && parsed.features
   }
   t.same(featuresOf(withService('ExecStop=docker stop web')), [])
@@ -180,7 +182,7 @@ t.test('a long flag after one dash is read as Docker reads it, or refused', asyn
   t.match(refusals(run('-link db:db -rm b')), [/^2: -link: write --link/])
   t.match(refusals(run('-volume /a:/b c')).join(), /-volume: write --volume/)
   t.same(refusals(run('-itd -ip 80:80 b')), [], 'each letter is a flag of its own')
-  const stored = parseUnit('web.service', run('-link db:db c'))
+  const stored = parseContainerUnit('web.service', run('-link db:db c'))
   t.ok(stored.ok, 'a stored unit of an earlier release is still accepted')
 })
 
@@ -339,7 +341,10 @@ t.test('an empty variable cannot make a flag more permissive', async (t) => {
 })
 
 t.test('a stored unit that would publish a port everywhere is refused at its start', async (t) => {
-  const parsed = parseUnit('web.service', serviceFile('ExecStart=docker run -p ${X}:80:80 b'))
+  const parsed = parseContainerUnit(
+    'web.service',
+    serviceFile('ExecStart=docker run -p ${X}:80:80 b'),
+  )
   t.ok(parsed.ok, 'it stays in the cluster')
   if (!parsed.ok) return
   const facts = { machineId: someMachine, hostname: 'alpha', address: '10.0.0.7', files: new Map() }

@@ -6,11 +6,11 @@ import { containerFor } from '../../../src/core/units/container.ts'
 import { parseDockerRun } from '../../../src/core/units/docker-run.ts'
 import type {
   ContainerResult,
-  ParseResult,
+  ContainerParseResult,
   UnitProblem,
-  UnitSpec,
+  ContainerUnitSpec,
 } from '../../../src/core/units/types.ts'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 
 export const someMachine = machineId('0123456789abcdef0123456789abcdef')
 
@@ -21,21 +21,23 @@ export const withService = (...lines: readonly string[]): string =>
 export const withFleet = (...lines: readonly string[]): string =>
   [withService(), '[X-Fleet]', ...lines].join('\n')
 
-export function specOf(text: string, name = 'web.service'): UnitSpec {
-  const result = parseUnit(name, text)
+export function specOf(text: string, name = 'web.service'): ContainerUnitSpec {
+  const result = parseContainerUnit(name, text)
   assert(result.ok, JSON.stringify(result))
   return result.spec
 }
 
-export const problemsOf = (result: ParseResult): readonly UnitProblem[] =>
+export const problemsOf = (result: ContainerParseResult): readonly UnitProblem[] =>
   result.ok ? [] : result.problems
 
 /** Each problem as `line: reason`. Empty when the file is accepted. */
 export const refusals = (text: string, name = 'web.service'): readonly string[] =>
-  problemsOf(parseUnit(name, text, { isNew: true })).map(({ line, reason }) => `${line}: ${reason}`)
+  problemsOf(parseContainerUnit(name, text, { isNew: true })).map(
+    ({ line, reason }) => `${line}: ${reason}`,
+  )
 
 export const onMachine = (
-  spec: UnitSpec,
+  spec: ContainerUnitSpec,
   files: Readonly<Record<string, string | null>> = {},
 ): ContainerResult =>
   containerFor(spec, {
@@ -46,7 +48,7 @@ export const onMachine = (
   })
 
 export function containerOf(
-  spec: UnitSpec,
+  spec: ContainerUnitSpec,
   files: Readonly<Record<string, string | null>> = {},
 ): ContainerSpec {
   const result = onMachine(spec, files)

@@ -5,7 +5,7 @@
 import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
 import { hideValues } from '../../../src/core/units/hidden-values.ts'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { onMachine } from './helpers.ts'
 
 const secret = 'Hunter2'
@@ -35,7 +35,7 @@ const values = [
  */
 function reasonsAgainst(words: string, environment: string): string | undefined {
   const text = `[Service]\nEnvironmentFile=/e\nExecStart=docker run ${words}\n`
-  const parsed = parseUnit('web.service', text)
+  const parsed = parseContainerUnit('web.service', text)
   if (!parsed.ok) return undefined
   const result = onMachine(parsed.spec, {
     '/e': environment,

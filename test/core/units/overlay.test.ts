@@ -1,8 +1,11 @@
 import t from 'tap'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 
 const parse = (rules: string, flags = '', name = 'web@2.service') =>
-  parseUnit(name, `[Service]\nExecStart=/usr/bin/docker run ${flags} nginx\n[X-Fleet]\n${rules}\n`)
+  parseContainerUnit(
+    name,
+    `[Service]\nExecStart=/usr/bin/docker run ${flags} nginx\n[X-Fleet]\n${rules}\n`,
+  )
 
 t.test('names and ports are read for each instance', async (t) => {
   const rules = 'OverlayNetwork=shop:Web,web-%i\nServicePort=127.0.0.1:53-54:5353-5354/udp'

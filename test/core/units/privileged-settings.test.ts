@@ -2,11 +2,11 @@ import t from 'tap'
 import { assert } from '../../../src/base/assert.ts'
 import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
 import { privilegedSettings } from '../../../src/core/units/privileged-settings.ts'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 
 /** Each privileged setting as `line: setting`. */
 function settingsOf(text: string, name = 'web.service'): readonly string[] {
-  const parsed = parseUnit(name, text)
+  const parsed = parseContainerUnit(name, text)
   assert(parsed.ok, `${text}\n${JSON.stringify(parsed)}`)
   return privilegedSettings(parsed).map(({ line, setting }) => `${line}: ${setting}`)
 }

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { parseSecretUse } from '../../../src/core/units/secret-uses.ts'
-import { parseUnit } from '../../../src/core/units/unit.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { onMachine, refusals, specOf } from './helpers.ts'
 
 const file = { kind: 'file', name: 'db', path: '/run/secrets/db', uid: 0, gid: 0, mode: 0o444 }
@@ -46,7 +46,7 @@ t.test('a unit names its secrets in a docker run line or a [Container] section',
   const quadlet = '[Container]\nImage=busybox\nSecret=db,target=password'
   t.same(specOf(quadlet).secrets, ['db'])
   t.match(onMachine(specOf(quadlet)), { secrets: [{ name: 'db', path: '/run/secrets/password' }] })
-  const parsed = parseUnit('web.service', quadlet)
+  const parsed = parseContainerUnit('web.service', quadlet)
   t.ok(parsed.ok && parsed.features.includes('secrets'), 'every member must know the flag')
   t.same(refusals(unit('--secret a --secret b,target=a')), [
     '2: --secret: two secrets have the target /run/secrets/a',

@@ -21,6 +21,7 @@ import { SimulatedDisk } from '../../sim/disk.ts'
 import { SimulatedEngine } from '../../sim/engine.ts'
 import { seededEntropy } from '../../sim/entropy.ts'
 import { SimulatedFencer } from '../../sim/fencer.ts'
+import { SimulatedSystemd } from '../../sim/host-units.ts'
 import { SimulatedSecretFiles } from '../../sim/secret-files.ts'
 import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
 import { SimulatedOverlay } from '../../sim/overlay.ts'
@@ -97,6 +98,7 @@ export class AgentFixture {
     return new Agent({
       networks: this.networks,
       volumes: noVolumes,
+      hostUnits: new SimulatedSystemd(this.time).connect(),
       overlay: new SimulatedOverlay(),
       socketServer: new SimulatedSocketServer(),
       blobs: noBlobs,

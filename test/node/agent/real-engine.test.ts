@@ -23,6 +23,7 @@ import { noMetrics } from '../../sim/logs-and-metrics.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { SimulatedDisk } from '../../sim/disk.ts'
 import { noBlobs, SimulatedNetworks } from '../../sim/networks.ts'
+import { SimulatedSystemd } from '../../sim/host-units.ts'
 import { SimulatedOverlay } from '../../sim/overlay.ts'
 import { SimulatedSocketServer } from '../../sim/socket-server.ts'
 import { rackDependencies } from '../../tools/rack/dependencies.ts'
@@ -43,6 +44,7 @@ const makeAgent = (): Agent =>
   new Agent({
     networks: new SimulatedNetworks(),
     volumes: dockerVolumes(new DockerConnection({ socketPath: engineSocket(initPid ?? 0) })),
+    hostUnits: new SimulatedSystemd(deps.clock).connect(),
     overlay: new SimulatedOverlay(),
     socketServer: new SimulatedSocketServer(),
     blobs: noBlobs,

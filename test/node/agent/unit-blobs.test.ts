@@ -1,6 +1,6 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
-import type { UnitSpec } from '../../../src/core/units/types.ts'
+import type { ContainerUnitSpec } from '../../../src/core/units/types.ts'
 import { UnitBlobs } from '../../../src/node/agent/unit-blobs.ts'
 import type { ContainerFacts } from '../../../src/ports/containers.ts'
 import { settlePromises, SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
@@ -15,7 +15,7 @@ function setUp(...unpacked: string[]) {
   const time = new SimulatedTime(random)
   const machine = {
     unpacked: new Set(unpacked),
-    specs: undefined as UnitSpec[] | undefined,
+    specs: undefined as ContainerUnitSpec[] | undefined,
     containers: undefined as ContainerFacts[] | undefined,
     download: async (): Promise<void> => undefined,
   }
@@ -66,7 +66,7 @@ t.test('downloads run one at a time, and delay no unit whose files are present',
 
 t.test('files are removed only when no unit and no container needs them', async (t) => {
   const { blobs, machine } = setUp('placed', 'mounted', 'written', 'unused')
-  const specs = [{ blobs: ['placed'] } as unknown as UnitSpec]
+  const specs = [{ blobs: ['placed'] } as unknown as ContainerUnitSpec]
   machine.specs = specs
   t.notOk(await blobs.removeUnused(), 'the engine does not answer')
   machine.specs = undefined

@@ -1,12 +1,12 @@
 import t from 'tap'
 import { resolveContainer } from '../../../src/node/agent/unit-container.ts'
-import { parseNewFile } from '../../../src/node/api/units/decisions.ts'
+import { specOf } from '../../core/units/helpers.ts'
 import { ids, unitFile } from '../api/fixture.ts'
 
 const digest = 'a'.repeat(64)
 
 function resolve(image: string): ReturnType<typeof resolveContainer> {
-  const { spec } = parseNewFile('a.service', { text: unitFile(image), fileName: 'a' })
+  const spec = specOf(unitFile(image), 'a.service')
   const host = { hostname: () => 'blob' } as never
   return resolveContainer({ host, machineId: ids.n1, address: () => '10.77.0.1' }, spec)
 }

@@ -1,17 +1,17 @@
 import t from 'tap'
-import type { UnitSpec } from '../../../src/core/units/types.ts'
+import type { ContainerUnitSpec } from '../../../src/core/units/types.ts'
 import { StartNotAllowed } from '../../../src/node/agent/fence.ts'
 import { UnitNetworks } from '../../../src/node/agent/unit-networks.ts'
-import { parseNewFile } from '../../../src/node/api/units/decisions.ts'
+import { specOf as parse } from '../../core/units/helpers.ts'
 import { SimulatedNetworks } from '../../sim/networks.ts'
 import { silentLog, unitFile } from '../api/fixture.ts'
 
-const specOf = (text: string): UnitSpec => parseNewFile('a.service', { text, fileName: 'a' }).spec
-const creating = (words: string): UnitSpec =>
+const specOf = (text: string): ContainerUnitSpec => parse(text, 'a.service')
+const creating = (words: string): ContainerUnitSpec =>
   specOf(unitFile('busybox', `ExecStartPre=/usr/bin/docker network create ${words}\n`))
 
 function setUp(networks = new SimulatedNetworks(), clusterId = 'ours') {
-  const placed: { specs: readonly UnitSpec[] | undefined } = { specs: undefined }
+  const placed: { specs: readonly ContainerUnitSpec[] | undefined } = { specs: undefined }
   const agent = new UnitNetworks({ clusterId, networks, specs: () => placed.specs, log: silentLog })
   return { agent, networks, placed, names: () => [...networks.specs.keys()] }
 }

@@ -24,6 +24,7 @@ import { machineOf } from './machine-of.ts'
 import { maxPerMachine } from './max-per-machine.ts'
 import { readonlyFilesystem } from './readonly-filesystem.ts'
 import { replaces } from './replaces.ts'
+import { systemd } from './systemd.ts'
 import { volumes } from './volumes.ts'
 
 /** The crash loop rule is not listed: a unit that is backing off does not keep the other units of its group waiting. */
@@ -34,6 +35,7 @@ const memberRules = [
   replaces,
   maxPerMachine,
   exclusions,
+  systemd,
   volumes,
   fencing,
 ]
@@ -47,6 +49,7 @@ const constraints = {
   replaces,
   maxPerMachine,
   exclusions,
+  systemd,
   crashLoop,
   drain,
   engineReady,

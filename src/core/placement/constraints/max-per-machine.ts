@@ -46,7 +46,7 @@ export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
   describe({ template, max, others, by }) {
     const whose = by === 'self' ? '' : ' in the file of another instance'
     const instances = others === 1 ? 'another instance' : `${others} other instances`
-    return `MaxPerMachine=${max}${whose}: the machine has ${instances} of ${template}.service`
+    return `MaxPerMachine=${max}${whose}: the machine has ${instances} of ${template.replace(/@$/, '@.service')}`
   },
   remedy: () => 'add a machine, or increase MaxPerMachine= in the unit file',
   violation({ name, rules, endedOn }, { units }) {

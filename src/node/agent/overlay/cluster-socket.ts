@@ -3,7 +3,7 @@ import type { ContainerSpec, Mount } from '../../../base/container-spec.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import type { DesiredUnit } from '../../../core/reconcile/types.ts'
 import { mountTargetsOf } from '../../../core/units/docker-volumes.ts'
-import type { UnitSpec } from '../../../core/units/types.ts'
+import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { socketFileName } from '../../../ports/cluster-socket.ts'
 import { StartNotAllowed } from '../fence.ts'
 import { UnitSocket, type UnitSocketOptions } from './unit-socket.ts'
@@ -13,7 +13,7 @@ const mountPoint = '/.jangada'
 
 export interface ClusterSocketOptions extends Omit<UnitSocketOptions, 'unit' | 'networks'> {
   /** Undefined while the file has not been read. */
-  readonly specOf: (unit: UnitName, hash: string) => UnitSpec | undefined
+  readonly specOf: (unit: UnitName, hash: string) => ContainerUnitSpec | undefined
 }
 
 interface Served {
@@ -45,7 +45,7 @@ export class ClusterSocket {
     }
   }
 
-  #serve({ name: unit, overlay }: UnitSpec): void {
+  #serve({ name: unit, overlay }: ContainerUnitSpec): void {
     const networks = new Set(overlay?.networks.map(({ name }) => name))
     if (this.#served.get(unit)?.networks.symmetricDifference(networks).size === 0) return
     this.#close(unit)
@@ -61,7 +61,7 @@ export class ClusterSocket {
   }
 
   /** Adds the mount of the socket. Throws `StartNotAllowed` while the socket cannot answer. */
-  addTo(container: ContainerSpec, spec: UnitSpec): ContainerSpec {
+  addTo(container: ContainerSpec, spec: ContainerUnitSpec): ContainerSpec {
     if (spec.clusterSocket === undefined) return container
     if (this.#served.get(spec.name)?.socket.isReady !== true)
       throw new StartNotAllowed(

@@ -12,7 +12,7 @@ import {
 } from '../../../core/network/subnets.ts'
 import { overlayLabels, ownerOf } from '../../../core/reconcile/labels.ts'
 import type { EncryptionRecord } from '../../../core/records/service-schemas.ts'
-import type { UnitSpec } from '../../../core/units/types.ts'
+import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { ContainerFacts } from '../../../ports/containers.ts'
 import type { Host } from '../../../ports/host.ts'
@@ -96,7 +96,7 @@ export class UnitAddresses {
   async addTo(
     container: ContainerSpec,
     unit: UnitName,
-    { overlay }: UnitSpec,
+    { overlay }: ContainerUnitSpec,
   ): Promise<ContainerSpec> {
     if (overlay === undefined) return container
     if ((container.HostConfig?.NetworkMode ?? 'default') !== 'default')

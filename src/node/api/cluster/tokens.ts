@@ -15,6 +15,7 @@ const requestSchema = Type.Object({
   /** The scope of the token. */
   role: Type.Enum(['machine', 'monitor', 'read', 'deploy', 'admin']),
   privileged: Type.Optional(Type.Boolean()),
+  hostUnits: Type.Optional(Type.Boolean()),
   units: recordSchema.properties.units,
   machines: recordSchema.properties.machines,
   /** For the machines that join with the token. */
@@ -37,6 +38,7 @@ export const tokenRoutes = (context: ApiContext): Route[] => [
         {
           scope: role,
           ...(privileged === true && { privileged }),
+          ...(body.hostUnits === true && { hostUnits: true }),
           ...(units && { units }),
           ...(machines && { machines }),
           roleCeiling,
@@ -84,7 +86,7 @@ async function listWithUses(context: ApiContext): Promise<TokensAnswer> {
 
 const tokenRow = (record: TokenRecord): Omit<TokenRow, 'lastUsedMs'> => {
   const { id, scope, roleCeiling, usesLeft, expiresMs, createdMs } = record
-  const { privileged, units, machines } = record
+  const { privileged, hostUnits, units, machines } = record
   return {
     id,
     scope,
@@ -93,6 +95,7 @@ const tokenRow = (record: TokenRecord): Omit<TokenRow, 'lastUsedMs'> => {
     expiresMs,
     createdMs,
     ...(privileged && { privileged }),
+    ...(hostUnits && { hostUnits }),
     ...(units && { units }),
     ...(machines && { machines }),
   }

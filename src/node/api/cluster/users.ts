@@ -18,6 +18,7 @@ const requestSchema = Type.Object({
   name: Type.String(),
   scope: Type.Optional(Type.Enum(['monitor', 'read', 'deploy', 'admin'])),
   privileged: Type.Optional(Type.Boolean()),
+  hostUnits: Type.Optional(Type.Boolean()),
   units,
   machines,
   ttlMs: Type.Optional(Type.Integer({ minimum: 1 })),
@@ -33,7 +34,7 @@ export const userRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: { summary: 'Adds a user and issues the certificate', body: requestSchema },
     handler: async ({ body }, reply): Promise<UserCreated> => {
-      const { name, scope, csrPem, privileged, ...rest } = body
+      const { name, scope, csrPem, privileged, hostUnits, ...rest } = body
       const { replace = false, ttlMs: lifetimeMs = userLifetimeMs } = rest
       await readAndRequireFeature(context.store, 'users')
       const { record, certificatePem } = await addUser(
@@ -45,6 +46,7 @@ export const userRoutes = (context: ApiContext): Route[] => [
           replace,
           ...(scope !== undefined && { scope }),
           ...(privileged !== undefined && { privileged }),
+          ...(hostUnits !== undefined && { hostUnits }),
           ...(rest.units && { units: rest.units }),
           ...(rest.machines && { machines: rest.machines }),
         },
@@ -87,6 +89,7 @@ function rowOf(record: UserRecord, lastUsedMs: number | null): UserRow {
     createdMs,
     expiresMs,
     privileged,
+    hostUnits,
     units: patterns,
     machines: labels,
   } = record
@@ -97,6 +100,7 @@ function rowOf(record: UserRecord, lastUsedMs: number | null): UserRow {
     expiresMs,
     lastUsedMs,
     ...(privileged && { privileged }),
+    ...(hostUnits && { hostUnits }),
     ...(patterns && { units: patterns }),
     ...(labels && { machines: labels }),
   }

@@ -129,6 +129,7 @@ async function decideRollback(context: ControllerContext, project: Project, fail
   const earlier = await readLocalRecord(context.store, projectRevisions, name, String(to))
   const rights = {
     isPrivileged: update?.isPrivileged === true,
+    mayUseHostUnits: false,
     limits: undefined,
     isMonitor: false,
   }

@@ -5,7 +5,7 @@ import { unitsOfService } from '../../../base/projects.ts'
 import { projectRevisions, projects } from '../../../core/records/keyspace.ts'
 import type { ServiceRecord } from '../../../core/records/project-schemas.ts'
 import { createdNetworks } from '../../../core/units/network-create.ts'
-import { parseUnit } from '../../../core/units/unit.ts'
+import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
@@ -26,7 +26,7 @@ function claimsOf(project: string, { name, replicas, file }: ServiceRecord): Cla
     name,
     replicas: replicas === 'global' ? replicas : 1,
   })
-  const parsed = parseUnit(unit, file)
+  const parsed = parseContainerUnit(unit, file)
   const { overlay, needs, steps = [] } = parsed.ok ? parsed.spec : {}
   return {
     ports: overlay?.ports.map(portKey) ?? [],

@@ -29,7 +29,8 @@ import {
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { requireMaySubmit, type Rights } from '../rights.ts'
+import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
+import { describeHostUnit, requireMaySubmit, type Rights } from '../rights.ts'
 import {
   decideDesired,
   decideDestroy,
@@ -103,15 +104,14 @@ const unitsOf = (
   )
 
 /** Parses the service's file under the name of its first unit. */
-function parseService(
-  project: string,
-  { name, replicas, file }: ServiceRecord,
-): ReturnType<typeof parseNewFile> {
+function parseService(project: string, { name, replicas, file }: ServiceRecord): ParsedFile {
   const [unit = ''] = unitsOfService(project, {
     name,
     replicas: replicas === 'global' ? replicas : 1,
   })
-  return parseNewFile(unit, { text: file, fileName: unit })
+  const { spec, options } = parseNewFile(unit, { text: file, fileName: unit })
+  if (spec.runsAs === 'container') return { spec, options }
+  throw badRequest(`a project has only containers, but ${describeHostUnit(spec, unit)}`)
 }
 
 /** Checks the new files that no unit uses yet, because a user with more rights may later scale the service up. */

@@ -1,7 +1,7 @@
 /** Decides how a unit's record changes and which events are written, for Jangada's API and for fleet's. */
 import { JangadaError } from '../../../base/errors.ts'
 import { binaryFeatureLevel } from '../../../core/records/features.ts'
-import { crashes, secrets, units } from '../../../core/records/keyspace.ts'
+import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/schemas.ts'
 import type { Operation } from '../../../core/store/types.ts'
@@ -10,6 +10,7 @@ import { parseUnitName } from '../../../core/units/names.ts'
 import { featureOfKey } from '../../../core/units/keys.ts'
 import { parseOptions, unitHash } from '../../../core/units/options.ts'
 import type {
+  ContainerUnitSpec,
   ParsedUnitName,
   ParseResult,
   UnitProblem,
@@ -26,7 +27,7 @@ import {
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitChangeAnswer } from '../answers.ts'
 import type { StoreContext } from '../context.ts'
-import { requireAccess, requireMaySubmit, type Rights } from '../rights.ts'
+import { describeHostUnit, requireAccess, requireMaySubmit, type Rights } from '../rights.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { templateCannotRunError, unknownUnitError } from './units.ts'
 
@@ -159,13 +160,26 @@ export async function decideNew(
   for (const feature of new Set([...options.map(featureOfKey), ...features])) {
     if (feature !== undefined) await readAndRequireFeature(context.store, feature)
   }
-  if (kind !== 'template') await requireSecretAccess(context, rights, spec)
+  await requireHostUnitsOn(context, spec, source.fileName)
+  if (kind !== 'template' && spec.runsAs === 'container') {
+    await requireSecretAccess(context, rights, spec)
+  }
+  const mayRunOnHost = rights.mayUseHostUnits && (await areHostUnitsOn(context))
   const hash = unitHash(options)
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const submittedMs = context.clock.wallMs()
   const { text } = source
   const acceptedLevel = binaryFeatureLevel
-  const record: UnitRecord = { v: 1, name, file: text, hash, desired, submittedMs, acceptedLevel }
+  const record: UnitRecord = {
+    v: 1,
+    name,
+    file: text,
+    hash,
+    desired,
+    submittedMs,
+    acceptedLevel,
+    ...(mayRunOnHost && { mayRunOnHost }),
+  }
   const verb = found === undefined ? 'submitted' : 'replaced'
   const message = `${name} was ${verb}; its desired state is ${desired}`
   return {
@@ -179,6 +193,25 @@ export async function decideNew(
   }
 }
 
+const areHostUnitsOn = async ({ store }: StoreContext): Promise<boolean> =>
+  (await readLocalRecord(store, clusterSettings, 'cluster'))?.value.hostUnits === true
+
+/** Throws JGD_FORBIDDEN for a host unit, unless the setting `host-units` is on. */
+export async function requireHostUnitsOn(
+  context: StoreContext,
+  spec: UnitSpec,
+  fileName: string,
+): Promise<void> {
+  if (spec.runsAs === 'container' || (await areHostUnitsOn(context))) return
+  throw new JangadaError(
+    'JGD_FORBIDDEN',
+    `host units are off, and ${describeHostUnit(spec, fileName)}`,
+    {
+      hint: 'to let units run as root on the machines: jangada settings host-units=on',
+    },
+  )
+}
+
 /**
  * Throws JGD_FORBIDDEN when the unit may not use one of the secrets. A secret that does not exist yet is not an
  * error: the unit waits for it.
@@ -186,7 +219,7 @@ export async function decideNew(
 async function requireSecretAccess(
   { store }: StoreContext,
   { limits }: Rights,
-  { name: unit, secrets: names }: Pick<UnitSpec, 'name' | 'secrets'>,
+  { name: unit, secrets: names }: Pick<ContainerUnitSpec, 'name' | 'secrets'>,
 ): Promise<void> {
   for (const name of names) {
     const record = (await readLocalRecord(store, secrets, name))?.value
@@ -218,6 +251,11 @@ export async function decideDesired(
   const crashDeletion: Operation[] = crash === undefined ? [] : [forgetCrashes(name)]
   if (desired === found.value.desired) {
     return { value: toAnswer(record, kind), compare, then: crashDeletion }
+  }
+  const isRaised = desired === 'launched' || found.value.desired === 'inactive'
+  if (isRaised && unitFileOf(found.value).rules?.needsSystemd === true) {
+    const parsed = parseUnit(name, found.value.file)
+    if (parsed.ok) await requireHostUnitsOn(context, parsed.spec, name)
   }
   const message = `the desired state of ${name} is now ${desired}`
   return {

@@ -100,7 +100,7 @@ export const planRoutes = (context: ApiContext): Route[] => [
 function planningRights(caller: Caller): Rights {
   const rights = rightsOf(caller)
   const isReadOnly = 'rights' in caller && caller.rights.scope === 'read'
-  return isReadOnly ? { ...rights, isPrivileged: true } : rights
+  return isReadOnly ? { ...rights, isPrivileged: true, mayUseHostUnits: true } : rights
 }
 
 async function rowsOf(

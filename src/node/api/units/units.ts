@@ -89,7 +89,7 @@ export const unknownUnitError = (name: string): JangadaError =>
 
 export const templateCannotRunError = (name: string): JangadaError =>
   new JangadaError('JGD_UNIT_IS_TEMPLATE', `${name} is a template, and a template cannot run`, {
-    hint: `name instances: jangada start ${name.replace('@.service', '@{1..3}')}`,
+    hint: `name instances: jangada start ${name.replace(/@\.(\w+)$/, '@{1..3}.$1').replace(/\.service$/, '')}`,
   })
 
 function unitAnswer(records: ClusterRecords, listing: Listing, name: string): UnitAnswer {
@@ -116,7 +116,8 @@ function unitAnswer(records: ClusterRecords, listing: Listing, name: string): Un
 
 const summaryOf = (spec: UnitSpec): UnitAnswer['summary'] => ({
   description: spec.description,
-  image: spec.image,
+  runsAs: spec.runsAs,
+  image: spec.runsAs === 'container' ? spec.image : '',
   restart: spec.restart,
   after: spec.dependencies.after,
   requires: [...spec.dependencies.requires, ...spec.dependencies.bindsTo],

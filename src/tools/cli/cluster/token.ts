@@ -18,6 +18,10 @@ export const rightsOptions = {
     type: 'boolean',
     describe: 'With --scope deploy: units may have host mounts, devices and other host access',
   },
+  'host-units': {
+    type: 'boolean',
+    describe: 'With --scope deploy: units may run as root under systemd; implies --privileged',
+  },
   units: texts("Limit the access to these units, such as 'web-*'; may be repeated"),
   machines: texts(
     'Limit the access to machines with this label, such as disk=ssd; may be repeated',
@@ -27,10 +31,12 @@ export const rightsOptions = {
 /** The options as the API expects them. */
 export const requestedRights = ({
   privileged,
+  'host-units': hostUnits,
   units,
   machines,
 }: InferredOptionTypes<typeof rightsOptions>): Readonly<Record<string, unknown>> => ({
   ...(privileged !== undefined && { privileged }),
+  ...(hostUnits !== undefined && { hostUnits }),
   ...(units && { units }),
   ...(machines && { machines: valuesByLabel(machines) }),
 })

@@ -44,10 +44,14 @@ function unitLines(unit: UnitAnswer): string[] {
   const description =
     summary === null || summary.description === '' ? '' : ` - ${summary.description}`
   const desiredText = isTemplate ? 'template' : isGlobal ? `${desired}, global` : desired
+  const isHostUnit = summary?.runsAs === 'host' || unit.states.some((row) => row.isHostUnit)
   const needs = summary === null ? '' : needsText(summary.needs)
   return [
     `${name}${description}`,
     line('Desired', `${desiredText} (hash ${hash.slice(0, 7)})`),
+    ...(summary === null
+      ? []
+      : [line('Runs as', isHostUnit ? 'host unit, under systemd' : 'container')]),
     ...(needs === '' ? [] : [line('Reserves', needs)]),
     ...problemLines(unit),
   ]
@@ -89,7 +93,9 @@ function stateLines(row: UnitRow, nowMs: number): string[] {
     line('Active', `${row.active} (${subStateText(row)})${since}${restarts}`),
     ...(row.health === undefined ? [] : [line('Health', row.health)]),
     ...(row.message === '' ? [] : [line('Message', row.message)]),
-    ...(row.containerId === undefined ? [] : [line('Container', row.containerId.slice(0, 12))]),
+    ...(row.containerId === undefined
+      ? []
+      : [line(row.isHostUnit ? 'Invocation' : 'Container', row.containerId.slice(0, 12))]),
     ...(image === undefined ? [] : [line('Image', image)]),
   ]
 }

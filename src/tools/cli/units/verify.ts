@@ -37,18 +37,35 @@ export const verify = defineCommand({
               file,
               ok,
               hash: unitHash(parsed.options),
+              runsAs: parsed.spec.runsAs,
+              cause: parsed.spec.runsAs === 'host' ? parsed.spec.cause : null,
               problems: [],
               warnings,
-              privileged: privilegedSettings(parsed),
+              privileged:
+                parsed.spec.runsAs === 'host'
+                  ? []
+                  : privilegedSettings({ ...parsed, spec: parsed.spec }),
             }
-          : { file, ok, hash: null, problems: parsed.problems, warnings, privileged: [] },
+          : {
+              file,
+              ok,
+              hash: null,
+              runsAs: null,
+              cause: null,
+              problems: parsed.problems,
+              warnings,
+              privileged: [],
+            },
       )
     }
     const hasProblems = results.some(({ ok }) => !ok)
     if (json) printJson(environment, { files: results })
     else {
-      for (const { file, hash, problems, warnings, privileged } of results) {
-        if (hash !== null) environment.printLines(`${file}: ok, hash ${hash.slice(0, 7)}\n`)
+      for (const { file, hash, cause, problems, warnings, privileged } of results) {
+        const kind = cause === null ? 'a container' : 'a host unit'
+        if (hash !== null)
+          environment.printLines(`${file}: ok, hash ${hash.slice(0, 7)}, runs as ${kind}\n`)
+        if (cause !== null) environment.stderr(hostUnitNote(file, cause))
         for (const problem of problems) environment.stderr(`${problemText(problem)}\n`)
         for (const warning of warnings) environment.stderr(`${warningText(warning)}\n`)
         for (const { line, setting, effect } of privileged) {
@@ -67,6 +84,9 @@ export const verify = defineCommand({
 
 const lineOf = ({ file, line }: Pick<UnitWarning, 'file' | 'line'>): string =>
   `${file}${line === 0 ? '' : `:${line}`}`
+const hostUnitNote = (file: string, { line, reason }: Omit<UnitWarning, 'file'>): string =>
+  `${lineOf({ file, line })}: note: ${reason}\n` +
+  `${file}: note: a host unit needs the setting host-units=on, and a deploy token needs the right "host-units"\n`
 const problemText = (problem: UnitProblem): string =>
   `${lineOf(problem)}: ${problem.reason} (${problem.code})`
 const warningText = (warning: UnitWarning): string =>

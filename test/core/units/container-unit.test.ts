@@ -1,6 +1,10 @@
 import { readFileSync, readdirSync } from 'node:fs'
 import t from 'tap'
-import { instantiate, parseUnit, parseUnitOptions } from '../../../src/core/units/unit.ts'
+import {
+  instantiate,
+  parseContainerUnit,
+  parseContainerOptions,
+} from '../../../src/core/units/container-unit.ts'
 import {
   containerOf,
   onMachine,
@@ -97,7 +101,10 @@ t.test('the unit file from CoreOS becomes a container on a machine', async (t) =
 
 t.test('a line that is valid only for some machine ids is refused at submit', async (t) => {
   for (const flag of ['--gpus %m', '--shm-size %m', '--cpus=%m']) {
-    const result = parseUnit('web.service', `[Service]\nExecStart=docker run ${flag} busybox`)
+    const result = parseContainerUnit(
+      'web.service',
+      `[Service]\nExecStart=docker run ${flag} busybox`,
+    )
     t.equal(result.ok, false, flag)
   }
 })
@@ -303,7 +310,7 @@ t.test('combinations of rules that fleet refuses at submit are refused', async (
     t.ok(refusal?.endsWith(`: ${reason}`), `${refusal}`)
     t.same(more, [])
   }
-  const several = parseUnit('web.service', withFleet('Conflicts=a.service b-*.service'))
+  const several = parseContainerUnit('web.service', withFleet('Conflicts=a.service b-*.service'))
   t.same(several.ok && several.spec.placement.conflicts, ['a.service', 'b-*.service'])
   t.same(refusals(withFleet('Global=true', 'Conflicts=a.service')), [])
   t.same(refusals(withFleet('Global=true', 'MachineMetadata=a=b')), [])
@@ -313,13 +320,13 @@ t.test('combinations of rules that fleet refuses at submit are refused', async (
     [],
     'an empty value resets the key',
   )
-  const short = parseUnit('web.service', withFleet('MachineID=6d60378e'))
+  const short = parseContainerUnit('web.service', withFleet('MachineID=6d60378e'))
   t.equal(short.ok && short.spec.placement.machineId, '6d60378e', 'the short form of fleet')
 })
 
 t.test('values in [X-Fleet] are read by the rules of fleet, not those of systemd', async (t) => {
   const rulesOrProblems = (...lines: readonly string[]) => {
-    const parsed = parseUnit('web.service', withFleet(...lines))
+    const parsed = parseContainerUnit('web.service', withFleet(...lines))
     return parsed.ok ? parsed.spec.placement : problemsOf(parsed).map(({ reason }) => reason)
   }
   t.match(rulesOrProblems('MachineOf=my\\x2dapp.service'), { machineOf: ['my\\x2dapp.service'] })
@@ -363,7 +370,7 @@ t.test(
       ['Replaces=old', /^4: Replaces=old: this is not a unit name/],
     ] as const) {
       t.match(refusals(withFleet(line)), [reason], line)
-      t.ok(parseUnit('web.service', withFleet(line)).ok, `${line} of an older release`)
+      t.ok(parseContainerUnit('web.service', withFleet(line)).ok, `${line} of an older release`)
     }
     for (const line of [
       'Conflicts=db*',
@@ -403,7 +410,7 @@ ExecStart=docker run --name %N -p 808%i:80 --hostname %i busybox echo %n
 ExecStop=docker stop %N
 [X-Fleet]
 MachineOf=cache@%i.service`
-  const template = parseUnit('web@.service', text)
+  const template = parseContainerUnit('web@.service', text)
   t.match(template, {
     ok: true,
     spec: { kind: 'template', placement: { machineOf: ['cache@%i.service'] } },
@@ -418,18 +425,23 @@ MachineOf=cache@%i.service`
     { file: 'web@.service', line: 2, reason: /^-p: 808x:80/ },
   ])
   t.match(problemsOf(instantiate('web.service', text)), [{ code: 'JGD_UNIT_NAME' }])
-  t.match(problemsOf(parseUnit('web@.service', '[Service]\nExecStart=docker run --cidfile a b')), [
-    { reason: /--cidfile/ },
-  ])
+  t.match(
+    problemsOf(parseContainerUnit('web@.service', '[Service]\nExecStart=docker run --cidfile a b')),
+    [{ reason: /--cidfile/ }],
+  )
 })
 
 t.test('options from the API are checked like a file', async (t) => {
   const options = [{ section: 'Service', name: 'ExecStart', value: 'docker run --cidfile a b' }]
-  t.match(problemsOf(parseUnitOptions('web.service', options)), [{ line: 0, file: 'web.service' }])
-  t.match(problemsOf(parseUnit('web.socket', withService(), { file: 'x/web.socket' })), [
+  t.match(problemsOf(parseContainerOptions('web.service', options)), [
+    { line: 0, file: 'web.service' },
+  ])
+  t.match(problemsOf(parseContainerUnit('web.socket', withService(), { file: 'x/web.socket' })), [
     { file: 'x/web.socket', code: 'JGD_UNIT_NAME' },
   ])
-  t.match(problemsOf(parseUnit('web.service', 'x')), [{ line: 1, code: 'JGD_UNIT_SYNTAX' }])
+  t.match(problemsOf(parseContainerUnit('web.service', 'x')), [
+    { line: 1, code: 'JGD_UNIT_SYNTAX' },
+  ])
 })
 
 t.test('each example parses, and prints its unit and its machine', async (t) => {
@@ -516,11 +528,11 @@ t.test('ports are not reserved if the engine does not publish them', async (t) =
     const text = `[Service]\nExecStart=docker run --network ${network} -p 8080:80 busybox`
     t.same(specOf(text).needs.ports, [], network)
     const reason = new RegExp(`no port is published with --network ${network}`)
-    t.match(parseUnit('web.service', text).warnings, [{ line: 2, reason }])
+    t.match(parseContainerUnit('web.service', text).warnings, [{ line: 2, reason }])
   }
   const published = '[Service]\nExecStart=docker run -p 8080:80 busybox'
   t.match(specOf(published).needs.ports, [{ port: '8080/tcp' }])
-  t.same(parseUnit('web.service', published).warnings, [])
+  t.same(parseContainerUnit('web.service', published).warnings, [])
 })
 
 t.test('specifiers in a description are expanded', async (t) => {

@@ -1,0 +1,126 @@
+/** Builds the reported state of a host unit from systemd's. */
+import type { HostUnitStatus } from '../../base/host-units.ts'
+import type { FinalState, UnitState } from './types.ts'
+
+const neverRun: UnitState = {
+  isHostUnit: true,
+  load: 'loaded',
+  active: 'inactive',
+  sub: 'dead',
+  containerId: '',
+  image: '',
+  imageDigest: '',
+  restarts: 0,
+  message: '',
+}
+
+/** The exit codes with which systemd says that it could not run a command. Source: systemd.exec(5). */
+const setupFailures: Readonly<Record<number, string>> = {
+  200: 'its WorkingDirectory= does not exist',
+  203: 'its program does not exist on this machine, or is not executable',
+  216: 'its Group= does not exist on this machine',
+  217: 'its User= does not exist on this machine',
+}
+
+function describeResult({ result, exitCode, loadError }: HostUnitStatus): string {
+  if (loadError !== undefined) return `systemd cannot load the file: ${loadError}`
+  if (result === 'success') return ''
+  if (result === 'resources')
+    return 'systemd could not prepare it: is its EnvironmentFile= missing?'
+  if (exitCode === undefined || exitCode === 0) return `failed with the result "${result}"`
+  const cause = setupFailures[exitCode]
+  return `exit code ${exitCode}${cause === undefined ? '' : `: ${cause}`}`
+}
+
+export function observed(status: HostUnitStatus): UnitState {
+  const { active, sub, invocationId: containerId, restarts, loadError, hasJob } = status
+  if (loadError !== undefined && active === 'inactive') {
+    return {
+      ...neverRun,
+      load: 'error',
+      active: 'failed',
+      sub: 'failed',
+      message: describeResult(status),
+    }
+  }
+  if (hasJob && (active === 'inactive' || active === 'failed')) {
+    return waiting('systemd starts its dependencies first')
+  }
+  const message = active === 'active' ? '' : describeResult(status)
+  return { ...neverRun, active, sub, containerId, restarts, message }
+}
+
+export const unknown: UnitState = {
+  ...neverRun,
+  active: 'unknown',
+  sub: 'unknown',
+  message: 'systemd does not answer',
+}
+
+export const released: UnitState = { ...neverRun, released: true }
+
+/** A unit that the agent does not start. The failure of a run that systemd has started stays visible. */
+export const loaded = (status: HostUnitStatus): UnitState =>
+  status.active === 'failed' ? observed(status) : neverRun
+
+export const nameTaken = (unit: string): UnitState => ({
+  ...neverRun,
+  load: 'error',
+  active: 'failed',
+  sub: 'failed',
+  message: `the machine has a unit ${unit} of its own: give this unit another name`,
+})
+
+export const preparing = (message: string): UnitState => ({
+  ...neverRun,
+  active: 'activating',
+  sub: 'start-pre',
+  message,
+})
+
+export const waiting = (message: string): UnitState => ({ ...preparing(message), sub: 'waiting' })
+
+export const stopping = (status: HostUnitStatus | undefined, message: string): UnitState => ({
+  ...neverRun,
+  active: 'deactivating',
+  sub: 'stop',
+  containerId: status?.invocationId ?? '',
+  message,
+})
+
+export function duringWork(
+  work: string,
+  status: HostUnitStatus | undefined,
+  failure = '',
+): UnitState {
+  if (work !== 'install' && work !== 'start' && work !== 'adopt') return stopping(status, failure)
+  return status === undefined || work === 'start' ? preparing(failure) : observed(status)
+}
+
+/** The agent will start the unit again. `failure` says why systemd has refused the last start. */
+export function restarting(
+  status: HostUnitStatus,
+  {
+    didRun,
+    isCrashLoop,
+    failure,
+  }: {
+    readonly didRun: boolean
+    readonly isCrashLoop: boolean
+    readonly failure: string | undefined
+  },
+): UnitState {
+  const state = { ...observed(status), active: 'activating', sub: 'auto-restart' } as const
+  if (isCrashLoop) return { ...state, crashLoop: 'run' }
+  const whyNotStarted = status.isConditionUnmet
+    ? 'a condition of the unit is not met'
+    : 'a dependency has failed'
+  const reason = failure ?? (didRun ? state.message || 'it has stopped' : whyNotStarted)
+  return { ...state, message: `${reason}; starts again after a pause` }
+}
+
+/** The state that the store has recorded, unless the unit has run on this machine. */
+export const endedForGood = (status: HostUnitStatus, { active, message }: FinalState): UnitState =>
+  status.lastRunUs > 0
+    ? observed(status)
+    : { ...neverRun, active, sub: active === 'failed' ? 'failed' : 'dead', message }

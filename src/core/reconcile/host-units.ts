@@ -1,0 +1,392 @@
+/**
+ * Compares the host units that are placed on a machine with those that its systemd has. systemd runs the commands of
+ * a unit and restarts it. The agent installs a unit, starts it once for each placement, and removes it.
+ *
+ * As under fleet, a unit that is only `loaded` is installed too, and systemd may start it: for a timer, or because
+ * another unit requires it.
+ *
+ * A running unit is stopped only for one of these reasons:
+ * - It is not placed on this machine as a host unit any more, or its file has changed.
+ * - The agent has started it, and its desired state is now `loaded`.
+ * - It is bound to a unit that has ended.
+ * - It was fenced.
+ */
+import type { HostUnitStart, HostUnitStatus, InstalledHostUnit } from '../../base/host-units.ts'
+import type { UnitName } from '../../base/ids.ts'
+import {
+  type DependencyState,
+  endedBoundUnit,
+  type LocalUnits,
+  reasonToWait,
+} from './dependencies.ts'
+import * as states from './host-unit-states.ts'
+import { finalAfterMs } from './restart.ts'
+import type { DesiredUnit, UnitRules, UnitState } from './types.ts'
+
+export interface HostUnitRules {
+  readonly dependencies: UnitRules
+  /** The units whose absence systemd does not accept, including `activates`. */
+  readonly required: readonly string[]
+  /** The unit that this timer, path, socket or automount starts. */
+  readonly activates: string | undefined
+  /** The unit is meant to be active all the time: it is no service, or has `Restart=always`. */
+  readonly staysActive: boolean
+  /** `Restart=` restarts the unit after an exit code other than 0. */
+  readonly restartsOnFailure: boolean
+  readonly isOneshot: boolean
+}
+
+export interface DesiredHostUnit extends Omit<DesiredUnit, 'fileState'> {
+  /** Undefined for an installed unit whose file is being read or cannot be read. */
+  readonly rules: HostUnitRules | undefined
+}
+
+export type HostUnitAction = { readonly unit: UnitName } & (
+  | { readonly kind: 'install'; readonly systemdRequires: readonly string[] }
+  /** `adopt` only records the start, because systemd has started the unit already. */
+  | { readonly kind: 'start' | 'adopt'; readonly start: HostUnitStart }
+  /** Both also stop the unit's containers. `remove` then uninstalls the unit. */
+  | { readonly kind: 'stop' | 'remove' }
+  /** Stops the containers of a unit that is not installed. */
+  | { readonly kind: 'stop-containers' }
+)
+
+/** The agent's memory of one unit. */
+export interface HostUnitHistory {
+  /** The generation, the hash and the desired state that this history belongs to. */
+  readonly placement: string
+  /** The number of starts in a row that followed each other soon. The delay before the next one grows with it. */
+  readonly starts: number
+  readonly lastStartMs: number
+  /** Since when the unit has not been running. Undefined while it runs. */
+  readonly downSinceMs: number | undefined
+}
+
+/** The facts from which `hostDependencies` decides. */
+export interface HostFacts {
+  readonly desired: ReadonlyMap<string, DesiredHostUnit>
+  /** Only the units of this cluster. */
+  readonly installed: ReadonlyMap<string, InstalledHostUnit>
+  /** By name, whether the machine has a unit of its own. A name is missing until systemd has been asked. */
+  readonly machineUnits: ReadonlyMap<string, boolean>
+  /** The action that is under way for each unit. */
+  readonly work: ReadonlyMap<string, HostUnitAction['kind']>
+}
+
+export interface HostReconcileInput extends HostFacts {
+  readonly nowMs: number
+  /** The other units that are placed on this machine. */
+  readonly containerUnits: ReadonlySet<string>
+  /** The units that the reconciliation of containers has a state for. A host unit must wait until that is gone. */
+  readonly containerStates: Pick<ReadonlyMap<string, UnitState>, 'has'>
+  /** All units, of both kinds. Undefined while the container engine does not answer. */
+  readonly localUnits: LocalUnits | undefined
+  /** The host units that have a running container. */
+  readonly withContainers: ReadonlySet<string>
+  /** The ids that the fencer has stopped or is about to stop. */
+  readonly fenced: ReadonlySet<string>
+  /** Why the last action of a unit has failed. */
+  readonly failures: ReadonlyMap<string, string>
+  readonly history: ReadonlyMap<string, HostUnitHistory>
+}
+
+export interface HostReconcileResult {
+  readonly actions: readonly HostUnitAction[]
+  readonly history: ReadonlyMap<string, HostUnitHistory>
+  readonly unitStates: ReadonlyMap<UnitName, UnitState>
+  readonly nextReconcileMs: number | undefined
+}
+
+interface Decision {
+  readonly unitState: UnitState | undefined
+  readonly action?: HostUnitAction
+  readonly reconcileAtMs?: number
+}
+
+/** A unit that is installed with its current file, and whose status is known. */
+interface View {
+  readonly desired: DesiredHostUnit
+  readonly rules: HostUnitRules
+  readonly installed: InstalledHostUnit
+  readonly status: HostUnitStatus
+  readonly history: HostUnitHistory
+  /** The value that `owner.systemdRequires` should have. */
+  readonly systemdRequires: readonly string[]
+}
+
+/** The delay before the agent starts a unit again doubles from the first value to the second. */
+const retryMs = { min: 1000, max: 60_000 }
+
+const isBusy = ({ active, hasJob }: HostUnitStatus): boolean =>
+  hasJob || (active !== 'inactive' && active !== 'failed')
+
+/** The record of the start under this placement. */
+const startOf = (
+  { owner }: InstalledHostUnit,
+  { generation }: DesiredHostUnit,
+): HostUnitStart | undefined => (owner.start?.generation === generation ? owner.start : undefined)
+
+const hasRun = (status: HostUnitStatus, start: HostUnitStart | undefined): boolean =>
+  start !== undefined && status.lastRunUs !== start.previousRunUs
+
+/** The launched host units, as other units of the machine see them in their dependencies. */
+export function hostDependencies(facts: HostFacts): Pick<LocalUnits, 'states' | 'rules'> {
+  const dependencyStates = new Map<string, DependencyState>()
+  const rules = new Map<string, UnitRules>()
+  for (const [name, desired] of facts.desired) {
+    if (desired.desiredState !== 'launched') continue
+    dependencyStates.set(name, dependencyStateOf(desired, facts))
+    if (desired.rules === undefined) continue
+    const { dependencies, required } = desired.rules
+    // systemd starts these units itself if they are not running.
+    const known = required.filter(
+      (other) => facts.desired.has(other) || facts.machineUnits.get(other),
+    )
+    rules.set(name, {
+      ...dependencies,
+      mayBeAbsent: [...(dependencies.mayBeAbsent ?? []), ...known],
+    })
+  }
+  return { states: dependencyStates, rules }
+}
+
+function dependencyStateOf(desired: DesiredHostUnit, facts: HostFacts): DependencyState {
+  const installed = facts.installed.get(desired.name)
+  const endedState = desired.ended?.active === 'inactive' ? 'active' : 'ended'
+  if (installed === undefined) {
+    if (facts.machineUnits.get(desired.name) === true) return 'ended'
+    return desired.ended === undefined ? 'starting' : endedState
+  }
+  const { status } = installed
+  // Silence of systemd must not stop the units that are bound to this one.
+  if (status === undefined) return 'active'
+  const work = facts.work.get(desired.name)
+  if (work === 'stop' || work === 'remove' || status.active === 'deactivating') return 'ended'
+  if (status.active === 'active') return 'active'
+  if (isBusy(status)) return 'starting'
+  if (desired.ended !== undefined) return endedState
+  if (status.loadError !== undefined) return 'ended'
+  const start = startOf(installed, desired)
+  if (start === undefined) return 'starting'
+  // As in systemd, a oneshot service that has succeeded fulfils `Requires=`.
+  const isDone = desired.rules?.isOneshot !== false && status.active === 'inactive'
+  return isDone && hasRun(status, start) ? 'active' : 'ended'
+}
+
+export function reconcileHostUnits(input: HostReconcileInput): HostReconcileResult {
+  const { desired, installed, work, withContainers, nowMs } = input
+  const names = new Set([...desired.keys(), ...installed.keys(), ...work.keys(), ...withContainers])
+  const actions: HostUnitAction[] = []
+  const history = new Map<string, HostUnitHistory>()
+  const unitStates = new Map<UnitName, UnitState>()
+  let nextReconcileMs: number | undefined
+  for (const name of [...names].toSorted() as UnitName[]) {
+    const current = updateHistory(name, input)
+    const { unitState, action, reconcileAtMs } = decide(name, current, input)
+    const isStart = action?.kind === 'start'
+    const afterStart = { starts: current.starts + 1, lastStartMs: nowMs, downSinceMs: undefined }
+    history.set(name, isStart ? { ...current, ...afterStart } : current)
+    if (action !== undefined) actions.push(action)
+    if (unitState !== undefined) unitStates.set(name, unitState)
+    if (reconcileAtMs !== undefined)
+      nextReconcileMs = Math.min(nextReconcileMs ?? Infinity, reconcileAtMs)
+  }
+  return { actions, history, unitStates, nextReconcileMs }
+}
+
+function updateHistory(name: string, input: HostReconcileInput): HostUnitHistory {
+  const { nowMs } = input
+  const desired = input.desired.get(name)
+  const placement = `${desired?.generation} ${desired?.hash} ${desired?.desiredState}`
+  const known = input.history.get(name)
+  const {
+    starts = 0,
+    lastStartMs = nowMs,
+    downSinceMs,
+  } = known?.placement === placement ? known : {}
+  const status = input.installed.get(name)?.status
+  const isDown = status !== undefined && !isBusy(status) && !input.work.has(name)
+  const ranLong = (downSinceMs ?? nowMs) - lastStartMs > retryMs.max
+  return {
+    placement,
+    starts: ranLong ? Math.min(starts, 1) : starts,
+    lastStartMs,
+    downSinceMs: isDown ? (downSinceMs ?? nowMs) : undefined,
+  }
+}
+
+function decide(unit: UnitName, history: HostUnitHistory, input: HostReconcileInput): Decision {
+  const desired = input.desired.get(unit)
+  const installed = input.installed.get(unit)
+  const failure = input.failures.get(unit)
+  const work = input.work.get(unit)
+  if (work !== undefined) return { unitState: states.duringWork(work, installed?.status, failure) }
+  if (installed === undefined) return decideBeforeInstall(unit, desired, input)
+  const { owner, status } = installed
+  if (status === undefined) return { unitState: states.unknown }
+  const isFenced = owner.fence !== undefined && input.fenced.has(owner.fence.id)
+  const isReplaced = desired?.rules !== undefined && desired.hash !== owner.hash
+  if (desired === undefined || desired.isLeaving === true || isReplaced || isFenced) {
+    return { unitState: states.stopping(status, failure ?? ''), action: { kind: 'remove', unit } }
+  }
+  if (desired.desiredState === 'loaded' && owner.start !== undefined) {
+    return { unitState: states.stopping(status, failure ?? ''), action: { kind: 'stop', unit } }
+  }
+  const { rules } = desired
+  const systemdRequires = rules && systemdRequiresOf(rules, input)
+  if (rules === undefined || systemdRequires === undefined)
+    return { unitState: states.observed(status) }
+  const view = { desired, rules, installed, status, history, systemdRequires }
+  if (isBusy(status)) return decideWhileRunning(view, input)
+  if (systemdRequires.join() !== owner.systemdRequires.join()) {
+    return {
+      unitState: states.observed(status),
+      action: { kind: 'install', unit, systemdRequires },
+    }
+  }
+  return decideWhileNotRunning(view, input)
+}
+
+/** Undefined until systemd has been asked about all required units. */
+function systemdRequiresOf(
+  { required }: HostUnitRules,
+  { desired, containerUnits, machineUnits }: HostReconcileInput,
+): readonly string[] | undefined {
+  if (required.some((other) => !machineUnits.has(other))) return undefined
+  return required
+    .filter(
+      (other) => desired.has(other) || (machineUnits.get(other) && !containerUnits.has(other)),
+    )
+    .toSorted()
+}
+
+function decideBeforeInstall(
+  unit: UnitName,
+  desired: DesiredHostUnit | undefined,
+  input: HostReconcileInput,
+): Decision {
+  // After a reboot, the engine may have started a container of a unit that is still placed here.
+  const mayKeepContainers =
+    desired === undefined ? input.containerUnits.has(unit) : !desired.isLeaving
+  if (input.withContainers.has(unit) && !mayKeepContainers) {
+    return { unitState: states.stopping(undefined, ''), action: { kind: 'stop-containers', unit } }
+  }
+  if (desired?.rules === undefined || input.containerStates.has(unit))
+    return { unitState: undefined }
+  if (desired.isLeaving === true) return { unitState: states.released }
+  const isTaken = input.machineUnits.get(unit)
+  if (isTaken === true) return { unitState: states.nameTaken(unit) }
+  const systemdRequires = systemdRequiresOf(desired.rules, input)
+  const unitState = states.preparing(input.failures.get(unit) ?? '')
+  if (isTaken === undefined || systemdRequires === undefined) return { unitState }
+  return { unitState, action: { kind: 'install', unit, systemdRequires } }
+}
+
+function decideWhileRunning(view: View, { localUnits }: HostReconcileInput): Decision {
+  const { desired, installed, status } = view
+  const { name: unit, generation } = desired
+  const unitState = states.observed(status)
+  if (desired.desiredState === 'loaded' || status.active === 'deactivating') return { unitState }
+  if (startOf(installed, desired) === undefined) {
+    return { unitState, action: { kind: 'adopt', unit, start: { generation, previousRunUs: 0 } } }
+  }
+  const rules = localUnits?.rules.get(unit)
+  const ended = localUnits && rules && endedBoundUnit(unit, rules, localUnits)
+  if (ended === undefined) return { unitState }
+  const message = `it is bound to ${ended}, which has ended`
+  return { unitState: states.stopping(status, message), action: { kind: 'stop', unit } }
+}
+
+function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision {
+  const { desired, rules, installed, status, history } = view
+  const { name: unit, generation } = desired
+  if (status.loadError !== undefined) return { unitState: states.observed(status) }
+  if (desired.desiredState === 'loaded') return { unitState: states.loaded(status) }
+  if (desired.ended !== undefined) return { unitState: states.endedForGood(status, desired.ended) }
+  const start = startOf(installed, desired)
+  const didRun = hasRun(status, start)
+  if (didRun && rules.isOneshot && status.exitCode !== undefined && !hasGivenUp(view)) {
+    return decideAfterCompletion(view, input)
+  }
+  const reason = waitReasonOf(view, input)
+  if (reason !== undefined) {
+    // systemd may have stopped the unit together with its dependency. `stop` forgets the start, so that the unit
+    // starts again when the dependency is back.
+    const unitState = states.waiting(reason)
+    return start === undefined || input.localUnits === undefined
+      ? { unitState }
+      : { unitState, action: { kind: 'stop', unit } }
+  }
+  const gaveUp = didRun && hasGivenUp(view)
+  if (didRun && !rules.staysActive && !gaveUp) return { unitState: states.observed(status) }
+  if (start !== undefined) {
+    const delayMs = Math.min(retryMs.max, retryMs.min * 2 ** Math.max(0, history.starts - 1))
+    const reconcileAtMs = (history.downSinceMs ?? input.nowMs) + delayMs
+    if (input.nowMs < reconcileAtMs) {
+      const isCrashLoop = gaveUp && rules.dependencies.startLimit.burst !== Infinity
+      const failure = input.failures.get(unit)
+      return {
+        unitState: states.restarting(status, { didRun, isCrashLoop, failure }),
+        reconcileAtMs,
+      }
+    }
+  }
+  const action = {
+    kind: 'start',
+    unit,
+    start: { generation, previousRunUs: status.lastRunUs },
+  } as const
+  return { unitState: states.preparing(''), action }
+}
+
+/**
+ * Whether systemd has stopped restarting the unit because of its start limit. `Result` alone does not tell: it keeps
+ * the cause of the last failure.
+ */
+const hasGivenUp = ({ status, rules }: View): boolean =>
+  status.active === 'failed' &&
+  (status.result === 'start-limit-hit' || (rules.restartsOnFailure && status.restarts > 0))
+
+/** A oneshot service that has exited must not run again on another machine, unless a unit activates it. */
+function decideAfterCompletion(
+  { desired, status, history }: View,
+  input: HostReconcileInput,
+): Decision {
+  const unitState = states.observed(status)
+  const isActivated = input.desired.values().some(({ rules }) => rules?.activates === desired.name)
+  if (isActivated) return { unitState }
+  const reconcileAtMs = (history.downSinceMs ?? input.nowMs) + finalAfterMs
+  return input.nowMs < reconcileAtMs
+    ? { unitState, reconcileAtMs }
+    : { unitState: { ...unitState, final: true } }
+}
+
+function waitReasonOf(
+  { desired, rules, systemdRequires }: View,
+  input: HostReconcileInput,
+): string | undefined {
+  const { activates } = rules
+  if (activates !== undefined && !systemdRequires.includes(activates)) {
+    return input.containerUnits.has(activates)
+      ? `cannot activate the container unit ${activates}: add RunAs=host to it`
+      : `needs ${activates} on this machine: load it, and place both together with MachineOf=`
+  }
+  const missing = systemdRequires.find(
+    (other) => input.desired.has(other) && !input.installed.has(other),
+  )
+  if (missing !== undefined) return `waits for ${missing}`
+  const localUnits = input.localUnits ?? { ...hostDependencies(input), views: [] }
+  const own = localUnits.rules.get(desired.name) ?? rules.dependencies
+  const names = [...own.after, ...own.requires, ...own.bindsTo]
+  if (input.localUnits === undefined && names.some((other) => input.containerUnits.has(other))) {
+    return 'waits for the container engine'
+  }
+  // A sidekick and its container often require each other. `reasonToWait` then lets both start, but `After=` holds.
+  const earlier = own.after.find(
+    (other) =>
+      input.containerUnits.has(other) &&
+      localUnits.states.get(other) === 'starting' &&
+      localUnits.rules.get(other)?.after.includes(desired.name) !== true,
+  )
+  return reasonToWait(desired.name, own, localUnits) ?? (earlier && `starts after ${earlier}`)
+}

@@ -1,0 +1,232 @@
+/**
+ * Reads a host unit. systemd interprets the file on the machine, so this code reads only what the cluster needs:
+ * placement, dependencies, and a few facts about the service. It also reports mistakes that systemd would only log.
+ */
+import { nearestWord } from '../../../base/nearest.ts'
+import { noNeeds } from '../../../base/resources.ts'
+import type { Diagnostics } from '../diagnostics.ts'
+import { readExclusions } from '../exclusions.ts'
+import { readFencing } from '../fencing.ts'
+import { groupKeys, readChoice, readGroup } from '../group.ts'
+import { withCurrentKeyNames } from '../ignored-keys.ts'
+import { refuseImpossibleNames } from '../impossible-names.ts'
+import { keyRefusal } from '../keys.ts'
+import { parseUnitName, stemOf, type UnitType, unitTypeOf } from '../names.ts'
+import { overlayKeys } from '../overlay.ts'
+import { readBoolean, readPlacement } from '../placement.ts'
+import { readNeeds, readPreferences } from '../preferences.ts'
+import { coreosServices, readDescription, servicesOnEveryMachine, valuesOfKey } from '../service.ts'
+import type { Dependencies, HostUnitSpec, LocatedOption, ParsedUnitName } from '../types.ts'
+import { describeTemplate, splitWords, toTemplate } from '../words.ts'
+import { isSystemdKey, systemdKeys } from './systemd-keys.ts'
+
+const containerOnlyKeys: ReadonlySet<string> = new Set([
+  ...groupKeys.filter((key) => key !== 'Group'),
+  ...overlayKeys,
+])
+
+/** Each dependency costs a request to systemd when the unit is installed. */
+const dependenciesMax = 256
+
+/** `timer` has its settings in `[Timer]`. */
+const sectionOf = (type: UnitType): string => type.charAt(0).toUpperCase() + type.slice(1)
+
+export function readHostUnit(
+  name: ParsedUnitName,
+  written: readonly LocatedOption[],
+  cause: HostUnitSpec['cause'],
+  diagnostics: Diagnostics,
+): HostUnitSpec {
+  const report = diagnostics.error
+  const type = unitTypeOf(name.name) ?? 'service'
+  for (const option of written) checkKey(option, type, diagnostics)
+  const options = withCurrentKeyNames(written)
+  refuseImpossibleNames(options, diagnostics.errorIfNew)
+  const rules = readPlacement(
+    options.filter(({ section }) => section === 'X-Fleet'),
+    name,
+    report,
+  )
+  const fencing = readFencing(options, rules, report)
+  if (type === 'service') checkService(options, fencing.fencing === 'stop', diagnostics)
+  else checkOtherType(options, type, diagnostics)
+  const last = (key: string): string | undefined =>
+    valuesOfKey(options, 'Service', key).at(-1)?.value
+  return {
+    ...name,
+    runsAs: 'host',
+    cause,
+    options: written,
+    description: readDescription(options, name),
+    restart: last('Restart') ?? 'no',
+    mayStayStopped: last('RestartPreventExitStatus') !== undefined,
+    isOneshot: last('Type') === 'oneshot',
+    activates: readActivatedUnit(options, name, type),
+    dependencies: readDependencies(options, name, diagnostics),
+    needs: readNeeds(options, noNeeds, report),
+    placement: {
+      ...rules,
+      ...readExclusions(options, name, report),
+      ...readPreferences(options, name, report),
+      ...fencing,
+      ...readGroup(options, name, rules, report),
+      needsSystemd: true,
+    },
+  }
+}
+
+function checkKey(
+  { section, name, line }: LocatedOption,
+  type: UnitType,
+  { error, warn }: Diagnostics,
+): void {
+  if (section === 'X-Fleet') {
+    const refusal = containerOnlyKeys.has(name)
+      ? `${name}= applies only to containers, but this is a host unit: remove the line`
+      : keyRefusal(section, name)
+    if (refusal !== undefined) error(line, refusal)
+  } else if (!['Unit', 'Install', sectionOf(type)].includes(section)) {
+    const ignored = `${name}=: systemd ignores [${section}] in a ${type} unit`
+    const suggestion = nearestWord(section, ['X-Fleet'])
+    if (suggestion !== undefined) error(line, `${ignored}: did you mean [${suggestion}]?`)
+    else if (!section.startsWith('X-')) warn(line, ignored)
+  } else if (!isSystemdKey(section, name) && !name.startsWith('X-')) {
+    // A later systemd may know the key, so this is no error.
+    const suggestion = nearestWord(name, systemdKeys[section] ?? [])
+    const hint = suggestion === undefined ? '' : `: did you mean ${suggestion}=?`
+    warn(line, `systemd 252 does not know ${name}= in [${section}], and ignores it${hint}`)
+  }
+}
+
+function checkService(
+  options: readonly LocatedOption[],
+  usesFencing: boolean,
+  { error, errorIfNew, warn, hasSyntaxErrors }: Diagnostics,
+): void {
+  const values = (key: string): readonly LocatedOption[] => valuesOfKey(options, 'Service', key)
+  const isOneshot = values('Type').at(-1)?.value === 'oneshot'
+  const [start, second] = values('ExecStart')
+  if (start === undefined && values('ExecStop').length === 0 && !hasSyntaxErrors) {
+    error(0, 'ExecStart= is missing in [Service]: write the command that the unit runs')
+  }
+  if (second !== undefined && !isOneshot) {
+    error(second.line, 'ExecStart=: systemd allows only one: use ExecStartPre=, or Type=oneshot')
+  }
+  const restart = values('Restart').at(-1)
+  if (isOneshot && restart !== undefined && /^(?:always|on-success)$/.test(restart.value)) {
+    error(
+      restart.line,
+      `Restart=${restart.value}: systemd refuses this with Type=oneshot: remove one of the two`,
+    )
+  }
+  const user = values('User').at(-1)
+  if (user?.value === 'core') {
+    warn(
+      user.line,
+      'User=core: only CoreOS has this user. Create it on the machines, or remove the line',
+    )
+  }
+  for (const { section, name, value, line } of options) {
+    if (section !== 'Service' || !name.startsWith('Exec')) continue
+    const split = splitWords(value)
+    if (!split.ok) errorIfNew(line, `${name}=: ${split.reason}`)
+    if (usesBashSyntax.test(value)) {
+      warn(line, `${name}=: the script needs bash, and only CoreOS has bash as sh. Write /bin/bash`)
+    }
+    if (dockerWithSudo.test(value)) {
+      const reportSudo = usesFencing ? errorIfNew : warn
+      reportSudo(
+        line,
+        `${name}=: the cluster cannot stop a container that is created through sudo. Remove sudo, or write sudo -E`,
+      )
+    }
+  }
+}
+
+const usesBashSyntax = /^[-@:+!]*(?:\S*\/)?sh\s.*(?:[\s"';]source\s|\[\[\s|<<<)/
+/** sudo removes `DOCKER_HOST`, which leads to the Docker proxy of host units. */
+const dockerWithSudo = /\bsudo\s+(?:\S*\/)?docker\s+(?:run|create)\b/
+
+function checkOtherType(
+  options: readonly LocatedOption[],
+  type: UnitType,
+  diagnostics: Diagnostics,
+): void {
+  const { error, hasSyntaxErrors } = diagnostics
+  const section = sectionOf(type)
+  if (!options.some((option) => option.section === section) && !hasSyntaxErrors) {
+    error(0, `a ${type} unit needs settings in [${section}]: see systemd.${type}(5)`)
+  }
+  const accept = valuesOfKey(options, 'Socket', 'Accept').at(-1)
+  if (accept !== undefined && readBoolean(accept.value) === true) {
+    error(
+      accept.line,
+      'Accept=yes needs a template on the machine, and templates are not placed: use Accept=no, and a service that accepts the connections',
+    )
+  }
+  const fencing = valuesOfKey(options, 'X-Fleet', 'Fencing').at(-1)
+  if (fencing?.value === 'stop') {
+    error(fencing.line, 'Fencing=stop applies only to services: write it in the service')
+  }
+  if (readChoice(options, 'RunAs', ['container', 'host'], error) === 'container') {
+    error(0, `RunAs=container: a ${type} unit cannot be a container: remove the line`)
+  }
+}
+
+/** The keys that name the unit which a timer, path or socket activates. */
+const activationKeys: Partial<Record<UnitType, string>> = {
+  timer: 'Unit',
+  path: 'Unit',
+  socket: 'Service',
+}
+
+function readActivatedUnit(
+  options: readonly LocatedOption[],
+  name: ParsedUnitName,
+  type: UnitType,
+): string | undefined {
+  if (type === 'automount') return `${stemOf(name.name)}.mount`
+  const key = activationKeys[type]
+  if (key === undefined) return undefined
+  const given = valuesOfKey(options, sectionOf(type), key).at(-1)
+  return given === undefined ? `${stemOf(name.name)}.service` : expandUnitName(given.value, name)
+}
+
+/** Expands the specifiers in the name of another unit. Undefined if only systemd can expand them. */
+export function expandUnitName(word: string, name: ParsedUnitName): string | undefined {
+  const template = toTemplate(word, name, { variables: false })
+  const other = template.ok ? describeTemplate(template.template) : undefined
+  return other?.includes('%') === false ? other : undefined
+}
+
+/** Reads the dependencies that may be units of the cluster. systemd handles all others, such as targets. */
+function readDependencies(
+  options: readonly LocatedOption[],
+  name: ParsedUnitName,
+  { error }: Diagnostics,
+): Dependencies {
+  const read = (key: string): readonly string[] => {
+    const lines = valuesOfKey(options, 'Unit', key)
+    const names = lines.flatMap(({ value }) => value.split(/\s+/))
+    if (names.length > dependenciesMax) {
+      error(lines[0]?.line ?? 0, `${key}=: a unit can have at most ${dependenciesMax} values`)
+      return []
+    }
+    return names
+      .flatMap((word) => expandUnitName(word, name) ?? [])
+      .filter((other) => {
+        const parsed = parseUnitName(other)
+        const isUnit = parsed.ok && parsed.name.kind !== 'template'
+        return isUnit && other !== name.name && !servicesOnEveryMachine.has(other)
+      })
+  }
+  const [requires, bindsTo] = [read('Requires'), read('BindsTo')]
+  return {
+    before: read('Before'),
+    after: read('After'),
+    wants: read('Wants'),
+    requires,
+    bindsTo,
+    hostServices: [...requires, ...bindsTo].filter((other) => coreosServices.has(other)),
+  }
+}

@@ -1,0 +1,81 @@
+/** Writes the unit file that systemd gets for a host unit. `docs/host-units.md` lists the changes. */
+import { machineVariables } from '../environment.ts'
+import { unitTypeOf } from '../names.ts'
+import { formatOptions } from '../options.ts'
+import { servicesOnEveryMachine } from '../service.ts'
+import type { HostUnitSpec, UnitOption } from '../types.ts'
+import { expandUnitName } from './host-unit.ts'
+
+export interface InstallFacts {
+  /** Replaces `%m`, so that it has the same value as in container units. */
+  readonly machineId: string
+  /** The address at which other machines reach this machine. */
+  readonly address: string
+  /** The socket of the Docker proxy, which labels the containers of host units. */
+  readonly dockerSocket: string
+  /** The units of `requiredUnits` that systemd can load. */
+  readonly knownToSystemd: ReadonlySet<string>
+  /** Only with `Fencing=stop`: the slice that the fencer kills, and the file that it deletes before. */
+  readonly fence?: { readonly slice: string; readonly permitFile: string }
+}
+
+/** systemd refuses to start a unit if it cannot load a unit in one of these keys. */
+const requirementKeys: ReadonlySet<string> = new Set(['Requires', 'BindsTo', 'BindTo'])
+/** These keys would keep the agent from starting and stopping the unit. */
+const refusalKeys: ReadonlySet<string> = new Set(['RefuseManualStart', 'RefuseManualStop'])
+
+/** The units that the file requires, and that systemd may not have. */
+export const requiredUnits = ({ dependencies }: HostUnitSpec): readonly string[] => [
+  ...new Set([...dependencies.requires, ...dependencies.bindsTo, ...servicesOnEveryMachine]),
+]
+
+export function installedFile(spec: HostUnitSpec, facts: InstallFacts): string {
+  const isService = unitTypeOf(spec.name) === 'service'
+  const unknown = new Set(requiredUnits(spec).filter((other) => !facts.knownToSystemd.has(other)))
+  const own = spec.options
+    .filter(({ section }) => section !== 'X-Fleet' && section !== 'Install')
+    .filter(({ section, name }) => section !== 'Unit' || !refusalKeys.has(name))
+    .map(({ section, name, value }): UnitOption => {
+      const withId = value.replaceAll(/%[%m]/g, (found) =>
+        found === '%m' ? facts.machineId : found,
+      )
+      if (section === 'Unit' && requirementKeys.has(name)) {
+        // The agent applies these dependencies itself.
+        const kept = withId
+          .split(/\s+/)
+          .filter((word) => !unknown.has(expandUnitName(word, spec) ?? ''))
+        return { section, name, value: kept.join(' ') }
+      }
+      // Only CoreOS always had this file. `additionsOf` sets its variables.
+      const isCoreosFile = name === 'EnvironmentFile' && value === '/etc/environment'
+      return { section, name, value: isCoreosFile ? `-${value}` : withId }
+    })
+  return formatOptions([...own, ...(isService ? additionsOf(own, facts) : [])])
+}
+
+/** The variables that every host service gets, unless it sets them itself, and the settings for fencing. */
+function additionsOf(own: readonly UnitOption[], facts: InstallFacts): readonly UnitOption[] {
+  const { address, dockerSocket, fence } = facts
+  const environment = own.flatMap(({ name, value }) => (name === 'Environment' ? value : []))
+  const isSet = (variable: string): boolean =>
+    environment.some((value) => new RegExp(`(?:^|[\\s"'])${variable}=`).test(value))
+  const variables = [
+    ...machineVariables.map((variable) => [variable, address] as const),
+    ['DOCKER_HOST', `unix://${dockerSocket}`] as const,
+  ]
+  return [
+    ...variables
+      .filter(([variable]) => !isSet(variable))
+      .map(([variable, value]) => ({
+        section: 'Service',
+        name: 'Environment',
+        value: `"${variable}=${value}"`,
+      })),
+    ...(fence === undefined
+      ? []
+      : [
+          { section: 'Service', name: 'Slice', value: fence.slice },
+          { section: 'Unit', name: 'ConditionPathExists', value: fence.permitFile },
+        ]),
+  ]
+}

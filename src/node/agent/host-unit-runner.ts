@@ -1,0 +1,345 @@
+/** Follows the host units in the machine's systemd, and carries out the actions of `core/reconcile/host-units.ts`. */
+import { assertNever } from '../../base/assert.ts'
+import { toHex, utf8 } from '../../base/bytes.ts'
+import { describeError, isJangadaError } from '../../base/errors.ts'
+import { fenceSliceOf, hostUnitLabel, type InstalledHostUnit } from '../../base/host-units.ts'
+import type { UnitName } from '../../base/ids.ts'
+import { sameJson } from '../../base/same-json.ts'
+import { sha1 } from '../../base/sha1.ts'
+import type { GuardedContainer } from '../../core/liveness/fencer.ts'
+import { isRunning } from '../../core/reconcile/history.ts'
+import {
+  type DesiredHostUnit,
+  type HostFacts,
+  type HostReconcileResult,
+  type HostUnitAction,
+  type HostUnitHistory,
+  type HostUnitRules,
+  reconcileHostUnits,
+} from '../../core/reconcile/host-units.ts'
+import { hostUnitOf } from '../../core/reconcile/labels.ts'
+import type { ContainerReconcileResult } from '../../core/reconcile/reconcile.ts'
+import type { DesiredUnit } from '../../core/reconcile/types.ts'
+import { installedFile, requiredUnits } from '../../core/units/host/installed-file.ts'
+import { unitTypeOf } from '../../core/units/names.ts'
+import type { HostUnitSpec } from '../../core/units/types.ts'
+import { sleep, type Timer } from '../../ports/clock.ts'
+import type { ContainerFacts } from '../../ports/containers.ts'
+import type { AgentOptions } from './agent-options.ts'
+import { type Fence, StartNotAllowed } from './fence.ts'
+import { hostDependencyRules, type PlacedUnits } from './placed-units.ts'
+
+/** systemd is asked this often even without a signal, and also while it does not answer. */
+const resyncEveryMs = 5000
+const pauseAfterFailureMs = 1000
+/** The time for a container that a stopped unit has left running. This is the default of `docker stop`. */
+const containerGraceMs = 10_000
+
+export interface HostUnitRunnerOptions extends Pick<
+  AgentOptions,
+  'clusterId' | 'machineId' | 'hostUnits' | 'containers' | 'address' | 'clock' | 'log'
+> {
+  readonly placedUnits: Pick<PlacedUnits, 'hostSpecOf' | 'specIfActivated'>
+  readonly fence: Pick<Fence, 'permit' | 'guard' | 'startEnded' | 'fenced'>
+  /** Lists the engine's containers again. Never rejects. */
+  readonly refreshContainers: () => Promise<void>
+  readonly onChange: () => void
+  readonly signal: AbortSignal
+}
+
+/** The placed units, by who runs them. */
+export interface UnitsByKind {
+  readonly containerUnits: readonly DesiredUnit[]
+  readonly host: HostFacts
+}
+
+export class HostUnitRunner {
+  readonly #options: HostUnitRunnerOptions
+  /** The units of this cluster. Undefined until the first listing. */
+  #installed: ReadonlyMap<string, InstalledHostUnit> | undefined
+  #machineUnits: ReadonlyMap<string, boolean> = new Map()
+  /** The files of the units that run as host units, as of the last `split`. */
+  #specs: ReadonlyMap<string, HostUnitSpec> = new Map()
+  #history: ReadonlyMap<string, HostUnitHistory> = new Map()
+  readonly #work = new Map<string, HostUnitAction['kind']>()
+  readonly #failures = new Map<string, string>()
+  /** The names that the latest listing has asked systemd about, with or without success. */
+  #asked: ReadonlySet<string> = new Set()
+  #listing: Promise<void> = Promise.resolve()
+  #nextListing: Promise<void> | undefined
+  #resyncTimer: Timer | undefined
+
+  constructor(options: HostUnitRunnerOptions) {
+    this.#options = options
+  }
+
+  /** Follows systemd until the signal aborts. */
+  start(): void {
+    const { hostUnits, signal } = this.#options
+    hostUnits.watch(() => void this.#refresh(), signal)
+    signal.addEventListener('abort', () => this.#resyncTimer?.cancel(), { once: true })
+    void this.#refresh()
+  }
+
+  /** The units that the fencer must guard. Undefined until the first listing. */
+  get guarded(): readonly GuardedContainer[] | undefined {
+    return this.#installed
+      ?.values()
+      .flatMap(({ name, owner: { fence } }) => (fence ? [{ ...fence, unit: name }] : []))
+      .toArray()
+  }
+
+  /** The units that the agent has started and not stopped yet. */
+  get busyUnits(): readonly string[] {
+    const started = [...(this.#installed?.values() ?? [])].filter(({ owner }) => owner.start)
+    return [...started.map(({ name }) => name), ...this.#work.keys()]
+  }
+
+  has(unit: string): boolean {
+    return this.#installed?.has(unit) === true
+  }
+
+  /**
+   * Decides which units are host units. A unit that changes its kind belongs to its old runtime until it is gone
+   * there. `hasContainer` says whether the agent runs or starts a container of a unit.
+   */
+  split(placed: readonly DesiredUnit[], hasContainer: (unit: UnitName) => boolean): UnitsByKind {
+    const { placedUnits } = this.#options
+    const installed = this.#installed ?? new Map<string, InstalledHostUnit>()
+    const activated = new Set(
+      placed.map(({ name, hash }) => placedUnits.hostSpecOf(name, hash)?.activates),
+    )
+    const specs = new Map<string, HostUnitSpec>()
+    const desired = new Map<string, DesiredHostUnit>()
+    const containerUnits: DesiredUnit[] = []
+    for (const unit of placed) {
+      const { name, hash, fileState } = unit
+      const isForSystemd =
+        installed.get(name)?.owner.hash === hash || (activated.has(name) && !hasContainer(name))
+      const spec =
+        placedUnits.hostSpecOf(name, hash) ??
+        (isForSystemd ? placedUnits.specIfActivated(name, hash) : undefined)
+      const isPresent = installed.has(name) || this.#work.has(name)
+      if (spec !== undefined) specs.set(name, spec)
+      if (spec !== undefined || (isPresent && fileState.kind !== 'ready')) {
+        desired.set(name, { ...unit, rules: spec && rulesOf(spec) })
+      } else if (!isPresent) containerUnits.push(unit)
+    }
+    this.#specs = specs
+    if (this.#namesToAsk().some((name) => !this.#asked.has(name))) void this.#refresh()
+    return {
+      containerUnits,
+      host: { desired, installed, machineUnits: this.#machineUnits, work: this.#work },
+    }
+  }
+
+  /** Decides and begins the actions. `containerResult` comes from the reconciliation of `containerUnits`. */
+  reconcile(
+    { host, containerUnits }: UnitsByKind,
+    containers: readonly ContainerFacts[] | undefined,
+    containerResult: ContainerReconcileResult,
+  ): HostReconcileResult {
+    const { clock, fence } = this.#options
+    const result = reconcileHostUnits({
+      ...host,
+      nowMs: clock.monotonicMs(),
+      containerUnits: new Set(containerUnits.map(({ name }) => name)),
+      containerStates: containerResult.unitStates,
+      localUnits: containerResult.localUnits,
+      withContainers: new Set(containers?.flatMap((each) => this.#runningUnitOf(each) ?? [])),
+      fenced: fence.fenced,
+      failures: this.#failures,
+      history: this.#history,
+    })
+    this.#history = result.history
+    for (const unit of this.#failures.keys())
+      if (!result.history.has(unit)) this.#failures.delete(unit)
+    for (const action of result.actions) void this.#run(action, host.desired.get(action.unit))
+    return result
+  }
+
+  #runningUnitOf(container: ContainerFacts): string | undefined {
+    const owner = hostUnitOf(container)
+    return owner?.clusterId === this.#options.clusterId && isRunning(container)
+      ? owner.unit
+      : undefined
+  }
+
+  /** Never rejects. The unit gets its next action only after a listing that shows the result of this one. */
+  async #run(action: HostUnitAction, desired: DesiredHostUnit | undefined): Promise<void> {
+    const { clock, log, signal, onChange, fence } = this.#options
+    const { unit, kind } = action
+    const spec = this.#specs.get(unit)
+    this.#work.set(unit, kind)
+    // Return to the caller first: it is still reconciling, and must not be called back until it has finished.
+    await Promise.resolve()
+    try {
+      await this.#carryOut(action, desired, spec)
+      this.#failures.delete(unit)
+    } catch (error) {
+      if (signal.aborted) return
+      const cause = describeError(error)
+      const isNews = this.#failures.get(unit) !== cause && !(error instanceof StartNotAllowed)
+      if (isNews) log.warn('an action for a host unit has failed', { unit, action: kind, cause })
+      this.#failures.set(unit, cause)
+      await sleep(clock, pauseAfterFailureMs, signal)
+    }
+    await this.#refresh()
+    if (kind === 'install') fence.startEnded(this.#fenceIdOf(unit))
+    this.#work.delete(unit)
+    if (!signal.aborted) onChange()
+  }
+
+  async #carryOut(
+    action: HostUnitAction,
+    desired: DesiredHostUnit | undefined,
+    spec: HostUnitSpec | undefined,
+  ): Promise<void> {
+    const { hostUnits, log, signal } = this.#options
+    const { unit } = action
+    switch (action.kind) {
+      case 'install':
+        return desired && spec && this.#install(desired, spec, action.systemdRequires)
+      case 'adopt':
+        return hostUnits.recordStart(unit, action.start)
+      case 'start':
+        await hostUnits.recordStart(unit, action.start)
+        await hostUnits.start(unit)
+        return log.info('host unit started', { unit })
+      case 'stop':
+      case 'remove':
+        await hostUnits.stop(unit, signal)
+        await this.#stopContainers(unit)
+        await (action.kind === 'stop'
+          ? hostUnits.recordStart(unit, undefined)
+          : hostUnits.remove(unit))
+        return log.info('host unit stopped', { unit })
+      case 'stop-containers':
+        return this.#stopContainers(unit)
+      default:
+        return assertNever(action)
+    }
+  }
+
+  /** A unit with `Fencing=stop` is guarded before it is installed, because systemd may start it at any time after. */
+  async #install(
+    { name, hash, generation }: DesiredHostUnit,
+    spec: HostUnitSpec,
+    systemdRequires: readonly string[],
+  ): Promise<void> {
+    const { clusterId, machineId, hostUnits, address, fence } = this.#options
+    const { fencing, fencingGraceMs: graceMs } = spec.placement
+    const guarded = fencing === 'stop' ? { id: this.#fenceIdOf(name), graceMs } : undefined
+    if (guarded !== undefined) {
+      await fence.guard(await fence.permit(name, generation), { ...guarded, unit: name })
+    }
+    const text = installedFile(spec, {
+      machineId,
+      address: address(),
+      dockerSocket: hostUnits.dockerSocket,
+      knownToSystemd: new Set(systemdRequires),
+      ...(guarded && {
+        fence: { slice: fenceSliceOf(guarded.id), permitFile: hostUnits.permitFileOf(guarded.id) },
+      }),
+    })
+    const start = this.#installed?.get(name)?.owner.start
+    const owner = {
+      clusterId,
+      hash,
+      systemdRequires,
+      ...(guarded && { fence: guarded }),
+      ...(start && { start }),
+    }
+    await hostUnits.install(name, text, owner)
+  }
+
+  /** The id is the same for every placement, because a script may start a container that an earlier run has created. */
+  #fenceIdOf(unit: string): string {
+    return toHex(sha1(utf8(`${this.#options.clusterId} ${unit}`))).padEnd(64, '0')
+  }
+
+  /**
+   * Stops the containers that the unit has left running. They are not removed: scripts keep data in stopped containers.
+   * Without the engine, they are stopped once it is back. Only a unit with `Fencing=stop` waits for that.
+   */
+  async #stopContainers(unit: string): Promise<void> {
+    const { containers, signal, refreshContainers } = this.#options
+    try {
+      const listed = await containers.list(hostUnitLabel, unit)
+      const running = listed.filter((each) => this.#runningUnitOf(each) === unit)
+      await Promise.all(
+        running.map(({ id }) => containers.stop(id, undefined, containerGraceMs, signal)),
+      )
+    } catch (error) {
+      const usesFencing = this.#installed?.get(unit)?.owner.fence !== undefined
+      if (usesFencing || !isJangadaError(error, 'JGD_ENGINE_DOWN')) throw error
+    }
+    await refreshContainers()
+  }
+
+  #namesToAsk(): readonly string[] {
+    return [
+      ...new Set([...this.#specs].flatMap(([name, spec]) => [name, ...rulesOf(spec).required])),
+    ]
+  }
+
+  /** Resolves when a listing that began after this call is complete. Never rejects. */
+  #refresh(): Promise<void> {
+    this.#nextListing ??= this.#listing.then(() => {
+      this.#nextListing = undefined
+      this.#listing = this.#list()
+      return this.#listing
+    })
+    return this.#nextListing
+  }
+
+  async #list(): Promise<void> {
+    const { hostUnits, clusterId, clock, log, signal, onChange } = this.#options
+    if (signal.aborted) return
+    const snapshot = (): unknown => [
+      this.#installed && [...this.#installed],
+      [...this.#machineUnits],
+    ]
+    const before = snapshot()
+    const names = this.#namesToAsk()
+    this.#asked = new Set(names)
+    try {
+      const all = await hostUnits.list()
+      const isOwn = ({ owner }: InstalledHostUnit): boolean => owner.clusterId === clusterId
+      this.#installed = new Map(all.filter(isOwn).map((each) => [each.name, each]))
+      const ofMachine = names.length === 0 ? [] : await hostUnits.findMachineUnits(names)
+      // The units of another cluster are left alone, like those of the machine.
+      const taken = new Set([
+        ...ofMachine,
+        ...all.filter((each) => !isOwn(each)).map(({ name }) => name),
+      ])
+      this.#machineUnits = new Map(names.map((name) => [name, taken.has(name)]))
+    } catch (error) {
+      log.warn('cannot list the host units', { cause: describeError(error) })
+    }
+    this.#resyncTimer?.cancel()
+    if (signal.aborted) return
+    if (names.length > 0 || this.#installed?.size !== 0) {
+      this.#resyncTimer = clock.after(resyncEveryMs, () => void this.#refresh())
+    }
+    if (!sameJson(before, snapshot())) onChange()
+  }
+}
+
+const rulesBySpec = new WeakMap<HostUnitSpec, HostUnitRules>()
+
+function rulesOf(spec: HostUnitSpec): HostUnitRules {
+  const { activates, restart, isOneshot, mayStayStopped } = spec
+  const rules = rulesBySpec.get(spec) ?? {
+    dependencies: hostDependencyRules(spec),
+    required: [
+      ...new Set([...requiredUnits(spec), ...(activates === undefined ? [] : [activates])]),
+    ],
+    activates,
+    staysActive: unitTypeOf(spec.name) !== 'service' || (restart === 'always' && !mayStayStopped),
+    restartsOnFailure: (restart === 'always' || restart === 'on-failure') && !mayStayStopped,
+    isOneshot,
+  }
+  rulesBySpec.set(spec, rules)
+  return rules
+}

@@ -1,0 +1,288 @@
+/** Implements `ports/HostUnits` with files in `/run/systemd/system`, D-Bus and `journalctl`. */
+import { spawn } from 'node:child_process'
+import { chmod, rm, stat, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { setTimeout } from 'node:timers/promises'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import {
+  fenceSliceOf,
+  type HostUnitOwner,
+  type HostUnitStart,
+  type HostUnitStatus,
+  type InstalledHostUnit,
+} from '../../base/host-units.ts'
+import type { UnitName } from '../../base/ids.ts'
+import type { LogOptions } from '../../ports/containers.ts'
+import type { HostUnits } from '../../ports/host-units.ts'
+import { SystemdManager } from './manager.ts'
+import type { HostUnitRecords } from './records.ts'
+
+const unitDirectory = '/run/systemd/system'
+/** systemd forgets how an inactive unit has ended, unless an active unit refers to it. This target does. */
+const anchor = 'jangada-host-units.target'
+const proxySocket = 'jangada-docker-proxy.socket'
+const proxyService = 'jangada-docker-proxy.service'
+/** The proxy's `CacheDirectory=`. It loads native code from there, which `/run` may forbid. */
+export const proxyCacheDirectory = '/var/cache/jangada'
+/** An answer of systemd is reused for this long, unless a signal says that it has changed. */
+const answerLifetimeMs = 4000
+const stopPollMs = { min: 20, max: 500 }
+const sigkill = 9
+
+export interface SystemdHostUnitsOptions {
+  readonly records: HostUnitRecords
+  readonly engineSocket: string
+  /** The words that run this program. */
+  readonly ownCommand: readonly string[]
+  readonly signal: AbortSignal
+}
+
+export class SystemdHostUnits implements HostUnits {
+  readonly dockerSocket = '/run/jangada-docker.sock'
+  readonly #options: SystemdHostUnitsOptions
+  readonly #manager: SystemdManager
+  /** A copy of the records. Undefined until they are read. */
+  #owners: Map<string, HostUnitOwner> | undefined
+  readonly #statuses = new RecentAnswers<HostUnitStatus>()
+  readonly #loadable = new RecentAnswers<boolean>()
+  readonly #listeners = new Set<() => void>()
+  /** The units whose files systemd may not have read yet. */
+  readonly #unread = new Set<string>()
+  #reloading: Promise<unknown> = Promise.resolve()
+  #nextReload: Promise<void> | undefined
+
+  constructor(options: SystemdHostUnitsOptions) {
+    this.#options = options
+    this.#manager = new SystemdManager((unit) => {
+      this.#statuses.forget(unit)
+      for (const listener of this.#listeners) listener()
+    }, options.signal)
+  }
+
+  permitFileOf(fenceId: string): string {
+    return this.#options.records.permitFileOf(fenceId)
+  }
+
+  async list(): Promise<readonly InstalledHostUnit[]> {
+    const owners = [...(await this.#readOwners())]
+    // An installation may have failed halfway, or the previous agent may have ended during one.
+    if (this.#unread.size > 0) await this.#reload().catch(() => undefined)
+    const read = async ([name, owner]: [string, HostUnitOwner]): Promise<InstalledHostUnit> => {
+      const status = await this.#statuses
+        .get(name, () => this.#manager.status(name))
+        .catch(() => undefined)
+      return { name: name as UnitName, owner, status }
+    }
+    return Promise.all(owners.map(read))
+  }
+
+  watch(listener: () => void, signal: AbortSignal): void {
+    this.#listeners.add(listener)
+    signal.addEventListener('abort', () => this.#listeners.delete(listener), { once: true })
+  }
+
+  async findMachineUnits(names: readonly string[]): Promise<ReadonlySet<string>> {
+    const owners = await this.#readOwners()
+    const isOfMachine = async (name: string): Promise<boolean> =>
+      !owners.has(name) &&
+      (name === proxySocket ||
+        name === proxyService ||
+        (await this.#loadable.get(name, () => this.#manager.canLoad(name)))) &&
+      !owners.has(name)
+    const found = await Promise.all(
+      names.map(async (name) => ((await isOfMachine(name)) ? [name] : [])),
+    )
+    return new Set(found.flat())
+  }
+
+  async install(name: string, text: string, owner: HostUnitOwner): Promise<void> {
+    const owners = await this.#readOwners()
+    // A permit is written once. The fencer may have deleted it since.
+    const needsPermit = owner.fence !== undefined && !owners.has(name)
+    // The record comes first, or the file would count as a unit of the machine. It has no hash until the file is
+    // complete, so that an interrupted installation is removed.
+    await this.#writeOwner(name, { ...owner, hash: owners.get(name)?.hash ?? '' })
+    if (needsPermit) await writeFile(this.permitFileOf(owner.fence.id), '')
+    await writeUnitFile(name, text)
+    this.#unread.add(name)
+    await this.#reload()
+    await this.#writeOwner(name, owner)
+  }
+
+  async recordStart(name: string, start: HostUnitStart | undefined): Promise<void> {
+    const current = (await this.#readOwners()).get(name)
+    if (current === undefined) return
+    const { start: _before, ...owner } = current
+    await this.#writeOwner(name, { ...owner, ...(start && { start }) })
+  }
+
+  async start(name: string): Promise<void> {
+    try {
+      await this.#manager.call('ResetFailedUnit', name)
+      await this.#manager.call('StartUnit', name, 'replace')
+    } finally {
+      this.#statuses.forget(name)
+    }
+  }
+
+  async stop(name: string, signal: AbortSignal): Promise<void> {
+    const isDown = ({ active, hasJob }: HostUnitStatus): boolean =>
+      !hasJob && (active === 'inactive' || active === 'failed')
+    let status = await this.#manager.status(name)
+    // A stop of a unit that is down would still stop the units that require it.
+    if (!isDown(status)) await this.#manager.call('StopUnit', name, 'replace')
+    for (
+      let waitMs = stopPollMs.min;
+      !isDown(status);
+      waitMs = Math.min(stopPollMs.max, 2 * waitMs)
+    ) {
+      await setTimeout(waitMs, undefined, { signal })
+      status = await this.#manager.status(name)
+      if (status.active === 'active' && !status.hasJob) {
+        throw new JangadaError(
+          'JGD_COMMAND_FAILED',
+          `${name} is still active after systemd has tried to stop it`,
+        )
+      }
+    }
+    if (status.active === 'failed') await this.#manager.call('ResetFailedUnit', name)
+    this.#statuses.forget(name)
+  }
+
+  async remove(name: string): Promise<void> {
+    const { records, signal } = this.#options
+    const owners = await this.#readOwners()
+    const owner = owners.get(name)
+    if (owner === undefined) return
+    await this.#writeOwner(name, { ...owner, hash: '' })
+    if (owner.fence !== undefined) records.revokePermit(owner.fence.id)
+    await rm(path.join(unitDirectory, name), { force: true })
+    await this.#reload()
+    // A timer may have started the unit again before the reload.
+    await this.stop(name, signal)
+    if (owner.fence !== undefined) {
+      // `KillMode=` may have left processes. systemd refuses the call when there are none.
+      const slice = fenceSliceOf(owner.fence.id)
+      await this.#manager.call('KillUnit', slice, 'all', sigkill).catch(() => undefined)
+      await this.#manager.call('StopUnit', slice, 'replace')
+    }
+    await records.delete(name)
+    owners.delete(name)
+    this.#loadable.forget(name)
+    this.#manager.unwatch(name)
+  }
+
+  async *logs(
+    name: string,
+    { tail, follow }: LogOptions,
+    signal: AbortSignal,
+  ): AsyncIterable<Uint8Array> {
+    const options = [`--unit=${name}`, `--lines=${tail}`, '--output=cat', '--quiet', '--no-pager']
+    const child = spawn('journalctl', [...options, ...(follow ? ['--follow'] : [])], {
+      stdio: ['ignore', 'pipe', 'ignore'],
+      signal,
+    })
+    let failure: unknown
+    child.on('error', (error) => (failure = error))
+    try {
+      yield* child.stdout
+    } finally {
+      child.kill()
+    }
+    if (failure !== undefined && !signal.aborted) {
+      throw new JangadaError(
+        'JGD_COMMAND_FAILED',
+        `cannot run journalctl: ${describeError(failure)}`,
+      )
+    }
+  }
+
+  async #readOwners(): Promise<Map<string, HostUnitOwner>> {
+    if (this.#owners !== undefined) return this.#owners
+    const owners = await this.#options.records.readAll()
+    return (this.#owners ??= owners)
+  }
+
+  async #writeOwner(name: string, owner: HostUnitOwner): Promise<void> {
+    await this.#options.records.write(name, owner)
+    this.#owners?.set(name, owner)
+  }
+
+  /** Resolves after a reload that began after this call. Calls that arrive during a reload share the next one. */
+  #reload(): Promise<void> {
+    this.#nextReload ??= this.#reloading.then(() => {
+      this.#nextReload = undefined
+      const reloading = this.#reloadNow()
+      this.#reloading = reloading.catch(() => undefined)
+      return reloading
+    })
+    return this.#nextReload
+  }
+
+  async #reloadNow(): Promise<void> {
+    const unread = [...this.#unread]
+    for (const [name, text] of await this.#supportUnits()) await writeUnitFile(name, text)
+    await this.#manager.call('Reload')
+    await this.#manager.call('StartUnit', anchor, 'replace')
+    for (const name of unread) this.#unread.delete(name)
+    this.#statuses.forget(undefined)
+  }
+
+  /** The files of the anchor and of the Docker proxy, by name. */
+  async #supportUnits(): Promise<ReadonlyMap<string, string>> {
+    const { engineSocket, ownCommand, records } = this.#options
+    // The proxy must admit no more users than the engine does.
+    const engine = await stat(engineSocket).catch(() => ({ gid: 0, mode: 0o600 }))
+    const command = [...ownCommand, 'docker-proxy', engineSocket, records.runDirectory]
+    const quoted = command.map((word) => JSON.stringify(word).replaceAll(/[%$]/g, '$&$&'))
+    const references = [...(this.#owners?.keys() ?? [])].map((name) => `After=${name}\n`)
+    const unitSection = (description: string): string =>
+      `[Unit]\nDescription=${description}\nDefaultDependencies=no\n`
+    return new Map([
+      [
+        anchor,
+        `${unitSection('Host units of Jangada')}Wants=${proxySocket}\n${references.join('')}`,
+      ],
+      [
+        proxySocket,
+        `${unitSection('Docker socket of host units')}[Socket]\nListenStream=${this.dockerSocket}\n` +
+          `SocketGroup=${engine.gid}\nSocketMode=${(engine.mode & 0o666).toString(8)}\n`,
+      ],
+      [
+        proxyService,
+        `${unitSection('Docker proxy of host units')}StartLimitIntervalSec=0\n[Service]\nExecStart=${quoted.join(' ')}\n` +
+          `CacheDirectory=${path.basename(proxyCacheDirectory)}\nLimitNOFILE=65536\nOOMScoreAdjust=-500\n`,
+      ],
+    ])
+  }
+}
+
+async function writeUnitFile(name: string, text: string): Promise<void> {
+  const file = path.join(unitDirectory, name)
+  await writeFile(file, text, { mode: 0o600 })
+  // systemd warns about a file that others cannot read, because it shows its settings to all users anyway.
+  await chmod(file, 0o644)
+}
+
+/** Keeps the answers to a question about units, so that a change of one unit does not cost calls for all. */
+class RecentAnswers<T> {
+  readonly #answers = new Map<string, { readonly atMs: number; readonly answer: Promise<T> }>()
+
+  get(name: string, ask: () => Promise<T>): Promise<T> {
+    const nowMs = performance.now()
+    // The oldest answers come first.
+    for (const [each, { atMs }] of this.#answers) {
+      if (nowMs - atMs < answerLifetimeMs) break
+      this.#answers.delete(each)
+    }
+    const known = this.#answers.get(name) ?? { atMs: nowMs, answer: ask() }
+    this.#answers.set(name, known)
+    return known.answer
+  }
+
+  /** Undefined: forgets all answers. */
+  forget(name: string | undefined): void {
+    if (name === undefined) this.#answers.clear()
+    else this.#answers.delete(name)
+  }
+}

@@ -1,0 +1,293 @@
+/** Host units in simulated clusters: rights, placement, failover, fencing, and dependencies on containers. */
+import t from 'tap'
+import type { SimulatedCluster } from './cluster.ts'
+import { startCluster, timeoutMs } from './cluster-helpers.ts'
+import type { SimulatedMachine } from './machine.ts'
+import {
+  destroyUnit,
+  machinesRunning,
+  request,
+  setDesiredState,
+  startUnit,
+  unitFile,
+  unitRows,
+} from './unit-helpers.ts'
+
+const longMs = 20_000
+const daemon = (rules = '', unit = ''): string =>
+  `[Unit]\n${unit}\n[Service]\nRestart=always\nExecStart=/opt/bin/agent\n[X-Fleet]\n${rules}\n`
+const job = '[Service]\nType=oneshot\nExecStart=/bin/true\n'
+
+const setHostUnits = (cluster: SimulatedCluster, value: string): Promise<unknown> =>
+  request(cluster, 'PATCH', '/v1/settings', { settings: { 'host-units': value } })
+
+async function startWithHostUnits(machines = 3): Promise<SimulatedCluster> {
+  const cluster = await startCluster(machines, 3)
+  await setHostUnits(cluster, 'on')
+  return cluster
+}
+
+const activeOn = (cluster: SimulatedCluster, unit: string): SimulatedMachine[] =>
+  cluster.machines.filter(({ systemd }) => systemd.isActive(unit))
+const runsOf = (cluster: SimulatedCluster, unit: string): number =>
+  cluster.machines.flatMap(({ systemd }) => systemd.runs).filter((each) => each === unit).length
+
+async function until(
+  cluster: SimulatedCluster,
+  what: string,
+  condition: () => boolean,
+): Promise<void> {
+  if (!(await cluster.runUntil(condition, timeoutMs))) throw new Error(`not true in time: ${what}`)
+}
+
+async function machineOf(cluster: SimulatedCluster, unit: string): Promise<SimulatedMachine> {
+  await until(cluster, `${unit} is active`, () => activeOn(cluster, unit).length === 1)
+  return activeOn(cluster, unit)[0]!
+}
+
+async function stateOf(cluster: SimulatedCluster, unit: string): Promise<string> {
+  await cluster.runFor(1500)
+  const [row] = await unitRows(cluster, unit)
+  return `${row?.active}/${row?.sub} ${row?.message}`.trim()
+}
+
+t.test(
+  'host units are refused until the setting is on, and keep running when it is off again',
+  async (t) => {
+    const cluster = await startCluster(3, 3)
+    await t.rejects(
+      startUnit(cluster, 'agent.service', daemon()),
+      /host units are off.*line 5: ExecStart=.*host-units=on/,
+    )
+    await setHostUnits(cluster, 'on')
+    await startUnit(cluster, 'agent.service', daemon())
+    await machineOf(cluster, 'agent.service')
+    await setHostUnits(cluster, 'off')
+    t.equal(await stateOf(cluster, 'agent.service'), 'active/running')
+    await setDesiredState(cluster, 'agent.service', 'loaded')
+    t.equal(await stateOf(cluster, 'agent.service'), 'inactive/dead', 'it can be stopped')
+    await t.rejects(setDesiredState(cluster, 'agent.service', 'launched'), /host units are off/)
+  },
+)
+
+t.test(
+  'a host unit survives a restart of the agent, moves after a power cut, and leaves no file',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'agent.service', daemon())
+    const first = await machineOf(cluster, 'agent.service')
+    first.crash()
+    first.start()
+    await cluster.runFor(longMs)
+    t.equal(runsOf(cluster, 'agent.service'), 1)
+    first.losePower()
+    const second = await machineOf(cluster, 'agent.service')
+    first.restorePower()
+    await cluster.runFor(longMs)
+    t.same(
+      activeOn(cluster, 'agent.service').map(({ name }) => name),
+      [second.name],
+    )
+    await destroyUnit(cluster, 'agent.service')
+    await until(
+      cluster,
+      'the file is gone',
+      () => second.systemd.fileOf('agent.service') === undefined,
+    )
+  },
+)
+
+t.test(
+  'with Fencing=stop, a partition never lets the unit run twice, even if the agent is dead',
+  async (t) => {
+    const cluster = await startWithHostUnits(5)
+    await startUnit(cluster, 'only.service', daemon('Fencing=stop'))
+    for (const killsAgent of [false, true, false]) {
+      const machine = await machineOf(cluster, 'only.service')
+      const others = cluster.machines.filter((each) => each !== machine)
+      cluster.network.partition(
+        [machine.host],
+        others.map(({ host }) => host),
+      )
+      if (killsAgent) machine.crash()
+      let copiesMax = 0
+      const count = (): number =>
+        (copiesMax = Math.max(copiesMax, activeOn(cluster, 'only.service').length))
+      await until(
+        cluster,
+        'it runs elsewhere',
+        () => count() > 0 && others.some(({ systemd }) => systemd.isActive('only.service')),
+      )
+      await cluster.runUntil(() => count() > 1, 5000)
+      cluster.network.healAll()
+      if (killsAgent) machine.start()
+      await cluster.runUntil(() => count() > 1, longMs)
+      t.equal(copiesMax, 1)
+      t.equal(machine.systemd.fileOf('only.service'), undefined)
+    }
+  },
+)
+
+t.test('a fenced unit starts again on its machine when no other machine may take it', async (t) => {
+  const cluster = await startWithHostUnits()
+  const [machine, ...others] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
+  await startUnit(cluster, 'only.service', daemon(`Fencing=stop\nMachineID=${machine.id}`))
+  await machineOf(cluster, 'only.service')
+  cluster.network.partition(
+    [machine.host],
+    others.map(({ host }) => host),
+  )
+  await until(cluster, 'it is killed', () => !machine.systemd.isActive('only.service'))
+  cluster.network.healAll()
+  await machineOf(cluster, 'only.service')
+  await cluster.runFor(longMs)
+  t.equal(runsOf(cluster, 'only.service'), 2)
+})
+
+t.test(
+  'a sidekick starts after its container, stops with it, and comes back with it',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    const sidekick = daemon(
+      'MachineOf=web.service',
+      'BindsTo=web.service docker.service\nAfter=web.service',
+    )
+    await startUnit(cluster, 'announce.service', sidekick.replace('Restart=always', ''))
+    await startUnit(
+      cluster,
+      'web.service',
+      `[Unit]\nRequires=announce.service\nBefore=announce.service\n${unitFile('')}`,
+    )
+    const machine = await machineOf(cluster, 'announce.service')
+    t.same(machinesRunning(cluster, 'web.service'), [machine.name])
+    t.match(machine.systemd.fileOf('announce.service'), /^BindsTo=docker.service$/m)
+    await setDesiredState(cluster, 'web.service', 'loaded')
+    t.match(await stateOf(cluster, 'announce.service'), /waiting needs web.service/)
+    t.same(activeOn(cluster, 'announce.service'), [])
+    await setDesiredState(cluster, 'web.service', 'launched')
+    await machineOf(cluster, 'announce.service')
+  },
+)
+
+t.test(
+  'a container waits for the oneshot service that it requires, which runs only once',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'prepare.service', job)
+    await startUnit(
+      cluster,
+      'web.service',
+      `[Unit]\nRequires=prepare.service\n${unitFile('MachineOf=prepare.service')}`,
+    )
+    await until(cluster, 'web runs', () => machinesRunning(cluster, 'web.service').length === 1)
+    t.equal(runsOf(cluster, 'prepare.service'), 1)
+    await destroyUnit(cluster, 'web.service')
+    await cluster.runFor(5000)
+    cluster.machines.find(({ systemd }) => systemd.runs.length > 0)?.losePower()
+    await cluster.runFor(longMs)
+    t.equal(runsOf(cluster, 'prepare.service'), 1)
+  },
+)
+
+t.test('a unit moves when systemd gives up restarting it', async (t) => {
+  const cluster = await startWithHostUnits()
+  await startUnit(cluster, 'broken.service', daemon().replace('/opt/bin/agent', '/bin/false'))
+  await until(
+    cluster,
+    'a second machine tries it',
+    () => cluster.machines.filter(({ systemd }) => systemd.runs.length > 0).length === 2,
+  )
+  t.pass()
+})
+
+t.test(
+  'the agent starts a unit with Restart=always again after somebody has stopped it',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'agent.service', daemon())
+    const { systemd } = await machineOf(cluster, 'agent.service')
+    systemd.stop('agent.service')
+    await machineOf(cluster, 'agent.service')
+    systemd.isAnswering = false
+    await cluster.runFor(longMs)
+    t.equal(await stateOf(cluster, 'agent.service'), 'unknown/unknown systemd does not answer')
+    systemd.isAnswering = true
+    await cluster.runFor(longMs)
+    t.equal(await stateOf(cluster, 'agent.service'), 'active/running')
+    t.equal(runsOf(cluster, 'agent.service'), 2)
+  },
+)
+
+t.test(
+  'a timer makes its container service a host unit, which the agent does not start',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'backup.timer', '[Timer]\nOnCalendar=daily\n')
+    t.match(await stateOf(cluster, 'backup.timer'), /needs backup.service on this machine/)
+    await request(cluster, 'PUT', '/v1/units/backup.service', {
+      file: unitFile('MachineOf=backup.timer\nFencing=stop'),
+      desired: 'loaded',
+    })
+    const { systemd } = await machineOf(cluster, 'backup.timer')
+    t.equal(await stateOf(cluster, 'backup.service'), 'inactive/dead')
+    systemd.start('backup.service')
+    await cluster.runFor(longMs)
+    t.equal(await stateOf(cluster, 'backup.service'), 'active/running')
+    t.same(machinesRunning(cluster, 'backup.service'), [])
+  },
+)
+
+t.test(
+  'a timer cannot activate a container unit that was submitted without the right to host units',
+  async (t) => {
+    const cluster = await startCluster(3, 3)
+    await request(cluster, 'PUT', '/v1/units/backup.service', {
+      file: unitFile(''),
+      desired: 'loaded',
+    })
+    await setHostUnits(cluster, 'on')
+    await startUnit(
+      cluster,
+      'backup.timer',
+      '[Timer]\nOnCalendar=daily\n[X-Fleet]\nMachineOf=backup.service\n',
+    )
+    t.match(
+      await stateOf(cluster, 'backup.timer'),
+      /cannot activate the container unit backup.service: add RunAs=host/,
+    )
+    t.notOk(cluster.machines.some(({ systemd }) => systemd.fileOf('backup.service')))
+  },
+)
+
+t.test('a unit that changes its kind never runs as both', async (t) => {
+  const cluster = await startWithHostUnits()
+  const copies = (): number[] => [
+    machinesRunning(cluster, 'web.service').length,
+    activeOn(cluster, 'web.service').length,
+  ]
+  await startUnit(cluster, 'web.service', unitFile(''))
+  await until(cluster, 'the container runs', () => copies().join() === '1,0')
+  for (const [file, expected] of [
+    [daemon(), '0,1'],
+    [unitFile(''), '1,0'],
+  ]) {
+    await request(cluster, 'PUT', '/v1/units/web.service', {
+      file,
+      replace: true,
+      desired: 'launched',
+    })
+    await until(cluster, 'the new kind runs', () => [expected, '1,1'].includes(copies().join()))
+    t.equal(copies().join(), expected)
+  }
+})
+
+t.test('a host unit never replaces a unit of the machine', async (t) => {
+  const cluster = await startWithHostUnits()
+  for (const { systemd } of cluster.machines) systemd.machineUnits.add('ssh.service')
+  await startUnit(cluster, 'ssh.service', daemon())
+  t.match(
+    await stateOf(cluster, 'ssh.service'),
+    /^failed.*the machine has a unit ssh.service of its own/,
+  )
+  t.notOk(cluster.machines.some(({ systemd }) => systemd.fileOf('ssh.service')))
+})
