@@ -70,14 +70,12 @@ export async function* readLogs(
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
   if (journals?.has(unit) === true) {
-    if (!previous) return yield* journals.logs(unit, { tail, follow }, signal)
-    throw new JangadaError(
-      'JGD_NOT_FOUND',
-      `${unit} is a host unit, whose journal has all its runs`,
-      {
-        hint: 'omit --previous',
-      },
-    )
+    if (previous) {
+      const message = `${unit} is a host unit, whose journal has all its runs`
+      throw new JangadaError('JGD_NOT_FOUND', message, { hint: 'omit --previous' })
+    }
+    yield* journals.logs(unit, { tail, follow }, signal)
+    return
   }
   if (previous) {
     const output = await previousRuns.read(unit)

@@ -129,7 +129,10 @@ function checkService(
   for (const { section, name, value, line } of options) {
     if (section !== 'Service' || !name.startsWith('Exec')) continue
     const split = splitWords(value)
-    if (!split.ok) errorIfNew(line, `${name}=: ${split.reason}`)
+    if (!split.ok) {
+      const fix = value.endsWith('\\') ? 'remove the spaces after it' : 'correct the quotes and escapes'
+      errorIfNew(line, `${name}=: ${split.reason}: ${fix}`)
+    }
     if (usesBashSyntax.test(value)) {
       warn(line, `${name}=: the script needs bash, and only CoreOS has bash as sh. Write /bin/bash`)
     }
