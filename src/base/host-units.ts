@@ -4,7 +4,7 @@ import type { UnitName } from './ids.ts'
 /** The agent's record of an installed unit. It lasts as long as the unit's file: until the machine restarts. */
 export interface HostUnitOwner {
   readonly clusterId: string
-  /** The hash of the submitted file. */
+  /** The hash of the submitted file. Empty while the unit is being installed or removed. */
   readonly hash: string
   /** The required units that the installed file names, sorted. The agent applies the other requirements. */
   readonly systemdRequires: readonly string[]
@@ -39,7 +39,7 @@ export interface HostUnitStatus {
   readonly restarts: number
   /** Undefined unless the main process of the last run has exited by itself. */
   readonly exitCode: number | undefined
-  /** The last start was skipped because of a `Condition…=` or `Assert…=`. */
+  /** The last start was skipped because of a `Condition…=`. */
   readonly isConditionUnmet: boolean
 }
 

@@ -1,6 +1,7 @@
 /**
  * `jangada docker-proxy ENGINE_SOCKET RUN_DIRECTORY`: passes the requests of host units to the container engine, and
- * marks each container that they create (`containerOfHostUnit`). Host units find it through `DOCKER_HOST`.
+ * marks each container that they create (`containerOfHostUnit`). It also lets them address the containers of container
+ * units by their `--name`. Host units find it through `DOCKER_HOST`.
  *
  * systemd starts this process at the first connection. It is separate from the node, because `docker run` ends when its
  * connection does, and a restart of the node must not stop units.
@@ -8,10 +9,11 @@
 import { readFileSync } from 'node:fs'
 import http from 'node:http'
 import net from 'node:net'
-import { pipeline } from 'node:stream'
+import { type Duplex, pipeline } from 'node:stream'
+import type { HostConfig } from '../base/container-spec.ts'
 import { describeError } from '../base/errors.ts'
-import type { HostUnitOwner } from '../base/host-units.ts'
-import { containerOfHostUnit } from '../core/reconcile/labels.ts'
+import { fenceSliceOf, type HostUnitOwner } from '../base/host-units.ts'
+import { containerOfHostUnit, givenNameLabel } from '../core/reconcile/labels.ts'
 import { systemClock } from '../platform/clock.ts'
 import { peerProcessOf } from '../platform/host-units/peer-process.ts'
 import { HostUnitRecords } from '../platform/host-units/records.ts'
@@ -26,6 +28,15 @@ const idleMs = 60_000
 const connectionsMax = 16_384
 /** A seccomp profile, the largest part of a request, has about 20 kB. */
 const createBytesMax = 4 * 1024 * 1024
+
+/** The groups: the path before the container, the container, and the action with its slash. */
+const containerUrl = /^((?:\/v[\d.]+)?\/containers\/)([^/?]+)(\/\w+)?/
+
+/** Both fields are missing in the answer for a container that does not exist. */
+interface Inspected {
+  readonly Name?: string
+  readonly HostConfig?: HostConfig
+}
 
 export interface DockerProxyOptions {
   readonly engineSocket: string
@@ -79,17 +90,35 @@ export function dockerProxy(options: DockerProxyOptions): http.Server {
   )
   server.maxConnections = connectionsMax
   server.on('upgrade', (request, client, head) => {
-    const engine = net.connect({ path: options.engineSocket, allowHalfOpen: true })
-    const headers = Object.entries(request.headersDistinct).flatMap(([name, values = []]) =>
-      values.map((value) => `${name}: ${value}\r\n`),
+    client.on('error', () => undefined)
+    withEngineName(options.engineSocket, request.url ?? '').then(
+      (url) => relay(request, url, { client, head, engineSocket: options.engineSocket }),
+      () => client.destroy(),
     )
-    engine.write(`${request.method} ${request.url} HTTP/1.1\r\n${headers.join('')}\r\n`)
-    engine.write(head)
-    client.pipe(engine).pipe(client)
-    client.on('error', () => undefined).once('close', () => engine.destroy())
-    engine.on('error', () => client.end().resume())
   })
   return server
+}
+
+/** Passes the streams of `attach` and `exec` in both directions. Each direction ends by itself. */
+function relay(
+  { method, headersDistinct }: http.IncomingMessage,
+  url: string,
+  {
+    client,
+    head,
+    engineSocket,
+  }: { readonly client: Duplex; readonly head: Buffer; readonly engineSocket: string },
+): void {
+  if (client.destroyed) return
+  const engine = net.connect({ path: engineSocket, allowHalfOpen: true })
+  const headers = Object.entries(headersDistinct).flatMap(([name, values = []]) =>
+    values.map((value) => `${name}: ${value}\r\n`),
+  )
+  engine.write(`${method} ${url} HTTP/1.1\r\n${headers.join('')}\r\n`)
+  engine.write(head)
+  client.pipe(engine).pipe(client)
+  client.once('close', () => engine.destroy())
+  engine.on('error', () => client.end().resume())
 }
 
 async function forward(
@@ -97,16 +126,25 @@ async function forward(
   response: http.ServerResponse,
   { engineSocket, unitOf }: DockerProxyOptions,
 ): Promise<void> {
-  const { method, url = '', headers } = request
+  const { method, headers } = request
+  const url = await withEngineName(engineSocket, request.url ?? '')
+  const [, , container, action] = containerUrl.exec(url) ?? []
   let body: string | undefined
-  if (method === 'POST' && /^(?:\/v[\d.]+)?\/containers\/create(?:\?|$)/.test(url)) {
+  if (method === 'POST' && container === 'create') {
     const unit = unitOf(request.socket)
     if (unit === undefined)
       throw new Error('this process belongs to no host unit: unset DOCKER_HOST')
-    body = JSON.stringify(containerOfHostUnit(await readJson(request), unit.name, unit.owner))
+    const linked = await withEngineNames(engineSocket, await readJson(request))
+    body = JSON.stringify(containerOfHostUnit(linked, unit.name, unit.owner))
     delete headers['transfer-encoding']
     headers['content-length'] = String(Buffer.byteLength(body))
   }
+  const fence =
+    action === '/start' || action === '/restart' ? unitOf(request.socket)?.owner.fence : undefined
+  if (container !== undefined && fence !== undefined) {
+    await requireInSlice(engineSocket, container, fenceSliceOf(fence.id))
+  }
+  if (response.destroyed) return
   const upstream = http.request({
     socketPath: engineSocket,
     agent: false,
@@ -122,6 +160,72 @@ async function forward(
   })
   if (body === undefined) request.pipe(upstream)
   else upstream.end(body)
+}
+
+/** The fencer would miss a container that the unit has not created with `Fencing=stop`. */
+async function requireInSlice(socketPath: string, container: string, slice: string): Promise<void> {
+  const { HostConfig } = await ask<Inspected>(socketPath, `/containers/${container}/json`)
+  // The engine itself reports a container that does not exist.
+  if (HostConfig === undefined || HostConfig.CgroupParent === slice) return
+  throw new Error(
+    `${container} was created without Fencing=stop, so this unit cannot start it: remove it, and let the unit create it`,
+  )
+}
+
+/**
+ * Returns the engine's name of the container unit whose file has `--name NAME`. Returns `name` itself if there is no such
+ * container, or if the engine knows one by that name.
+ */
+async function engineNameOf(socketPath: string, name: string): Promise<string> {
+  if (!/^[\w.-]+$/.test(name) || /^(?:create|json|prune|[0-9a-f]{64})$/.test(name)) return name
+  const filters = encodeURIComponent(JSON.stringify({ label: [`${givenNameLabel}=${name}`] }))
+  // The newest container comes first.
+  const [newest] = await ask<readonly { Names: readonly string[] }[]>(
+    socketPath,
+    `/containers/json?all=1&filters=${filters}`,
+  )
+  // A linked container also has names with a second slash.
+  const engineName = newest?.Names.find((each) => each.lastIndexOf('/') === 0)?.slice(1)
+  if (engineName === undefined) return name
+  const { Name } = await ask<Inspected>(socketPath, `/containers/${name}/json`)
+  return Name === `/${name}` ? name : engineName
+}
+
+async function withEngineName(socketPath: string, url: string): Promise<string> {
+  const [, prefix = '', name] = containerUrl.exec(url) ?? []
+  if (name === undefined) return url
+  return prefix + (await engineNameOf(socketPath, name)) + url.slice(prefix.length + name.length)
+}
+
+/** Replaces the names in `--link`, `--volumes-from` and `--network container:NAME`. */
+async function withEngineNames(
+  socketPath: string,
+  request: { HostConfig?: HostConfig | null },
+): Promise<object> {
+  if (!request.HostConfig) return request
+  const { Links, VolumesFrom, NetworkMode } = request.HostConfig
+  /** `text` is `NAME` or `NAME:REST`. */
+  const rename = async (text: string): Promise<string> => {
+    const [name = '', ...rest] = text.split(':')
+    return [await engineNameOf(socketPath, name), ...rest].join(':')
+  }
+  const withAlias = (link: string): string => (link.includes(':') ? link : `${link}:${link}`)
+  const shared =
+    NetworkMode?.startsWith('container:') === true && NetworkMode.slice('container:'.length)
+  const renamed = {
+    ...(Links && { Links: await Promise.all(Links.map(withAlias).map(rename)) }),
+    ...(VolumesFrom && { VolumesFrom: await Promise.all(VolumesFrom.map(rename)) }),
+    ...(shared && { NetworkMode: `container:${await rename(shared)}` }),
+  }
+  return { ...request, HostConfig: { ...request.HostConfig, ...renamed } }
+}
+
+/** Resolves with the engine's answer, which may be its error object. */
+async function ask<T>(socketPath: string, path: string): Promise<T> {
+  const answer = await new Promise<http.IncomingMessage>((resolve, reject) => {
+    http.get({ socketPath, agent: false, path }, resolve).on('error', reject)
+  })
+  return (await readJson(answer)) as T
 }
 
 async function readJson(request: http.IncomingMessage): Promise<object> {

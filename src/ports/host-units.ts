@@ -10,6 +10,8 @@ export interface HostUnits {
   permitFileOf(fenceId: string): string
   /** The units that agents have installed since the machine started. Resolves even without systemd. */
   list(): Promise<readonly InstalledHostUnit[]>
+  /** Like `list`, but without asking systemd: no unit has a status. */
+  listOwners(): Promise<readonly InstalledHostUnit[]>
   /** Calls `listener` when the status of a listed unit may have changed, until `signal` aborts. */
   watch(listener: () => void, signal: AbortSignal): void
   /** The units among `names` that systemd can load, and that no agent has installed. */
@@ -20,8 +22,13 @@ export interface HostUnits {
   recordStart(name: string, start: HostUnitStart | undefined): Promise<void>
   /** Clears a failure and the start limit, and queues a start. Does not wait for it. */
   start(name: string): Promise<void>
-  /** Resolves when the unit is inactive. Rejects when `signal` aborts; systemd then continues the stop. */
+  /**
+   * Resolves when the current run has ended, even if a socket or timer has started the next one. Rejects when `signal`
+   * aborts; systemd then continues the stop.
+   */
   stop(name: string, signal: AbortSignal): Promise<void>
+  /** Empties the owner's hash, so that any agent completes the removal, and deletes the unit's permit. */
+  beginRemoval(name: string): Promise<void>
   /** Deletes the file and the record of a stopped unit. Kills what is left in the slice of a fenced unit. */
   remove(name: string): Promise<void>
   /** The unit's journal, oldest first. With `follow`, it ends only when `signal` aborts. */

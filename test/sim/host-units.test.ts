@@ -160,7 +160,7 @@ t.test(
     )
     const machine = await machineOf(cluster, 'announce.service')
     t.same(machinesRunning(cluster, 'web.service'), [machine.name])
-    t.match(machine.systemd.fileOf('announce.service'), /^BindsTo=docker.service$/m)
+    t.match(machine.systemd.fileOf('announce.service'), /^BindsTo=$/m)
     await setDesiredState(cluster, 'web.service', 'loaded')
     t.match(await stateOf(cluster, 'announce.service'), /waiting needs web.service/)
     t.same(activeOn(cluster, 'announce.service'), [])
@@ -290,4 +290,74 @@ t.test('a host unit never replaces a unit of the machine', async (t) => {
     /^failed.*the machine has a unit ssh.service of its own/,
   )
   t.notOk(cluster.machines.some(({ systemd }) => systemd.fileOf('ssh.service')))
+})
+
+t.test(
+  'a script that has finished stays finished, and does not delay a reboot for an upgrade',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'job.service', '[Service]\nExecStart=/bin/true\n')
+    await cluster.runFor(longMs)
+    const machine = cluster.machines.find(({ systemd }) => systemd.runs.length > 0)!
+    t.same(machine.process?.agent?.busyUnits(), [])
+    machine.losePower()
+    await cluster.runFor(longMs)
+    t.equal(runsOf(cluster, 'job.service'), 1)
+  },
+)
+
+t.test(
+  'a script that ends because the engine restarts is started again when the engine is back',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    const [machine] = cluster.machines as [SimulatedMachine]
+    const script = `[Unit]\nRequires=docker.service\n[Service]\nExecStart=/opt/bin/run-docker\n[X-Fleet]\nMachineID=${machine.id}\n`
+    await startUnit(cluster, 'script.service', script)
+    await machineOf(cluster, 'script.service')
+    machine.engine.crash()
+    machine.systemd.stop('script.service')
+    t.equal(
+      await stateOf(cluster, 'script.service'),
+      'activating/waiting waits for the container engine',
+    )
+    await cluster.runFor(longMs)
+    machine.engine.restart()
+    await machineOf(cluster, 'script.service')
+  },
+)
+
+t.test(
+  'a container unit does not become a host unit while its engine cannot stop the container',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    const [machine] = cluster.machines as [SimulatedMachine]
+    const pinned = `MachineID=${machine.id}`
+    await startUnit(cluster, 'web.service', unitFile(pinned))
+    await until(
+      cluster,
+      'the container runs',
+      () => machinesRunning(cluster, 'web.service').length === 1,
+    )
+    machine.engine.crash()
+    await request(cluster, 'PUT', '/v1/units/web.service', {
+      file: daemon(pinned),
+      replace: true,
+      desired: 'launched',
+    })
+    await cluster.runFor(longMs)
+    t.same(activeOn(cluster, 'web.service'), [])
+    machine.engine.restart()
+    await machineOf(cluster, 'web.service')
+    t.same(machinesRunning(cluster, 'web.service'), [])
+  },
+)
+
+t.test('a container starts the loaded sidekick that it requires, as under fleet', async (t) => {
+  const cluster = await startWithHostUnits()
+  const file = daemon('MachineOf=web.service', 'BindsTo=web.service\nAfter=web.service')
+  await request(cluster, 'PUT', '/v1/units/announce.service', { file, desired: 'loaded' })
+  await startUnit(cluster, 'web.service', `[Unit]\nRequires=announce.service\n${unitFile('')}`)
+  await machineOf(cluster, 'announce.service')
+  await setDesiredState(cluster, 'web.service', 'loaded')
+  t.equal(await stateOf(cluster, 'announce.service'), 'inactive/dead')
 })

@@ -98,6 +98,12 @@ export class SimulatedSystemd {
         [...this.#units].map(([name, { owner, status }]) => {
           return { name: name as UnitName, owner, status: this.isAnswering ? status : undefined }
         }),
+      listOwners: async () =>
+        [...this.#units].map(([name, { owner }]) => ({
+          name: name as UnitName,
+          owner,
+          status: undefined,
+        })),
       watch: (listener, signal) => {
         const notify = (): void => void untilRunning().then(listener)
         this.#listeners.add(notify)
@@ -113,10 +119,14 @@ export class SimulatedSystemd {
       },
       start: (name) => call(() => this.start(name)),
       stop: (name) => call(() => this.stop(name)),
+      beginRemoval: async (name) => {
+        const unit = this.#units.get(name)
+        if (unit !== undefined) unit.owner = { ...unit.owner, hash: '' }
+        this.#permits.delete(unit?.owner.fence?.id ?? '')
+      },
       remove: (name) =>
         call(() => {
           this.stop(name)
-          this.#permits.delete(this.#units.get(name)?.owner.fence?.id ?? '')
           this.#units.delete(name)
         }),
       async *logs(name) {

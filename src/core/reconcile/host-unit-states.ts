@@ -22,9 +22,13 @@ const setupFailures: Readonly<Record<number, string>> = {
   217: 'its User= does not exist on this machine',
 }
 
+export const isSetupFailure = ({ exitCode = 0 }: HostUnitStatus): boolean =>
+  exitCode in setupFailures
+
 function describeResult({ result, exitCode, loadError }: HostUnitStatus): string {
   if (loadError !== undefined) return `systemd cannot load the file: ${loadError}`
   if (result === 'success') return ''
+  if (result === 'exec-condition') return 'its ExecCondition= has skipped the start'
   if (result === 'resources')
     return 'systemd could not prepare it: is its EnvironmentFile= missing?'
   if (exitCode === undefined || exitCode === 0) return `failed with the result "${result}"`
@@ -114,7 +118,7 @@ export function restarting(
   if (isCrashLoop) return { ...state, crashLoop: 'run' }
   const whyNotStarted = status.isConditionUnmet
     ? 'a condition of the unit is not met'
-    : 'a dependency has failed'
+    : 'a dependency or an assertion has failed'
   const reason = failure ?? (didRun ? state.message || 'it has stopped' : whyNotStarted)
   return { ...state, message: `${reason}; starts again after a pause` }
 }

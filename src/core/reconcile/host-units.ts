@@ -34,6 +34,7 @@ export interface HostUnitRules {
   /** `Restart=` restarts the unit after an exit code other than 0. */
   readonly restartsOnFailure: boolean
   readonly isOneshot: boolean
+  readonly usesEngine: boolean
 }
 
 export interface DesiredHostUnit extends Omit<DesiredUnit, 'fileState'> {
@@ -60,6 +61,8 @@ export interface HostUnitHistory {
   readonly lastStartMs: number
   /** Since when the unit has not been running. Undefined while it runs. */
   readonly downSinceMs: number | undefined
+  /** The container engine did not answer at about the time when the unit ended. */
+  readonly wasEngineDown: boolean
 }
 
 /** The facts from which `hostDependencies` decides. */
@@ -77,6 +80,8 @@ export interface HostReconcileInput extends HostFacts {
   readonly nowMs: number
   /** The other units that are placed on this machine. */
   readonly containerUnits: ReadonlySet<string>
+  /** Those of `containerUnits` whose files are being read. They may turn out to be host units. */
+  readonly unread: ReadonlySet<string>
   /** The units that the reconciliation of containers has a state for. A host unit must wait until that is gone. */
   readonly containerStates: Pick<ReadonlyMap<string, UnitState>, 'has'>
   /** All units, of both kinds. Undefined while the container engine does not answer. */
@@ -116,8 +121,9 @@ interface View {
 
 /** The delay before the agent starts a unit again doubles from the first value to the second. */
 const retryMs = { min: 1000, max: 60_000 }
+const waitsForEngine = 'waits for the container engine'
 
-const isBusy = ({ active, hasJob }: HostUnitStatus): boolean =>
+export const isBusy = ({ active, hasJob }: HostUnitStatus): boolean =>
   hasJob || (active !== 'inactive' && active !== 'failed')
 
 /** The record of the start under this placement. */
@@ -168,7 +174,8 @@ function dependencyStateOf(desired: DesiredHostUnit, facts: HostFacts): Dependen
   if (status.loadError !== undefined) return 'ended'
   const start = startOf(installed, desired)
   if (start === undefined) return 'starting'
-  // As in systemd, a oneshot service that has succeeded fulfils `Requires=`.
+  // As in systemd, a unit fulfils `Requires=` if a condition has skipped it, or if it is a job that has succeeded.
+  if (status.isConditionUnmet) return 'active'
   const isDone = desired.rules?.isOneshot !== false && status.active === 'inactive'
   return isDone && hasRun(status, start) ? 'active' : 'ended'
 }
@@ -184,7 +191,12 @@ export function reconcileHostUnits(input: HostReconcileInput): HostReconcileResu
     const current = updateHistory(name, input)
     const { unitState, action, reconcileAtMs } = decide(name, current, input)
     const isStart = action?.kind === 'start'
-    const afterStart = { starts: current.starts + 1, lastStartMs: nowMs, downSinceMs: undefined }
+    const afterStart = {
+      starts: current.starts + 1,
+      lastStartMs: nowMs,
+      downSinceMs: undefined,
+      wasEngineDown: false,
+    }
     history.set(name, isStart ? { ...current, ...afterStart } : current)
     if (action !== undefined) actions.push(action)
     if (unitState !== undefined) unitStates.set(name, unitState)
@@ -212,6 +224,9 @@ function updateHistory(name: string, input: HostReconcileInput): HostUnitHistory
     starts: ranLong ? Math.min(starts, 1) : starts,
     lastStartMs,
     downSinceMs: isDown ? (downSinceMs ?? nowMs) : undefined,
+    wasEngineDown:
+      (input.localUnits === undefined && nowMs - (downSinceMs ?? nowMs) < finalAfterMs) ||
+      (isDown && known?.placement === placement && known.wasEngineDown),
   }
 }
 
@@ -266,13 +281,14 @@ function decideBeforeInstall(
   input: HostReconcileInput,
 ): Decision {
   // After a reboot, the engine may have started a container of a unit that is still placed here.
-  const mayKeepContainers =
-    desired === undefined ? input.containerUnits.has(unit) : !desired.isLeaving
+  const mayKeepContainers = desired === undefined ? input.unread.has(unit) : !desired.isLeaving
   if (input.withContainers.has(unit) && !mayKeepContainers) {
     return { unitState: states.stopping(undefined, ''), action: { kind: 'stop-containers', unit } }
   }
   if (desired?.rules === undefined || input.containerStates.has(unit))
     return { unitState: undefined }
+  // A container of the unit's previous file may still run.
+  if (input.localUnits === undefined) return { unitState: states.waiting(waitsForEngine) }
   if (desired.isLeaving === true) return { unitState: states.released }
   const isTaken = input.machineUnits.get(unit)
   if (isTaken === true) return { unitState: states.nameTaken(unit) }
@@ -305,9 +321,9 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
   if (desired.ended !== undefined) return { unitState: states.endedForGood(status, desired.ended) }
   const start = startOf(installed, desired)
   const didRun = hasRun(status, start)
-  if (didRun && rules.isOneshot && status.exitCode !== undefined && !hasGivenUp(view)) {
-    return decideAfterCompletion(view, input)
-  }
+  const gaveUp = didRun && hasGivenUp(view)
+  const staysDown = didRun && !rules.staysActive && !gaveUp && !wasEndedByEngine(view)
+  if (staysDown && hasEndedByItself(view)) return decideAfterCompletion(view, input)
   const reason = waitReasonOf(view, input)
   if (reason !== undefined) {
     // systemd may have stopped the unit together with its dependency. `stop` forgets the start, so that the unit
@@ -317,8 +333,7 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
       ? { unitState }
       : { unitState, action: { kind: 'stop', unit } }
   }
-  const gaveUp = didRun && hasGivenUp(view)
-  if (didRun && !rules.staysActive && !gaveUp) return { unitState: states.observed(status) }
+  if (staysDown) return { unitState: states.observed(status) }
   if (start !== undefined) {
     const delayMs = Math.min(retryMs.max, retryMs.min * 2 ** Math.max(0, history.starts - 1))
     const reconcileAtMs = (history.downSinceMs ?? input.nowMs) + delayMs
@@ -347,14 +362,23 @@ const hasGivenUp = ({ status, rules }: View): boolean =>
   status.active === 'failed' &&
   (status.result === 'start-limit-hit' || (rules.restartsOnFailure && status.restarts > 0))
 
-/** A oneshot service that has exited must not run again on another machine, unless a unit activates it. */
+/** A restart of the engine ends `docker run`. That is neither the unit's failure nor its completion. */
+const wasEndedByEngine = ({ rules, history, status }: View): boolean =>
+  rules.usesEngine && history.wasEngineDown && !(rules.isOneshot && status.active === 'inactive')
+
+/** False if systemd may have stopped the unit together with a dependency. A stopped oneshot service has no exit code. */
+const hasEndedByItself = ({ rules, status, systemdRequires }: View): boolean =>
+  (rules.isOneshot && status.exitCode !== undefined) || systemdRequires.length === 0
+
+/** A service that has exited must not run again on another machine, unless a unit activates it or it never began. */
 function decideAfterCompletion(
   { desired, status, history }: View,
   input: HostReconcileInput,
 ): Decision {
   const unitState = states.observed(status)
   const isActivated = input.desired.values().some(({ rules }) => rules?.activates === desired.name)
-  if (isActivated) return { unitState }
+  if (isActivated || status.exitCode === undefined || states.isSetupFailure(status))
+    return { unitState }
   const reconcileAtMs = (history.downSinceMs ?? input.nowMs) + finalAfterMs
   return input.nowMs < reconcileAtMs
     ? { unitState, reconcileAtMs }
@@ -378,9 +402,8 @@ function waitReasonOf(
   const localUnits = input.localUnits ?? { ...hostDependencies(input), views: [] }
   const own = localUnits.rules.get(desired.name) ?? rules.dependencies
   const names = [...own.after, ...own.requires, ...own.bindsTo]
-  if (input.localUnits === undefined && names.some((other) => input.containerUnits.has(other))) {
-    return 'waits for the container engine'
-  }
+  const needsEngine = rules.usesEngine || names.some((other) => input.containerUnits.has(other))
+  if (input.localUnits === undefined && needsEngine) return waitsForEngine
   // A sidekick and its container often require each other. `reasonToWait` then lets both start, but `After=` holds.
   const earlier = own.after.find(
     (other) =>

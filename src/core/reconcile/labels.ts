@@ -37,6 +37,9 @@ const forEver = 'infinity'
 /** This label is written just before the container is created, possibly long after the other labels. */
 export const engineInstanceLabel = 'jangada.engine-instance'
 
+/** The label with the `--name` of a container unit. Host units find the container by it. */
+export const givenNameLabel = 'jangada.name'
+
 /**
  * Writes all labels, even empty ones. Otherwise a container could inherit the omitted label from an image made with
  * `docker commit`.

@@ -67,7 +67,7 @@ export function reconcile(
   if (input.containers === undefined) return reconcileWithoutEngine(input)
   const { owned, foreign } = splitByOwner(input.containers, input.clusterId)
   const views = makeViews(input, owned)
-  const localUnits = readLocalUnits(views, input.nowMs, hostUnits)
+  const localUnits = readLocalUnits(views, input, hostUnits)
   const actions: Action[] = []
   const history = new Map<UnitName, UnitHistory>()
   const statesByUnit = new Map<UnitName, UnitState>()
@@ -182,7 +182,7 @@ function withFenced<View extends Omit<UnitView, 'current'>>(
 
 function readLocalUnits(
   views: readonly UnitView[],
-  nowMs: number,
+  { nowMs, containers = [] }: ReconcileInput,
   hostUnits: Pick<LocalUnits, 'states' | 'rules'> | undefined,
 ): LocalUnits {
   const states = new Map<string, DependencyState>(hostUnits?.states)
@@ -193,7 +193,8 @@ function readLocalUnits(
     if (desired.fileState.kind === 'ready') rules.set(name, desired.fileState.rules)
     states.set(name, stateOf(view, desired, nowMs))
   }
-  return { states, rules: withLinks(withBefore(rules)), views }
+  const ofHostUnits = new Set(containers.flatMap((each) => (hostUnitOf(each) ? each.name : [])))
+  return { states, rules: withLinks(withBefore(rules), ofHostUnits), views }
 }
 
 /** Turns `Before=B` in unit A into `After=A` in unit B. */
@@ -209,15 +210,18 @@ function withBefore(rules: ReadonlyMap<string, UnitRules>): ReadonlyMap<string, 
   return merged
 }
 
-/** If a unit links to a container, adds the unit of that container to `requires`. */
-function withLinks(rules: ReadonlyMap<string, UnitRules>): ReadonlyMap<string, UnitRules> {
+/** If a unit links to a container, adds the unit of that container to `requires`. The containers `ofHostUnits` exist already. */
+function withLinks(
+  rules: ReadonlyMap<string, UnitRules>,
+  ofHostUnits: ReadonlySet<string>,
+): ReadonlyMap<string, UnitRules> {
   const linked = [...rules].filter(([, { links = [] }]) => links.length > 0)
   if (linked.length === 0) return rules
   const byName = new Map([...rules].map(([unit, { containerName }]) => [containerName, unit]))
   const merged = new Map(rules)
   for (const [unit, unitRules] of linked) {
-    const needed = (unitRules.links ?? []).map(
-      (name) => byName.get(name) ?? `a container named ${name}`,
+    const needed = (unitRules.links ?? []).flatMap(
+      (name) => byName.get(name) ?? (ofHostUnits.has(name) ? [] : `a container named ${name}`),
     )
     merged.set(unit, { ...unitRules, requires: [...unitRules.requires, ...needed] })
   }

@@ -176,6 +176,8 @@ export interface HostUnitSpec extends ParsedUnitName {
   /** `RestartPreventExitStatus=` is set: the service can end in a way that `Restart=` does not undo. */
   readonly mayStayStopped: boolean
   readonly isOneshot: boolean
+  /** A command or a dependency names Docker. */
+  readonly usesEngine: boolean
   /** The unit that this timer, path, socket or automount starts. */
   readonly activates: string | undefined
   readonly dependencies: Dependencies

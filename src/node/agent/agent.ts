@@ -11,7 +11,7 @@ import { toHex } from '../../base/bytes.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/coalesced-task.ts'
-import { ownerOf } from '../../core/reconcile/labels.ts'
+import { hostUnitOf, ownerOf } from '../../core/reconcile/labels.ts'
 import { recordImagePull } from '../../core/reconcile/history.ts'
 import { hostDependencies } from '../../core/reconcile/host-units.ts'
 import { reconcile } from '../../core/reconcile/reconcile.ts'
@@ -466,7 +466,9 @@ export class Agent {
     const runningContainer = this.#engineWatch.containers?.find(
       (container) => container.state === 'running' && ownerOf(container)?.unit === placedUnit?.name,
     )
-    return placedUnit === undefined ? undefined : runningContainer?.name
+    if (placedUnit !== undefined) return runningContainer?.name
+    return this.#engineWatch.containers?.find((each) => each.name === name && hostUnitOf(each))
+      ?.name
   }
 
   #createActionRunner(bootId: string): ActionRunner {

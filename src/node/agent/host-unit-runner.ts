@@ -1,7 +1,7 @@
 /** Follows the host units in the machine's systemd, and carries out the actions of `core/reconcile/host-units.ts`. */
 import { assertNever } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/bytes.ts'
-import { describeError, isJangadaError } from '../../base/errors.ts'
+import { describeError } from '../../base/errors.ts'
 import { fenceSliceOf, hostUnitLabel, type InstalledHostUnit } from '../../base/host-units.ts'
 import type { UnitName } from '../../base/ids.ts'
 import { sameJson } from '../../base/same-json.ts'
@@ -15,6 +15,7 @@ import {
   type HostUnitAction,
   type HostUnitHistory,
   type HostUnitRules,
+  isBusy,
   reconcileHostUnits,
 } from '../../core/reconcile/host-units.ts'
 import { hostUnitOf } from '../../core/reconcile/labels.ts'
@@ -39,7 +40,7 @@ export interface HostUnitRunnerOptions extends Pick<
   AgentOptions,
   'clusterId' | 'machineId' | 'hostUnits' | 'containers' | 'address' | 'clock' | 'log'
 > {
-  readonly placedUnits: Pick<PlacedUnits, 'hostSpecOf' | 'specIfActivated'>
+  readonly placedUnits: Pick<PlacedUnits, 'hostSpecOf' | 'specIfActivated' | 'mayStart'>
   readonly fence: Pick<Fence, 'permit' | 'guard' | 'startEnded' | 'fenced'>
   /** Lists the engine's containers again. Never rejects. */
   readonly refreshContainers: () => Promise<void>
@@ -65,6 +66,7 @@ export class HostUnitRunner {
   readonly #failures = new Map<string, string>()
   /** The names that the latest listing has asked systemd about, with or without success. */
   #asked: ReadonlySet<string> = new Set()
+  #hasAskedSystemd = false
   #listing: Promise<void> = Promise.resolve()
   #nextListing: Promise<void> | undefined
   #resyncTimer: Timer | undefined
@@ -89,9 +91,11 @@ export class HostUnitRunner {
       .toArray()
   }
 
-  /** The units that the agent has started and not stopped yet. */
+  /** The units that the agent has started, and that still run. */
   get busyUnits(): readonly string[] {
-    const started = [...(this.#installed?.values() ?? [])].filter(({ owner }) => owner.start)
+    const started = [...(this.#installed?.values() ?? [])].filter(
+      ({ owner, status }) => owner.start && status && isBusy(status),
+    )
     return [...started.map(({ name }) => name), ...this.#work.keys()]
   }
 
@@ -109,7 +113,14 @@ export class HostUnitRunner {
     const activated = new Set(
       placed.map(({ name, hash }) => placedUnits.hostSpecOf(name, hash)?.activates),
     )
+    // systemd starts the loaded units that a host unit requires. The agent does the same for a container unit.
+    const required = new Set(
+      placed.flatMap(({ name, hash, desiredState, ended }) =>
+        desiredState === 'launched' && ended === undefined ? placedUnits.mayStart(name, hash) : [],
+      ),
+    )
     const specs = new Map<string, HostUnitSpec>()
+    const isReading = placed.some(({ fileState }) => fileState.kind === 'reading')
     const desired = new Map<string, DesiredHostUnit>()
     const containerUnits: DesiredUnit[] = []
     for (const unit of placed) {
@@ -122,7 +133,11 @@ export class HostUnitRunner {
       const isPresent = installed.has(name) || this.#work.has(name)
       if (spec !== undefined) specs.set(name, spec)
       if (spec !== undefined || (isPresent && fileState.kind !== 'ready')) {
-        desired.set(name, { ...unit, rules: spec && rulesOf(spec) })
+        // The file that requires a started unit may not have been read yet.
+        const isRequired =
+          required.has(name) || (isReading && installed.get(name)?.owner.start !== undefined)
+        const desiredState = isRequired ? 'launched' : unit.desiredState
+        desired.set(name, { ...unit, desiredState, rules: spec && rulesOf(spec) })
       } else if (!isPresent) containerUnits.push(unit)
     }
     this.#specs = specs
@@ -144,6 +159,9 @@ export class HostUnitRunner {
       ...host,
       nowMs: clock.monotonicMs(),
       containerUnits: new Set(containerUnits.map(({ name }) => name)),
+      unread: new Set(
+        containerUnits.flatMap(({ name, fileState }) => (fileState.kind === 'reading' ? name : [])),
+      ),
       containerStates: containerResult.unitStates,
       localUnits: containerResult.localUnits,
       withContainers: new Set(containers?.flatMap((each) => this.#runningUnitOf(each) ?? [])),
@@ -155,7 +173,8 @@ export class HostUnitRunner {
     for (const unit of this.#failures.keys())
       if (!result.history.has(unit)) this.#failures.delete(unit)
     for (const action of result.actions) void this.#run(action, host.desired.get(action.unit))
-    return result
+    // Otherwise the agent would report its units as unknown after each restart.
+    return this.#hasAskedSystemd ? result : { ...result, unitStates: new Map() }
   }
 
   #runningUnitOf(container: ContainerFacts): string | undefined {
@@ -208,6 +227,7 @@ export class HostUnitRunner {
         return log.info('host unit started', { unit })
       case 'stop':
       case 'remove':
+        if (action.kind === 'remove') await hostUnits.beginRemoval(unit)
         await hostUnits.stop(unit, signal)
         await this.#stopContainers(unit)
         await (action.kind === 'stop'
@@ -260,20 +280,15 @@ export class HostUnitRunner {
 
   /**
    * Stops the containers that the unit has left running. They are not removed: scripts keep data in stopped containers.
-   * Without the engine, they are stopped once it is back. Only a unit with `Fencing=stop` waits for that.
+   * Rejects while the engine does not answer, so that the stop is repeated.
    */
   async #stopContainers(unit: string): Promise<void> {
     const { containers, signal, refreshContainers } = this.#options
-    try {
-      const listed = await containers.list(hostUnitLabel, unit)
-      const running = listed.filter((each) => this.#runningUnitOf(each) === unit)
-      await Promise.all(
-        running.map(({ id }) => containers.stop(id, undefined, containerGraceMs, signal)),
-      )
-    } catch (error) {
-      const usesFencing = this.#installed?.get(unit)?.owner.fence !== undefined
-      if (usesFencing || !isJangadaError(error, 'JGD_ENGINE_DOWN')) throw error
-    }
+    const listed = await containers.list(hostUnitLabel, unit)
+    const running = listed.filter((each) => this.#runningUnitOf(each) === unit)
+    await Promise.all(
+      running.map(({ id }) => containers.stop(id, undefined, containerGraceMs, signal)),
+    )
     await refreshContainers()
   }
 
@@ -300,13 +315,21 @@ export class HostUnitRunner {
       this.#installed && [...this.#installed],
       [...this.#machineUnits],
     ]
-    const before = snapshot()
+    const before = this.#installed && snapshot()
     const names = this.#namesToAsk()
     this.#asked = new Set(names)
+    const isOwn = ({ owner }: InstalledHostUnit): boolean => owner.clusterId === clusterId
+    const byName = (all: readonly InstalledHostUnit[]) =>
+      new Map(all.filter(isOwn).map((each) => [each.name, each]))
     try {
+      if (this.#installed === undefined) {
+        // The fencer and the containers must not wait for a slow systemd.
+        this.#installed = byName(await hostUnits.listOwners())
+        onChange()
+      }
       const all = await hostUnits.list()
-      const isOwn = ({ owner }: InstalledHostUnit): boolean => owner.clusterId === clusterId
-      this.#installed = new Map(all.filter(isOwn).map((each) => [each.name, each]))
+      this.#installed = byName(all)
+      this.#hasAskedSystemd = true
       const ofMachine = names.length === 0 ? [] : await hostUnits.findMachineUnits(names)
       // The units of another cluster are left alone, like those of the machine.
       const taken = new Set([
@@ -319,17 +342,16 @@ export class HostUnitRunner {
     }
     this.#resyncTimer?.cancel()
     if (signal.aborted) return
-    if (names.length > 0 || this.#installed?.size !== 0) {
-      this.#resyncTimer = clock.after(resyncEveryMs, () => void this.#refresh())
-    }
-    if (!sameJson(before, snapshot())) onChange()
+    const hasUnits = names.length > 0 || this.#installed?.size !== 0
+    if (hasUnits) this.#resyncTimer = clock.after(resyncEveryMs, () => void this.#refresh())
+    if (before === undefined ? hasUnits : !sameJson(before, snapshot())) onChange()
   }
 }
 
 const rulesBySpec = new WeakMap<HostUnitSpec, HostUnitRules>()
 
 function rulesOf(spec: HostUnitSpec): HostUnitRules {
-  const { activates, restart, isOneshot, mayStayStopped } = spec
+  const { activates, restart, isOneshot, usesEngine, mayStayStopped } = spec
   const rules = rulesBySpec.get(spec) ?? {
     dependencies: hostDependencyRules(spec),
     required: [
@@ -339,6 +361,7 @@ function rulesOf(spec: HostUnitSpec): HostUnitRules {
     staysActive: unitTypeOf(spec.name) !== 'service' || (restart === 'always' && !mayStayStopped),
     restartsOnFailure: (restart === 'always' || restart === 'on-failure') && !mayStayStopped,
     isOneshot,
+    usesEngine,
   }
   rulesBySpec.set(spec, rules)
   return rules

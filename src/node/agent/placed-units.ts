@@ -109,6 +109,12 @@ export class PlacedUnits implements RangeCopy {
     return this.#fileOf(unit, hash)?.asHostUnit?.()
   }
 
+  /** The units that a container unit requires, if its sender had the right to start host units. */
+  mayStart(unit: UnitName, hash: string): readonly string[] {
+    const { spec, asHostUnit } = this.#fileOf(unit, hash) ?? {}
+    return spec && asHostUnit ? [...spec.dependencies.requires, ...spec.dependencies.bindsTo] : []
+  }
+
   #fileOf(unit: UnitName, hash: string): PlacedFile | undefined {
     const file = this.#files.get(unit)
     return file?.hash === hash ? file : undefined

@@ -6,7 +6,7 @@ import { blobOfImage } from '../../base/blobs.ts'
 import type { ContainerSpec } from '../../base/container-spec.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
-import { writeLabels } from '../../core/reconcile/labels.ts'
+import { givenNameLabel, writeLabels } from '../../core/reconcile/labels.ts'
 import type { Action } from '../../core/reconcile/types.ts'
 import { containerFor } from '../../core/units/container.ts'
 import { containerInMode } from '../../core/units/docker-setters.ts'
@@ -164,6 +164,10 @@ function withAgentValues(
   return {
     ...container,
     Env: [...unitVariables, ...agentVariables],
-    Labels: { ...container.Labels, ...labels },
+    Labels: {
+      ...container.Labels,
+      ...labels,
+      ...(spec.containerName && { [givenNameLabel]: spec.containerName }),
+    },
   }
 }

@@ -1,7 +1,7 @@
 /** A client of systemd's manager on the system bus. Source: org.freedesktop.systemd1(5). */
 import { existsSync } from 'node:fs'
 import type { Message, MessageBus } from 'dbus-native'
-import { describeError, JangadaError } from '../../base/errors.ts'
+import { JangadaError } from '../../base/errors.ts'
 import type { HostUnitStatus } from '../../base/host-units.ts'
 
 const busSocket = '/run/dbus/system_bus_socket'
@@ -15,8 +15,10 @@ const callsMax = 32
 /** `si_code` of a process that has exited by itself. */
 const exitedByItself = 1
 
-/** Whether systemd is process 1, by the test of sd_booted(3), and the system bus exists. */
-export const hasSystemd = (): boolean => existsSync('/run/systemd/system') && existsSync(busSocket)
+/** Whether systemd is process 1, by the test of sd_booted(3), and has a system bus. Early in a boot, only its unit exists. */
+export const hasSystemd = (): boolean =>
+  existsSync('/run/systemd/system') &&
+  [busSocket, '/lib/systemd/system/dbus.socket'].some((file) => existsSync(file))
 
 interface UnitProperties {
   readonly LoadState: string
@@ -28,7 +30,6 @@ interface UnitProperties {
   readonly InactiveExitTimestampMonotonic: bigint
   readonly ConditionTimestampMonotonic: bigint
   readonly ConditionResult: boolean
-  readonly AssertResult: boolean
 }
 
 /** All methods reject with `JGD_COMMAND_FAILED`. A call connects if there is no connection. */
@@ -57,9 +58,16 @@ export class SystemdManager {
     })
   }
 
+  /** False also for a name that systemd finds invalid. */
   async canLoad(name: string): Promise<boolean> {
-    const path = await this.call<string>('LoadUnit', name)
-    return (await this.#get<string>(path, 'Unit', 'LoadState')) !== 'not-found'
+    try {
+      const path = await this.call<string>('LoadUnit', name)
+      return (await this.#get<string>(path, 'Unit', 'LoadState')) !== 'not-found'
+    } catch (error) {
+      const { cause } = error as { readonly cause?: { readonly dbusName?: string } }
+      if (cause?.dbusName === 'org.freedesktop.DBus.Error.InvalidArgs') return false
+      throw error
+    }
   }
 
   async status(name: string): Promise<HostUnitStatus> {
@@ -89,9 +97,14 @@ export class SystemdManager {
       lastRunUs: Number(unit.InactiveExitTimestampMonotonic),
       restarts,
       exitCode: exitKind === exitedByItself ? exitCode : undefined,
-      isConditionUnmet:
-        unit.ConditionTimestampMonotonic > 0n && !(unit.ConditionResult && unit.AssertResult),
+      isConditionUnmet: unit.ConditionTimestampMonotonic > 0n && !unit.ConditionResult,
     }
+  }
+
+  /** Whether the job with this object path is still queued or running for the unit. */
+  async hasJob(name: string, job: string): Promise<boolean> {
+    const path = await this.call<string>('LoadUnit', name)
+    return (await this.#get<UnitProperties['Job']>(path, 'Unit', 'Job'))[1] === job
   }
 
   unwatch(name: string): void {
@@ -110,7 +123,9 @@ export class SystemdManager {
       this.#bus ??= this.#connect()
       return await (await this.#bus).invoke<T>({ destination, ...message })
     } catch (error) {
-      throw new JangadaError('JGD_COMMAND_FAILED', `systemd: ${describeError(error)}`)
+      throw new JangadaError('JGD_COMMAND_FAILED', 'a request to systemd has failed', {
+        cause: error,
+      })
     } finally {
       const next = this.#waitingCalls.shift()
       if (next === undefined) this.#calls -= 1

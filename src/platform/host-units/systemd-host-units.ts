@@ -1,6 +1,6 @@
 /** Implements `ports/HostUnits` with files in `/run/systemd/system`, D-Bus and `journalctl`. */
 import { spawn } from 'node:child_process'
-import { chmod, rm, stat, writeFile } from 'node:fs/promises'
+import { chmod, chown, rm, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { describeError, JangadaError } from '../../base/errors.ts'
@@ -46,8 +46,6 @@ export class SystemdHostUnits implements HostUnits {
   readonly #statuses = new RecentAnswers<HostUnitStatus>()
   readonly #loadable = new RecentAnswers<boolean>()
   readonly #listeners = new Set<() => void>()
-  /** The units whose files systemd may not have read yet. */
-  readonly #unread = new Set<string>()
   #reloading: Promise<unknown> = Promise.resolve()
   #nextReload: Promise<void> | undefined
 
@@ -63,10 +61,16 @@ export class SystemdHostUnits implements HostUnits {
     return this.#options.records.permitFileOf(fenceId)
   }
 
+  async listOwners(): Promise<readonly InstalledHostUnit[]> {
+    return [...(await this.#readOwners())].map(([name, owner]) => ({
+      name: name as UnitName,
+      owner,
+      status: undefined,
+    }))
+  }
+
   async list(): Promise<readonly InstalledHostUnit[]> {
     const owners = [...(await this.#readOwners())]
-    // An installation may have failed halfway, or the previous agent may have ended during one.
-    if (this.#unread.size > 0) await this.#reload().catch(() => undefined)
     const read = async ([name, owner]: [string, HostUnitOwner]): Promise<InstalledHostUnit> => {
       const status = await this.#statuses
         .get(name, () => this.#manager.status(name))
@@ -99,12 +103,11 @@ export class SystemdHostUnits implements HostUnits {
     const owners = await this.#readOwners()
     // A permit is written once. The fencer may have deleted it since.
     const needsPermit = owner.fence !== undefined && !owners.has(name)
-    // The record comes first, or the file would count as a unit of the machine. It has no hash until the file is
-    // complete, so that an interrupted installation is removed.
-    await this.#writeOwner(name, { ...owner, hash: owners.get(name)?.hash ?? '' })
+    // The record comes first, or the file would count as a unit of the machine. It has no hash until systemd has read
+    // the file, so that an interrupted installation is removed.
+    await this.#writeOwner(name, { ...owner, hash: '' })
     if (needsPermit) await writeFile(this.permitFileOf(owner.fence.id), '')
     await writeUnitFile(name, text)
-    this.#unread.add(name)
     await this.#reload()
     await this.#writeOwner(name, owner)
   }
@@ -118,6 +121,7 @@ export class SystemdHostUnits implements HostUnits {
 
   async start(name: string): Promise<void> {
     try {
+      await this.#shareProxy()
       await this.#manager.call('ResetFailedUnit', name)
       await this.#manager.call('StartUnit', name, 'replace')
     } finally {
@@ -126,27 +130,31 @@ export class SystemdHostUnits implements HostUnits {
   }
 
   async stop(name: string, signal: AbortSignal): Promise<void> {
-    const isDown = ({ active, hasJob }: HostUnitStatus): boolean =>
-      !hasJob && (active === 'inactive' || active === 'failed')
     let status = await this.#manager.status(name)
     // A stop of a unit that is down would still stop the units that require it.
-    if (!isDown(status)) await this.#manager.call('StopUnit', name, 'replace')
-    for (
-      let waitMs = stopPollMs.min;
-      !isDown(status);
-      waitMs = Math.min(stopPollMs.max, 2 * waitMs)
-    ) {
-      await setTimeout(waitMs, undefined, { signal })
+    if (status.hasJob || (status.active !== 'inactive' && status.active !== 'failed')) {
+      const { invocationId } = status
+      const job = await this.#manager.call<string>('StopUnit', name, 'replace')
+      for (let waitMs = stopPollMs.min; await this.#manager.hasJob(name, job);) {
+        await setTimeout(waitMs, undefined, { signal })
+        waitMs = Math.min(stopPollMs.max, 2 * waitMs)
+      }
       status = await this.#manager.status(name)
-      if (status.active === 'active' && !status.hasJob) {
-        throw new JangadaError(
-          'JGD_COMMAND_FAILED',
-          `${name} is still active after systemd has tried to stop it`,
-        )
+      // For example, a mount stays active while it is busy.
+      const isSameRun = status.invocationId === invocationId
+      if (isSameRun && status.active !== 'inactive' && status.active !== 'failed') {
+        throw new JangadaError('JGD_COMMAND_FAILED', `systemd could not stop ${name}`)
       }
     }
     if (status.active === 'failed') await this.#manager.call('ResetFailedUnit', name)
     this.#statuses.forget(name)
+  }
+
+  async beginRemoval(name: string): Promise<void> {
+    const owner = (await this.#readOwners()).get(name)
+    if (owner === undefined) return
+    await this.#writeOwner(name, { ...owner, hash: '' })
+    if (owner.fence !== undefined) this.#options.records.revokePermit(owner.fence.id)
   }
 
   async remove(name: string): Promise<void> {
@@ -154,11 +162,9 @@ export class SystemdHostUnits implements HostUnits {
     const owners = await this.#readOwners()
     const owner = owners.get(name)
     if (owner === undefined) return
-    await this.#writeOwner(name, { ...owner, hash: '' })
-    if (owner.fence !== undefined) records.revokePermit(owner.fence.id)
     await rm(path.join(unitDirectory, name), { force: true })
     await this.#reload()
-    // A timer may have started the unit again before the reload.
+    // A socket or timer may have started the unit again before the reload.
     await this.stop(name, signal)
     if (owner.fence !== undefined) {
       // `KillMode=` may have left processes. systemd refuses the call when there are none.
@@ -220,12 +226,21 @@ export class SystemdHostUnits implements HostUnits {
   }
 
   async #reloadNow(): Promise<void> {
-    const unread = [...this.#unread]
     for (const [name, text] of await this.#supportUnits()) await writeUnitFile(name, text)
     await this.#manager.call('Reload')
     await this.#manager.call('StartUnit', anchor, 'replace')
-    for (const name of unread) this.#unread.delete(name)
     this.#statuses.forget(undefined)
+  }
+
+  /** Lets those users connect to the proxy who may connect to the engine, and no others. */
+  async #shareProxy(): Promise<void> {
+    try {
+      const { gid, mode } = await stat(this.#options.engineSocket)
+      await chown(this.dockerSocket, 0, gid)
+      await chmod(this.dockerSocket, mode & 0o666)
+    } catch {
+      // One of the sockets does not exist yet. Until the next start, only root can use the proxy.
+    }
   }
 
   /** The files of the anchor and of the Docker proxy, by name. */

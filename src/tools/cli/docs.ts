@@ -9,6 +9,7 @@ export const documentationPages = {
   etcd: "Use etcd's clients",
   fleet: 'Differences from fleet',
   glossary: 'Terms, and their names in other systems',
+  'host-units': 'Scripts, timers and other units that systemd runs',
   'known-limits': 'What Jangada does not do yet',
   kv: 'Keys and values for programs',
   networks: 'Networks and ports across machines',

@@ -4,7 +4,7 @@
  */
 import { nearestWord } from '../../../base/nearest.ts'
 import { noNeeds } from '../../../base/resources.ts'
-import type { Diagnostics } from '../diagnostics.ts'
+import type { Diagnostics, Report } from '../diagnostics.ts'
 import { readExclusions } from '../exclusions.ts'
 import { readFencing } from '../fencing.ts'
 import { groupKeys, readChoice, readGroup } from '../group.ts'
@@ -27,6 +27,7 @@ const containerOnlyKeys: ReadonlySet<string> = new Set([
 
 /** Each dependency costs a request to systemd when the unit is installed. */
 const dependenciesMax = 256
+const nameLengthMax = 255
 
 /** `timer` has its settings in `[Timer]`. */
 const sectionOf = (type: UnitType): string => type.charAt(0).toUpperCase() + type.slice(1)
@@ -48,8 +49,11 @@ export function readHostUnit(
     report,
   )
   const fencing = readFencing(options, rules, report)
-  if (type === 'service') checkService(options, fencing.fencing === 'stop', diagnostics)
+  if (type === 'service') checkService(options, diagnostics)
   else checkOtherType(options, type, diagnostics)
+  checkEscapes(options, fencing.fencing === 'stop' ? diagnostics.errorIfNew : diagnostics.warn)
+  if (name.name.length > nameLengthMax)
+    report(0, `systemd allows at most ${nameLengthMax} characters in a name: shorten it`)
   const last = (key: string): string | undefined =>
     valuesOfKey(options, 'Service', key).at(-1)?.value
   return {
@@ -61,7 +65,10 @@ export function readHostUnit(
     restart: last('Restart') ?? 'no',
     mayStayStopped: last('RestartPreventExitStatus') !== undefined,
     isOneshot: last('Type') === 'oneshot',
-    activates: readActivatedUnit(options, name, type),
+    usesEngine: options.some(
+      ({ name: key, value }) => key !== 'Description' && /\bdocker\b/.test(value),
+    ),
+    activates: readActivatedUnit(options, name, type, report),
     dependencies: readDependencies(options, name, diagnostics),
     needs: readNeeds(options, noNeeds, report),
     placement: {
@@ -100,7 +107,6 @@ function checkKey(
 
 function checkService(
   options: readonly LocatedOption[],
-  usesFencing: boolean,
   { error, errorIfNew, warn, hasSyntaxErrors }: Diagnostics,
 ): void {
   const values = (key: string): readonly LocatedOption[] => valuesOfKey(options, 'Service', key)
@@ -130,25 +136,47 @@ function checkService(
     if (section !== 'Service' || !name.startsWith('Exec')) continue
     const split = splitWords(value)
     if (!split.ok) {
-      const fix = value.endsWith('\\') ? 'remove the spaces after it' : 'correct the quotes and escapes'
+      const fix = value.endsWith('\\')
+        ? 'remove the spaces after it'
+        : 'correct the quotes and escapes'
       errorIfNew(line, `${name}=: ${split.reason}: ${fix}`)
     }
     if (usesBashSyntax.test(value)) {
       warn(line, `${name}=: the script needs bash, and only CoreOS has bash as sh. Write /bin/bash`)
     }
-    if (dockerWithSudo.test(value)) {
-      const reportSudo = usesFencing ? errorIfNew : warn
-      reportSudo(
-        line,
-        `${name}=: the cluster cannot stop a container that is created through sudo. Remove sudo, or write sudo -E`,
-      )
-    }
   }
 }
 
 const usesBashSyntax = /^[-@:+!]*(?:\S*\/)?sh\s.*(?:[\s"';]source\s|\[\[\s|<<<)/
-/** sudo removes `DOCKER_HOST`, which leads to the Docker proxy of host units. */
-const dockerWithSudo = /\bsudo\s+(?:\S*\/)?docker\s+(?:run|create)\b/
+
+/** Settings with which processes or containers leave the agent's control. */
+const escapes = [
+  {
+    key: /^Exec/,
+    value:
+      /\b(?:sudo(?! +(?:-E|--preserve-env)\b)|su +-|env +-i)\s[^;|&]{0,200}\bdocker(?:-compose)?\s/,
+    reason:
+      'sudo, "su -" and "env -i" hide the containers from the cluster: call docker directly, or with sudo -E',
+  },
+  {
+    key: /^(?:Exec|Environment$)/,
+    value: /\bDOCKER_HOST=|\bdocker +(?:-H|--host|--context)\b/,
+    reason: 'another Docker socket hides the containers from the cluster: use the default',
+  },
+  {
+    key: /^PAMName$/,
+    value: /./,
+    reason: 'a session moves the processes out of the unit: remove the line',
+  },
+] as const
+
+/** With `Fencing=stop`, such a setting is an error: the fencer would miss what runs. */
+function checkEscapes(options: readonly LocatedOption[], report: Report): void {
+  for (const { name, value, line } of options) {
+    const found = escapes.find((each) => each.key.test(name) && each.value.test(value))
+    if (found !== undefined) report(line, `${name}=: ${found.reason}`)
+  }
+}
 
 function checkOtherType(
   options: readonly LocatedOption[],
@@ -187,12 +215,22 @@ function readActivatedUnit(
   options: readonly LocatedOption[],
   name: ParsedUnitName,
   type: UnitType,
+  report: Report,
 ): string | undefined {
   if (type === 'automount') return `${stemOf(name.name)}.mount`
   const key = activationKeys[type]
   if (key === undefined) return undefined
   const given = valuesOfKey(options, sectionOf(type), key).at(-1)
-  return given === undefined ? `${stemOf(name.name)}.service` : expandUnitName(given.value, name)
+  if (given === undefined) return `${stemOf(name.name)}.service`
+  const other = expandUnitName(given.value, name)
+  if (other === undefined || other.endsWith('.target')) return undefined
+  const parsed = parseUnitName(other)
+  if (parsed.ok && parsed.name.kind !== 'template') return other
+  report(
+    given.line,
+    `${key}=${given.value}: ${parsed.ok ? 'a template does not run; write one of its instances' : parsed.reason}`,
+  )
+  return undefined
 }
 
 /** Expands the specifiers in the name of another unit. Undefined if only systemd can expand them. */

@@ -1,4 +1,5 @@
 /** Writes the unit file that systemd gets for a host unit. `docs/host-units.md` lists the changes. */
+import { hostUnitLabel } from '../../../base/host-units.ts'
 import { machineVariables } from '../environment.ts'
 import { unitTypeOf } from '../names.ts'
 import { formatOptions } from '../options.ts'
@@ -26,12 +27,14 @@ const refusalKeys: ReadonlySet<string> = new Set(['RefuseManualStart', 'RefuseMa
 
 /** The units that the file requires, and that systemd may not have. */
 export const requiredUnits = ({ dependencies }: HostUnitSpec): readonly string[] => [
-  ...new Set([...dependencies.requires, ...dependencies.bindsTo, ...servicesOnEveryMachine]),
+  ...new Set([...dependencies.requires, ...dependencies.bindsTo]),
 ]
 
 export function installedFile(spec: HostUnitSpec, facts: InstallFacts): string {
   const isService = unitTypeOf(spec.name) === 'service'
-  const unknown = new Set(requiredUnits(spec).filter((other) => !facts.knownToSystemd.has(other)))
+  const unknown = requiredUnits(spec).filter((other) => !facts.knownToSystemd.has(other))
+  // With `Requires=docker.service`, systemd would stop the unit together with the engine, and not start it again.
+  const leftToAgent = new Set([...unknown, ...servicesOnEveryMachine])
   const own = spec.options
     .filter(({ section }) => section !== 'X-Fleet' && section !== 'Install')
     .filter(({ section, name }) => section !== 'Unit' || !refusalKeys.has(name))
@@ -40,10 +43,9 @@ export function installedFile(spec: HostUnitSpec, facts: InstallFacts): string {
         found === '%m' ? facts.machineId : found,
       )
       if (section === 'Unit' && requirementKeys.has(name)) {
-        // The agent applies these dependencies itself.
         const kept = withId
           .split(/\s+/)
-          .filter((word) => !unknown.has(expandUnitName(word, spec) ?? ''))
+          .filter((word) => !leftToAgent.has(expandUnitName(word, spec) ?? ''))
         return { section, name, value: kept.join(' ') }
       }
       // Only CoreOS always had this file. `additionsOf` sets its variables.
@@ -71,11 +73,22 @@ function additionsOf(own: readonly UnitOption[], facts: InstallFacts): readonly 
         name: 'Environment',
         value: `"${variable}=${value}"`,
       })),
-    ...(fence === undefined
-      ? []
-      : [
-          { section: 'Service', name: 'Slice', value: fence.slice },
-          { section: 'Unit', name: 'ConditionPathExists', value: fence.permitFile },
-        ]),
+    ...(fence === undefined ? [] : fenceOptions(fence)),
   ]
 }
+
+const fenceOptions = ({
+  slice,
+  permitFile,
+}: NonNullable<InstallFacts['fence']>): readonly UnitOption[] => [
+  { section: 'Service', name: 'Slice', value: slice },
+  { section: 'Unit', name: 'ConditionPathExists', value: permitFile },
+  // Later versions of systemd do not check conditions again for `Restart=`, but they run this command.
+  { section: 'Service', name: 'ExecCondition', value: `+/usr/bin/test -e ${permitFile}` },
+  // A container outlives a `docker run` that was killed. The next run must not start a second one beside it.
+  {
+    section: 'Service',
+    name: 'ExecCondition',
+    value: `-+/bin/sh -c "docker ps --quiet --filter 'label=${hostUnitLabel}=%n' | xargs -r docker kill"`,
+  },
+]

@@ -1,0 +1,17 @@
+import { execFileSync } from 'node:child_process'
+import t from 'tap'
+import { systemdKeys } from '../../src/core/units/host/systemd-keys.ts'
+
+t.test("the list of systemd's keys has no key that systemd does not know", async (t) => {
+  const dump = execFileSync('/lib/systemd/systemd', ['--dump-configuration-items'], {
+    encoding: 'utf8',
+  })
+  for (const [section, keys] of Object.entries(systemdKeys)) {
+    const known = dump.split(`[${section}]\n`)[1]?.split('\n\n')[0] ?? ''
+    t.same(
+      keys.filter((key) => !`\n${known}`.includes(`\n${key}=`)),
+      [],
+      section,
+    )
+  }
+})
