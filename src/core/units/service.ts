@@ -3,7 +3,6 @@
  */
 import { parseInteger } from './docker-values.ts'
 import { isVariableName } from './environment.ts'
-import { reasonIgnored } from './ignored-keys.ts'
 import { parseUnitName, unitTypeOf } from './names.ts'
 import type { Diagnostics, Report } from './diagnostics.ts'
 import { readBoolean } from './placement.ts'
@@ -268,16 +267,10 @@ export const coreosServices: ReadonlySet<string> = new Set([
 /** Keys that do not require the other unit. systemd ignores unknown units in them. */
 const optionalKeys: ReadonlySet<string> = new Set(['After', 'Before', 'Wants'])
 
-/**
- * The reason for ignoring a dependency on a mount unit. `RequiresMountsFor=` is ignored for the same reason.
- */
-const reasonToIgnoreMount = (other: string): string | undefined =>
-  /\.(?:auto)?mount$/.test(other) ? reasonIgnored('Unit', 'RequiresMountsFor') : undefined
-
 export function readDependencies(
   options: readonly LocatedOption[],
   name: ParsedUnitName,
-  { error: report, errorIfNew, warn, requireFeature }: Diagnostics,
+  { error: report, errorIfNew, needsSystemd, warn, requireFeature }: Diagnostics,
 ): Dependencies {
   const read = (key: string): readonly string[] =>
     valuesOfKey(options, 'Unit', key).flatMap(({ value, line }) => {
@@ -294,11 +287,14 @@ export function readDependencies(
           }
           return dependency
         }
-        const mountReason = reasonToIgnoreMount(word)
-        if ((optionalKeys.has(key) || mountReason !== undefined) && !/%[mH]/.test(word)) {
-          warn(line, `${key}=${word} has no effect: ${mountReason ?? dependency}`)
+        const isOptional = optionalKeys.has(key) || /\.(?:auto)?mount$/.test(word)
+        if (isOptional && !/%[mH]/.test(word)) {
+          warn(line, `${key}=${word} has no effect: ${dependency}`)
           requireFeature('fleetUnits')
-        } else report(line, `${key}=${value}: ${dependency}`)
+        } else {
+          const refuse = /\.(?:device|scope|slice|swap)$/.test(word) ? needsSystemd : report
+          refuse(line, `${key}=${value}: ${dependency}`)
+        }
         return []
       })
     })

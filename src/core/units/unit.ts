@@ -8,14 +8,10 @@ import { readHostUnit } from './host/host-unit.ts'
 import { parseUnitName, unitTypeOf } from './names.ts'
 import { parseOptions } from './options.ts'
 import { valuesOfKey } from './service.ts'
-import type { HostUnitSpec, LocatedOption, ParseResult, UnitSpec, UnitWarning } from './types.ts'
+import type { HostUnitSpec, LocatedOption, ParseResult, UnitWarning } from './types.ts'
 
 /** Returns the unit's spec, or all reasons for refusing the file, with their lines. */
-export function parseUnit(
-  name: string,
-  text: string,
-  given: ParseOptions = {},
-): ParseResult<UnitSpec> {
+export function parseUnit(name: string, text: string, given: ParseOptions = {}): ParseResult {
   const parsed = parseOptions(text)
   const { options } = parsed
   const runAs = valuesOfKey(options, 'X-Fleet', 'RunAs').at(-1)

@@ -24,7 +24,7 @@ export class HostUnitRecords {
       throw error
     })
     const owners = new Map<string, HostUnitOwner>()
-    for (const name of names.toSorted()) {
+    for (const name of names) {
       owners.set(name, JSON.parse(await readFile(this.#fileOf(name), 'utf8')) as HostUnitOwner)
     }
     return owners

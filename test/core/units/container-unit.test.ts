@@ -156,15 +156,17 @@ t.test('a line is checked at submit as far as its values are known', async (t) =
 
 t.test('a unit may run only docker commands for its own container', async (t) => {
   const exec = (line: string): string => refusals(withService(line)).join('\n')
-  t.match(refusals('[Service]\nExecStart=/bin/sleep 100'), [/^2: .*a unit is a container/])
-  t.match(refusals('[Service]\nExecStart=/usr/bin/bash -c x'), [/x: a unit is a container/])
+  t.match(refusals('[Service]\nExecStart=/bin/sleep 100'), [
+    /^2: .*sleep is a program of the machine/,
+  ])
+  t.match(refusals('[Service]\nExecStart=/usr/bin/bash -c x'), [/x is a program of the machine/])
   t.match(refusals('[Service]\nExecStart=docker start web'), [/write the "docker run" line/])
   t.match(refusals('[Service]\nExecStart=docker ps'), [/expected docker run …, not docker ps/])
   t.match(refusals('[Service]\nExecStart=docker run'), [/the image is missing/])
   t.match(refusals('[Service]\nExecStart=@docker run b'), [/the only supported prefix is -/])
   t.match(refusals('[Service]\nExecStart=docker run b\nExecStart=docker run c'), [/^3: .*one/])
   t.match(refusals('[Unit]\nDescription=x'), [/ExecStart= is missing/])
-  t.match(exec('ExecStartPre=/usr/bin/mkfs /x'), /^3: .*a unit is a container/)
+  t.match(exec('ExecStartPre=/usr/bin/mkfs /x'), /^3: .*mkfs is a program of the machine/)
   t.match(exec('ExecStartPre=docker rm other'), /docker rm other: this is not the --name/)
   t.match(exec('ExecStartPre=docker rm web other'), /docker rm other/)
   t.match(
@@ -265,7 +267,7 @@ t.test('stop commands and timeouts determine how a container is stopped', async 
 
 t.test('unknown sections and keys are refused with their line and a remedy', async (t) => {
   t.match(refusals(`[Timer]\nOnCalendar=daily\n${withService()}`), [
-    /^2: \[Timer\]: timers are not supported/,
+    /^2: \[Timer\] belongs in a unit of its own/,
   ])
   t.match(refusals(withService('Type=dbus')), [/^3: Type=dbus: expected one of simple, exec/])
   t.match(refusals(withService('restart=always')), [/did you mean Restart=\?/])
@@ -279,8 +281,8 @@ t.test('unknown sections and keys are refused with their line and a remedy', asy
     /^4: RestartSec=x/,
     /^5: KillMode=y/,
   ])
-  t.match(refusals(`[Unit]\nRequires=data.timer\n${withService()}`), [
-    /^2: .*only services are supported/,
+  t.match(refusals(`[Unit]\nRequires=data.slice\n${withService()}`), [
+    /^2: .*must end in one of .service, .timer/,
   ])
 })
 

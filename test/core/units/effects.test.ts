@@ -15,6 +15,7 @@ import { onMachine } from './helpers.ts'
  */
 const needsNoEffect: Readonly<Record<string, string>> = {
   'Unit.Documentation': 'for readers of the file',
+  'X-Fleet.RunAs': 'it only keeps the file from becoming a host unit',
   'X-Compose.Project': 'for readers of the file',
   'X-Compose.Service': 'for readers of the file',
   'Install.WantedBy': 'for systemctl enable, as in fleet',

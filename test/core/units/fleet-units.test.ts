@@ -37,7 +37,7 @@ t.test('a unit file that older releases cannot read needs the feature `fleetUnit
   t.same(featuresOf(serviceFile('ExecStart=/bin/sh -c "docker run b"')), ['fleetUnits'])
   t.same(featuresOf(serviceFile('ExecStart=docker run -rm b')), ['fleetUnits'])
   t.same(featuresOf(withService('ExecStartPre=/bin/mkdir /x')), ['fleetUnits'])
-  t.same(featuresOf('[Unit]\nAfter=srv.mount\n' + withService()), ['fleetUnits'])
+  t.same(featuresOf('[Unit]\nAfter=srv.mount\n' + withService()), ['hostUnits'])
 })
 
 t.test('a docker run line inside a shell or env is read as the line itself', async (t) => {
@@ -79,10 +79,10 @@ t.test('lines that need a shell are refused with a suggested alternative', async
   t.match(refusalOfScript('docker run -e A=$(ifconfig eth0 | grep inet) b'), address)
   t.notMatch(refusalOfScript('docker run -e A=$(ifconfig docker0 | grep inet) b'), address)
   t.match(refusalOfScript('docker run b > /tmp/log'), /to or from a file/)
-  t.match(refusalOfScript('docker run b | logger'), /one "docker run" line/)
+  t.match(refusalOfScript('docker run b | logger'), /one "docker run" command/)
   t.match(refusalOfScript('docker run b &'), /background/)
   t.match(refusalOfScript('docker run b *.txt'), /by file names/)
-  t.match(refusalOfScript('docker run a; docker run b'), /one container/)
+  t.match(refusalOfScript('docker run a; docker run b'), /one "docker run" command/)
   t.match(
     refusalOfScript('while true; do sleep 1; done'),
     /more than a list of simple commands.*image/,
@@ -92,7 +92,7 @@ t.test('lines that need a shell are refused with a suggested alternative', async
     /more than a list of simple commands/,
   )
   const announcer = 'while true; do etcdctl set /web %H --ttl 60; sleep 45; done'
-  t.match(refusalOfScript(announcer), /do not run etcd.*GET \/v1\/units.*jangada docs fleet/)
+  t.match(refusalOfScript(announcer), /needs a shell/)
   t.match(refusals(serviceFile('ExecStart=docker logs -f web')), [/jangada logs/])
 })
 
@@ -106,7 +106,7 @@ t.test('starting the container in ExecStartPre= is refused in favour of ExecStar
 
 t.test('the first of two ExecStart= lines is checked as well', async (t) => {
   const text = serviceFile('ExecStart=etcdctl set /a b', 'ExecStart=etcdctl set /c d')
-  t.match(refusals(text), [/do not run etcd/, /only one ExecStart=/])
+  t.match(refusals(text), [/etcdctl is a program of the machine/, /only one ExecStart=/])
   const withTwoCommands = serviceFile('ExecStart=docker run a', 'ExecStart=docker run b')
   t.match(refusals(withTwoCommands), [/^3: .*only one ExecStart=/])
 })
@@ -134,10 +134,10 @@ t.test('cleanup before and after the container is left out or done by the agent'
   ])
   const refused = [
     ['ExecStartPre=/usr/bin/docker rm another', /--name/],
-    ['ExecStartPost=/usr/bin/etcdctl set /services/web %H', /GET \/v1\/units/],
+    ['ExecStartPost=/usr/bin/etcdctl set /services/web %H', /etcdctl is a program of the machine/],
     ['ExecStartPre=docker build -t b /app', /push it to a registry/],
     ['ExecStartPre=docker run --rm c', /create another unit for this command/],
-    ['ExecStartPost=systemctl restart x', /After=/],
+    ['ExecStartPost=systemctl restart x', /systemctl is a program of the machine/],
   ] as const
   for (const [line, reason] of refused) t.match(refusals(withService(line)), [reason], line)
 })
@@ -234,29 +234,24 @@ t.test('dependencies on standard CoreOS host services do not delay a unit', asyn
     '[Unit]\nRequires=etcd.service docker.service\nBindsTo=flanneld.service\n' + withService()
   const { dependencies } = specOf(text)
   t.same(dependencies.hostServices, ['etcd.service', 'flanneld.service'])
-  t.match(warnings(text), [
-    /^2: Requires=etcd.service: the machines do not run etcd/,
-    /^3: BindsTo/,
-  ])
+  t.match(warnings(text), [/^2: Requires=etcd.service: .*settings etcd=local/, /^3: BindsTo/])
   const order =
     '[Unit]\nAfter=srv.mount api@.service\nBefore=web-announce.service\n' + withService()
   t.same(refusals(order), [])
   t.same(specOf(order).dependencies.before, ['web-announce.service'])
-  t.match(warnings(order), [
-    /^2: After=srv.mount has no effect/,
-    /^2: After=api@.service has no effect/,
-  ])
-  t.match(refusals('[Unit]\nRequires=srv.timer\n' + withService()), [/^2: Requires=srv.timer/])
+  t.match(warnings(order), [/^2: After=api@.service has no effect/])
+  t.match(refusals('[Unit]\nRequires=srv.slice\n' + withService()), [/^2: Requires=srv.slice/])
 })
 
-t.test('a required mount is left out, as RequiresMountsFor= is', async (t) => {
-  for (const line of ['Requires=srv.mount', 'BindsTo=srv.automount', 'After=srv.mount']) {
+t.test('a unit waits for a mount only if that is a unit of the cluster', async (t) => {
+  for (const line of ['Requires=srv.mount', 'BindsTo=srv.automount']) {
     const text = `[Unit]\n${line}\n${withService()}`
     t.same(refusals(text), [], line)
-    t.match(warnings(text), [/^2: \w+=srv\.\w+ has no effect: .*mount the disk/], line)
+    t.match(warnings(text), [/^2: \w+=srv\.\w+: .*only for a unit of the cluster/], line)
   }
   const { dependencies } = specOf('[Unit]\nRequires=srv.mount db.service\n' + withService())
-  t.same(dependencies.requires, ['db.service'])
+  t.same(dependencies.requires, ['srv.mount', 'db.service'])
+  t.same(dependencies.hostServices, ['srv.mount'])
   const template = '[Unit]\nRequires=srv-%i.mount\n' + withService()
   for (const name of ['web@.service', 'web@1.service']) t.same(refusals(template, name), [], name)
 })

@@ -16,7 +16,7 @@ import {
   unitFile,
 } from './fixture.ts'
 
-type TokenRights = Partial<Pick<TokenRecord, 'privileged' | 'units' | 'machines'>>
+type TokenRights = Partial<Pick<TokenRecord, 'privileged' | 'hostUnits' | 'units' | 'machines'>>
 
 /** Sends requests with a new token. */
 async function clientWith(node: Node, scope: TokenRecord['scope'], rights: TokenRights = {}) {
@@ -40,6 +40,32 @@ async function withMachines(): Promise<Node> {
   )
   return node
 }
+
+t.test(
+  'a deploy token submits host units only with the right for them, and within its limits',
+  async (t) => {
+    const node = await withMachines()
+    await node.ask('PATCH', '/v1/settings', { settings: { 'host-units': 'on' } })
+    const file = '[Service]\nExecStart=/opt/bin/agent\n'
+    const privileged = await clientWith(node, 'deploy', { privileged: true })
+    t.match((await privileged('PUT', '/v1/units/agent.service', { file })).value.error, {
+      code: 'JGD_FORBIDDEN',
+      message: /you may not submit host units, and agent.service is a host unit \(line 2/,
+      hint: /--host-units/,
+    })
+    const options = [{ section: 'Timer', name: 'OnCalendar', value: 'daily' }]
+    const timer = { desiredState: 'launched', options }
+    t.equal((await privileged('PUT', '/fleet/v1/units/a.timer', timer)).status, 403)
+    const allowed = await clientWith(node, 'deploy', { hostUnits: true, units: ['agent*'] })
+    t.equal((await allowed('PUT', '/v1/units/agent.service', { file })).status, 201)
+    const conflicting = `${file}[X-Fleet]\nConflicts=web.service\n`
+    t.equal(
+      codeOf(await allowed('PUT', '/v1/units/agent2.service', { file: conflicting })),
+      'JGD_FORBIDDEN',
+    )
+    await t.rejects(clientWith(node, 'read', { hostUnits: true }), /cannot submit host units/)
+  },
+)
 
 t.test('a deploy token submits host mounts only if it is privileged', async (t) => {
   const node = await withMachines()

@@ -180,7 +180,7 @@ t.test('templates do not start, and unknown units are refused', async (t) => {
   files.set('hello@.service', unitFile())
   t.match(await jangada('start hello@.service'), { code: 1, err: /JGD_UNIT_IS_TEMPLATE/ })
   t.match(await jangada('start nothing'), { code: 1, err: /JGD_UNIT_UNKNOWN/ })
-  t.match(await jangada(['destroy', 'no*']), { code: 1, err: /no unit matches no\*\.service/ })
+  t.match(await jangada(['destroy', 'no*']), { code: 1, err: /no unit matches no\* / })
 })
 
 t.test('start launches a global unit without waiting for it', async (t) => {
@@ -294,7 +294,7 @@ t.test('unit files are checked without a node', async (t) => {
   const unreachable = '--endpoint unix:///nowhere.sock'
   t.match(await jangada('verify web.service'), {
     code: 0,
-    out: /^web\.service: ok, hash \w{7}\n$/,
+    out: /^web\.service: ok, hash \w{7}, runs as a container\n$/,
   })
   files.set('mount.service', unitFile('-v /srv:/data busybox true'))
   t.match(await jangada('verify mount.service'), {

@@ -20,7 +20,8 @@ function fullNames(words: readonly string[]): string[] {
   const names = words.flatMap((word) => {
     const expanded = expandNames(word)
     if (!expanded.ok) throw usageError(expanded.reason)
-    return expanded.names.map(withServiceSuffix)
+    // A pattern such as `backup*` matches units of all types.
+    return expanded.names.map((name) => (name.endsWith('*') ? name : withServiceSuffix(name)))
   })
   return [...new Set(names)]
 }

@@ -17,10 +17,6 @@ export const verify = defineCommand({
       .example('$0 verify web.service hello@.service', '')
       .epilogue('Prints every error and warning with its file and line. No node is needed.'),
   handler: async ({ environment, files, json, setExitCode }) => {
-    // The parser of unit files is large, and only this command needs it.
-    const { parseUnit } = await import('../../../core/units/unit.ts')
-    const { unitHash } = await import('../../../core/units/options.ts')
-    const { privilegedSettings } = await import('../../../core/units/privileged-settings.ts')
     const results = []
     const missing: string[] = []
     for (const file of files) {
@@ -29,34 +25,7 @@ export const verify = defineCommand({
         missing.push(file)
         continue
       }
-      const parsed = parseUnit(unitOfFile(file), text, { file, isNew: true })
-      const { ok, warnings } = parsed
-      results.push(
-        parsed.ok
-          ? {
-              file,
-              ok,
-              hash: unitHash(parsed.options),
-              runsAs: parsed.spec.runsAs,
-              cause: parsed.spec.runsAs === 'host' ? parsed.spec.cause : null,
-              problems: [],
-              warnings,
-              privileged:
-                parsed.spec.runsAs === 'host'
-                  ? []
-                  : privilegedSettings({ ...parsed, spec: parsed.spec }),
-            }
-          : {
-              file,
-              ok,
-              hash: null,
-              runsAs: null,
-              cause: null,
-              problems: parsed.problems,
-              warnings,
-              privileged: [],
-            },
-      )
+      results.push(await verifyFile(file, text))
     }
     const hasProblems = results.some(({ ok }) => !ok)
     if (json) printJson(environment, { files: results })
@@ -81,6 +50,31 @@ export const verify = defineCommand({
     if (hasProblems) setExitCode(1)
   },
 })
+
+async function verifyFile(file: string, text: string) {
+  // The parser of unit files is large, and only this command needs it.
+  const { parseUnit } = await import('../../../core/units/unit.ts')
+  const { unitHash } = await import('../../../core/units/options.ts')
+  const { privilegedSettings } = await import('../../../core/units/privileged-settings.ts')
+  const parsed = parseUnit(unitOfFile(file), text, { file, isNew: true })
+  const { ok, warnings } = parsed
+  const empty = {
+    file,
+    ok,
+    hash: null,
+    runsAs: null,
+    cause: null,
+    problems: [],
+    warnings,
+    privileged: [],
+  }
+  if (!parsed.ok) return { ...empty, problems: parsed.problems }
+  const { spec, options } = parsed
+  const accepted = { ...empty, hash: unitHash(options), runsAs: spec.runsAs }
+  return spec.runsAs === 'host'
+    ? { ...accepted, cause: spec.cause }
+    : { ...accepted, privileged: privilegedSettings({ spec, options }) }
+}
 
 const lineOf = ({ file, line }: Pick<UnitWarning, 'file' | 'line'>): string =>
   `${file}${line === 0 ? '' : `:${line}`}`

@@ -150,7 +150,10 @@ t.test('invalid requests get the same status and message as in fleet', async (t)
     ['w%20b.service', "invalid character ' ' in unit name"],
     ['@b.service', 'unit name cannot start in "@"'],
     [`${'w'.repeat(250)}.service`, 'unit name exceeds maximum length (256)'],
-    ['web.timer', 'only services are supported: a unit name must end in .service'],
+    [
+      'web.slice',
+      'a unit name must end in one of .service, .timer, .socket, .path, .mount, .automount',
+    ],
   ] as const) {
     t.same(await put(name, { options: [execStart] }), refusalWith(400, reason), name)
   }

@@ -164,7 +164,7 @@ t.test('a refusal names every error with file, line and reason', async (t) => {
     { file: 'web.service', line: 5 },
     { file: 'web.service', line: 6 },
   ])
-  const name = await ask('PUT', '/v1/units/web.timer', { file })
+  const name = await ask('PUT', '/v1/units/web.slice', { file })
   t.match(name.value.error, { code: 'JGD_UNIT_NAME' })
   const shape = await ask('PUT', '/v1/units/web.service', { file: 7 })
   t.match(shape, { status: 400, value: { error: { code: 'JGD_BAD_REQUEST', message: /\/file/ } } })
@@ -194,7 +194,7 @@ t.test('templates are stored and never run; their instances use their text', asy
   }
   const created = await ask('PUT', '/v1/units/hello%403.service', { desired: 'launched' })
   store.range = range
-  t.same(requests, ['linearizable', 'local'], 'only the first read asks the leader')
+  t.same(requests, ['linearizable', 'local', 'local'], 'only the first read asks the leader')
   t.match(created, { status: 201, value: { name: 'hello@3.service', desired: 'launched' } })
   t.equal((await ask('GET', '/v1/units/hello@3.service')).value.file, file)
   const rows: UnitsAnswer = (await ask('GET', '/v1/units')).value
