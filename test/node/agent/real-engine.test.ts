@@ -218,7 +218,8 @@ await t.test('the unit state shows a failing health check and a lack of memory',
   // wait before they allocate memory.
   const whenReleased = (script: string): string =>
     `--memory 8m -v /run/gate:/gate busybox:jangada sh -c 'until [ -e /gate/open ]; do sleep 0.1; done; sleep 1; ${script}'`
-  place('greedy.service', whenReleased('exec tail /dev/zero'))
+  // The engine also omits the cause if it learns of the exit first. So this container exits a second after the kill.
+  place('greedy.service', whenReleased('tail /dev/zero || { sleep 1; exit 137; }'))
   place('parent.service', whenReleased('tail /dev/zero; echo went on; sleep 1000'))
   const flags = "--init --health-cmd 'false || kill 1' --health-interval 1s"
   place('exits.service', `${flags} busybox:jangada sleep 1000`, ['Restart=always'])
