@@ -48,6 +48,13 @@ export function fromHex(text: string): Uint8Array {
   return bytes
 }
 
+/** Negative if `a` sorts before `b`, 0 if they are equal, and positive otherwise. */
+export function compareBytes(a: Uint8Array, b: Uint8Array): number {
+  const length = Math.min(a.length, b.length)
+  for (let at = 0; at < length; at += 1) if (a[at] !== b[at]) return a[at]! - b[at]!
+  return a.length - b.length
+}
+
 export function bytesEqual(a: Uint8Array, b: Uint8Array): boolean {
   if (a.length !== b.length) return false
   for (let i = 0; i < a.length; i += 1) if (a[i] !== b[i]) return false

@@ -9,7 +9,6 @@ export const grpcCodes = {
   permissionDenied: 7,
   resourceExhausted: 8,
   failedPrecondition: 9,
-  aborted: 10,
   outOfRange: 11,
   unimplemented: 12,
   internal: 13,

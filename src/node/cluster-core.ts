@@ -235,7 +235,7 @@ export class ClusterCore {
       log,
       ...(options.memberSizes === undefined ? {} : { sizes: options.memberSizes }),
       connections: () => this.connections,
-      leaderKeepAlive: () => this.#leaderControllers?.keepAlive,
+      leaderLeases: () => this.#leaderControllers?.leases,
       knownMembers: () => this.#knownMembers(),
       onLeadership: (store, leadership) => this.#onLeadershipChange(store, leadership),
       onCommand: ({ result }, command) => {

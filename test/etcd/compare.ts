@@ -23,7 +23,8 @@ export async function compareWithEtcd(t: Test, comparison: Comparison): Promise<
   const [etcd, [node]] = await Promise.all([startEtcd(t), startNodes(t)])
   const documented = documentedCommands(heading)
   const runOn = async (host: Host, command: string): Promise<string> => {
-    const { stdout, code } = await host.sh(`${prelude}\n${command}`)
+    const { stdout, code, timedOut } = await host.sh(`${prelude}\n${command}`)
+    if (timedOut) throw new Error(`${command} did not end: ${stdout}`)
     return `${normalize(stdout)}[exit code ${code}]`
   }
   for (const command of commands) {

@@ -71,8 +71,7 @@ export class LocalStore implements StoreAccess {
 
   watch: StoreAccess['watch'] = (request, signal) => this.#hub.watch(request, signal)
 
-  leaseGrant: StoreAccess['leaseGrant'] = async (ttlMs) => {
-    const id = toHex(this.#entropy.bytes(12))
+  leaseGrant: StoreAccess['leaseGrant'] = async (ttlMs, id = toHex(this.#entropy.bytes(12))) => {
     this.#gate.check({ kind: 'leaseGrant', id, ttlMs })
     this.apply({ kind: 'leaseGrant', id, ttlMs })
     this.#leases.add(id)
@@ -89,6 +88,14 @@ export class LocalStore implements StoreAccess {
   }
 
   leaseKeepAlive: StoreAccess['leaseKeepAlive'] = async (id) => this.#leases.has(id)
+
+  /** Leases do not expire here. */
+  leaseTimeToLive: StoreAccess['leaseTimeToLive'] = async ({ id, withKeys }) => {
+    this.#requireQuorum()
+    const lease = this.store.lease(id)
+    const keys = withKeys ? this.store.leaseKeys(id) : { keys: [], more: false }
+    return lease && { ttlMs: lease.ttlMs, leftMs: lease.ttlMs, ...keys }
+  }
 
   leaseList: StoreAccess['leaseList'] = async (after) => this.store.leaseRows(after)
 

@@ -6,7 +6,7 @@ export const singleMemberOptions = {
     throw new Error('a single member has no peers')
   },
   knownMembers: () => [],
-  leaderKeepAlive: () => undefined,
+  leaderLeases: () => undefined,
   onLeadership: () => undefined,
   onCommand: () => undefined,
 } satisfies Partial<LocalReplicaOptions>

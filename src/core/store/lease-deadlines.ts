@@ -47,6 +47,11 @@ export class LeaseDeadlines {
     return true
   }
 
+  /** 0 when the lease is unknown here, or has expired. */
+  leftMs(id: LeaseId, nowMs: number): number {
+    return Math.max(0, (this.#leases.get(id)?.deadlineMs ?? nowMs) - nowMs)
+  }
+
   /** Expires a lease immediately, even one that is unknown here. It can no longer be kept alive. */
   expireNow(id: LeaseId, nowMs: number): void {
     const lease = this.#leases.get(id)

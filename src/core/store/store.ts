@@ -174,6 +174,18 @@ export class Store {
     return lease === undefined || lease.revoking ? undefined : { id, ttlMs: lease.ttlMs }
   }
 
+  /** The keys that are attached to a lease, in order. `more`: they would exceed `maxRangeBytes`. */
+  leaseKeys(id: LeaseId): { readonly keys: readonly string[]; readonly more: boolean } {
+    const keys: string[] = []
+    let bytesLeft = bounds.maxRangeBytes
+    this.#leases.get(id)?.keys.scan('', undefined, (key) => {
+      bytesLeft -= bounds.rowOverheadBytes + key.length
+      if (bytesLeft >= 0) keys.push(key)
+      return bytesLeft >= 0
+    })
+    return { keys, more: bytesLeft < 0 }
+  }
+
   /** Returns true when the lease's revocation has begun and some of its keys still exist. */
   isRevoking(id: LeaseId): boolean {
     return this.#leases.get(id)?.revoking === true

@@ -58,8 +58,8 @@ export interface KeyValue {
 }
 
 /**
- * Chosen at random by the machine that grants the lease (96 bits, hex), and therefore unique. Not
- * empty.
+ * Chosen at random by the machine that grants the lease (96 bits, hex), and therefore unique. The
+ * leases of etcd's v3 API have decimal numbers instead. Not empty.
  */
 export type LeaseId = string
 

@@ -6,7 +6,7 @@ import { describeError } from '../../base/errors.ts'
 import type { MachineId, Term } from '../../base/ids.ts'
 import type { HeartbeatTable } from '../../core/liveness/heartbeat-table.ts'
 import type { BootIdentities } from '../../core/liveness/boot-identities.ts'
-import type { Command, LeaseId } from '../../core/store/types.ts'
+import type { Command } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { LeaderHeartbeatHandler } from '../replica/heartbeat-relay.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
@@ -73,9 +73,9 @@ export class LeaderControllers {
       : (heartbeats) => liveness.handleHeartbeats(heartbeats)
   }
 
-  get keepAlive(): ((id: LeaseId) => Promise<boolean>) | undefined {
-    const leases = this.#leases
-    return leases === undefined ? undefined : (id) => leases.keepAlive(id)
+  /** Undefined until the controllers run. */
+  get leases(): LeaseController | undefined {
+    return this.#leases
   }
 
   /** Undefined until the controllers run. */

@@ -7,6 +7,7 @@ import { LeaseDeadlines } from '../../core/store/lease-deadlines.ts'
 import type { Store } from '../../core/store/store.ts'
 import type { Command, Lease, LeaseId } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
+import type { LeaseQuery, LeaseTimeToLive } from '../replica/store-access.ts'
 import { assertStillLeading, type ControllerContext, type LeaderTerm } from './context.ts'
 
 const longestSleepMs = 500
@@ -49,13 +50,22 @@ export class LeaseController {
    * answered.
    */
   async keepAlive(id: LeaseId): Promise<boolean> {
-    const receivedAtMs = this.#context.clock.monotonicMs()
-    await this.#context.store.member.barrier()
+    return (await this.timeToLive({ id, renew: true, withKeys: false })) !== undefined
+  }
+
+  /** See `StoreAccess.leaseTimeToLive`. */
+  async timeToLive({ id, renew, withKeys }: LeaseQuery): Promise<LeaseTimeToLive | undefined> {
+    const { clock, store } = this.#context
+    const receivedAtMs = clock.monotonicMs()
+    await store.member.barrier()
     assertStillLeading(this.#leaderTerm)
-    const lease = this.#context.store.member.store.lease(id)
+    const lease = store.member.store.lease(id)
+    if (lease === undefined || this.#revoking.has(id)) return undefined
     // `#takeOver` has not reached this lease yet, so its TTL starts now.
-    if (lease !== undefined && !this.#deadlines.has(id)) this.#startDeadline(lease)
-    return !this.#revoking.has(id) && this.#deadlines.keepAlive(id, receivedAtMs)
+    if (!this.#deadlines.has(id)) this.#startDeadline(lease)
+    if (renew && !this.#deadlines.keepAlive(id, receivedAtMs)) return undefined
+    const keys = withKeys ? store.member.store.leaseKeys(id) : { keys: [], more: false }
+    return { ttlMs: lease.ttlMs, leftMs: this.#deadlines.leftMs(id, clock.monotonicMs()), ...keys }
   }
 
   #startDeadline({ id, ttlMs }: Lease): void {

@@ -60,7 +60,7 @@ export interface LocalReplicaOptions {
   readonly connections: () => PeerConnections
   /** The last known list of members, for use until the log is read. */
   readonly knownMembers: () => readonly KnownMember[]
-  readonly leaderKeepAlive: MemberStoreOptions['leaderKeepAlive']
+  readonly leaderLeases: MemberStoreOptions['leaderLeases']
   readonly onLeadership: (store: MemberStore, leadership: Leadership) => void
   readonly onCommand: (committed: Committed, command: Command) => void
   /**
@@ -310,8 +310,8 @@ export class LocalReplica {
       onCommand: (committed, command) => this.#options.onCommand(committed, command),
       onFatal: (reason, failureKind) => void this.#fail(reason, failureKind),
     })
-    const { leaderKeepAlive } = this.#options
-    const memberStore = new MemberStore({ member, connections, clock, entropy, leaderKeepAlive })
+    const { leaderLeases } = this.#options
+    const memberStore = new MemberStore({ member, connections, clock, entropy, leaderLeases })
     this.#current = { store: memberStore, transport }
     this.#claim.end()
     log.info('this machine is a member', { member: id, index: store.appliedIndex })

@@ -27,7 +27,13 @@ import type { Member } from './member.ts'
 import type { Committed } from './proposals.ts'
 import { QuotaGate } from './quota-gate.ts'
 import { rangeInParts } from './range-in-parts.ts'
-import type { Consistency, MemberView, WatchRequest } from './store-access.ts'
+import type {
+  Consistency,
+  LeaseQuery,
+  LeaseTimeToLive,
+  MemberView,
+  WatchRequest,
+} from './store-access.ts'
 
 /** The longest time that a write waits for a leader. */
 const leaderWaitMs = 3000
@@ -43,9 +49,19 @@ export interface MemberStoreOptions {
   readonly connections: () => PeerConnections
   readonly clock: Clock
   readonly entropy: Entropy
-  /** Handles lease keep-alives while this member leads; undefined while it does not. */
-  readonly leaderKeepAlive: () => ((id: LeaseId) => Promise<boolean>) | undefined
+  /** Undefined while this member does not lead. */
+  readonly leaderLeases: () => LeaderLeases | undefined
 }
+
+/** The operations on leases that need the leader's deadlines. See `StoreAccess`. */
+export interface LeaderLeases {
+  keepAlive(id: LeaseId): Promise<boolean>
+  timeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined>
+}
+
+/** Parses the response to `lease.timeToLive`. */
+export const readTimeToLive = (answer: unknown): LeaseTimeToLive | undefined =>
+  (answer as { lease?: LeaseTimeToLive | null }).lease ?? undefined
 
 /** Parses the response to `lease.keepAlive`. */
 export const readAlive = (answer: unknown): boolean =>
@@ -56,7 +72,7 @@ export class MemberStore extends StoreWrites {
   readonly #member: Member
   readonly #connections: () => PeerConnections
   readonly #clock: Clock
-  readonly #leaderKeepAlive: MemberStoreOptions['leaderKeepAlive']
+  readonly #leaderLeases: MemberStoreOptions['leaderLeases']
   readonly #directory = new MemberDirectory()
   /** All reads of this member share these time slices. */
   readonly #reads: TimeSlices
@@ -69,7 +85,7 @@ export class MemberStore extends StoreWrites {
     this.#connections = options.connections
     this.#clock = options.clock
     this.#reads = new TimeSlices(options.clock)
-    this.#leaderKeepAlive = options.leaderKeepAlive
+    this.#leaderLeases = options.leaderLeases
     this.gate = new QuotaGate(() => this.#member.store, options.clock)
   }
 
@@ -93,15 +109,24 @@ export class MemberStore extends StoreWrites {
   }
 
   async leaseKeepAlive(id: LeaseId): Promise<boolean> {
-    const keepAlive = this.#leaderKeepAlive()
-    if (keepAlive !== undefined) return keepAlive(id)
+    const leases = this.#leaderLeases()
+    return leases?.keepAlive(id) ?? readAlive(await this.#callLeader('lease.keepAlive', { id }))
+  }
+
+  async leaseTimeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined> {
+    const leases = this.#leaderLeases()
+    if (leases !== undefined) return leases.timeToLive(query)
+    return readTimeToLive(await this.#callLeader('lease.timeToLive', query))
+  }
+
+  async #callLeader(method: string, body: unknown): Promise<unknown> {
     const { leader } = this.#member.leadership
     // A leader whose controllers do not run yet would only call itself.
     const isOtherMember = leader !== noMember && leader !== this.#member.id
     const machine = isOtherMember ? this.machineOf(leader) : undefined
     if (machine === undefined) throw noQuorumError()
     const calls = await this.#connections().callStreamTo(machine)
-    return readAlive(await calls.call('lease.keepAlive', { id }, forwardTimeoutMs))
+    return calls.call(method, body, forwardTimeoutMs)
   }
 
   async leaseList(after: LeaseId): Promise<LeaseListing> {

@@ -21,8 +21,14 @@ import type { CallStream } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import { StoreWrites } from './store-writes.ts'
 import { withOutcomeUnknown } from './errors.ts'
-import { readAlive } from './member-store.ts'
-import type { Consistency, MemberView, WatchRequest } from './store-access.ts'
+import { readAlive, readTimeToLive } from './member-store.ts'
+import type {
+  Consistency,
+  LeaseQuery,
+  LeaseTimeToLive,
+  MemberView,
+  WatchRequest,
+} from './store-access.ts'
 
 const callTimeoutMs = 6000
 /**
@@ -110,6 +116,10 @@ export class RemoteStore extends StoreWrites {
 
   async leaseKeepAlive(id: LeaseId): Promise<boolean> {
     return readAlive(await this.#callMembers('lease.keepAlive', { id }))
+  }
+
+  async leaseTimeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined> {
+    return readTimeToLive(await this.#callMembers('lease.timeToLive', query))
   }
 
   async leaseList(after: LeaseId): Promise<LeaseListing> {

@@ -44,13 +44,16 @@ export interface StoreAccess {
    * kept): list again and watch from there.
    */
   watch(request: WatchRequest, signal: AbortSignal): AsyncIterable<EventBatch>
-  leaseGrant(ttlMs: number): Promise<LeaseId>
+  /** Without `id`, the lease gets a random one. Rejects like `transact`, or with JGD_CONFLICT if `id` is taken. */
+  leaseGrant(ttlMs: number, id?: LeaseId): Promise<LeaseId>
   leaseRevoke(id: LeaseId): Promise<void>
   /**
    * Needs a leader with a quorum, but writes no log entry. Resolves to false when the lease no longer
    * exists.
    */
   leaseKeepAlive(id: LeaseId): Promise<boolean>
+  /** Asks the leader, like `leaseKeepAlive`. Resolves to undefined when the lease no longer exists. */
+  leaseTimeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined>
   /** Leases with ids greater than `after`; pass '' for the first page. Linearizable. */
   leaseList(after: LeaseId): Promise<LeaseListing>
   compact(revision: Revision): Promise<void>
@@ -59,6 +62,23 @@ export interface StoreAccess {
    * cut-off worker.
    */
   view(): Promise<MemberView>
+}
+
+export interface LeaseQuery {
+  readonly id: LeaseId
+  /** Keeps the lease alive first. */
+  readonly renew: boolean
+  readonly withKeys: boolean
+}
+
+export interface LeaseTimeToLive {
+  /** The TTL with which the lease was granted. */
+  readonly ttlMs: number
+  readonly leftMs: number
+  /** Empty without `withKeys`. */
+  readonly keys: readonly string[]
+  /** The lease has more keys than fit into one response. */
+  readonly more: boolean
 }
 
 export interface WatchRequest {

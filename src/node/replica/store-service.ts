@@ -13,6 +13,7 @@ import type { WatchRequest } from './store-access.ts'
 import {
   checkLease,
   checkLeaseList,
+  checkLeaseQuery,
   checkPropose,
   checkRangeCall,
   checkWatch,
@@ -89,6 +90,12 @@ export function storeMethods({
         'lease.keepAlive',
         async (body: unknown): Promise<unknown> => ({
           alive: await requireStore().leaseKeepAlive(checkLease(body).id),
+        }),
+      ],
+      [
+        'lease.timeToLive',
+        async (body: unknown) => ({
+          lease: await requireStore().leaseTimeToLive(checkLeaseQuery(body)),
         }),
       ],
       ['lease.list', (body: unknown) => requireStore().leaseList(checkLeaseList(body).after)],

@@ -17,6 +17,8 @@ import type { Entropy } from '../../ports/entropy.ts'
 import { refusedCommandError } from './errors.ts'
 import type {
   Consistency,
+  LeaseQuery,
+  LeaseTimeToLive,
   MemberView,
   StoreAccess,
   TransactionResult,
@@ -37,6 +39,7 @@ export abstract class StoreWrites implements StoreAccess {
   abstract range(request: RangeRequest, consistency: Consistency): Promise<RangeResult>
   abstract watch(request: WatchRequest, signal: AbortSignal): AsyncIterable<EventBatch>
   abstract leaseKeepAlive(id: LeaseId): Promise<boolean>
+  abstract leaseTimeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined>
   abstract leaseList(after: LeaseId): Promise<LeaseListing>
   abstract view(): Promise<MemberView>
 
@@ -47,8 +50,7 @@ export abstract class StoreWrites implements StoreAccess {
     return result
   }
 
-  async leaseGrant(ttlMs: number): Promise<LeaseId> {
-    const id = toHex(this.#entropy.bytes(leaseIdBytes))
+  async leaseGrant(ttlMs: number, id = toHex(this.#entropy.bytes(leaseIdBytes))): Promise<LeaseId> {
     const result = await this.propose({ kind: 'leaseGrant', id, ttlMs })
     if (result.kind === 'refused') throw refusedCommandError(result.reason)
     return id

@@ -15,6 +15,8 @@ import type { MemberStore } from './member-store.ts'
 import type { RemoteStore } from './remote-store.ts'
 import type {
   Consistency,
+  LeaseQuery,
+  LeaseTimeToLive,
   MemberView,
   StoreAccess,
   TransactionResult,
@@ -110,8 +112,8 @@ export class SwitchingStore implements StoreAccess {
     }
   }
 
-  leaseGrant(ttlMs: number): Promise<LeaseId> {
-    return this.#current().leaseGrant(ttlMs)
+  leaseGrant(ttlMs: number, id?: LeaseId): Promise<LeaseId> {
+    return this.#current().leaseGrant(ttlMs, id)
   }
 
   leaseRevoke(id: LeaseId): Promise<void> {
@@ -120,6 +122,10 @@ export class SwitchingStore implements StoreAccess {
 
   leaseKeepAlive(id: LeaseId): Promise<boolean> {
     return this.#current().leaseKeepAlive(id)
+  }
+
+  leaseTimeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined> {
+    return this.#current().leaseTimeToLive(query)
   }
 
   leaseList(after: LeaseId): Promise<LeaseListing> {

@@ -46,6 +46,12 @@ const leaseSchema = Type.Object({
   id: Type.String({ minLength: 1, maxLength: maxLeaseIdLength }),
 })
 
+const leaseQuerySchema = Type.Object({
+  ...leaseSchema.properties,
+  renew: Type.Boolean(),
+  withKeys: Type.Boolean(),
+})
+
 const leaseListSchema = Type.Object({ after: Type.String({ maxLength: maxLeaseIdLength }) })
 
 /**
@@ -104,4 +110,5 @@ export const checkWatch = (body: unknown): WatchRequest => {
 }
 
 export const checkLease = checker(leaseSchema)
+export const checkLeaseQuery = checker(leaseQuerySchema)
 export const checkLeaseList = checker(leaseListSchema)

@@ -89,7 +89,7 @@ t.test('the outcome is unknown if the leader reports only an internal error', as
     connections,
     clock,
     entropy,
-    leaderKeepAlive: () => undefined,
+    leaderLeases: () => undefined,
   })
   own.machineOf = () => machine
   await t.rejects(own.transact(nothing), { code: 'JGD_OUTCOME_UNKNOWN' }, 'on a member')

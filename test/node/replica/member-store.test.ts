@@ -33,7 +33,7 @@ t.test('a waiting write resumes as soon as there is a leader, without polling', 
     },
     clock: new SimulatedClock(time, new SeededRandom(2)),
     entropy: seededEntropy(new SeededRandom(3)),
-    leaderKeepAlive: () => undefined,
+    leaderLeases: () => undefined,
   })
   const written = store.transact({ compare: [], then: [], otherwise: [] })
   await settlePromises()

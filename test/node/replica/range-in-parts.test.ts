@@ -48,7 +48,7 @@ function openStore(t: { teardown: (end: () => void) => void }, log: Log) {
     },
     clock,
     entropy: seededEntropy(new SeededRandom(3)),
-    leaderKeepAlive: () => undefined,
+    leaderLeases: () => undefined,
   })
   const readRange = (request: RangeRequest) =>
     time.runUntilSettled(store.range(request, 'local'), 10_000)

@@ -28,7 +28,7 @@ export interface RequestedSelection {
 
 const smallestKey = '\0'
 /** Longer than a key may be, so it sorts after every key with this prefix. */
-const endAfterPrefix = (prefix: string): string =>
+export const endAfterPrefix = (prefix: string): string =>
   prefix + '\uffff'.repeat(Math.max(1, maxKeyLength + 1 - prefix.length))
 const systemEnd = prefixEnd(systemPrefix)
 

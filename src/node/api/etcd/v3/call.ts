@@ -1,0 +1,155 @@
+/** The state that all calls of the v3 API share on a node, and the context of one call. */
+import { isJangadaError } from '../../../../base/errors.ts'
+import { responseBytesMax } from '../../../../base/etcd-limits.ts'
+import { grpcCodes, GrpcError } from '../../../../base/grpc.ts'
+import { type Revision, revision } from '../../../../base/ids.ts'
+import { TokenBucket } from '../../../../base/token-bucket.ts'
+import { clusterSettings } from '../../../../core/records/keyspace.ts'
+import type { KeyValue } from '../../../../core/store/types.ts'
+import { TimeSlices } from '../../../../ports/time-slices.ts'
+import type { Consistency } from '../../../replica/store-access.ts'
+import type { Caller } from '../../route.ts'
+import type { EtcdAccess } from '../access.ts'
+import type { EtcdClient, EtcdContext } from '../exchange.ts'
+import { etcdId } from '../members.ts'
+import { etcdError } from './errors.ts'
+import type { ResponseHeader } from './messages.ts'
+import type { Decoded } from './schema.ts'
+
+/** The term in the headers may be this old. Reading it for each request would cost more than a small read. */
+const termAgeMsMax = 1000
+/** The approximate memory of a row of a response, without its key and value. */
+const rowOverheadBytes = 256
+/** All responses that a node is building at the same time. */
+const buildingBytesMax = 4 * responseBytesMax
+/** Compaction also removes the history of Jangada's own keys. Without a pause, no long list could be read. */
+const compactions = { perSecond: 0.1, burst: 10 }
+
+export class V3Node {
+  readonly context: EtcdContext
+  readonly access: EtcdAccess
+  /** All streams share these slices, so that one change with many watchers does not block the event loop. */
+  readonly slices: TimeSlices
+  readonly compactions: TokenBucket
+  /** The number of open watches. */
+  watches = 0
+  /** The sum of all `ResponseBudget`s. */
+  buildingBytes = 0
+  readonly #clusterId: bigint
+  /** The machine of the latest client, which is this machine unless a worker has forwarded the call. */
+  #member = { machineId: '', id: 0n }
+  #term = 0n
+  #termReadAtMs = -Infinity
+  /** The newest revision that a client of this node has written. The node's own copy may not have it yet. */
+  #written: Revision = revision(0)
+
+  constructor(context: EtcdContext, access: EtcdAccess) {
+    const { clock, clusterId } = context
+    this.context = context
+    this.access = access
+    this.slices = new TimeSlices(clock)
+    this.compactions = new TokenBucket(
+      compactions.perSecond,
+      compactions.burst,
+      clock.monotonicMs(),
+    )
+    this.#clusterId = etcdId(clusterId)
+  }
+
+  header({ machineId }: EtcdClient, at: number): Decoded<typeof ResponseHeader> {
+    if (this.#member.machineId !== machineId) this.#member = { machineId, id: etcdId(machineId) }
+    const memberId = this.#member.id
+    return { clusterId: this.#clusterId, memberId, revision: BigInt(at), raftTerm: this.#term }
+  }
+
+  get isTermOld(): boolean {
+    return this.context.clock.monotonicMs() - this.#termReadAtMs > termAgeMsMax
+  }
+
+  async readTerm(): Promise<void> {
+    const { store, clock } = this.context
+    this.#term = BigInt((await store.view()).term)
+    this.#termReadAtMs = clock.monotonicMs()
+  }
+
+  noteWrite(at: Revision): void {
+    if (at > this.#written) this.#written = at
+  }
+
+  async revision(consistency: Consistency): Promise<Revision> {
+    const anyKey = { key: clusterSettings.key('cluster'), keysOnly: true }
+    return (await this.context.store.range(anyKey, consistency)).revision
+  }
+
+  /**
+   * Resolves with the revision of this node's copy, once it has the writes of the node's own clients. etcd waits
+   * for its copy in every write. Waiting in the reads that need it keeps writes fast. Without a quorum, the copy is
+   * used as it is.
+   */
+  async localRevision(): Promise<Revision> {
+    const local = await this.revision('local')
+    if (local >= this.#written) return local
+    return this.revision('linearizable').catch((error: unknown) => {
+      if (!isJangadaError(error, 'JGD_NO_QUORUM')) throw error
+      return local
+    })
+  }
+}
+
+/** Limits the memory of a response while it is built and encoded. */
+export class ResponseBudget {
+  readonly #node: V3Node
+  #bytes = 0
+
+  constructor(node: V3Node) {
+    this.#node = node
+  }
+
+  /** Throws `GrpcError` when this response, or all responses of the node, would be too large. */
+  add(item: KeyValue): void {
+    this.#change(sizeOf(item))
+    if (this.#bytes > responseBytesMax) {
+      const reason = `jangada: the response would exceed ${responseBytesMax} bytes; read it in pages, with a limit`
+      throw new GrpcError(grpcCodes.resourceExhausted, reason)
+    }
+    if (this.#node.buildingBytes > buildingBytesMax) throw etcdError('tooManyRequests')
+  }
+
+  remove(item: KeyValue): void {
+    this.#change(-sizeOf(item))
+  }
+
+  release(): void {
+    this.#change(-this.#bytes)
+  }
+
+  #change(bytes: number): void {
+    this.#bytes += bytes
+    this.#node.buildingBytes += bytes
+  }
+}
+
+const sizeOf = ({ key, value }: KeyValue): number => rowOverheadBytes + key.length + value.length
+
+export interface Call {
+  readonly node: V3Node
+  readonly client: EtcdClient
+  readonly caller: Caller
+  readonly budget: ResponseBudget
+}
+
+export interface StreamCall<Response> extends Omit<Call, 'budget'> {
+  /** Resolves when the client has taken the response, or when the stream has ended. Responses stay in order. */
+  readonly send: (response: Response) => Promise<void>
+  /** Ends the stream with an error. */
+  readonly fail: (error: unknown) => void
+  /** Aborts when the stream ends, for whatever reason. */
+  readonly signal: AbortSignal
+}
+
+/** The header of a response that has read no keys. */
+export const currentHeader = async ({
+  node,
+  client,
+}: Pick<Call, 'node' | 'client'>): Promise<Decoded<typeof ResponseHeader>> =>
+  node.header(client, await node.localRevision())

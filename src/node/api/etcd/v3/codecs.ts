@@ -1,0 +1,131 @@
+/** The two encodings of the v3 API: Protocol Buffers for gRPC, and JSON for the gateway. */
+import {
+  create,
+  type DescField,
+  type DescMessage,
+  fromBinary,
+  fromJson,
+  type JsonValue,
+  toBinary,
+  toJson,
+} from '@bufbuild/protobuf'
+import { BinaryReader } from '@bufbuild/protobuf/wire'
+import { concat, fromUtf8 } from '../../../../base/bytes.ts'
+import { GrpcError } from '../../../../base/grpc.ts'
+import { cutText } from '../../../../base/text.ts'
+import type { Clock } from '../../../../ports/clock.ts'
+import { TimeSlices } from '../../../../ports/time-slices.ts'
+import { etcdError, invalidError } from './errors.ts'
+import type { MessageType } from './schema.ts'
+
+type Fields = Readonly<Record<string, unknown>>
+
+export interface Codec<Output> {
+  /** Throws for invalid input. */
+  decode(message: DescMessage, input: Uint8Array): unknown
+  encode(message: DescMessage, fields: Fields): Output
+  /** Inserts `items` at the start of a message's `list`. Each of them is a message with only one item of that list. */
+  prepend(items: readonly Output[], list: DescField, message: Output): Output
+}
+
+/**
+ * More than the fields of the largest valid transaction. A request of 2 MiB could have a million empty fields, and
+ * decoding them would block the event loop.
+ */
+const fieldsMax = 16_384
+/** A longer list is encoded in time slices. */
+const itemsAtOnceMax = 4
+const reasonLengthMax = 200
+
+export const binaryCodec: Codec<Uint8Array> = {
+  decode: (message, input) => {
+    if (input.length > fieldsMax) requireFewFields(input)
+    return fromBinary(message, input, { readUnknownFields: false })
+  },
+  encode: (message, fields) => toBinary(message, create(message, fields)),
+  // Protocol Buffers merges messages that are concatenated.
+  prepend: (items, _list, message) => concat([...items, message]),
+}
+
+function requireFewFields(input: Uint8Array): void {
+  const reader = new BinaryReader(input)
+  for (let count = 0; reader.pos < reader.len; count += 1) {
+    if (count === fieldsMax) throw etcdError('tooManyOperations')
+    const [number, wireType] = reader.tag()
+    reader.skip(wireType, number)
+  }
+}
+
+export const jsonCodec: Codec<string> = {
+  decode: (message, input) => fromJson(message, knownFields(message, parseJson(fromUtf8(input)))),
+  encode: (message, fields) =>
+    JSON.stringify(toJson(message, create(message, fields), { useProtoFieldName: true })),
+  prepend: (items, { name }, message) => {
+    const start = `"${name}":[`
+    const list = items.map((item) => item.slice(start.length + 1, -2)).join(',')
+    return message.replace(start, () => `${start}${list},`)
+  },
+}
+
+function parseJson(text: string): JsonValue {
+  if (text.trim() === '') return {}
+  // Keys and values are base64, which has none of these characters.
+  if (text.split(/[,[{]/, fieldsMax + 1).length > fieldsMax) throw etcdError('tooManyOperations')
+  // Some clients send the 64 bits of a lease id as a bare number, which a double would round.
+  return JSON.parse(text, (_name, value: unknown, context?: { readonly source?: string }) =>
+    typeof value === 'number' && !Number.isSafeInteger(value) ? context?.source : value,
+  ) as JsonValue
+}
+
+/**
+ * Removes unknown fields, which etcd ignores. The library's `ignoreUnknownFields` would also ignore an unknown name
+ * of an enum's value, and a compare would then silently test something else.
+ */
+function knownFields(message: DescMessage, json: JsonValue): JsonValue {
+  if (typeof json !== 'object' || json === null) return json
+  if (Array.isArray(json)) return json.map((item) => knownFields(message, item))
+  return Object.fromEntries(
+    message.fields.flatMap((field) => {
+      const value = json[field.name] ?? json[field.jsonName]
+      if (value === undefined) return []
+      return [[field.name, field.message === undefined ? value : knownFields(field.message, value)]]
+    }),
+  )
+}
+
+/** Throws `GrpcError`. */
+export function decode<T>(codec: Codec<unknown>, type: MessageType<T>, input: Uint8Array): T {
+  try {
+    return codec.decode(type.descriptor(), input) as T
+  } catch (error) {
+    if (error instanceof GrpcError) throw error
+    const reason = error instanceof Error ? cutText(error.message, reasonLengthMax) : ''
+    throw invalidError(`cannot decode the request: ${reason}`)
+  }
+}
+
+/** A response with a long list is encoded item by item, so that it does not delay the heartbeats of Raft. */
+export function encode<Output>(
+  codec: Codec<Output>,
+  type: MessageType,
+  response: object,
+  clock: Clock,
+): Output | Promise<Output> {
+  const message = type.descriptor()
+  const fields = response as Fields
+  const itemsOf = (field: DescField) => (fields[field.localName] ?? []) as readonly unknown[]
+  const list = message.fields.find(
+    (field) => field.fieldKind === 'list' && itemsOf(field).length > itemsAtOnceMax,
+  )
+  if (list === undefined) return codec.encode(message, fields)
+  const encodeInParts = function* (): Generator<undefined, Output> {
+    const items: Output[] = []
+    for (const item of itemsOf(list).slice(0, -1)) {
+      items.push(codec.encode(message, { [list.localName]: [item] }))
+      yield
+    }
+    const withLastItem = { ...fields, [list.localName]: itemsOf(list).slice(-1) }
+    return codec.prepend(items, list, codec.encode(message, withLastItem))
+  }
+  return new TimeSlices(clock).runToEnd(encodeInParts())
+}

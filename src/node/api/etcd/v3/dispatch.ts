@@ -1,0 +1,165 @@
+/** Runs a method for gRPC or for the gateway: checks the rights, decodes, records writes, and encodes. */
+import type { ApiScope } from '../../../../core/trust/token-check.ts'
+import { sleep } from '../../../../ports/clock.ts'
+import type { Caller } from '../../route.ts'
+import type { EtcdClient } from '../exchange.ts'
+import { ResponseBudget, type V3Node } from './call.ts'
+import { type Codec, decode, encode } from './codecs.ts'
+import { etcdError, toGrpcError } from './errors.ts'
+import { auditUrl, type Method, type StreamMethod, type UnaryMethod } from './methods.ts'
+
+/** Anyone may send such a request, so it must be cheap to decode. */
+const openRequestBytesMax = 4096
+const leaderCheckMs = 500
+/** Longer than an election. A stream with `hasleader` ends after this time without a leader. */
+const leaderSilentMs = 2000
+
+export interface Exchange<Output> {
+  readonly node: V3Node
+  readonly client: EtcdClient
+  readonly codec: Codec<Output>
+}
+
+/** Rejects with `GrpcError`. */
+export async function runUnary<Output>(
+  { node, client, codec }: Exchange<Output>,
+  method: UnaryMethod,
+  input: Uint8Array,
+): Promise<Output> {
+  const { access, context } = node
+  const budget = new ResponseBudget(node)
+  try {
+    if (method.scope === 'open' && input.length > openRequestBytesMax) throw etcdError('tooLarge')
+    let caller = await identify(node, client, method)
+    const request = decode(codec, method.request, input)
+    const write = method.describeWrite?.(request)
+    if (write !== undefined && method.scope === 'read') {
+      caller = await authorize(node, client, method, 'deploy')
+    }
+    if (node.isTermOld) await node.readTerm()
+    const handle = (): Promise<object> => method.handle({ node, client, caller, budget }, request)
+    const response = await (write === undefined
+      ? handle()
+      : access.audited({ client, method: 'POST', url: auditUrl(method, write) }, caller, handle))
+    return await encode(codec, method.response, response, context.clock)
+  } catch (error) {
+    throw toGrpcError(error, context.log)
+  } finally {
+    budget.release()
+  }
+}
+
+function identify(node: V3Node, client: EtcdClient, method: Method): Promise<Caller> | Caller {
+  if (method.scope !== 'open') return authorize(node, client, method, method.scope)
+  const anonymous = { kind: 'anonymous' } as const
+  if ((client.bearer ?? client.user) === undefined) return anonymous
+  // A client whose token has expired sends it along when it authenticates again.
+  return authorize(node, client, method, 'read').catch(() => anonymous)
+}
+
+const authorize = (
+  { access }: V3Node,
+  client: EtcdClient,
+  method: Method,
+  scope: ApiScope,
+): Promise<Caller> => access.authorize({ client, method: 'POST', url: auditUrl(method) }, scope)
+
+/** Ends when `options.signal` aborts. Throws `GrpcError`. */
+export async function* runStream<Output>(
+  { node, client, codec }: Exchange<Output>,
+  method: StreamMethod,
+  inputs: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  options: { readonly signal: AbortSignal; readonly requiresLeader: boolean },
+): AsyncGenerator<Output> {
+  const outbox = new Outbox(options.signal)
+  const { signal, send, fail } = outbox
+  async function* requests(): AsyncGenerator {
+    for await (const input of inputs) {
+      if (signal.aborted) return
+      yield decode(codec, method.request, input)
+    }
+  }
+  try {
+    const caller = await authorize(node, client, method, method.scope)
+    const authorized = node.access.untilRevoked(client, caller, method.scope, signal)
+    authorized.addEventListener('abort', () => fail(authorized.reason))
+    if (options.requiresLeader) {
+      await requireLeader(node)
+      keepRequiringLeader(node, signal).catch(fail)
+    }
+    method.handle({ node, client, caller, signal, send, fail }, requests()).then(outbox.end, fail)
+    for await (const response of outbox.responses()) {
+      if (node.isTermOld) await node.readTerm()
+      yield await node.slices.runPiece(() =>
+        encode(codec, method.response, response, node.context.clock),
+      )
+    }
+  } catch (error) {
+    throw toGrpcError(error, node.context.log)
+  } finally {
+    outbox.end()
+  }
+}
+
+async function requireLeader({ context: { store } }: V3Node): Promise<void> {
+  if ((await store.view()).staleForMs >= leaderSilentMs) throw etcdError('noLeader')
+}
+
+async function keepRequiringLeader(node: V3Node, signal: AbortSignal): Promise<void> {
+  while (!signal.aborted) {
+    await requireLeader(node)
+    await sleep(node.context.clock, leaderCheckMs, signal)
+  }
+}
+
+/** Passes the responses of a stream's handler to its reader. Each sender waits until its response is taken. */
+class Outbox {
+  readonly #ended = new AbortController()
+  /** Invariant: at most one for each sender, and none after the end. */
+  readonly #waiting: { readonly response: object; readonly onTaken: () => void }[] = []
+  #failure: { readonly error: unknown } | undefined
+  #wake: (() => void) | undefined
+
+  constructor(closed: AbortSignal) {
+    if (closed.aborted) this.end()
+    closed.addEventListener('abort', this.end, { signal: this.#ended.signal })
+  }
+
+  get signal(): AbortSignal {
+    return this.#ended.signal
+  }
+
+  readonly send = (response: object): Promise<void> =>
+    new Promise((onTaken) => {
+      if (this.signal.aborted) onTaken()
+      else this.#waiting.push({ response, onTaken })
+      this.#wake?.()
+    })
+
+  /** Has no effect after the end. */
+  readonly fail = (error: unknown): void => {
+    if (!this.signal.aborted) this.#failure = { error }
+    this.end()
+  }
+
+  readonly end = (): void => {
+    this.#ended.abort('closed')
+    for (const { onTaken } of this.#waiting.splice(0)) onTaken()
+    this.#wake?.()
+  }
+
+  async *responses(): AsyncGenerator<object> {
+    while (!this.signal.aborted) {
+      const next = this.#waiting.shift()
+      if (next === undefined) await new Promise<void>((resolve) => (this.#wake = resolve))
+      else {
+        try {
+          yield next.response
+        } finally {
+          next.onTaken()
+        }
+      }
+    }
+    if (this.#failure !== undefined) throw this.#failure.error
+  }
+}

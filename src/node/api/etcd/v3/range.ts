@@ -1,0 +1,174 @@
+/** `Range` and `Compact`. The store reads keys in order; counting, filtering and sorting happen here. */
+import { compareBytes } from '../../../../base/bytes.ts'
+import { type Revision, revision } from '../../../../base/ids.ts'
+import { type KeyValue, maxRowsPerRange } from '../../../../core/store/types.ts'
+import type { Consistency } from '../../../replica/store-access.ts'
+import type { Selection } from '../../kv/shapes.ts'
+import { type Call, currentHeader, type ResponseBudget, type V3Node } from './call.ts'
+import { etcdError, nameOf } from './errors.ts'
+import { selectionOf, toKeyValue, userRanges } from './keys.ts'
+import * as messages from './messages.ts'
+import type { Decoded, Init } from './schema.ts'
+
+export type RangeRequest = Decoded<typeof messages.RangeRequest>
+type RangeResponse = Init<Decoded<typeof messages.RangeResponse>>
+
+export async function range(call: Call, request: RangeRequest): Promise<RangeResponse> {
+  const { node, client, budget } = call
+  const rows = new RangeRows(request, budget)
+  if (request.serializable) await node.localRevision()
+  const consistency = request.serializable ? 'local' : 'linearizable'
+  const at = await scan(node, rows.ranges, { revision: rows.revision, consistency }, rows)
+  return { header: node.header(client, at), ...rows.toResponse() }
+}
+
+export async function compact(
+  call: Call,
+  request: Decoded<typeof messages.CompactionRequest>,
+): Promise<Init<Decoded<typeof messages.HeaderResponse>>> {
+  const { node, client } = call
+  const { store, clock } = node.context
+  const oldestKept = revisionOf(request.revision)
+  if (oldestKept === undefined) throw etcdError('compacted')
+  // etcd refuses a compaction that would remove nothing. In that case, this read fails.
+  await store.range({ key: '\0', revision: revision(oldestKept - 1) }, 'linearizable')
+  const isAllowed = client.mode === 'tls' || node.compactions.take(clock.monotonicMs())
+  if (!isAllowed) throw etcdError('tooManyRequests')
+  await store.compact(oldestKept)
+  // The next local read must be refused, also on a follower.
+  await node.revision('linearizable')
+  return { header: await currentHeader(call) }
+}
+
+/** Undefined for the latest revision, which etcd's clients ask for with 0 or less. */
+export const revisionOf = (number: bigint): Revision | undefined =>
+  number <= 0n ? undefined : revision(Math.min(Number(number), Number.MAX_SAFE_INTEGER))
+
+export interface RowSink {
+  /** When false, the following rows may come without their values. */
+  readonly needsValues: boolean
+  add(item: KeyValue): void
+}
+
+/**
+ * Passes all keys of `ranges` at one revision to `sink`. Resolves with the store's latest revision. Rejects like
+ * `StoreAccess.range`.
+ */
+export async function scan(
+  { context: { store } }: V3Node,
+  ranges: readonly Selection[],
+  options: { readonly revision: Revision | undefined; readonly consistency: Consistency },
+  sink: RowSink,
+): Promise<Revision> {
+  let { revision: at, consistency } = options
+  let latest = revision(0)
+  // An empty range still checks the revision.
+  for (const each of ranges.length > 0 ? ranges : [{ key: '\0', rangeEnd: '\0' }]) {
+    for (let key: string | undefined = each.key; key !== undefined;) {
+      const page = await store.range(
+        {
+          ...each,
+          key,
+          limit: maxRowsPerRange,
+          keysOnly: !sink.needsValues,
+          ...(at !== undefined && { revision: at }),
+        },
+        consistency,
+      )
+      for (const item of page.items) sink.add(item)
+      if (latest === 0) latest = page.revision
+      at ??= page.revision
+      // This node has the revision of the first page.
+      consistency = 'local'
+      const last: KeyValue | undefined = page.more ? page.items.at(-1) : undefined
+      key = last && `${last.key}\0`
+    }
+  }
+  return latest
+}
+
+type Order = (a: KeyValue, b: KeyValue) => number
+
+const orders: Readonly<Record<(typeof messages.SortTarget.values)[number], Order>> = {
+  KEY: (a, b) => (a.key < b.key ? -1 : 1),
+  VERSION: (a, b) => a.version - b.version,
+  CREATE: (a, b) => a.createRevision - b.createRevision,
+  MOD: (a, b) => a.modRevision - b.modRevision,
+  VALUE: (a, b) => compareBytes(a.value, b.value),
+}
+
+const noBytes = new Uint8Array(0)
+
+/** Collects the response to a `RangeRequest` from all keys in its range, which must be added in order. */
+export class RangeRows implements RowSink {
+  readonly ranges: readonly Selection[]
+  readonly revision: Revision | undefined
+  readonly #request: RangeRequest
+  readonly #budget: ResponseBudget
+  readonly #limit: number
+  /** Undefined for the order in which the keys are added. */
+  readonly #order: Order | undefined
+  readonly #sortsByValue: boolean
+  /** Invariant: with a limit, it holds the first `#limit` rows of the final order, and at most as many more. */
+  #rows: KeyValue[] = []
+  /** All keys in the range. As in etcd, filters and the limit do not change it. */
+  #count = 0
+  #matches = 0
+
+  /** Throws `GrpcError` for an invalid request. */
+  constructor(request: RangeRequest, budget: ResponseBudget) {
+    this.ranges = userRanges(selectionOf(request))
+    this.revision = revisionOf(request.revision)
+    this.#request = request
+    this.#budget = budget
+    this.#limit = request.limit > 0n ? Number(request.limit) : Infinity
+    const target = nameOf(messages.SortTarget, request.sortTarget)
+    const ascending = orders[target]
+    const isDescending = nameOf(messages.SortOrder, request.sortOrder) === 'DESCEND'
+    if (isDescending) this.#order = (a, b) => ascending(b, a)
+    else this.#order = target === 'KEY' ? undefined : ascending
+    this.#sortsByValue = target === 'VALUE'
+  }
+
+  get needsValues(): boolean {
+    if (this.#request.countOnly || this.#isComplete) return false
+    return this.#sortsByValue || !this.#request.keysOnly
+  }
+
+  get #isComplete(): boolean {
+    return this.#order === undefined && this.#rows.length >= this.#limit
+  }
+
+  add(item: KeyValue): void {
+    this.#count += 1
+    const request = this.#request
+    if (request.countOnly) return
+    if (!isWithin(item.modRevision, request.minModRevision, request.maxModRevision)) return
+    if (!isWithin(item.createRevision, request.minCreateRevision, request.maxCreateRevision)) return
+    this.#matches += 1
+    if (this.#isComplete) return
+    this.#budget.add(item)
+    this.#rows.push(item)
+    if (this.#rows.length >= 2 * this.#limit) this.#sortAndCut()
+  }
+
+  toResponse(): RangeResponse {
+    this.#sortAndCut()
+    const { keysOnly } = this.#request
+    return {
+      kvs: this.#rows.map((item) => toKeyValue(keysOnly ? { ...item, value: noBytes } : item)),
+      more: this.#matches > this.#rows.length,
+      count: BigInt(this.#count),
+    }
+  }
+
+  #sortAndCut(): void {
+    if (this.#order === undefined) return
+    this.#rows = this.#rows.toSorted(this.#order)
+    for (const item of this.#rows.splice(this.#limit)) this.#budget.remove(item)
+  }
+}
+
+/** A bound of 0 is no bound. */
+const isWithin = (value: number, min: bigint, max: bigint): boolean =>
+  value >= min && (max === 0n || value <= max)
