@@ -13,6 +13,7 @@ import { benchBoot } from './boot/boot.ts'
 import { benchCompose } from './compose.ts'
 import { benchConsensus, consensusLines } from './consensus/consensus.ts'
 import { benchStoreSize, storeSizeLines } from './consensus/store-size.ts'
+import { benchEtcdApi } from './etcd-api/etcd-api.ts'
 import { benchFailover, benchFailoverAgainst } from './failover.ts'
 import { benchFootprint } from './footprint.ts'
 import { type Figure, figureLines } from './figures.ts'
@@ -35,6 +36,7 @@ const usage = `usage: npm run bench -- failover [--cuts N] [--swarm-cuts N | --b
        npm run bench -- stability [--minutes N] [--json]
        npm run bench -- overload [--seconds N] [--loads idle,status,…] [--baseline BINARY] [--json]
        npm run bench -- consensus [--peer etcd] [--runs N] [--seconds N] [--clients 1,64,…] [--json]
+       npm run bench -- etcd-api [--runs N] [--seconds N] [--json]
        npm run bench -- store-size [--peer etcd] [--puts N] [--json]
        npm run bench -- settled [--units N] [--seconds N] [--changes N] [--out FILE] [--json]
        npm run bench -- schedule [--sizes 1000,10000,…] [--seed S] [--runs N] [--out FILE] [--picture FILE] [--json]`
@@ -102,6 +104,10 @@ async function measure(
       const [runs, seconds] = [count(values.runs), count(values.seconds ?? '10')]
       const data = await benchConsensus({ runs, seconds, clients }, printProgress)
       return { json, data, lines: consensusLines(data) }
+    }
+    case 'etcd-api': {
+      const [runs, seconds] = [count(values.runs), count(values.seconds ?? '10')]
+      return { json, ...(await benchEtcdApi({ runs, seconds }, printProgress)) }
     }
     case 'store-size': {
       if (values.peer !== 'etcd') throw new Error(usage)

@@ -1,6 +1,6 @@
 /**
  * Real nodes and a real etcd for etcd's own clients. Each runs in a network namespace, so clients use their
- * default ports. The nodes run from the source and have no container engine. Needs root.
+ * default ports. The nodes have no container engine. Needs root and the binary.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -9,14 +9,13 @@ import { request } from 'node:http'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { text } from 'node:stream/consumers'
-import type { Test } from 'tap'
 import { systemClock } from '../../src/platform/clock.ts'
+import { binaryFile } from '../../src/tools/rack/demo/scripts.ts'
 import { run, type RunResult } from '../../src/tools/rack/processes.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { debianPrograms } from '../bench/debian-programs.ts'
-import { addAddress, connectClient, makeNamespace } from '../node/boot/namespaces.ts'
+import { addAddress, connectClient, makeNamespace, type Scope } from '../node/boot/namespaces.ts'
 
-const jangada = [process.execPath, path.join(import.meta.dirname, '../../src/main.ts')]
 const waitMs = 60_000
 const clock = systemClock()
 
@@ -70,12 +69,13 @@ export class Program {
 export class Host {
   /** A temporary directory, and the working directory of all programs. */
   readonly directory = mkdtempSync(path.join(tmpdir(), 'jangada-etcd-'))
-  readonly #inside: readonly string[]
+  /** The start of a command line that runs a program on this host. */
+  readonly inside: readonly string[]
   readonly #programs: Program[] = []
 
-  constructor(t: Test, namespace: string, etcdDirectory: string) {
+  constructor(t: Scope, namespace: string, etcdDirectory: string) {
     const searchPath = `PATH=${etcdDirectory}/usr/bin:/usr/sbin:/usr/bin:/sbin:/bin`
-    this.#inside = ['ip', 'netns', 'exec', namespace, 'env', '-C', this.directory, searchPath]
+    this.inside = ['ip', 'netns', 'exec', namespace, 'env', '-C', this.directory, searchPath]
     t.teardown(async () => {
       await Promise.all(this.#programs.map((program) => program.kill()))
       rmSync(this.directory, { recursive: true })
@@ -84,7 +84,7 @@ export class Host {
 
   /** Runs a line of bash to its end. Its standard error is part of `stdout`. */
   sh(script: string): Promise<RunResult> {
-    return run([...this.#inside, 'bash', '-c', `exec 2>&1; ${script}`])
+    return run([...this.inside, 'bash', '-c', `exec 2>&1; ${script}`])
   }
 
   /** Resolves with the output of a line of bash. Rejects if it fails. */
@@ -96,7 +96,7 @@ export class Host {
 
   /** Starts a program, which is killed when the test ends. */
   start(...argv: readonly string[]): Program {
-    const program = new Program([...this.#inside, ...argv])
+    const program = new Program([...this.inside, ...argv])
     this.#programs.push(program)
     return program
   }
@@ -107,7 +107,7 @@ export class NodeHost extends Host {
   readonly address: string
   #node: Program | undefined
 
-  constructor(t: Test, namespace: string, etcdDirectory: string, number: number) {
+  constructor(t: Scope, namespace: string, etcdDirectory: string, number: number) {
     super(t, namespace, etcdDirectory)
     this.name = `n${number}`
     this.address = `10.77.0.${number}`
@@ -126,7 +126,7 @@ export class NodeHost extends Host {
   /** Starts the node, and resolves when its socket answers. */
   async up(...options: readonly string[]): Promise<void> {
     const sockets = ['--socket', this.#socketPath, '--docker-socket', '/nonexistent']
-    this.#node = this.start(...jangada, 'up', ...this.machineOptions, ...sockets, ...options)
+    this.#node = this.start(binaryFile, 'up', ...this.machineOptions, ...sockets, ...options)
     await this.#node.waitFor(/"message":"up"/)
   }
 
@@ -146,16 +146,14 @@ export class NodeHost extends Host {
 
   /** Runs a command of `jangada` against this node, and resolves with its output. */
   jangada(command: string): Promise<string> {
-    return this.output(
-      `JANGADA_ENDPOINT=unix://${this.#socketPath} ${jangada.join(' ')} ${command}`,
-    )
+    return this.output(`JANGADA_ENDPOINT=unix://${this.#socketPath} ${binaryFile} ${command}`)
   }
 }
 
 const etcdDirectory = (): Promise<string> => debianPrograms(['etcd-server', 'etcd-client'])
 
 /** Starts Debian's etcd as a single member on 127.0.0.1:2379 and 4001, with the v2 API. */
-export async function startEtcd(t: Test): Promise<Host> {
+export async function startEtcd(t: Scope): Promise<Host> {
   const host = new Host(t, makeNamespace(t), await etcdDirectory())
   const etcd = host.start(
     ...['etcd', '--name', 'n1', '--enable-v2', '--unsafe-no-fsync'],
@@ -171,13 +169,20 @@ export async function startEtcd(t: Test): Promise<Host> {
  * `workers` are admitted as workers only.
  */
 export async function startNodes(
-  t: Test,
+  t: Scope,
   { voters = 1, workers = 0 }: { readonly voters?: 1 | 3; readonly workers?: number } = {},
 ): Promise<readonly [NodeHost, ...NodeHost[]]> {
-  const hosts = await connectHosts(t, voters + workers)
+  return formCluster(await connectHosts(t, voters + workers), voters)
+}
+
+/** Like `startNodes`, on existing hosts. */
+export async function formCluster(
+  hosts: readonly NodeHost[],
+  voters: 1 | 3,
+): Promise<readonly [NodeHost, ...NodeHost[]]> {
   const [first, ...others] = hosts
   if (first === undefined) throw new Error('a cluster needs a machine')
-  await first.output([...jangada, 'init', ...first.machineOptions, '--voters', voters].join(' '))
+  await first.output([binaryFile, 'init', ...first.machineOptions, '--voters', voters].join(' '))
   await first.up()
   await Promise.all(
     others.map(async (host, at) => {
@@ -208,7 +213,8 @@ export async function setEtcd(hosts: readonly NodeHost[], mode: 'local' | 'tls')
   }
 }
 
-async function connectHosts(t: Test, count: number): Promise<NodeHost[]> {
+/** Creates hosts on one switch, with the addresses 10.77.0.1, 10.77.0.2, … */
+export async function connectHosts(t: Scope, count: number): Promise<NodeHost[]> {
   const programs = await etcdDirectory()
   const lan = makeNamespace(t)
   const ip = (...args: string[]): unknown => execFileSync('ip', ['-n', lan, ...args])

@@ -86,19 +86,7 @@ export function storeMethods({
           return local.range(call.request, call.consistency)
         },
       ],
-      [
-        'lease.keepAlive',
-        async (body: unknown): Promise<unknown> => ({
-          alive: await requireStore().leaseKeepAlive(checkLease(body).id),
-        }),
-      ],
-      [
-        'lease.timeToLive',
-        async (body: unknown) => ({
-          lease: await requireStore().leaseTimeToLive(checkLeaseQuery(body)),
-        }),
-      ],
-      ['lease.list', (body: unknown) => requireStore().leaseList(checkLeaseList(body).after)],
+      ...leaseCalls(requireStore),
       ['store.view', (): Promise<unknown> => requireStore().view()],
     ]),
     streamingCalls: new Map([
@@ -114,6 +102,18 @@ export function storeMethods({
     ]),
   }
 }
+
+const leaseCalls = (store: () => MemberStore): [string, (body: unknown) => Promise<unknown>][] => [
+  [
+    'lease.keepAlive',
+    async (body) => ({ alive: await store().leaseKeepAlive(checkLease(body).id) }),
+  ],
+  [
+    'lease.timeToLive',
+    async (body) => ({ lease: await store().leaseTimeToLive(checkLeaseQuery(body)) }),
+  ],
+  ['lease.list', (body) => store().leaseList(checkLeaseList(body).after)],
+]
 
 async function waitForRevision(
   clock: Clock,

@@ -21,12 +21,13 @@ interface Waiter {
   answerBytes: number
 }
 
-export async function openGrpc(endpoint: Endpoint): Promise<Connection> {
+/** `token` is sent with each call, as etcd's clients send theirs. */
+export async function openGrpc(endpoint: Endpoint, token?: string): Promise<Connection> {
   const socket = await openSocket(endpoint, 'h2')
-  return new GrpcConnection(socket, endpoint.kind === 'tls' ? 'https' : 'http')
+  return new GrpcConnection(socket, endpoint.kind === 'tls' ? 'https' : 'http', token)
 }
 
-class GrpcConnection implements Connection {
+export class GrpcConnection implements Connection {
   readonly #socket: Socket
   readonly #putHeaders: Buffer
   readonly #rangeHeaders: Buffer
@@ -38,11 +39,11 @@ class GrpcConnection implements Connection {
   #nextStream = 1
   #window = initialWindow
 
-  constructor(socket: Socket, scheme: 'http' | 'https') {
+  constructor(socket: Socket, scheme: 'http' | 'https', token?: string) {
     this.#socket = socket
-    this.#putHeaders = requestHeaders(scheme, '/etcdserverpb.KV/Put')
-    this.#rangeHeaders = requestHeaders(scheme, '/etcdserverpb.KV/Range')
-    this.#txnHeaders = requestHeaders(scheme, '/etcdserverpb.KV/Txn')
+    this.#putHeaders = requestHeaders(scheme, '/etcdserverpb.KV/Put', token)
+    this.#rangeHeaders = requestHeaders(scheme, '/etcdserverpb.KV/Range', token)
+    this.#txnHeaders = requestHeaders(scheme, '/etcdserverpb.KV/Txn', token)
     socket.on('data', (bytes: Buffer) => this.#handleBytes(bytes))
     socket.on('error', (error) => this.#fail(error))
     socket.on('close', () => this.#fail(new Error('the connection was closed')))
@@ -153,7 +154,7 @@ const uint32 = (value: number): Buffer => {
 }
 
 /** HPACK (RFC 7541) with the static table only, so that no state is kept between requests. */
-function requestHeaders(scheme: 'http' | 'https', path: string): Buffer {
+function requestHeaders(scheme: 'http' | 'https', path: string, token: string | undefined): Buffer {
   const post = 0x83
   const schemeField = scheme === 'http' ? 0x86 : 0x87
   const pathName = 0x04
@@ -171,6 +172,7 @@ function requestHeaders(scheme: 'http' | 'https', path: string): Buffer {
     Buffer.from([newName]),
     hpackText('te'),
     hpackText('trailers'),
+    ...(token === undefined ? [] : [Buffer.from([newName]), hpackText('token'), hpackText(token)]),
   ])
 }
 

@@ -37,10 +37,15 @@ export interface BootNode {
   line(isMatch: (line: Record<string, unknown>) => boolean): Promise<Record<string, unknown>>
 }
 
+/** A test, or the run of a benchmark. It calls the callbacks at its end, the last one first. */
+export interface Scope {
+  teardown(callback: () => unknown): void
+}
+
 let namespaceCount = 0
 
 /** Creates a network namespace, and removes it when the test ends. Returns its name. */
-export function makeNamespace(t: Test): string {
+export function makeNamespace(t: Scope): string {
   namespaceCount += 1
   const name = `jgd-${process.pid}-${namespaceCount}`
   execFileSync('ip', ['netns', 'add', name])
@@ -50,7 +55,7 @@ export function makeNamespace(t: Test): string {
 }
 
 /** Creates the interface `device` in `namespace`, and connects it to `eth0` of a new namespace. */
-export function connectClient(t: Test, namespace: string, device: string): string {
+export function connectClient(t: Scope, namespace: string, device: string): string {
   const client = makeNamespace(t)
   const peer = ['peer', 'name', 'eth0', 'netns', client]
   execFileSync('ip', ['-n', namespace, 'link', 'add', device, 'type', 'veth', ...peer])

@@ -46,11 +46,13 @@ export interface StreamMethod<Request = unknown, Response = unknown> extends Met
 
 export type Method = UnaryMethod | StreamMethod
 
-const unary = <Request, Response>(method: Omit<UnaryMethod<Request, Response>, 'kind'>): Method =>
-  ({ kind: 'unary', ...method }) as UnaryMethod
+const unary = <Request, Response>(
+  method: Omit<UnaryMethod<Request, Response>, 'kind'>,
+): Method => ({ kind: 'unary', ...method })
 
-const stream = <Request, Response>(method: Omit<StreamMethod<Request, Response>, 'kind'>): Method =>
-  ({ kind: 'stream', ...method }) as StreamMethod
+const stream = <Request, Response>(
+  method: Omit<StreamMethod<Request, Response>, 'kind'>,
+): Method => ({ kind: 'stream', ...method })
 
 /** The scopes are those of the same operations in `/v1/kv`. */
 export const methods: readonly Method[] = [

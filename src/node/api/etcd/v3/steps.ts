@@ -171,23 +171,14 @@ async function readAgain(
   )
   const puts = collectRows(call)
   await read(at, singleKeys, puts)
-  const pending = puts.rows.toSorted((a, b) => (a.key < b.key ? 1 : -1))
-  const addPutsBefore = (key: string | undefined): void => {
-    for (
-      let put = pending.at(-1);
-      put && (key === undefined || put.key < key);
-      put = pending.at(-1)
-    ) {
-      sink.add(put)
-      pending.pop()
-    }
-  }
+  const pending = puts.rows.toSorted((a, b) => (a.key < b.key ? -1 : 1))
   await read(before, reads, {
     needsValues: sink.needsValues,
     add: (item) => {
-      addPutsBefore(item.key)
+      const earlier = pending.filter(({ key }) => key < item.key).length
+      for (const put of pending.splice(0, earlier)) sink.add(put)
       if (!written.some((range) => covers(range, item.key))) sink.add(item)
     },
   })
-  addPutsBefore(undefined)
+  for (const put of pending) sink.add(put)
 }

@@ -67,11 +67,11 @@ export async function txn(
 
 function stepsOf(call: Call, operations: TxnRequest['success']): readonly Step[] {
   const steps = operations.map((operation) => stepOf(call, operation))
-  for (const [position, put] of steps.entries()) {
-    const key = operations[position]?.requestPut && put.writes[0]?.key
+  for (const [position, own] of steps.entries()) {
+    const key = operations[position]?.requestPut && own.writes[0]?.key
     if (key === undefined) continue
     const writesKey = (step: Step): boolean => step.writes.some((range) => covers(range, key))
-    if (steps.some((step) => step !== put && writesKey(step))) throw etcdError('duplicateKey')
+    if (steps.some((step) => step !== own && writesKey(step))) throw etcdError('duplicateKey')
   }
   return steps
 }
@@ -230,7 +230,8 @@ async function transact(
   const transaction = { compare, then, otherwise }
   const fault = faultOfTransaction(transaction)
   // Everything else about the keys is checked already.
-  if (fault !== undefined) throw etcdError(/bytes$/.test(fault) ? 'tooLarge' : 'tooManyOperations')
+  if (fault !== undefined)
+    throw etcdError(fault.endsWith('bytes') ? 'tooLarge' : 'tooManyOperations')
   const result = await node.context.store.transact(transaction)
   node.noteWrite(result.revision)
   return result

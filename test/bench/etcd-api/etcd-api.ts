@@ -1,0 +1,149 @@
+/**
+ * Compares durable puts and linearizable reads over etcd's gRPC API. The same generator drives three nodes and
+ * three members of Debian's etcd in turn. Each run starts new members, in new network namespaces.
+ */
+import path from 'node:path'
+import { assertPresent } from '../../../src/base/assert.ts'
+import { formatBearer, parseToken } from '../../../src/core/trust/token-text.ts'
+import type { TokenCreated } from '../../../src/node/api/answers.ts'
+import { systemClock } from '../../../src/platform/clock.ts'
+import { onInterrupt } from '../../../src/tools/rack/interrupt.ts'
+import { runOrThrow } from '../../../src/tools/rack/processes.ts'
+import type { Scope } from '../../node/boot/namespaces.ts'
+import { connectHosts, formCluster, type NodeHost, setEtcd } from '../../support/etcd-hosts.ts'
+import { median } from '../figures.ts'
+import type { GeneratorReport, GeneratorRequest } from './generator.ts'
+
+const clients = 64
+/** The lowest ratio to etcd that meets the goal. */
+const goal = 0.8
+const generatorTimeoutMs = 600_000
+const modes = ['local', 'tls'] as const
+type Mode = (typeof modes)[number]
+
+interface Run {
+  readonly mode: Mode
+  readonly jangada: GeneratorReport
+  readonly etcd: GeneratorReport
+}
+
+export async function benchEtcdApi(
+  { runs, seconds }: { readonly runs: number; readonly seconds: number },
+  progress: (line: string) => void,
+): Promise<{
+  readonly data: { readonly runs: readonly Run[] }
+  readonly lines: readonly string[]
+}> {
+  const results: Run[] = []
+  for (let run = 1; run <= runs; run += 1) {
+    for (const mode of modes) {
+      const measureWith = async (
+        name: string,
+        start: typeof startNodes,
+      ): Promise<GeneratorReport> => {
+        const report = await withScope((scope) => measure(scope, start, mode, seconds))
+        const [puts, reads] = [report.put, report.read].map(({ perSecond }) => perSecond.toFixed(0))
+        progress(`run ${run} of ${runs}, ${mode}, ${name}: ${puts} puts/s, ${reads} reads/s`)
+        return report
+      }
+      const jangada = await measureWith('Jangada', startNodes)
+      results.push({ mode, jangada, etcd: await measureWith('etcd', startMembers) })
+    }
+  }
+  return { data: { runs: results }, lines: tableOf(results) }
+}
+
+async function withScope<T>(work: (scope: Scope) => Promise<T>): Promise<T> {
+  const callbacks: (() => unknown)[] = []
+  const tearDown = async (): Promise<void> => {
+    for (const callback of callbacks.splice(0).toReversed()) await callback()
+  }
+  const release = onInterrupt(systemClock(), tearDown)
+  try {
+    return await work({ teardown: (callback) => void callbacks.push(callback) })
+  } finally {
+    await tearDown()
+    release()
+  }
+}
+
+async function measure(
+  scope: Scope,
+  start: typeof startNodes,
+  mode: Mode,
+  seconds: number,
+): Promise<GeneratorReport> {
+  const hosts = await connectHosts(scope, 4)
+  const loadHost = assertPresent(hosts.pop(), 'the host of the generator')
+  const credentials = await start(hosts, mode)
+  const members = hosts.map((host) => (mode === 'tls' ? host.address : host.inside))
+  const request: GeneratorRequest = { members, clients, seconds, ...credentials }
+  const generator = [process.execPath, path.join(import.meta.dirname, 'generator.ts')]
+  const argv = [...loadHost.inside, ...generator, JSON.stringify(request)]
+  return JSON.parse(await runOrThrow(argv, { timeoutMs: generatorTimeoutMs })) as GeneratorReport
+}
+
+/** With TLS, the nodes also check a token and record each put in the audit log. etcd does neither. */
+async function startNodes(hosts: readonly NodeHost[], mode: Mode): Promise<{ token?: string }> {
+  const [first] = await formCluster(hosts, 3)
+  if (mode === 'local') return {}
+  await setEtcd(hosts, mode)
+  const { token } = await first.api<TokenCreated>('POST', '/v1/tokens', { role: 'deploy' })
+  // A linearizable read brings the token to each node.
+  for (const host of hosts) await host.api('GET', '/v1/kv?key=any')
+  return { token: formatBearer(assertPresent(parseToken(token), 'a new token')) }
+}
+
+/** The members of etcd use TLS among themselves only if their clients do. Nodes always do. */
+async function startMembers(hosts: readonly NodeHost[], mode: Mode): Promise<{ token?: string }> {
+  const peerUrl = ({ address }: NodeHost): string =>
+    `${mode === 'tls' ? 'https' : 'http'}://${address}:2380`
+  const cluster = hosts.map((host) => `${host.name}=${peerUrl(host)}`).join(',')
+  const members = hosts.map((host) => {
+    const clientUrl = mode === 'tls' ? `https://${host.address}:2379` : 'http://127.0.0.1:2379'
+    return host.start(
+      ...['etcd', '--name', host.name, '--initial-cluster', cluster],
+      ...['--listen-peer-urls', peerUrl(host), '--initial-advertise-peer-urls', peerUrl(host)],
+      ...['--listen-client-urls', clientUrl, '--advertise-client-urls', clientUrl],
+      ...(mode === 'tls' ? ['--auto-tls', '--peer-auto-tls'] : []),
+    )
+  })
+  await Promise.all(members.map((member) => member.waitFor(/serving (insecure )?client requests/)))
+  return {}
+}
+
+function tableOf(results: readonly Run[]): readonly string[] {
+  const rows = modes.flatMap((mode) =>
+    (['put', 'read'] as const).map((kind) => {
+      const runs = results.filter((run) => run.mode === mode)
+      const figuresOf = (name: 'jangada' | 'etcd'): string[] => [
+        median(runs.map((run) => run[name][kind].perSecond)).toFixed(0),
+        median(runs.map((run) => run[name][kind].p99Ms)).toFixed(1),
+        String(runs.reduce((sum, run) => sum + run[name][kind].refused, 0)),
+      ]
+      const ratio = median(
+        runs.map((run) => run.jangada[kind].perSecond / run.etcd[kind].perSecond),
+      )
+      const verdict = ratio >= goal ? 'met' : 'MISSED'
+      return [
+        `${mode} ${kind}`,
+        ...figuresOf('jangada'),
+        ...figuresOf('etcd'),
+        ratio.toFixed(2),
+        verdict,
+      ]
+    }),
+  )
+  const head = [
+    '',
+    'JANGADA/s',
+    'p99 ms',
+    'REFUSED',
+    'ETCD/s',
+    'p99 ms',
+    'REFUSED',
+    'RATIO',
+    `GOAL ${goal}`,
+  ]
+  return [head, ...rows].map((cells) => cells.map((cell) => cell.padStart(11)).join(''))
+}

@@ -1,0 +1,182 @@
+/**
+ * Sends random and damaged input to etcd's v3 API. No request may fail with an internal error, change a key of the
+ * system, or reveal one.
+ */
+import fc from 'fast-check'
+import t from 'tap'
+import { compareBytes, concat, toBase64, toLatin1, utf8 } from '../../src/base/bytes.ts'
+import { grpcCodes, GrpcError, grpcFrame, GrpcFrameReader } from '../../src/base/grpc.ts'
+import { createEtcdApi } from '../../src/node/api/etcd/etcd.ts'
+import { binaryCodec, jsonCodec } from '../../src/node/api/etcd/v3/codecs.ts'
+import { covers, selectionOf } from '../../src/node/api/etcd/v3/keys.ts'
+import { methods } from '../../src/node/api/etcd/v3/methods.ts'
+import { localClient } from '../node/api/etcd/listening-node.ts'
+import { makeNode } from '../node/api/fixture.ts'
+
+const knownKeys = [
+  '',
+  '\0',
+  'a',
+  'b',
+  '/',
+  '/jangada/',
+  '/jangada/settings/cluster',
+  '/jangada0',
+  '~',
+]
+const key = fc
+  .oneof(
+    { weight: 6, arbitrary: fc.constantFrom(...knownKeys).map(utf8) },
+    fc.constantFrom('\u{10ffff}', 'k'.repeat(1024), `${'k'.repeat(1024)}😀`).map(utf8),
+    fc.uint8Array({ maxLength: 4 }),
+  )
+  .map(toBase64)
+const number = fc.constantFrom(0, 0, 1, 2, -1, '9223372036854775807', '-9223372036854775808')
+const choice = fc.integer({ min: 0, max: 5 })
+const some = <T extends Record<string, fc.Arbitrary<unknown>>>(fields: T) =>
+  fc.record(fields, { requiredKeys: 'key' in fields ? ['key'] : [] })
+const flag = fc.boolean()
+const range = some({
+  ...{ key, range_end: key, limit: number, revision: number, min_mod_revision: number },
+  ...{ sort_order: choice, sort_target: choice, keys_only: flag, serializable: flag },
+})
+const put = some({ key, value: key, lease: number, prev_kv: flag, ignore_value: flag })
+const deletion = some({ key, range_end: key, prev_kv: flag })
+const operations = fc.array(
+  some({ request_range: range, request_put: put, request_delete_range: deletion }),
+  { maxLength: 3 },
+)
+const compare = some({ key, result: choice, target: choice, version: number, value: key })
+const lease = some({ ID: number, TTL: number, keys: flag })
+const watch = some({ key, range_end: key, start_revision: number, filters: fc.array(choice) })
+const requests: Readonly<Record<string, fc.Arbitrary<unknown>>> = {
+  'KV/Range': range,
+  'KV/Put': put,
+  'KV/DeleteRange': deletion,
+  'KV/Txn': some({
+    compare: fc.array(compare, { maxLength: 2 }),
+    success: operations,
+    failure: operations,
+  }),
+  'KV/Compact': some({ revision: number }),
+  'Watch/Watch': fc.record({ create_request: watch }),
+}
+const validCall = fc
+  .constantFrom(...methods, ...methods.filter(({ name }) => name in requests))
+  .chain((method) => fc.tuple(fc.constant(method), requests[method.name] ?? lease))
+/** Overwrites some bytes. Most inputs stay intact, so that they get past the decoder. */
+const damage = fc.oneof(
+  fc.constant([]),
+  fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 3 }),
+)
+
+function damaged(bytes: Uint8Array, changes: readonly (readonly [number, number])[]): Uint8Array {
+  const copy = bytes.slice()
+  for (const [at, byte] of changes) copy[at % copy.length] = byte
+  return copy
+}
+
+/** Collects the responses of a stream until it has nothing more to send. */
+async function drain<T>(items: AsyncIterable<T>, closed: AbortController): Promise<T[]> {
+  const collected: T[] = []
+  setTimeout(() => closed.abort(), 2)
+  for await (const item of items) collected.push(item)
+  return collected
+}
+
+t.test('requests succeed or are refused, and leave the system alone', async (t) => {
+  const { store, context } = await makeNode()
+  const etcd = createEtcdApi(context)
+  const systemKeys = () => store.store.range({ key: '/jangada/', rangeEnd: '/jangada0' })
+  const itemsOf = (answer: ReturnType<typeof systemKeys>) =>
+    answer.kind === 'range' && answer.result.items
+  const before = itemsOf(systemKeys())
+  const viaGrpc = async (name: string, message: Uint8Array): Promise<string> => {
+    const call = { path: `/etcdserverpb.${name}`, client: localClient, requiresLeader: false }
+    const closed = new AbortController()
+    if (!etcd.isStream(call.path)) return toLatin1(await etcd.unary(call, message))
+    const messages = ReadableStream.from([message])
+    return toLatin1(concat(await drain(etcd.stream(call, messages, closed.signal), closed)))
+  }
+  const viaGateway = async (path: string, body: Uint8Array): Promise<string> => {
+    const closed = new AbortController()
+    const sent = { method: 'POST', path: `/v3/${path}`, query: '', contentType: '', body }
+    const response = await etcd.http({ ...sent, client: localClient, signal: closed.signal })
+    return typeof response.body === 'string'
+      ? response.body
+      : (await drain(response.body, closed)).join('')
+  }
+  const property = fc.asyncProperty(validCall, damage, async ([method, request], changes) => {
+    const json = utf8(JSON.stringify(request))
+    const descriptor = method.request.descriptor()
+    const binary = binaryCodec.encode(
+      descriptor,
+      jsonCodec.decode(descriptor, json) as Record<string, unknown>,
+    )
+    const grpcAnswer = await viaGrpc(method.name, damaged(binary, changes)).catch(
+      (error: unknown) => {
+        if (error instanceof GrpcError && error.code !== grpcCodes.internal) return ''
+        throw error
+      },
+    )
+    const gatewayAnswer = await viaGateway(method.paths[0], damaged(json, changes))
+    // No request names this prefix of the system's keys. `L2ph…` is its base64.
+    const revealsSystem = /\/jangada\/adm|"L2phbmdhZGEvYWRt/.test(grpcAnswer + gatewayAnswer)
+    return !revealsSystem && !gatewayAnswer.includes('code":13')
+  })
+  await fc.assert(property, { numRuns: 2000 })
+  t.same(itemsOf(systemKeys()), before)
+})
+
+t.test(
+  'the end of a range selects the same keys as its bytes, even if they are not UTF-8',
+  async (t) => {
+    // The order of characters beyond U+FFFF differs only against those from U+E000 on.
+    const text = fc.string({
+      unit: fc.constantFrom(...'a\x7f\x80¿ÿĀ߿ࠀ\ud7ff😀'),
+      minLength: 1,
+      maxLength: 3,
+    })
+    const tail = fc.array(
+      fc.constantFrom(1, 0x7f, 0x80, 0xbf, 0xc0, 0xc3, 0xe0, 0xed, 0xf0, 0xff),
+      { maxLength: 2 },
+    )
+    const property = fc.property(text, text, fc.nat(3), tail, (candidate, start, cut, bytes) => {
+      const rangeEnd = concat([utf8(start).subarray(0, -cut || undefined), Uint8Array.from(bytes)])
+      fc.pre(rangeEnd.length > 0)
+      const selection = selectionOf({ key: utf8('\0'), rangeEnd })
+      const isBefore = compareBytes(utf8(candidate), rangeEnd) < 0
+      fc.pre(!selection.rangeEnd?.includes('\ue000'))
+      return covers(selection, candidate) === isBefore
+    })
+    fc.assert(property, { numRuns: 5000 })
+    t.pass()
+  },
+)
+
+t.test('gRPC frames are read whatever the chunks, and other bytes are refused', async (t) => {
+  const messages = fc.array(fc.uint8Array({ maxLength: 300 }))
+  const isReadBack = fc.property(messages, fc.integer({ min: 1, max: 400 }), (sent, chunkBytes) => {
+    const bytes = concat(sent.map(grpcFrame))
+    const reader = new GrpcFrameReader(300)
+    const read: Uint8Array[] = []
+    for (let at = 0; at < bytes.length; at += chunkBytes) {
+      read.push(...reader.read(bytes.subarray(at, at + chunkBytes)))
+    }
+    return (
+      reader.bufferedBytes === 0 && read.map(toLatin1).join('|') === sent.map(toLatin1).join('|')
+    )
+  })
+  fc.assert(isReadBack)
+  const staysBounded = fc.property(fc.array(fc.uint8Array({ max: 1 })), (chunks) => {
+    const reader = new GrpcFrameReader(16)
+    try {
+      for (const chunk of chunks) reader.read(chunk)
+      return reader.bufferedBytes < 16 + 5
+    } catch (error) {
+      return error instanceof GrpcError
+    }
+  })
+  fc.assert(staysBounded)
+  t.pass()
+})
