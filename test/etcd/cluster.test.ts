@@ -28,9 +28,6 @@ const byRole = (): Promise<readonly [NodeHost, NodeHost, NodeHost]> =>
 const put = async (host: NodeHost, words: string): Promise<number> =>
   JSON.parse(await host.output(`etcdctl put ${words} -w json`)).header.revision
 
-const grant = async (host: NodeHost, ttl: number): Promise<string> =>
-  (await host.output(`etcdctl lease grant ${ttl}`)).split(' ')[1] ?? ''
-
 const succeeds = (host: NodeHost, script: string): Promise<unknown> =>
   eventually(script, async () => (await host.sh(script)).code === 0)
 
@@ -68,36 +65,37 @@ t.test(
   'after the leader dies, renewed leases stay, others expire, and watches resume',
   async (t) => {
     const [leader, follower] = await byRole()
-    const renewed = await grant(follower, 5)
-    const keepAlives = [leader, worker].map((host) =>
-      host.start('etcdctl', 'lease', 'keep-alive', renewed),
-    )
-    await Promise.all(keepAlives.map((each) => each.waitFor(/keepalived with TTL\(5\)/)))
-    const start = await put(follower, `lease/renewed 1 --lease ${renewed}`)
+    const start = String(await put(follower, 'l/start 1'))
     const watches = [leader, follower, worker].map((host) =>
-      host.start('etcdctl', 'watch', '--prefix', 'lease/', '--rev', String(start)),
+      host.start('etcdctl', 'watch', '--prefix', 'l/', '--rev', start),
     )
-    await Promise.all(watches.map((each) => each.waitFor(/renewed/)))
-    await put(follower, `lease/abandoned 2 --lease ${await grant(follower, 7)}`)
-    await leader.node.kill()
+    await Promise.all(watches.map((each) => each.waitFor(/start/)))
+    // A lock has a lease, which its client renews through its own node.
+    const renewed = follower.start('etcdctl', 'lock', '--ttl', '7', 'l/renewed')
+    await renewed.waitFor(/l\/renewed\/\w+\n/)
+    const abandoned = leader.start('etcdctl', 'lock', '--ttl', '8', 'l/abandoned')
+    await abandoned.waitFor(/l\/abandoned/)
+    await Promise.all([leader.node.kill(), abandoned.kill()])
     await succeeds(follower, 'etcdctl endpoint health')
-    await put(follower, 'lease/during 3')
+    await put(follower, 'l/during 1')
     await watches[1]?.waitFor(/DELETE/)
-    // The abandoned lease was the longer one, so the other has been renewed under the new leader.
+    // The longer lease has expired, so the shorter one has been renewed under the new leader.
+    const lease = /l\/renewed\/(\w+)/.exec(renewed.output)?.[1]
     t.match(
-      await follower.output(`etcdctl lease timetolive ${renewed} --keys`),
-      /TTL\(5s\), remaining\([1-4]s\).*lease\/renewed/,
+      await worker.output(`etcdctl lease timetolive ${lease} --keys`),
+      /TTL\(7s\).*l\/renewed/,
     )
+    t.match(await worker.output(`etcdctl lease keep-alive --once ${lease}`), /with TTL\(7\)/)
     await leader.up()
     for (const watch of watches) {
-      await watch.waitFor(/DELETE\nlease\/abandoned\n/)
-      const events = watch.output.split('\n').filter((line) => line !== '' && !line.startsWith('{'))
-      t.equal(
-        events.join(' '),
-        'PUT lease/renewed 1 PUT lease/abandoned 2 PUT lease/during 3 DELETE lease/abandoned',
-      )
+      await watch.waitFor(/DELETE\nl\/\w+\//)
+      const events = watch.output
+        .match(/(PUT|DELETE)\nl\/\w+/g)
+        ?.join(' ')
+        .replaceAll('\n', ' ')
+      t.equal(events, 'PUT l/start PUT l/renewed PUT l/abandoned PUT l/during DELETE l/abandoned')
     }
-    await Promise.all([...watches, ...keepAlives].map((each) => each.kill()))
+    await Promise.all([...watches, renewed].map((each) => each.kill()))
   },
 )
 

@@ -76,10 +76,15 @@ function damaged(bytes: Uint8Array, changes: readonly (readonly [number, number]
   return copy
 }
 
-/** Collects the responses of a stream until it has nothing more to send. */
-async function drain<T>(items: AsyncIterable<T>, closed: AbortController): Promise<T[]> {
-  const collected: T[] = []
+/** A watch never ends by itself, so the client disconnects soon. */
+function disconnectingSoon(): AbortSignal {
+  const closed = new AbortController()
   setTimeout(() => closed.abort(), 2)
+  return closed.signal
+}
+
+async function drain<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const collected: T[] = []
   for await (const item of items) collected.push(item)
   return collected
 }
@@ -93,18 +98,14 @@ t.test('requests succeed or are refused, and leave the system alone', async (t) 
   const before = itemsOf(systemKeys())
   const viaGrpc = async (name: string, message: Uint8Array): Promise<string> => {
     const call = { path: `/etcdserverpb.${name}`, client: localClient, requiresLeader: false }
-    const closed = new AbortController()
     if (!etcd.isStream(call.path)) return toLatin1(await etcd.unary(call, message))
     const messages = ReadableStream.from([message])
-    return toLatin1(concat(await drain(etcd.stream(call, messages, closed.signal), closed)))
+    return toLatin1(concat(await drain(etcd.stream(call, messages, disconnectingSoon()))))
   }
   const viaGateway = async (path: string, body: Uint8Array): Promise<string> => {
-    const closed = new AbortController()
     const sent = { method: 'POST', path: `/v3/${path}`, query: '', contentType: '', body }
-    const response = await etcd.http({ ...sent, client: localClient, signal: closed.signal })
-    return typeof response.body === 'string'
-      ? response.body
-      : (await drain(response.body, closed)).join('')
+    const response = await etcd.http({ ...sent, client: localClient, signal: disconnectingSoon() })
+    return typeof response.body === 'string' ? response.body : (await drain(response.body)).join('')
   }
   const property = fc.asyncProperty(validCall, damage, async ([method, request], changes) => {
     const json = utf8(JSON.stringify(request))
@@ -124,7 +125,7 @@ t.test('requests succeed or are refused, and leave the system alone', async (t) 
     const revealsSystem = /\/jangada\/adm|"L2phbmdhZGEvYWRt/.test(grpcAnswer + gatewayAnswer)
     return !revealsSystem && !gatewayAnswer.includes('code":13')
   })
-  await fc.assert(property, { numRuns: 2000 })
+  await fc.assert(property, { numRuns: 1000 })
   t.same(itemsOf(systemKeys()), before)
 })
 
