@@ -33,7 +33,7 @@ const key = fc
   .map(toBase64)
 const number = fc.constantFrom(0, 0, 1, 2, -1, '9223372036854775807', '-9223372036854775808')
 const choice = fc.integer({ min: 0, max: 5 })
-const some = <T extends Record<string, fc.Arbitrary<unknown>>>(fields: T) =>
+const some = (fields: Record<string, fc.Arbitrary<unknown>>) =>
   fc.record(fields, { requiredKeys: 'key' in fields ? ['key'] : [] })
 const flag = fc.boolean()
 const range = some({
@@ -134,7 +134,7 @@ t.test(
   async (t) => {
     // The order of characters beyond U+FFFF differs only against those from U+E000 on.
     const text = fc.string({
-      unit: fc.constantFrom(...'a\x7f\x80¿ÿĀ߿ࠀ\ud7ff😀'),
+      unit: fc.constantFrom('a', '\x7f', '\x80', '¿', 'ÿ', 'Ā', '\u07ff', '\u0800', '\ud7ff', '😀'),
       minLength: 1,
       maxLength: 3,
     })

@@ -31,7 +31,7 @@ async function openLocally(inside: readonly string[], count: number): Promise<Co
   const script = `for (let at = 0; at < ${count}; at += 1) {
     const socket = require('node:net').connect(${port}, '127.0.0.1', () => process.send('', socket))
   }`
-  const [program = '', ...args] = [...inside, process.execPath, '-e', script]
+  const [program, ...args] = [...inside, process.execPath, '-e', script]
   const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
   const connections: Connection[] = []
   for await (const [, socket] of on(child, 'message', { close: ['exit'] })) {
