@@ -13,7 +13,7 @@ import { type Duplex, pipeline } from 'node:stream'
 import type { HostConfig } from '../base/container-spec.ts'
 import { describeError } from '../base/errors.ts'
 import { fenceSliceOf, type HostUnitOwner } from '../base/host-units.ts'
-import { containerOfHostUnit, givenNameLabel } from '../core/reconcile/labels.ts'
+import { containerOfHostUnit, givenNameLabel, ownerOf } from '../core/reconcile/labels.ts'
 import { systemClock } from '../platform/clock.ts'
 import { peerProcessOf } from '../platform/host-units/peer-process.ts'
 import { HostUnitRecords } from '../platform/host-units/records.ts'
@@ -36,6 +36,12 @@ const containerUrl = /^((?:\/v[\d.]+)?\/containers\/)([^/?]+)(\/\w+)?/
 interface Inspected {
   readonly Name?: string
   readonly HostConfig?: HostConfig
+}
+
+interface Listed {
+  readonly Id: string
+  readonly Names: readonly string[]
+  readonly Labels: Readonly<Record<string, string>>
 }
 
 export interface DockerProxyOptions {
@@ -179,13 +185,16 @@ async function requireInSlice(socketPath: string, container: string, slice: stri
 async function engineNameOf(socketPath: string, name: string): Promise<string> {
   if (!/^[\w.-]+$/.test(name) || /^(?:create|json|prune|[0-9a-f]{64})$/.test(name)) return name
   const filters = encodeURIComponent(JSON.stringify({ label: [`${givenNameLabel}=${name}`] }))
-  // The newest container comes first.
-  const [newest] = await ask<readonly { Names: readonly string[] }[]>(
+  const listed = await ask<readonly Listed[]>(
     socketPath,
     `/containers/json?all=1&filters=${filters}`,
   )
-  // A linked container also has names with a second slash.
-  const engineName = newest?.Names.find((each) => each.lastIndexOf('/') === 0)?.slice(1)
+  // The newest container comes first. Any container may have the label from its image.
+  const engineName = listed
+    .flatMap(({ Id: id, Names, Labels: labels }) =>
+      Names.map((each) => ({ id, name: each.slice(1), labels })),
+    )
+    .find((each) => ownerOf(each) !== undefined)?.name
   if (engineName === undefined) return name
   const { Name } = await ask<Inspected>(socketPath, `/containers/${name}/json`)
   return Name === `/${name}` ? name : engineName

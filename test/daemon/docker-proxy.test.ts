@@ -6,10 +6,29 @@ import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import t, { type Test } from 'tap'
 import type { HostUnitOwner } from '../../src/base/host-units.ts'
+import { type Generation, unitName } from '../../src/base/ids.ts'
+import { writeLabels } from '../../src/core/reconcile/labels.ts'
 import { dockerProxy } from '../../src/daemon/docker-proxy.ts'
 
 const owner: HostUnitOwner = { clusterId: 'c', hash: 'h', systemdRequires: [] }
 const fenced: HostUnitOwner = { ...owner, fence: { id: 'f00', graceMs: 0 } }
+
+const Labels = writeLabels({
+  ...{
+    clusterId: 'c',
+    unit: unitName('web.service'),
+    generation: 7 as Generation,
+    hash: 'h',
+    bootId: 'b',
+    restarts: 0,
+  },
+  stop: { before: [], signal: undefined, graceMs: 0 },
+})
+/** The first container has the labels from its image only. */
+const namedWeb = [
+  { Id: '1', Names: ['/impostor'], Labels },
+  { Id: '2', Names: ['/a/link', '/jangada-web-7'], Labels },
+]
 
 /** Starts a proxy before a server that echoes each body, and that knows the containers `inside` and `outside`. */
 async function startProxy(t: Test, caller: HostUnitOwner | undefined) {
@@ -18,7 +37,7 @@ async function startProxy(t: Test, caller: HostUnitOwner | undefined) {
   const engine = http.createServer((request, response) => {
     const CgroupParent = request.url?.includes('inside') ? 'jangada-f00.slice' : ''
     if (request.url?.includes('filters') === true)
-      response.end(request.url.includes('web') ? '[{"Names":["/a/link","/jangada-web-7"]}]' : '[]')
+      response.end(request.url.includes('web') ? JSON.stringify(namedWeb) : '[]')
     else if (request.url?.includes('/kill') === true) response.end(request.url)
     else if (request.method === 'GET')
       response.end(JSON.stringify({ HostConfig: { CgroupParent } }))

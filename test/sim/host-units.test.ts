@@ -13,6 +13,8 @@ import {
   unitRows,
 } from './unit-helpers.ts'
 
+t.setTimeout(300_000)
+
 const longMs = 20_000
 const daemon = (rules = '', unit = ''): string =>
   `[Unit]\n${unit}\n[Service]\nRestart=always\nExecStart=/opt/bin/agent\n[X-Fleet]\n${rules}\n`
@@ -361,3 +363,63 @@ t.test('a container starts the loaded sidekick that it requires, as under fleet'
   await setDesiredState(cluster, 'web.service', 'loaded')
   t.equal(await stateOf(cluster, 'announce.service'), 'inactive/dead')
 })
+
+t.test('a job that a host unit requires runs once', async (t) => {
+  const cluster = await startWithHostUnits()
+  await startUnit(
+    cluster,
+    'app.service',
+    daemon('MachineOf=migrate.service', 'Requires=migrate.service'),
+  )
+  await startUnit(cluster, 'migrate.service', job)
+  await machineOf(cluster, 'app.service')
+  await cluster.runFor(longMs)
+  t.equal(runsOf(cluster, 'migrate.service'), 1)
+})
+
+t.test(
+  'a sidekick with RemainAfterExit= runs again after a restart of its unit that the agent has missed',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'web.service', daemon())
+    const sidekick = `[Unit]\nBindsTo=web.service\n${job}RemainAfterExit=yes\n[X-Fleet]\nMachineOf=web.service\n`
+    await startUnit(cluster, 'announce.service', sidekick)
+    const { systemd } = await machineOf(cluster, 'announce.service')
+    systemd.stop('web.service')
+    systemd.start('web.service')
+    await cluster.runFor(longMs)
+    t.equal(await stateOf(cluster, 'announce.service'), 'active/exited')
+    t.equal(runsOf(cluster, 'announce.service'), 2)
+  },
+)
+
+t.test('a sidekick stays stopped after its service has ended for good', async (t) => {
+  const cluster = await startWithHostUnits()
+  await startUnit(cluster, 'web.service', '[Service]\nExecStart=/bin/true\n')
+  await startUnit(
+    cluster,
+    'announce.service',
+    daemon('MachineOf=web.service', 'BindsTo=web.service'),
+  )
+  await cluster.runFor(longMs)
+  t.equal(await stateOf(cluster, 'announce.service'), 'activating/waiting waits for web.service')
+  t.equal(runsOf(cluster, 'web.service'), 1)
+})
+
+t.test(
+  'only a container that was submitted with the right to host units is found by scripts',
+  async (t) => {
+    const cluster = await startCluster(3, 3)
+    const labelOf = async (unit: string): Promise<string | undefined> => {
+      await startUnit(cluster, unit, unitFile('', { flags: '--name data' }))
+      await until(cluster, `${unit} runs`, () => machinesRunning(cluster, unit).length === 1)
+      const containers = cluster.machines.flatMap(({ engine }) => engine.running)
+      return containers.find(({ labels }) => labels['jangada.unit'] === unit)?.labels[
+        'jangada.name'
+      ]
+    }
+    t.equal(await labelOf('early.service'), '')
+    await setHostUnits(cluster, 'on')
+    t.equal(await labelOf('trusted.service'), 'data')
+  },
+)

@@ -32,6 +32,9 @@ const neverRun: HostUnitStatus = {
   isConditionUnmet: false,
 }
 
+const requirementsOf = ({ text }: Unit): string[] =>
+  [...text.matchAll(/^(?:Requires|BindsTo)=(.+)$/gm)].flatMap(([, names = '']) => names.split(' '))
+
 export class SimulatedSystemd {
   /** The units that the machine has by itself. */
   readonly machineUnits = new Set(['docker.service'])
@@ -59,14 +62,19 @@ export class SimulatedSystemd {
   /** Starts a unit as a timer or `systemctl start` does. */
   start(name: string): void {
     const unit = this.#units.get(name)
-    if (unit === undefined || unit.status.active === 'active') return
+    if (unit === undefined || unit.status.active === 'active' || unit.status.hasJob) return
+    for (const other of requirementsOf(unit)) this.start(other)
     this.#set(unit, { hasJob: true, restarts: 0 })
     this.#time.after(stepMs, () => this.#run(name, unit))
   }
 
+  /** Also stops the units that require this one. */
   stop(name: string): void {
     const unit = this.#units.get(name)
-    if (unit) this.#set(unit, { active: 'inactive', sub: 'dead', hasJob: false, result: 'success' })
+    if (unit === undefined || (unit.status.sub === 'dead' && !unit.status.hasJob)) return
+    this.#set(unit, { active: 'inactive', sub: 'dead', hasJob: false, result: 'success' })
+    for (const [other, each] of this.#units)
+      if (requirementsOf(each).includes(name)) this.stop(other)
   }
 
   /** Deletes the permit and kills the processes, as the fencer does. */
@@ -186,6 +194,8 @@ export class SimulatedSystemd {
         restarts,
       })
       this.#time.after(100, () => this.#run(name, unit))
+    } else if (exitCode === 0 && unit.text.includes('RemainAfterExit=yes')) {
+      this.#set(unit, { active: 'active', sub: 'exited', result, exitCode })
     } else if (exitCode === 0)
       this.#set(unit, { active: 'inactive', sub: 'dead', result, exitCode })
     else this.#set(unit, { active: 'failed', sub: 'failed', result, exitCode })

@@ -16,6 +16,8 @@ export type DependencyState =
   | 'active'
   /** The unit has run or has failed to start, and is not about to start again. */
   | 'ended'
+  /** The unit is a host unit, and systemd does not answer. Other units neither start nor stop because of it. */
+  | 'unknown'
 
 export interface LocalUnits {
   readonly states: ReadonlyMap<string, DependencyState>
@@ -40,7 +42,8 @@ export function reasonToWait(
     if (state !== 'active' && !startsTogether) return `waits for ${other}`
   }
   for (const other of rules.after) {
-    if (stateOf(other) === 'starting' && !dependsOn(other, unit, localUnits)) {
+    const mayBeStarting = stateOf(other) === 'starting' || stateOf(other) === 'unknown'
+    if (mayBeStarting && !dependsOn(other, unit, localUnits)) {
       return `starts after ${other}`
     }
   }
@@ -60,7 +63,7 @@ export function endedBoundUnit(
     const hasNotStarted = state === 'absent' || state === 'starting'
     if (hasNotStarted && rules.mayBeAbsent?.includes(other) === true) return false
     if (state === 'starting') return !dependsOn(other, unit, localUnits)
-    return state !== 'active'
+    return state !== 'active' && state !== 'unknown'
   })
 }
 

@@ -33,7 +33,9 @@ export interface HostUnitRules {
   readonly staysActive: boolean
   /** `Restart=` restarts the unit after an exit code other than 0. */
   readonly restartsOnFailure: boolean
-  readonly isOneshot: boolean
+  /** A oneshot service without `RemainAfterExit=`: it is never active, and has succeeded when it is inactive again. */
+  readonly isJob: boolean
+  readonly remainsAfterExit: boolean
   readonly usesEngine: boolean
 }
 
@@ -158,14 +160,14 @@ export function hostDependencies(facts: HostFacts): Pick<LocalUnits, 'states' | 
 
 function dependencyStateOf(desired: DesiredHostUnit, facts: HostFacts): DependencyState {
   const installed = facts.installed.get(desired.name)
-  const endedState = desired.ended?.active === 'inactive' ? 'active' : 'ended'
+  const isJob = desired.rules?.isJob !== false
+  const endedState = isJob && desired.ended?.active === 'inactive' ? 'active' : 'ended'
   if (installed === undefined) {
     if (facts.machineUnits.get(desired.name) === true) return 'ended'
     return desired.ended === undefined ? 'starting' : endedState
   }
   const { status } = installed
-  // Silence of systemd must not stop the units that are bound to this one.
-  if (status === undefined) return 'active'
+  if (status === undefined) return 'unknown'
   const work = facts.work.get(desired.name)
   if (work === 'stop' || work === 'remove' || status.active === 'deactivating') return 'ended'
   if (status.active === 'active') return 'active'
@@ -176,7 +178,7 @@ function dependencyStateOf(desired: DesiredHostUnit, facts: HostFacts): Dependen
   if (start === undefined) return 'starting'
   // As in systemd, a unit fulfils `Requires=` if a condition has skipped it, or if it is a job that has succeeded.
   if (status.isConditionUnmet) return 'active'
-  const isDone = desired.rules?.isOneshot !== false && status.active === 'inactive'
+  const isDone = isJob && status.active === 'inactive'
   return isDone && hasRun(status, start) ? 'active' : 'ended'
 }
 
@@ -254,6 +256,13 @@ function decide(unit: UnitName, history: HostUnitHistory, input: HostReconcileIn
   const view = { desired, rules, installed, status, history, systemdRequires }
   if (isBusy(status)) return decideWhileRunning(view, input)
   if (systemdRequires.join() !== owner.systemdRequires.join()) {
+    // systemd stops a unit when a required unit is removed. Forget the start, so that the unit can start again.
+    const hasLostUnit = owner.systemdRequires.some(
+      (other) => !input.desired.has(other) && !systemdRequires.includes(other),
+    )
+    if (hasLostUnit && owner.start !== undefined && !rules.isJob) {
+      return { unitState: states.observed(status), action: { kind: 'stop', unit } }
+    }
     return {
       unitState: states.observed(status),
       action: { kind: 'install', unit, systemdRequires },
@@ -264,11 +273,15 @@ function decide(unit: UnitName, history: HostUnitHistory, input: HostReconcileIn
 
 /** Undefined until systemd has been asked about all required units. */
 function systemdRequiresOf(
-  { required }: HostUnitRules,
+  { required, activates }: HostUnitRules,
   { desired, containerUnits, machineUnits }: HostReconcileInput,
 ): readonly string[] | undefined {
   if (required.some((other) => !machineUnits.has(other))) return undefined
+  // The agent has run a launched job already. systemd would run it again.
+  const isLaunchedJob = (other: string): boolean =>
+    desired.get(other)?.desiredState === 'launched' && desired.get(other)?.rules?.isJob === true
   return required
+    .filter((other) => other === activates || !isLaunchedJob(other))
     .filter(
       (other) => desired.has(other) || (machineUnits.get(other) && !containerUnits.has(other)),
     )
@@ -322,8 +335,10 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
   const start = startOf(installed, desired)
   const didRun = hasRun(status, start)
   const gaveUp = didRun && hasGivenUp(view)
-  const staysDown = didRun && !rules.staysActive && !gaveUp && !wasEndedByEngine(view)
-  if (staysDown && hasEndedByItself(view)) return decideAfterCompletion(view, input)
+  const wasInterrupted = wasEndedByEngine(view) || wasStoppedWithDependency(view, input)
+  if (didRun && !rules.staysActive && !gaveUp && !wasInterrupted) {
+    return decideAfterCompletion(view, input)
+  }
   const reason = waitReasonOf(view, input)
   if (reason !== undefined) {
     // systemd may have stopped the unit together with its dependency. `stop` forgets the start, so that the unit
@@ -333,7 +348,6 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
       ? { unitState }
       : { unitState, action: { kind: 'stop', unit } }
   }
-  if (staysDown) return { unitState: states.observed(status) }
   if (start !== undefined) {
     const delayMs = Math.min(retryMs.max, retryMs.min * 2 ** Math.max(0, history.starts - 1))
     const reconcileAtMs = (history.downSinceMs ?? input.nowMs) + delayMs
@@ -364,21 +378,40 @@ const hasGivenUp = ({ status, rules }: View): boolean =>
 
 /** A restart of the engine ends `docker run`. That is neither the unit's failure nor its completion. */
 const wasEndedByEngine = ({ rules, history, status }: View): boolean =>
-  rules.usesEngine && history.wasEngineDown && !(rules.isOneshot && status.active === 'inactive')
+  rules.usesEngine && history.wasEngineDown && !(rules.isJob && status.active === 'inactive')
 
-/** False if systemd may have stopped the unit together with a dependency. A stopped oneshot service has no exit code. */
-const hasEndedByItself = ({ rules, status, systemdRequires }: View): boolean =>
-  (rules.isOneshot && status.exitCode !== undefined) || systemdRequires.length === 0
+/**
+ * systemd stops a unit together with a unit that it requires. The stop itself is too short to be seen reliably, but the
+ * other unit is then down, or has started later than this one. A job with an exit code was not stopped.
+ */
+function wasStoppedWithDependency(
+  { rules, status, systemdRequires }: View,
+  input: HostFacts,
+): boolean {
+  if (rules.isJob && status.exitCode !== undefined) return false
+  return systemdRequires.some((name) => {
+    const other = input.desired.get(name)
+    if (other === undefined || other.rules?.isJob === true) return false
+    const otherStatus = input.installed.get(name)?.status
+    if (otherStatus?.isConditionUnmet === true) return false
+    if (otherStatus?.active !== 'active' || input.work.has(name)) return true
+    return other.desiredState === 'launched' && otherStatus.lastRunUs > status.lastRunUs
+  })
+}
 
 /** A service that has exited must not run again on another machine, unless a unit activates it or it never began. */
 function decideAfterCompletion(
-  { desired, status, history }: View,
+  { desired, rules, status, history }: View,
   input: HostReconcileInput,
 ): Decision {
   const unitState = states.observed(status)
-  const isActivated = input.desired.values().some(({ rules }) => rules?.activates === desired.name)
-  if (isActivated || status.exitCode === undefined || states.isSetupFailure(status))
-    return { unitState }
+  const isActivated = input.desired
+    .values()
+    .some((other) => other.rules?.activates === desired.name)
+  // With `RemainAfterExit=`, only a stop makes the unit inactive.
+  const wasStopped = rules.remainsAfterExit && status.active === 'inactive'
+  const hasExited = status.exitCode !== undefined && !states.isSetupFailure(status) && !wasStopped
+  if (isActivated || !hasExited) return { unitState }
   const reconcileAtMs = (history.downSinceMs ?? input.nowMs) + finalAfterMs
   return input.nowMs < reconcileAtMs
     ? { unitState, reconcileAtMs }

@@ -176,6 +176,7 @@ export interface HostUnitSpec extends ParsedUnitName {
   /** `RestartPreventExitStatus=` is set: the service can end in a way that `Restart=` does not undo. */
   readonly mayStayStopped: boolean
   readonly isOneshot: boolean
+  readonly remainsAfterExit: boolean
   /** A command or a dependency names Docker. */
   readonly usesEngine: boolean
   /** The unit that this timer, path, socket or automount starts. */
@@ -256,6 +257,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
    * flag more permissive than intended. Without this field, such a unit is refused.
    */
   readonly mayUseEmptyVariables?: true
+  /** Copied from the unit's record: its sender had the right to submit host units. */
+  readonly mayRunOnHost?: true
 }
 
 export type ContainerParseResult = ParseResult<ContainerUnitSpec>

@@ -466,9 +466,11 @@ export class Agent {
     const runningContainer = this.#engineWatch.containers?.find(
       (container) => container.state === 'running' && ownerOf(container)?.unit === placedUnit?.name,
     )
-    if (placedUnit !== undefined) return runningContainer?.name
-    return this.#engineWatch.containers?.find((each) => each.name === name && hostUnitOf(each))
-      ?.name
+    const ofHostUnit = this.#engineWatch.containers?.find(
+      (each) => each.name === name && hostUnitOf(each),
+    )
+    const isOfHostUnit = placedUnit === undefined || ofHostUnit?.state === 'running'
+    return (isOfHostUnit ? ofHostUnit : runningContainer)?.name
   }
 
   #createActionRunner(bootId: string): ActionRunner {
@@ -578,10 +580,10 @@ export class Agent {
     const work = actionRunner.inFlight
     const byKind = this.#hostUnits.split(
       this.#keepsUnitsStopped ? desired.map(toStopped) : this.#resources.permits.addTo(desired),
-      (unit) =>
+      ({ name, ended }) =>
         containers === undefined ||
-        work.has(unit) ||
-        this.#runningUnits().some((each) => each.unit === unit),
+        work.has(name) ||
+        (ended === undefined && containers.some((each) => ownerOf(each)?.unit === name)),
     )
     const result = reconcile(
       {

@@ -3,7 +3,6 @@ import { assertNever } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import { fenceSliceOf, hostUnitLabel, type InstalledHostUnit } from '../../base/host-units.ts'
-import type { UnitName } from '../../base/ids.ts'
 import { sameJson } from '../../base/same-json.ts'
 import { sha1 } from '../../base/sha1.ts'
 import type { GuardedContainer } from '../../core/liveness/fencer.ts'
@@ -105,9 +104,9 @@ export class HostUnitRunner {
 
   /**
    * Decides which units are host units. A unit that changes its kind belongs to its old runtime until it is gone
-   * there. `hasContainer` says whether the agent runs or starts a container of a unit.
+   * there. `hasContainer` says whether the agent has or creates a container whose run is not recorded as ended.
    */
-  split(placed: readonly DesiredUnit[], hasContainer: (unit: UnitName) => boolean): UnitsByKind {
+  split(placed: readonly DesiredUnit[], hasContainer: (unit: DesiredUnit) => boolean): UnitsByKind {
     const { placedUnits } = this.#options
     const installed = this.#installed ?? new Map<string, InstalledHostUnit>()
     const activated = new Set(
@@ -126,7 +125,7 @@ export class HostUnitRunner {
     for (const unit of placed) {
       const { name, hash, fileState } = unit
       const isForSystemd =
-        installed.get(name)?.owner.hash === hash || (activated.has(name) && !hasContainer(name))
+        installed.get(name)?.owner.hash === hash || (activated.has(name) && !hasContainer(unit))
       const spec =
         placedUnits.hostSpecOf(name, hash) ??
         (isForSystemd ? placedUnits.specIfActivated(name, hash) : undefined)
@@ -351,7 +350,7 @@ export class HostUnitRunner {
 const rulesBySpec = new WeakMap<HostUnitSpec, HostUnitRules>()
 
 function rulesOf(spec: HostUnitSpec): HostUnitRules {
-  const { activates, restart, isOneshot, usesEngine, mayStayStopped } = spec
+  const { activates, restart, isOneshot, remainsAfterExit, usesEngine, mayStayStopped } = spec
   const rules = rulesBySpec.get(spec) ?? {
     dependencies: hostDependencyRules(spec),
     required: [
@@ -360,7 +359,8 @@ function rulesOf(spec: HostUnitSpec): HostUnitRules {
     activates,
     staysActive: unitTypeOf(spec.name) !== 'service' || (restart === 'always' && !mayStayStopped),
     restartsOnFailure: (restart === 'always' || restart === 'on-failure') && !mayStayStopped,
-    isOneshot,
+    isJob: isOneshot && !remainsAfterExit,
+    remainsAfterExit,
     usesEngine,
   }
   rulesBySpec.set(spec, rules)

@@ -111,8 +111,8 @@ export class PlacedUnits implements RangeCopy {
 
   /** The units that a container unit requires, if its sender had the right to start host units. */
   mayStart(unit: UnitName, hash: string): readonly string[] {
-    const { spec, asHostUnit } = this.#fileOf(unit, hash) ?? {}
-    return spec && asHostUnit ? [...spec.dependencies.requires, ...spec.dependencies.bindsTo] : []
+    const spec = this.specOf(unit, hash)
+    return spec?.mayRunOnHost ? [...spec.dependencies.requires, ...spec.dependencies.bindsTo] : []
   }
 
   #fileOf(unit: UnitName, hash: string): PlacedFile | undefined {
@@ -247,6 +247,7 @@ export class PlacedUnits implements RangeCopy {
       const spec: ContainerUnitSpec = {
         ...parsed.spec,
         ...(isFromOlderRelease && { mayUseEmptyVariables: true }),
+        ...(record.mayRunOnHost && { mayRunOnHost: true }),
       }
       // Docker's own client does not know secrets and blobs.
       const mayRunOnHost =

@@ -1,5 +1,6 @@
 /** Implements `ports/HostUnits` with files in `/run/systemd/system`, D-Bus and `journalctl`. */
 import { spawn } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { chmod, chown, rm, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
@@ -75,7 +76,9 @@ export class SystemdHostUnits implements HostUnits {
       const status = await this.#statuses
         .get(name, () => this.#manager.status(name))
         .catch(() => undefined)
-      return { name: name as UnitName, owner, status }
+      // systemd can never start a unit whose permit is gone. Without its hash, the unit is installed anew.
+      const isRevoked = owner.fence !== undefined && !existsSync(this.permitFileOf(owner.fence.id))
+      return { name: name as UnitName, owner: isRevoked ? { ...owner, hash: '' } : owner, status }
     }
     return Promise.all(owners.map(read))
   }

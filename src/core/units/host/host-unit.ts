@@ -64,6 +64,7 @@ export function readHostUnit(
     description: readDescription(options, name),
     restart: last('Restart') ?? 'no',
     mayStayStopped: last('RestartPreventExitStatus') !== undefined,
+    remainsAfterExit: readBoolean(last('RemainAfterExit') ?? '') === true,
     isOneshot: last('Type') === 'oneshot',
     usesEngine: options.some(
       ({ name: key, value }) => key !== 'Description' && /\bdocker\b/.test(value),
