@@ -38,9 +38,11 @@ export async function runUnary<Output>(
     }
     if (node.isTermOld) await node.readTerm()
     const handle = (): Promise<object> => method.handle({ node, client, caller, budget }, request)
+    // The writes of local clients are only counted, so their keys are not needed.
+    const url = auditUrl(method, client.mode === 'local' ? undefined : write)
     const response = await (write === undefined
       ? handle()
-      : access.audited({ client, method: 'POST', url: auditUrl(method, write) }, caller, handle))
+      : access.audited({ client, method: 'POST', url }, caller, handle))
     return await encode(codec, method.response, response, context.clock)
   } catch (error) {
     throw toGrpcError(error, context.log)

@@ -188,8 +188,9 @@ export const methods: readonly Method[] = [
 /** The URL of a request in the audit log. */
 export function auditUrl(
   { paths: [path] }: Method,
-  write: Readonly<Record<string, Uint8Array | bigint>> = {},
+  write?: Readonly<Record<string, Uint8Array | bigint>>,
 ): string {
+  if (write === undefined) return `/v3/${path}`
   const fields = Object.entries(write).map(([name, value]) => {
     const text = typeof value === 'bigint' ? value : fromUtf8(value.subarray(0, maxKeyLength))
     return `${name}=${encodeURIComponent(String(text))}`
