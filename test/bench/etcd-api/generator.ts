@@ -22,7 +22,7 @@ export interface GeneratorRequest {
 export type GeneratorReport = Readonly<Record<'put' | 'read', LoadResult>>
 
 const port = 2379
-/** Each key is written this often before the measurement. So reads find it, and V8 has compiled the code. */
+/** Each key is written or read this often before a measurement, so that V8 has compiled the code. */
 const warmUpRounds = 3
 const keyOf = (number: number): string => `bench-${String(number).padStart(5, '0')}`
 
@@ -41,6 +41,22 @@ async function openLocally(inside: readonly string[], count: number): Promise<Co
   throw new Error('cannot connect to the loopback address of a member')
 }
 
+/** Puts `value` to all keys, or reads them without one. */
+async function warmUp(
+  connections: readonly Connection[],
+  value: string | undefined,
+): Promise<void> {
+  let sent = 0
+  const client = async (connection: Connection): Promise<void> => {
+    while (sent < warmUpRounds * keyCount) {
+      sent += 1
+      const key = keyOf(sent % keyCount)
+      if (!(await connection.request({ keys: [key], value }))) throw new Error(`${key} was refused`)
+    }
+  }
+  await Promise.all(connections.map(client))
+}
+
 async function run({
   members,
   token,
@@ -56,17 +72,6 @@ async function run({
   })
   const connections = (await Promise.all(byMember)).flat()
   const value = 'v'.repeat(valueBytes)
-  let written = 0
-  await Promise.all(
-    connections.map(async (connection) => {
-      while (written < warmUpRounds * keyCount) {
-        written += 1
-        const key = keyOf(written % keyCount)
-        if (!(await connection.request({ keys: [key], value })))
-          throw new Error(`cannot put ${key}`)
-      }
-    }),
-  )
   const random = new SeededRandom(1)
   const measure = (sent: string | undefined, forSeconds: number): Promise<LoadResult> => {
     const next = (): Operation => ({ keys: [keyOf(random.integer(0, keyCount - 1))], value: sent })
@@ -78,8 +83,9 @@ async function run({
       onAcknowledged: () => undefined,
     })
   }
+  await warmUp(connections, value)
   const put = await measure(value, seconds)
-  await measure(undefined, 1)
+  await warmUp(connections, undefined)
   const read = await measure(undefined, seconds)
   for (const connection of connections) connection.close()
   return { put, read }
