@@ -15,6 +15,7 @@ export const documentationPages = {
   networks: 'Networks and ports across machines',
   operations: 'Operate a cluster; all error codes',
   placement: 'Where units run',
+  postgresql: 'PostgreSQL with automatic failover',
   security: 'Tokens, users and certificates',
   units: 'Unit files: all keys and flags of "docker run"',
 } as const

@@ -1,0 +1,197 @@
+/**
+ * The guide docs/postgresql.md on a rack: two PostgreSQL servers under Patroni, which uses the nodes as its etcd.
+ * The primary's host loses power while clients write. Each run has a new rack, and `etcd` selects the v2 API.
+ *
+ *     npm run test:long -- postgresql [RUNS] [etcd3|etcd]     (as root; the results are in docs/bench/postgresql.md)
+ */
+import { randomUUID } from 'node:crypto'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import t, { type Test } from 'tap'
+import { systemClock } from '../../src/platform/clock.ts'
+import { machineSources } from '../../src/tools/image/build.ts'
+import { StepCache } from '../../src/tools/image/cache.ts'
+import { installDebian } from '../../src/tools/image/mmdebstrap.ts'
+import { sourceLines } from '../../src/tools/image/packages.ts'
+import { examplesDirectory, jangada } from '../../src/tools/rack/demo/expected-state.ts'
+import type { Rack } from '../../src/tools/rack/rack.ts'
+import { until } from '../../src/tools/rack/until.ts'
+import { buildBinary } from '../bench/rack.ts'
+import { startRack, waitForLeader } from '../scenarios/rack-fixture.ts'
+
+const [runs = '1', api = 'etcd3'] = process.argv.slice(2)
+const example = path.join(examplesDirectory, 'postgresql')
+const cacheDirectory = path.join(import.meta.dirname, '../../.cache/debian')
+const servers = ['n1', 'n2']
+const clientHost = 'n3'
+const password = randomUUID()
+const long = { timeoutMs: 300_000 }
+/** Each server commits at least this many rows as the primary. */
+const rowsMin = 1000
+
+/**
+ * Returns a directory that stands in for the image `debian:12`. It already has the Dockerfile's packages, because a rack
+ * reaches neither a registry nor a mirror. Nothing is installed on this computer.
+ */
+async function debianWithPackages(): Promise<string> {
+  const dockerfile = await readFile(path.join(example, 'Dockerfile'), 'utf8')
+  const packages = /--no-install-recommends (.*) \\/.exec(dockerfile)![1]!.split(' ')
+  const { codename, sources } = await machineSources()
+  const clock = systemClock()
+  await mkdir(cacheDirectory, { recursive: true })
+  const cache = new StepCache(cacheDirectory, clock, () => undefined)
+  const { directory } = await cache.step('postgresql', '', [codename, packages], async (into) => {
+    const sourcesList = path.join(into, 'sources.list')
+    await writeFile(sourcesList, `${sourceLines(sources).join('\n')}\n`)
+    const args = [
+      '--variant=apt',
+      '--dpkgopt=force-unsafe-io',
+      `--include=${packages.join(',')}`,
+      '--customize-hook=: >"$1/etc/apt/sources.list"; rm -f "$1"/etc/apt/sources.list.d/*',
+    ]
+    const root = path.join(into, 'root')
+    await installDebian({
+      codename,
+      root,
+      sourcesList,
+      args,
+      clock,
+      onStage: (what) => t.comment(what),
+    })
+  })
+  return path.join(directory, 'root')
+}
+
+/** Follows the section "Set up" of the guide. */
+async function setUp(rack: Rack, debian: string): Promise<void> {
+  const build = `tar -c -C ${debian} . | docker import - debian:12; docker build --network none -t patroni:15 ${example}`
+  await Promise.all(
+    [...servers, clientHost].map((host) => rack.sh(host, ['sh', '-ec', build], long)),
+  )
+  await jangada(rack, clientHost, 'settings', 'etcd=local')
+  for (const host of servers) await jangada(rack, clientHost, 'metadata', host, 'postgres=true')
+  const passwords = ['SUPERUSER', 'REPLICATION', 'RESTAPI'].map(
+    (role) => `PATRONI_${role}_PASSWORD=${password}\n`,
+  )
+  await rack.sh(clientHost, ['jangada', 'secret', 'set', 'postgres-passwords'], {
+    input: passwords.join(''),
+  })
+  const file = await readFile(path.join(example, 'postgres@.service'), 'utf8')
+  await rack.sh(clientHost, ['sh', '-c', 'cat >/run/postgres@.service'], {
+    input: file.replace('PATRONI_ETCD3_', `PATRONI_${api.toUpperCase()}_`),
+  })
+  await jangada(rack, clientHost, 'submit', '/run/postgres@.service')
+  await jangada(rack, clientHost, 'start', 'postgres@{1..2}')
+}
+
+/** Starts a container for `psql`, with the connection string of the guide in the variable `DATABASE`. */
+async function startClient(rack: Rack): Promise<void> {
+  const hosts = servers.map((host) => rack.host(host).address).join(',')
+  const database = `host=${hosts} user=postgres target_session_attrs=read-write connect_timeout=2 tcp_user_timeout=5000 keepalives_idle=2 keepalives_interval=1`
+  const variables = ['-e', `DATABASE=${database}`, '-e', `PGPASSWORD=${password}`]
+  const options = ['-d', '--name', 'client', '--network', 'host', ...variables]
+  await rack.sh(clientHost, ['docker', 'run', ...options, 'patroni:15', 'sleep', 'infinity'])
+}
+
+/** Runs a shell script in the client's container, and resolves with the lines of its output. */
+async function inClient(rack: Rack, script: string, input = ''): Promise<string[]> {
+  const command = ['docker', 'exec', '-i', 'client', 'sh', '-c', script]
+  return (await rack.sh(clientHost, command, { input })).split('\n').filter((line) => line !== '')
+}
+
+const psql = '/usr/lib/postgresql/15/bin/psql -qAt -v ON_ERROR_STOP=1 "$DATABASE"'
+const query = (rack: Rack, sql: string, host?: string): Promise<string[]> => {
+  const only = host && `" host=${rack.host(host).address} target_session_attrs=any"`
+  return inClient(rack, `${psql}${only ?? ''}`, sql)
+}
+
+/** Four sessions insert a row every 10 ms each, and connect again after an error. `psql` prints a row after its commit. */
+const startWriters = `for writer in 1 2 3 4; do
+  while :; do
+    echo 'INSERT INTO written DEFAULT VALUES RETURNING * \\watch 0.01' | ${psql} >>/tmp/committed
+    sleep 0.2
+  done >/dev/null 2>&1 &
+done`
+
+/** The rows whose commit a client has seen, as `ID|ADDRESS OF THE SERVER|SECONDS SINCE 1970`. */
+const committedRows = (rack: Rack): Promise<string[]> => inClient(rack, 'cat /tmp/committed')
+
+const rowsFrom = (rack: Rack, rows: readonly string[], host: string): string[] =>
+  rows.filter((row) => row.split('|')[1] === rack.host(host).address)
+
+const waitFor = <T>(rack: Rack, what: string, check: () => Promise<T | undefined>): Promise<T> =>
+  until(rack.clock, { what, pollMs: 1000, timeoutMs: 180_000 }, check)
+
+const waitForCommits = (rack: Rack, host: string): Promise<string[]> =>
+  waitFor(rack, `${host} has committed ${rowsMin} rows`, async () => {
+    const rows = rowsFrom(rack, await committedRows(rack), host)
+    return rows.length >= rowsMin ? rows : undefined
+  })
+
+/** Resolves with its host, once Patroni has recorded that a standby is synchronous. Only then may it take over. */
+const waitForSynchronousStandby = (rack: Rack): Promise<string> =>
+  waitFor(rack, 'a standby is synchronous', async () => {
+    for (const host of servers) {
+      const url = `http://${rack.host(host).address}:8008/synchronous`
+      if ((await rack.exec(clientHost, ['curl', '-sf', '-m2', url])).code === 0) return host
+    }
+    return undefined
+  })
+
+const missingRows = (expected: readonly string[], found: readonly string[]): string[] => [
+  ...new Set(expected).difference(new Set(found)),
+]
+
+async function failOver(t: Test, debian: string, cutsLeader: boolean): Promise<void> {
+  const rack = await startRack(t, { hosts: 3, cluster: {} })
+  await setUp(rack, debian)
+  await startClient(rack)
+  const standby = await waitForSynchronousStandby(rack)
+  const primary = servers.find((host) => host !== standby)!
+  await query(
+    rack,
+    `CREATE TABLE written (id uuid PRIMARY KEY DEFAULT gen_random_uuid(),
+      server inet DEFAULT inet_server_addr(), at numeric DEFAULT extract(epoch FROM now()))`,
+  )
+  const leader = cutsLeader ? primary : clientHost
+  if ((await waitForLeader(rack, clientHost)) !== leader) {
+    await jangada(rack, clientHost, 'leader', 'transfer', leader)
+  }
+  await inClient(rack, startWriters)
+  await waitForCommits(rack, primary)
+
+  let cutAtMs = 0
+  await rack.powerOff(primary, () => (cutAtMs = rack.clock.wallMs()))
+  const [firstRow = ''] = await waitForCommits(rack, standby)
+  const before = rowsFrom(rack, await committedRows(rack), primary)
+  const select = 'SELECT * FROM written'
+  t.same(missingRows(before, await query(rack, select)), [], 'the new primary has every row')
+
+  await rack.powerOn(primary)
+  await waitFor(
+    rack,
+    `${primary} is the synchronous standby`,
+    async () => (await waitForSynchronousStandby(rack)) === primary || undefined,
+  )
+  const all = await committedRows(rack)
+  await waitFor(
+    rack,
+    `${primary} has every row`,
+    async () => missingRows(all, await query(rack, select, primary)).length === 0 || undefined,
+  )
+  t.same(rowsFrom(rack, all, primary), before, 'the former primary has committed nothing more')
+  const secondsOf = (row = ''): string => (Number(row.split('|')[2]) - cutAtMs / 1000).toFixed(2)
+  t.comment(
+    `${before.length} rows before the cut, from ${secondsOf(before[0])} to ${secondsOf(before.at(-1))} s; ` +
+      `the next at ${secondsOf(firstRow)} s; ${all.length} in all`,
+  )
+}
+
+t.setTimeout(900_000 * (Number(runs) + 1))
+const debian = await debianWithPackages()
+await buildBinary()
+for (let run = 1; run <= Number(runs); run += 1) {
+  const cutsLeader = run % 2 === 1
+  const name = `run ${run}: the primary's host, ${cutsLeader ? 'the leader' : 'a follower'}, loses power`
+  void t.test(name, { timeout: 900_000 }, (t) => failOver(t, debian, cutsLeader))
+}
