@@ -106,10 +106,8 @@ function checkKey(
   }
 }
 
-function checkService(
-  options: readonly LocatedOption[],
-  { error, errorIfNew, warn, hasSyntaxErrors }: Diagnostics,
-): void {
+function checkService(options: readonly LocatedOption[], diagnostics: Diagnostics): void {
+  const { error, warn, hasSyntaxErrors } = diagnostics
   const values = (key: string): readonly LocatedOption[] => valuesOfKey(options, 'Service', key)
   const isOneshot = values('Type').at(-1)?.value === 'oneshot'
   const [start, second] = values('ExecStart')
@@ -133,20 +131,40 @@ function checkService(
       'User=core: only CoreOS has this user. Create it on the machines, or remove the line',
     )
   }
-  for (const { section, name, value, line } of options) {
-    if (section !== 'Service' || !name.startsWith('Exec')) continue
-    const split = splitWords(value)
-    if (!split.ok) {
-      const fix = value.endsWith('\\')
-        ? 'remove the spaces after it'
-        : 'correct the quotes and escapes'
-      errorIfNew(line, `${name}=: ${split.reason}: ${fix}`)
-    }
-    if (usesBashSyntax.test(value)) {
-      warn(line, `${name}=: the script needs bash, and only CoreOS has bash as sh. Write /bin/bash`)
-    }
+  for (const option of options) {
+    if (option.section === 'Service' && option.name.startsWith('Exec'))
+      checkCommand(option, diagnostics)
   }
 }
+
+function checkCommand(
+  { name, value, line, written = value }: LocatedOption,
+  { errorIfNew, warn }: Diagnostics,
+): void {
+  const split = splitWords(value)
+  if (!split.ok && value.endsWith('\\')) {
+    const lastLine = line + written.split('\n').length - 1
+    errorIfNew(lastLine, `${name}=: ${split.reason}: remove the spaces after it`)
+  } else if (!split.ok) {
+    errorIfNew(line, `${name}=: ${split.reason}: correct the quotes and escapes`)
+  }
+  const specifier = unknownSpecifier.exec(value.replaceAll('%%', ''))?.[0]
+  if (specifier !== undefined) {
+    errorIfNew(
+      line,
+      `${name}=: systemd does not know the specifier ${specifier}: write %% for each percent sign that the command should get`,
+    )
+  }
+  if (usesBashSyntax.test(value)) {
+    warn(line, `${name}=: the script needs bash, and only CoreOS has bash as sh. Write /bin/bash`)
+  }
+}
+
+/**
+ * The letters and digits that are no specifier in systemd.unit(5). The systemd of CoreOS passed them on, as in
+ * `date +%F`, but today's systemd does not run such a command.
+ */
+const unknownSpecifier = /%[\dekxzFKOQXZ]/
 
 const usesBashSyntax = /^[-@:+!]*(?:\S*\/)?sh\s.*(?:[\s"';]source\s|\[\[\s|<<<)/
 

@@ -77,6 +77,19 @@ t.test(
   },
 )
 
+t.test('a percent sign that systemd would take for an unknown specifier is refused', async (t) => {
+  const stamp = (format: string): string =>
+    outcome(service(`ExecStart=/opt/bin/agent --format ${format}`))
+  t.match(stamp('%F'), 'the specifier %F: write %%')
+  t.match(stamp('%%%F'), 'the specifier %F')
+  for (const format of ['%%F', '%H', '%{code}', '100%']) t.equal(stamp(format), stamp('plain'))
+})
+
+t.test('a space after a backslash is reported on its own line of a long command', async (t) => {
+  const text = '[Service]\nExecStart=/opt/bin/agent \\\n  --first \\\n  --second \\ \n'
+  t.match(parseUnit('a.service', text, { isNew: true }), { problems: [{ line: 4 }] })
+})
+
 t.test('unknown keys and habits of CoreOS cause warnings', async (t) => {
   t.match(warnings(service('ExecStart=/opt/bin/agent', 'Restrat=always')), 'did you mean Restart=')
   t.match(warnings(service('ExecStart=/opt/bin/agent', 'User=core')), 'only CoreOS has this user')
