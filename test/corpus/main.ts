@@ -1,15 +1,16 @@
 /**
  * `node test/corpus/main.ts fleet DIR` reads unit files that were written for fleet. It prints why files are
- * refused, how many are accepted, and how many of these can start without a change. The exit code is 2 for
+ * refused, and how many are accepted. `--start` compares a sample of them with systemd. The exit code is 2 for
  * wrong arguments. `compose DIR` does the same for Compose files: see `compose.ts`.
  */
 import { parseArgs } from 'node:util'
-import { readFleetCorpus, reportOf } from './fleet.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     most: { type: 'string', default: 'Infinity' },
+    seed: { type: 'string', default: '1' },
+    only: { type: 'string', default: '' },
     list: { type: 'boolean', default: false },
     start: { type: 'boolean', default: false },
   },
@@ -28,23 +29,23 @@ if (kind === 'compose' && directory !== undefined && rest.length === 0) {
   }
 } else if (kind !== 'fleet' || directory === undefined || rest.length > 0 || !(filesMax > 0)) {
   process.stderr.write(
-    'usage: npm run corpus -- fleet DIR [--most N] [--list] [--start]\n' +
+    'usage: npm run corpus -- fleet DIR [--list] [--start [--most N] [--seed S] [--only REGEX]]\n' +
       '       npm run corpus -- compose DIR [--list] [--start [--most N]]\n' +
-      '  --most N  count at most N files of each directory in DIR; compose: start only N files\n' +
+      '  --most N  start only N files, chosen at random\n' +
+      '  --seed S  choose other files; the default is 1\n' +
+      '  --only R  start only those of the chosen files whose path matches\n' +
       '  --list    name every file with its outcome\n' +
-      '  --start   compare with systemd or Docker Compose, and start every container on a real engine; needs root\n',
+      '  --start   start the files on a rack, and compare with systemd or Docker Compose; needs root and dist/jangada\n',
   )
   process.exitCode = 2
 } else {
-  const files = readFleetCorpus(directory, filesMax)
+  const { readFleetCorpus, reportOf, sampleOf } = await import('./fleet.ts')
+  const files = readFleetCorpus(directory)
   process.stdout.write(reportOf(files, values.list))
   if (values.start) {
-    const { startAll } = await import('./starts.ts')
-    const results = await startAll(files)
-    for (const { path, problem } of results) {
-      if (problem !== undefined) process.stdout.write(`${path}: ${problem}\n`)
-    }
-    const started = results.filter(({ problem }) => problem === undefined).length
-    process.stdout.write(`${String(started).padStart(5)}  started as written\n`)
+    const { compareStarts } = await import('./fleet-starts.ts')
+    const only = new RegExp(values.only)
+    const sample = sampleOf(files, filesMax, values.seed).filter(({ path }) => only.test(path))
+    await compareStarts(sample, files, (line) => process.stdout.write(`${line}\n`))
   }
 }
