@@ -161,7 +161,8 @@ export async function viewHost(rack: Rack, given: Case, unit: string): Promise<H
     .flatMap(([owner, ...words]) => (owner === unit ? `process ${words.join(' ')}` : []))
     .filter((fact) => /^process (busybox )?sleep /.test(fact))
   return {
-    facts: [...new Set(calls), ...daemons, ...containers.flatMap(factsOf)],
+    // The engine lists mounts in a random order.
+    facts: [...new Set(calls), ...daemons, ...containers.flatMap(factsOf)].toSorted(),
     isBusy: commands.some(isStep) || clients.length > attached.length,
   }
 }
