@@ -59,11 +59,21 @@ export function issuerKeys(
   const keys: KeyObject[] = []
   let signed = certificate
   for (const issuer of issuers) {
-    if (!issuer.ca || !isSignedBy(signed, issuer.publicKey)) break
-    keys.push(issuer.publicKey)
+    const key = issuer.ca ? readableKeyOf(issuer) : undefined
+    if (key === undefined || !isSignedBy(signed, key)) break
+    keys.push(key)
     signed = issuer
   }
   return keys
+}
+
+/** Undefined for an unknown algorithm. The handshake has used only the key of the peer's own certificate. */
+function readableKeyOf(certificate: X509Certificate): KeyObject | undefined {
+  try {
+    return certificate.publicKey
+  } catch {
+    return undefined
+  }
 }
 
 /** Whether the CA with `caKey` has signed `certificate`, directly or through the later CAs in `issuers`. */
@@ -144,9 +154,10 @@ const addressesOf = (names: string): string[] =>
  * Reads Node's format, one `NAME=value` on each line. Our subjects have each name once. A subject that has a
  * name twice is not ours, and the result is empty.
  */
-function readSubject(subject: string): ReadonlyMap<string, string> {
+function readSubject(subject: string | undefined): ReadonlyMap<string, string> {
   const parts = new Map<string, string>()
-  for (const line of subject.split('\n')) {
+  // Despite its declared type, Node's `subject` is undefined when the subject is empty.
+  for (const line of subject?.split('\n') ?? []) {
     const equals = line.indexOf('=')
     const name = line.slice(0, equals)
     if (equals < 1 || parts.has(name)) return new Map()

@@ -136,7 +136,14 @@ export class EtcdListener {
     }
     return createTlsServer(options, (socket) => {
       socket.on('error', () => socket.destroy())
-      this.#accept(socket, socket.alpnProtocol === 'h2')
+      try {
+        this.#accept(socket, socket.alpnProtocol === 'h2')
+      } catch (error) {
+        // Anyone can send a certificate, and reading it must not end the process.
+        const fields = { listener: 'etcd', cause: describeError(error) }
+        this.#options.log.debug('cannot accept a connection', fields)
+        socket.destroy()
+      }
     }).on('tlsClientError', (_error, socket) => socket.destroy())
   }
 
