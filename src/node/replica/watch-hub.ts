@@ -74,17 +74,19 @@ export class WatchHub {
 
   /** Call this after each apply, in the same turn of the event loop, before other code reads the store. */
   publish(batch: EventBatch): void {
-    const eventsByWatcher = new Map<Watcher, StoreEvent[]>()
-    for (const event of batch.events) {
-      const key = event.kind === 'put' ? event.item.key : event.key
-      for (const watcher of this.#watchersOf(key)) {
-        const events = eventsByWatcher.get(watcher)
-        if (events === undefined) eventsByWatcher.set(watcher, [event])
-        else events.push(event)
+    this.#published = batch.revision
+    const parts = new BatchParts(batch)
+    const matches: { readonly watcher: Watcher; readonly part: BatchPart }[] = []
+    for (const group of this.#groupsOf(batch)) {
+      for (const watcher of group) {
+        const part = parts.within(watcher.request)
+        if (part !== undefined) matches.push({ watcher, part })
       }
     }
-    this.#published = batch.revision
-    for (const [watcher, events] of eventsByWatcher) this.#enqueue(watcher, { ...batch, events })
+    // The watchers of the first key wake first.
+    for (const { watcher, part } of matches.toSorted((a, b) => a.part.start - b.part.start)) {
+      this.#enqueue(watcher, part.batch, part.bytes)
+    }
     this.onCompacted()
   }
 
@@ -130,7 +132,7 @@ export class WatchHub {
     if (watcher.isBehind || watcher.next > this.#published) return
     // Only the latest progress notification is needed.
     if (watcher.queue.at(-1)?.events.length === 0) watcher.queue.pop()
-    this.#enqueue(watcher, { revision: this.#published, events: [] })
+    this.#enqueue(watcher, { revision: this.#published, events: [] }, 0)
   }
 
   /**
@@ -224,10 +226,9 @@ export class WatchHub {
     return [...answer.batches, { revision: history.revision, events: [] }]
   }
 
-  #enqueue(watcher: Watcher, batch: EventBatch): void {
+  #enqueue(watcher: Watcher, batch: EventBatch, bytes: number): void {
     if (watcher.isBehind || batch.revision < watcher.request.fromRevision) return
     assert(batch.revision >= watcher.next, 'a watcher receives each revision once, in order')
-    const bytes = bytesOf(batch)
     if (watcher.queue.length > 0 && watcher.bytesQueued + bytes > maxBytesQueued) {
       watcher.next = batch.revision
       watcher.isBehind = true
@@ -255,17 +256,70 @@ export class WatchHub {
     return group
   }
 
-  *#watchersOf(key: string): Generator<Watcher> {
-    for (let slash = key.indexOf('/'); slash >= 0; slash = key.indexOf('/', slash + 1)) {
-      const group = this.#byPrefix.get(key.slice(0, slash + 1))
-      if (group !== undefined) yield* group
+  /** The groups that may have a watcher for one of the events. */
+  #groupsOf({ events }: EventBatch): ReadonlySet<Set<Watcher>> {
+    const groups = new Set<Set<Watcher>>()
+    for (const event of events) {
+      const key = keyOf(event)
+      for (let slash = key.indexOf('/'); slash >= 0; slash = key.indexOf('/', slash + 1)) {
+        const group = this.#byPrefix.get(key.slice(0, slash + 1))
+        if (group !== undefined) groups.add(group)
+      }
     }
-    for (const watcher of this.#others) {
-      const { key: start, rangeEnd } = watcher.request
-      if (rangeEnd === undefined ? key === start : key >= start && key < rangeEnd) yield watcher
-    }
+    return groups.add(this.#others)
   }
 }
+
+interface BatchPart {
+  /** The position of its first event in the whole batch. */
+  readonly start: number
+  readonly batch: EventBatch
+  readonly bytes: number
+}
+
+/**
+ * Finds the events of a range by binary search. Watchers with the same events share one part, because thousands of
+ * them may watch a deletion of thousands of keys.
+ */
+class BatchParts {
+  readonly #batch: EventBatch
+  readonly #parts = new Map<number, BatchPart>()
+
+  constructor(batch: EventBatch) {
+    this.#batch = batch
+  }
+
+  /** Undefined if the range has no event. */
+  within({ key, rangeEnd }: WatchRequest): BatchPart | undefined {
+    const { events } = this.#batch
+    const start = this.#countBefore(key)
+    const first = events[start]
+    if (first === undefined || (rangeEnd === undefined && keyOf(first) !== key)) return undefined
+    const end = rangeEnd === undefined ? start + 1 : this.#countBefore(rangeEnd)
+    if (end <= start) return undefined
+    const id = start * events.length + end
+    const known = this.#parts.get(id)
+    if (known !== undefined) return known
+    const batch = { ...this.#batch, events: events.slice(start, end) }
+    const part = { start, batch, bytes: bytesOf(batch) }
+    this.#parts.set(id, part)
+    return part
+  }
+
+  #countBefore(key: string): number {
+    const { events } = this.#batch
+    let low = 0
+    let high = events.length
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      if (keyOf(events[middle]!) < key) low = middle + 1
+      else high = middle
+    }
+    return low
+  }
+}
+
+const keyOf = (event: StoreEvent): string => (event.kind === 'put' ? event.item.key : event.key)
 
 function bytesOf({ events }: EventBatch): number {
   let bytes = 0

@@ -296,3 +296,17 @@ t.test('a slow reader gets only the latest progress notification', async (t) => 
     'nothing after this revision is compacted, so another member can continue the watch',
   )
 })
+
+t.test('watchers of the same events share them, and others get only their own', async (t) => {
+  const fixture = new HubFixture()
+  const { signal } = new AbortController()
+  const ranges = [{ key: 'a/', rangeEnd: 'a0' }, { key: 'a', rangeEnd: 'b' }, { key: 'a/2' }]
+  const firsts = ranges.map((keys) =>
+    fixture.hub.watch({ ...keys, fromRevision: revision(1) }, signal).next(),
+  )
+  fixture.apply(transaction(['b', 'a/2', 'a/1'].map((name) => put(name, ''))))
+  const [prefix, span, single] = (await Promise.all(firsts)).map(({ value }) => value.events)
+  t.equal(prefix, span)
+  t.equal(prefix.length, 2)
+  t.same(single, [prefix[1]])
+})
