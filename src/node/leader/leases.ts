@@ -127,7 +127,8 @@ export class LeaseController {
     this.#revoking.add(id)
     try {
       const { result } = await store.member.propose({ kind: 'leaseRevoke', id, term })
-      if (result?.kind === 'refused') this.#forget(id)
+      // A client of etcd's API may have granted the same id again meanwhile.
+      if (result?.kind === 'refused' && store.member.store.lease(id) === undefined) this.#forget(id)
     } catch (error) {
       log.debug('cannot revoke a lease', { cause: describeError(error) })
     }

@@ -36,7 +36,7 @@ t.teardown(() => {
   LeaseDeadlines.prototype.grant = originalGrant
 })
 
-function newLeader() {
+function newLeader(count = leaseCount) {
   const time = new SimulatedTime(new SeededRandom(1))
   const simulated = new SimulatedClock(time, new SeededRandom(2))
   const clock: Clock = {
@@ -58,8 +58,8 @@ function newLeader() {
     store.apply(command, { index: index(at), term: term(1) })
     replica.leases?.handleApplied(command)
   }
-  for (let n = 0; n < leaseCount; n += 1) apply({ kind: 'leaseGrant', id: leaseId(n), ttlMs })
-  const propose = async (command: Command): Promise<{ result: undefined }> => {
+  for (let n = 0; n < count; n += 1) apply({ kind: 'leaseGrant', id: leaseId(n), ttlMs })
+  const propose = async (command: Command): Promise<{ result: object | undefined }> => {
     if (command.kind === 'leaseRevoke') revoked.push(command.id)
     apply(command)
     return { result: undefined }
@@ -69,7 +69,7 @@ function newLeader() {
   const leaderTerm = { term: term(1), electedMs: 0, signal: new AbortController().signal }
   const leases = new LeaseController(context as unknown as ControllerContext, leaderTerm)
   replica.leases = leases
-  return { time, store, leases, revoked, apply }
+  return { time, store, leases, revoked, apply, member }
 }
 
 t.test('leases are taken over in batches, and none expires during the takeover', async (t) => {
@@ -95,4 +95,20 @@ t.test('leases are taken over in batches, and none expires during the takeover',
   )
   t.equal(new Set(revoked).size, leaseCount - 1)
   t.equal(await leases.keepAlive('new'), true)
+})
+
+t.test('a lease still expires if its id is granted again during a revocation', async (t) => {
+  const { time, store, apply, member } = newLeader(1)
+  const { propose } = member
+  member.propose = async (command) => {
+    member.propose = propose
+    // The client's own revocation comes first in the log.
+    apply({ kind: 'leaseRevoke', id: leaseId(0), term: undefined })
+    apply(command)
+    apply({ kind: 'leaseGrant', id: leaseId(0), ttlMs })
+    return { result: { kind: 'refused' } }
+  }
+  await time.runFor(10 * ttlMs)
+  t.equal(member.propose, propose)
+  t.equal(store.size.leases, 0)
 })
