@@ -71,30 +71,45 @@ t.test(
     )
     await Promise.all(watches.map((each) => each.waitFor(/start/)))
     // A lock has a lease, which its client renews through its own node.
-    const renewed = follower.start('etcdctl', 'lock', '--ttl', '7', 'l/renewed')
+    const renewed = follower.start('etcdctl', 'lock', '--ttl', '30', 'l/renewed')
     await renewed.waitFor(/l\/renewed\/\w+\n/)
     const abandoned = leader.start('etcdctl', 'lock', '--ttl', '8', 'l/abandoned')
     await abandoned.waitFor(/l\/abandoned/)
     await Promise.all([leader.node.kill(), abandoned.kill()])
     await succeeds(follower, 'etcdctl endpoint health')
     await put(follower, 'l/during 1')
-    await watches[1]?.waitFor(/DELETE/)
-    // The longer lease has expired, so the shorter one has been renewed under the new leader.
     const lease = /l\/renewed\/(\w+)/.exec(renewed.output)?.[1]
+    // A short TTL would test the speed of the machine. The time that is left grows only with a renewal.
+    let leastSeconds = Infinity
+    await eventually('the new leader has renewed the lease', async () => {
+      const { stdout } = await worker.sh(`etcdctl lease timetolive ${lease}`)
+      const seconds = Number(/remaining\((\d+)s\)/.exec(stdout)?.[1])
+      if (seconds < leastSeconds) leastSeconds = seconds
+      return seconds > leastSeconds
+    })
+    await watches[1]?.waitFor(/DELETE/)
     t.match(
       await worker.output(`etcdctl lease timetolive ${lease} --keys`),
-      /TTL\(7s\).*l\/renewed/,
+      /TTL\(30s\).*l\/renewed/,
     )
-    t.match(await worker.output(`etcdctl lease keep-alive --once ${lease}`), /with TTL\(7\)/)
+    t.match(await worker.output(`etcdctl lease keep-alive --once ${lease}`), /with TTL\(30\)/)
     await leader.up()
     for (const watch of watches) {
       await watch.waitFor(/DELETE\nl\/\w+\//)
-      const events = watch.output
+      await watch.waitFor(/l\/during\n/)
+    }
+    const [events, ...others] = watches.map(({ output }) =>
+      output
         .match(/(PUT|DELETE)\nl\/\w+/g)
         ?.join(' ')
-        .replaceAll('\n', ' ')
-      t.equal(events, 'PUT l/start PUT l/renewed PUT l/abandoned PUT l/during DELETE l/abandoned')
-    }
+        .replaceAll('\n', ' '),
+    )
+    // On a slow machine, the lease expires before the put.
+    t.match(
+      events,
+      /^PUT l.start PUT l.renewed PUT l.abandoned (PUT l.during DELETE l.abandoned|DELETE l.abandoned PUT l.during)$/,
+    )
+    t.same(others, [events, events])
     await Promise.all([...watches, renewed].map((each) => each.kill()))
   },
 )
