@@ -81,3 +81,33 @@ export function fromBase64(text: string): Uint8Array | undefined {
   for (let at = 0; at < binary.length; at += 1) bytes[at] = binary.charCodeAt(at)
   return bytes
 }
+
+/**
+ * Collects a message that arrives in chunks, in at most twice its size. A list of the chunks would not be bounded:
+ * a chunk of one byte costs an object, and may keep a whole buffer of its socket alive.
+ */
+export class GrowingBytes {
+  #buffer = new Uint8Array(0)
+  #length = 0
+
+  get length(): number {
+    return this.#length
+  }
+
+  /** Later calls of `append` do not change the result. */
+  get bytes(): Uint8Array {
+    return this.#buffer.subarray(0, this.#length)
+  }
+
+  /** Copies `chunk`. */
+  append(chunk: Uint8Array): void {
+    const length = this.#length + chunk.length
+    if (length > this.#buffer.length) {
+      const larger = new Uint8Array(Math.max(length, 2 * this.#buffer.length))
+      larger.set(this.bytes)
+      this.#buffer = larger
+    }
+    this.#buffer.set(chunk, this.#length)
+    this.#length = length
+  }
+}

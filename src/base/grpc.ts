@@ -1,5 +1,5 @@
 /** The status codes and message frames of gRPC: https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md */
-import { concat, utf8 } from './bytes.ts'
+import { GrowingBytes, utf8 } from './bytes.ts'
 
 export const grpcCodes = {
   ok: 0,
@@ -45,9 +45,8 @@ export function grpcFrame(message: Uint8Array): Uint8Array {
 /** Splits a stream of bytes into messages. */
 export class GrpcFrameReader {
   readonly #messageBytesMax: number
-  /** Invariant: the chunks start at a frame, and have `#bytes` < `#neededBytes` bytes in total. */
-  #chunks: Uint8Array[] = []
-  #bytes = 0
+  /** The start of a frame; undefined between frames. Invariant: shorter than `#neededBytes`. */
+  #incomplete: GrowingBytes | undefined
   #neededBytes = prefixBytes
 
   constructor(messageBytesMax: number) {
@@ -56,7 +55,7 @@ export class GrpcFrameReader {
 
   /** The size of the incomplete frame. */
   get bufferedBytes(): number {
-    return this.#bytes
+    return this.#incomplete?.length ?? 0
   }
 
   /**
@@ -64,10 +63,9 @@ export class GrpcFrameReader {
    * as its prefix has arrived.
    */
   read(chunk: Uint8Array): Uint8Array[] {
-    this.#chunks.push(chunk)
-    this.#bytes += chunk.length
-    if (this.#bytes < this.#neededBytes) return []
-    const bytes = this.#chunks.length === 1 ? chunk : concat(this.#chunks)
+    this.#incomplete?.append(chunk)
+    const bytes = this.#incomplete?.bytes ?? chunk
+    if (this.#incomplete !== undefined && bytes.length < this.#neededBytes) return []
     const messages: Uint8Array[] = []
     let at = 0
     for (;;) {
@@ -77,8 +75,8 @@ export class GrpcFrameReader {
       messages.push(bytes.subarray(at + prefixBytes, at + this.#neededBytes))
       at += this.#neededBytes
     }
-    this.#bytes = bytes.length - at
-    this.#chunks = this.#bytes === 0 ? [] : [bytes.subarray(at)]
+    this.#incomplete = at === bytes.length ? undefined : new GrowingBytes()
+    this.#incomplete?.append(bytes.subarray(at))
     return messages
   }
 

@@ -7,7 +7,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2'
 import type { Socket } from 'node:net'
-import { grpcRequestBytesMax } from '../base/etcd-limits.ts'
+import { grpcRequestBytesMax, grpcStreamRequestBytesMax } from '../base/etcd-limits.ts'
 import {
   encodeGrpcMessage,
   grpcCodes,
@@ -115,7 +115,7 @@ async function serveStream(
 ): Promise<void> {
   const closed = new AbortController()
   stream.once('close', () => closed.abort('closed'))
-  const reader = new GrpcFrameReader(grpcRequestBytesMax)
+  const reader = new GrpcFrameReader(grpcStreamRequestBytesMax)
   let unreadBytes = 0
   const output: HeldRequest = {
     ...held,

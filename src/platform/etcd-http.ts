@@ -1,6 +1,7 @@
 /** Serves HTTP/1.1 on etcd's ports: the v2 API, the JSON gateway, `/version` and `/health`. */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
+import { GrowingBytes } from '../base/bytes.ts'
 import { httpBodyBytesMax } from '../base/etcd-limits.ts'
 import type { EtcdApi, EtcdClient } from '../node/api/etcd/exchange.ts'
 import { type EtcdConnection, requestTimeoutMs, withToken, writeChunk } from './etcd-connection.ts'
@@ -69,7 +70,9 @@ export class EtcdHttpServer {
       return void response.end(answer.body)
     }
     response.flushHeaders()
-    for await (const chunk of answer.body) await writeChunk(response, chunk, held, signal)
+    // A watch keeps its request in memory.
+    const output: HeldRequest = { ...held, hold: (bytes) => held.hold(body.length + bytes) }
+    for await (const chunk of answer.body) await writeChunk(response, chunk, output, signal)
     response.end()
   }
 }
@@ -95,10 +98,12 @@ function trackUntilClosed(
 
 /**
  * A web page can make a browser on this machine send requests to the loopback address. The browser then sends
- * `Origin`, or, after DNS rebinding, the page's own name as `Host`.
+ * `Origin`, or, after DNS rebinding, the page's own name as `Host`. The GET for an image or a script has only
+ * `Sec-Fetch-Site`, which is `none` if the user has typed the address.
  */
 function refusalOf({ headers }: IncomingMessage, { mode }: EtcdClient): string | undefined {
   if (headers.origin !== undefined) return 'requests of web pages are refused; omit "Origin"'
+  if ((headers['sec-fetch-site'] ?? 'none') !== 'none') return 'requests of web pages are refused'
   const isOwnName = mode === 'tls' || loopbackHost.test(headers.host ?? 'localhost')
   return isOwnName
     ? undefined
@@ -111,15 +116,18 @@ function refuse(response: ServerResponse, status: number, reason: string): void 
 }
 
 /** Resolves with undefined when the body is too large. Node's `requestTimeout` limits the time. */
-async function readBody(request: IncomingMessage, held: HeldRequest): Promise<Buffer | undefined> {
-  const chunks: Buffer[] = []
+async function readBody(
+  request: IncomingMessage,
+  held: HeldRequest,
+): Promise<Uint8Array | undefined> {
+  const body = new GrowingBytes()
   let bytes = 0
   // The rest of a large body is read and dropped: clients read the response only after they have sent all of it.
   for await (const chunk of request as AsyncIterable<Buffer>) {
     bytes += chunk.length
     if (bytes > httpBodyBytesMax) continue
-    chunks.push(chunk)
+    body.append(chunk)
     held.hold(bytes)
   }
-  return bytes > httpBodyBytesMax ? undefined : Buffer.concat(chunks)
+  return bytes > httpBodyBytesMax ? undefined : body.bytes
 }

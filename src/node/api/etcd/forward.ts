@@ -8,6 +8,7 @@ import { toHex } from '../../../base/bytes.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import {
   grpcRequestBytesMax,
+  grpcStreamRequestBytesMax,
   httpBodyBytesMax,
   responseBytesMax,
 } from '../../../base/etcd-limits.ts'
@@ -38,7 +39,12 @@ const heldBytesMax = 2 * responseBytesMax
 const addressLengthMax = 32
 
 const text = Type.String({ maxLength: 16_384 })
-const clientSchema = Type.Object({ address: text, url: text, bearer: Type.Optional(text) })
+const clientSchema = Type.Object({
+  mode: text,
+  address: text,
+  url: text,
+  bearer: Type.Optional(text),
+})
 const checkHttp = checker(
   Type.Object({
     client: clientSchema,
@@ -89,6 +95,7 @@ interface Answering {
   readonly api: EtcdApi
   readonly signal: AbortSignal
   readonly callsToPeer: CallContext['callsToPeer']
+  /** Throws JGD_UNREACHABLE if the worker has accepted the client under another setting. */
   clientOf(sent: Type.Static<typeof clientSchema>): EtcdClient
   /** Sets the number of bytes that the request holds. Throws JGD_OVERLOADED. */
   hold(bytes: number): void
@@ -210,6 +217,9 @@ export class EtcdForwarder {
   ): AsyncGenerator {
     const served = this.#options.served()
     if (served === undefined) throw settingChangedError()
+    if (this.#options.isRestrictedWorker()) {
+      throw new JangadaError('JGD_FORBIDDEN', 'this machine is a worker, and cannot check tokens')
+    }
     const usage = this.#usage.get(peer.machineId) ?? { requests: 0, bytes: 0 }
     if (usage.requests >= requestsMax) throw overloadedError()
     this.#usage.set(peer.machineId, usage)
@@ -220,14 +230,18 @@ export class EtcdForwarder {
       heldBytes = bytes
       if (bytes > pieceBytes && usage.bytes > heldBytesMax) throw overloadedError()
     }
-    const clientOf: Answering['clientOf'] = ({ address, url, bearer }) => ({
-      mode: served.mode,
-      machineId: machineId(peer.machineId),
-      // The worker could forge its client's address, so the worker's own address is appended.
-      address: `${cutText(address, addressLengthMax)} via ${peer.remoteAddress}`,
-      url,
-      ...(bearer !== undefined && { bearer }),
-    })
+    const clientOf: Answering['clientOf'] = ({ mode, address, url, bearer }) => {
+      // While the setting changes, a stranger on the worker's TLS port must not count as a local process.
+      if (mode !== served.mode) throw settingChangedError()
+      return {
+        mode: served.mode,
+        machineId: machineId(peer.machineId),
+        // The worker could forge its client's address, so the worker's own address is appended.
+        address: `${cutText(address, addressLengthMax)} via ${peer.remoteAddress}`,
+        url,
+        ...(bearer !== undefined && { bearer }),
+      }
+    }
     const ended = new AbortController()
     const end = (): void => ended.abort('closed')
     for (const each of [signal, served.signal]) each.addEventListener('abort', end)
@@ -253,17 +267,17 @@ async function* answerHttp(sent: unknown, answering: Answering): AsyncGenerator 
   const client = answering.clientOf(request.client)
   const response = await api.http({ method, path, query, contentType, body, client, signal })
   const chunks = typeof response.body === 'string' ? [response.body] : response.body
-  if (typeof response.body === 'string') answering.hold(response.body.length)
+  if (typeof response.body === 'string') answering.hold(body.length + response.body.length)
   yield { status: response.status, headers: response.headers }
   for await (const chunk of chunks) {
-    answering.hold(chunk.length)
+    answering.hold(body.length + chunk.length)
     for (let at = 0; at < chunk.length;) {
       // A piece must not end between the halves of a surrogate pair.
       const end = at + pieceBytes + ((chunk.codePointAt(at + pieceBytes - 1) ?? 0) > 0xffff ? 1 : 0)
       yield chunk.slice(at, end)
       at = end
     }
-    answering.hold(0)
+    answering.hold(body.length)
   }
 }
 
@@ -274,7 +288,7 @@ async function* answerGrpc(sent: unknown, answering: Answering): AsyncGenerator 
   const call = { path, requiresLeader, client: answering.clientOf(client) }
   async function* requests(): AsyncGenerator<Uint8Array> {
     const items = callsToPeer.streamingCall('etcd.grpc-input', { name: input }, signal)
-    for await (const item of items) yield requireBytes(item, grpcRequestBytesMax)
+    for await (const item of items) yield requireBytes(item, grpcStreamRequestBytesMax)
   }
   const answerUnary = (request: Uint8Array): Promise<Uint8Array> => {
     answering.hold(request.length)
@@ -298,7 +312,13 @@ async function* answerGrpc(sent: unknown, answering: Answering): AsyncGenerator 
 }
 
 /** A worker cannot prove that a user has connected with a certificate, so it forwards only the token. */
-const sentClient = ({ address, url, bearer }: EtcdClient): Type.Static<typeof clientSchema> => ({
+const sentClient = ({
+  mode,
+  address,
+  url,
+  bearer,
+}: EtcdClient): Type.Static<typeof clientSchema> => ({
+  mode,
   address,
   url,
   ...(bearer !== undefined && { bearer }),

@@ -2,6 +2,7 @@
 import { once } from 'node:events'
 import t from 'tap'
 import { fromBase64, fromUtf8, utf8 } from '../../../../src/base/bytes.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
 import { grpcFrame } from '../../../../src/base/grpc.ts'
 import { revision } from '../../../../src/base/ids.ts'
 import { createEtcdApi } from '../../../../src/node/api/etcd/etcd.ts'
@@ -72,6 +73,15 @@ t.test('a large range in a transaction sees the writes before it, and none after
   t.same(rows.slice(0, 4), ['k/00000=old', 'k/00001=new', 'k/00003=old', 'k/00004=old'])
   t.same(rows.slice(-2), ['k/01499=old', 'k/z=new'])
   t.equal(rows.length, 1500)
+})
+
+t.test('a transaction that was applied never fails with "no leader"', async (t) => {
+  const node = await listeningNode(t)
+  fill(node.store, 1500)
+  node.store.range = () => Promise.reject(new JangadaError('JGD_NO_QUORUM', 'no quorum'))
+  const success = [{ request_put: { key: base64('a') } }, { request_range: allKeys }]
+  t.match(await post(node.etcd, 'kv/txn', { success }), { code: 2, message: /write was applied/ })
+  t.ok(node.store.store.get('a'))
 })
 
 t.test('a compare that the node evaluates is repeated when its key changes', async (t) => {

@@ -11,6 +11,9 @@ import { maxLeaseTtlMs } from '../../../../core/store/types.ts'
 import type { HttpRequest } from '../exchange.ts'
 import { V2Error } from './errors.ts'
 
+/** Far more than the API has. Parsing a million empty fields would block the event loop. */
+const fieldsMax = 1000
+
 export const keysUrl = '/v2/keys'
 export const keysMethods = ['HEAD', 'GET', 'PUT', 'POST', 'DELETE'] as const
 
@@ -73,7 +76,14 @@ function formOf({ method, contentType, body, query }: HttpRequest): URLSearchPar
   const hasForm =
     (method === 'PUT' || method === 'POST') &&
     /^application\/x-www-form-urlencoded\s*(;|$)/i.test(contentType)
-  return new URLSearchParams(`${hasForm ? fromUtf8(body) : ''}&${query}`)
+  const form = `${hasForm ? fromUtf8(body) : ''}&${query}`
+  if (form.split('&', fieldsMax + 1).length > fieldsMax) {
+    throw new V2Error(
+      'invalidField',
+      `a form has at most ${fieldsMax} fields: write "&" in a value as %26`,
+    )
+  }
+  return new URLSearchParams(form)
 }
 
 /** Accepts the words of Go's `strconv.ParseBool`. `label` is the field's name in etcd's message. */

@@ -30,7 +30,7 @@ import { Tree } from './tree.ts'
 
 /** Returns the first revision to report. Rejects with `V2Error` if the history no longer has it. */
 export async function startOfWait(
-  { store }: StoreContext,
+  { store, clock }: StoreContext,
   latest: Tree,
   { path, waitIndex }: KeysRequest,
   signal: AbortSignal,
@@ -40,6 +40,8 @@ export async function startOfWait(
   // The history is compacted by age, and etcd's is not. A file that has not changed needs no history.
   const { node } = await latest.lookUp(path)
   if (node !== undefined && !isDirectory(node) && node.modifiedIndex < waitIndex) return next
+  // The watch may read the whole history at once, so many new waits must not begin in the same turn.
+  await new TimeSlices(clock).yieldToEventLoop()
   try {
     // The `prevNode` of an event is read at the revision before it. Only a watch tells where the history begins.
     const probe = { key: deletionKey, fromRevision: revision(waitIndex - 1) }

@@ -3,6 +3,7 @@ import { isJangadaError } from '../../../../base/errors.ts'
 import { responseBytesMax } from '../../../../base/etcd-limits.ts'
 import { grpcCodes, GrpcError } from '../../../../base/grpc.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
+import { KeyedQueues } from '../../../../base/keyed-queues.ts'
 import { TokenBucket } from '../../../../base/token-bucket.ts'
 import { clusterSettings } from '../../../../core/records/keyspace.ts'
 import type { KeyValue } from '../../../../core/store/types.ts'
@@ -31,6 +32,7 @@ export class V3Node {
   /** All streams share these slices, so that one change with many watchers does not block the event loop. */
   readonly slices: TimeSlices
   readonly compactions: TokenBucket
+  readonly #largeResponses = new KeyedQueues()
   /** The number of open watches. */
   watches = 0
   /** The sum of all `ResponseBudget`s. */
@@ -70,6 +72,11 @@ export class V3Node {
     const { store, clock } = this.context
     this.#term = BigInt((await store.view()).term)
     this.#termReadAtMs = clock.monotonicMs()
+  }
+
+  /** Builds the large responses of all streams one at a time. Otherwise a change would be in memory once for each watch. */
+  inTurn<T>(build: () => Promise<T>): Promise<T> {
+    return this.#largeResponses.run('', build)
   }
 
   noteWrite(at: Revision): void {
@@ -141,6 +148,14 @@ export interface Call {
 export interface StreamCall<Response> extends Omit<Call, 'budget'> {
   /** Resolves when the client has taken the response, or when the stream has ended. Responses stay in order. */
   readonly send: (response: Response) => Promise<void>
+  /**
+   * Like `send`, but calls `build` only when the client is ready for the response. Nothing is sent if it resolves with
+   * undefined. `isLarge`: the response waits for `V3Node.inTurn`.
+   */
+  readonly sendLazily: (
+    build: (budget: ResponseBudget) => Promise<Response | undefined>,
+    isLarge: boolean,
+  ) => Promise<void>
   /** Ends the stream with an error. */
   readonly fail: (error: unknown) => void
   /** Aborts when the stream ends, for whatever reason. */

@@ -6,10 +6,11 @@ import {
   fromBinary,
   fromJson,
   type JsonValue,
+  ScalarType,
   toBinary,
   toJson,
 } from '@bufbuild/protobuf'
-import { BinaryReader } from '@bufbuild/protobuf/wire'
+import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { concat, fromUtf8 } from '../../../../base/bytes.ts'
 import { GrpcError } from '../../../../base/grpc.ts'
 import { cutText } from '../../../../base/text.ts'
@@ -36,10 +37,12 @@ const fieldsMax = 16_384
 /** A longer list is encoded in time slices. */
 const itemsAtOnceMax = 4
 const reasonLengthMax = 200
+/** Longer than any number or name of an enum's value. Parsing a million digits would block the event loop. */
+const wordLengthMax = 64
 
 export const binaryCodec: Codec<Uint8Array> = {
   decode: (message, input) => {
-    if (input.length > fieldsMax) requireFewFields(input)
+    if (input.length > fieldsMax) countFields(message, input, fieldsMax)
     return fromBinary(message, input, { readUnknownFields: false })
   },
   encode: (message, fields) => toBinary(message, create(message, fields)),
@@ -47,14 +50,29 @@ export const binaryCodec: Codec<Uint8Array> = {
   prepend: (items, _list, message) => concat([...items, message]),
 }
 
-function requireFewFields(input: Uint8Array): void {
+/** Includes the fields of nested messages. Throws if there are more than `max`. */
+function countFields(message: DescMessage, input: Uint8Array, max: number): number {
   const reader = new BinaryReader(input)
-  for (let count = 0; reader.pos < reader.len; count += 1) {
-    if (count === fieldsMax) throw etcdError('tooManyOperations')
+  let count = 0
+  while (reader.pos < reader.len) {
     const [number, wireType] = reader.tag()
-    reader.skip(wireType, number)
+    const field = message.fields.find((each) => each.number === number)
+    if (wireType === WireType.StartGroup) throw new Error('groups are not supported')
+    count += 1
+    // Like the decoder, this reads a known field by its declared type, whatever the wire type is.
+    if (field === undefined) reader.skip(wireType, number)
+    else if (field.message !== undefined)
+      count += countFields(field.message, reader.bytes(), max - count)
+    else if (hasLength(field)) reader.bytes()
+    else reader.skip(WireType.Varint)
+    if (count > max) throw etcdError('tooManyOperations')
   }
+  return count
 }
+
+/** All other scalars in the requests of unary methods are single varints. */
+const hasLength = ({ scalar }: DescField): boolean =>
+  scalar === ScalarType.BYTES || scalar === ScalarType.STRING
 
 export const jsonCodec: Codec<string> = {
   decode: (message, input) => fromJson(message, knownFields(message, parseJson(fromUtf8(input)))),
@@ -88,6 +106,9 @@ function knownFields(message: DescMessage, json: JsonValue): JsonValue {
     message.fields.flatMap((field) => {
       const value = json[field.name] ?? json[field.jsonName]
       if (value === undefined) return []
+      if (typeof value === 'string' && value.length > wordLengthMax && !hasLength(field)) {
+        throw new Error(`the value of ${field.name} is too long`)
+      }
       return [[field.name, field.message === undefined ? value : knownFields(field.message, value)]]
     }),
   )

@@ -74,11 +74,25 @@ export async function* runStream<Output>(
   options: { readonly signal: AbortSignal; readonly requiresLeader: boolean },
 ): AsyncGenerator<Output> {
   const outbox = new Outbox(options.signal)
-  const { signal, send, fail } = outbox
+  const { signal, send, sendLazily, fail } = outbox
   async function* requests(): AsyncGenerator {
     for await (const input of inputs) {
       if (signal.aborted) return
       yield decode(codec, method.request, input)
+    }
+  }
+  async function render(build: Unsent['build']): Promise<Output | undefined> {
+    const budget = new ResponseBudget(node)
+    try {
+      const response = await node.slices.runPiece(() =>
+        signal.aborted ? undefined : build(budget),
+      )
+      if (response === undefined) return undefined
+      return await node.slices.runPiece(() =>
+        encode(codec, method.response, response, node.context.clock),
+      )
+    } finally {
+      budget.release()
     }
   }
   try {
@@ -89,12 +103,12 @@ export async function* runStream<Output>(
       await requireLeader(node)
       keepRequiringLeader(node, signal).catch(fail)
     }
-    method.handle({ node, client, caller, signal, send, fail }, requests()).then(outbox.end, fail)
-    for await (const response of outbox.responses()) {
+    const call = { node, client, caller, signal, send, sendLazily, fail }
+    method.handle(call, requests()).then(outbox.end, fail)
+    for await (const { build, isLarge } of outbox.responses()) {
       if (node.isTermOld) await node.readTerm()
-      yield await node.slices.runPiece(() =>
-        encode(codec, method.response, response, node.context.clock),
-      )
+      const output = await (isLarge ? node.inTurn(() => render(build)) : render(build))
+      if (output !== undefined) yield output
     }
   } catch (error) {
     throw toGrpcError(error, node.context.log)
@@ -114,11 +128,17 @@ async function keepRequiringLeader(node: V3Node, signal: AbortSignal): Promise<v
   }
 }
 
+/** See `StreamCall.sendLazily`. */
+interface Unsent {
+  readonly build: (budget: ResponseBudget) => Promise<object | undefined>
+  readonly isLarge: boolean
+}
+
 /** Passes the responses of a stream's handler to its reader. Each sender waits until its response is taken. */
 class Outbox {
   readonly #ended = new AbortController()
   /** Invariant: at most one for each sender, and none after the end. */
-  readonly #waiting: { readonly response: object; readonly onTaken: () => void }[] = []
+  readonly #waiting: { readonly response: Unsent; readonly onTaken: () => void }[] = []
   #failure: { readonly error: unknown } | undefined
   #wake: (() => void) | undefined
 
@@ -131,10 +151,12 @@ class Outbox {
     return this.#ended.signal
   }
 
-  readonly send = (response: object): Promise<void> =>
+  readonly send = (response: object): Promise<void> => this.sendLazily(async () => response, false)
+
+  readonly sendLazily = (build: Unsent['build'], isLarge: boolean): Promise<void> =>
     new Promise((onTaken) => {
       if (this.signal.aborted) onTaken()
-      else this.#waiting.push({ response, onTaken })
+      else this.#waiting.push({ response: { build, isLarge }, onTaken })
       this.#wake?.()
     })
 
@@ -150,7 +172,7 @@ class Outbox {
     this.#wake?.()
   }
 
-  async *responses(): AsyncGenerator<object> {
+  async *responses(): AsyncGenerator<Unsent> {
     while (!this.signal.aborted) {
       const next = this.#waiting.shift()
       if (next === undefined) await new Promise<void>((resolve) => (this.#wake = resolve))

@@ -75,6 +75,16 @@ export function toGrpcError(error: unknown, log: Log): GrpcError {
   return new GrpcError(code, `jangada: ${error.message}`)
 }
 
+/**
+ * The failure of a read after its transaction has been applied. With etcd's own errors, such as `no leader`, a
+ * client would conclude that nothing was written, and write again.
+ */
+export function committedError(revision: number, cause: unknown, log: Log): GrpcError {
+  const reason = toGrpcError(cause, log).message.replace(/^\w+: /, '')
+  const message = `jangada: the write was applied at revision ${revision}, but its reads failed: ${reason}`
+  return new GrpcError(grpcCodes.unknown, message)
+}
+
 /** Returns the name of an enum's value. Throws for a number that the enum does not have. */
 export function nameOf<Name extends string>(
   { name, values }: { readonly name?: string; readonly values: readonly Name[] },

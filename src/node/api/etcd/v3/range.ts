@@ -1,7 +1,10 @@
 /** `Range` and `Compact`. The store reads keys in order; counting, filtering and sorting happen here. */
 import { compareBytes } from '../../../../base/bytes.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
+import { inParts, sortInParts } from '../../../../base/parts.ts'
 import { type KeyValue, maxRowsPerRange } from '../../../../core/store/types.ts'
+import type { Clock } from '../../../../ports/clock.ts'
+import { TimeSlices } from '../../../../ports/time-slices.ts'
 import type { Consistency } from '../../../replica/store-access.ts'
 import type { Selection } from '../../kv/shapes.ts'
 import { type Call, currentHeader, type ResponseBudget, type V3Node } from './call.ts'
@@ -19,7 +22,7 @@ export async function range(call: Call, request: RangeRequest): Promise<RangeRes
   if (request.serializable) await node.localRevision()
   const consistency = request.serializable ? 'local' : 'linearizable'
   const at = await scan(node, rows.ranges, { revision: rows.revision, consistency }, rows)
-  return { header: node.header(client, at), ...rows.toResponse() }
+  return { header: node.header(client, at), ...(await rows.toResponse(node.context.clock)) }
 }
 
 export async function compact(
@@ -152,14 +155,16 @@ export class RangeRows implements RowSink {
     if (this.#rows.length >= 2 * this.#limit) this.#sortAndCut()
   }
 
-  toResponse(): RangeResponse {
-    this.#sortAndCut()
-    const { keysOnly } = this.#request
-    return {
-      kvs: this.#rows.map((item) => toKeyValue(keysOnly ? { ...item, value: noBytes } : item)),
-      more: this.#matches > this.#rows.length,
-      count: BigInt(this.#count),
-    }
+  /** Works in time slices, because a response may have more than 100,000 rows. */
+  toResponse(clock: Clock): Promise<RangeResponse> {
+    return new TimeSlices(clock).runToEnd(this.#responseInParts())
+  }
+
+  *#responseInParts(): Generator<undefined, RangeResponse> {
+    const order = this.#order
+    const rows = order === undefined ? this.#rows : yield* sortInParts(this.#rows, order)
+    const kvs = yield* keyValuesInParts(rows.slice(0, this.#limit), this.#request.keysOnly)
+    return { kvs, more: this.#matches > kvs.length, count: BigInt(this.#count) }
   }
 
   #sortAndCut(): void {
@@ -167,6 +172,17 @@ export class RangeRows implements RowSink {
     this.#rows = this.#rows.toSorted(this.#order)
     for (const item of this.#rows.splice(this.#limit)) this.#budget.remove(item)
   }
+}
+
+function* keyValuesInParts(
+  items: readonly KeyValue[],
+  keysOnly: boolean,
+): Generator<undefined, Decoded<typeof messages.KeyValue>[]> {
+  const converted: Decoded<typeof messages.KeyValue>[] = []
+  yield* inParts(items, (item) => {
+    converted.push(toKeyValue(keysOnly ? { ...item, value: noBytes } : item))
+  })
+  return converted
 }
 
 /** A bound of 0 is no bound. */

@@ -28,7 +28,7 @@ export interface Step {
   readonly needs?: string
   operations(current?: KeyValue): readonly Operation[]
   /** Call this after `sink` has received the rows of `reads`. */
-  toResponse(header: Header, deleted: number): StepResponse
+  toResponse(header: Header, deleted: number): StepResponse | Promise<StepResponse>
 }
 
 export function stepOf(call: Call, operation: Decoded<typeof messages.RequestOp>): Step {
@@ -40,7 +40,7 @@ export function stepOf(call: Call, operation: Decoded<typeof messages.RequestOp>
   throw unsupportedError('a transaction inside a transaction is not supported; send them in turn')
 }
 
-function rangeStep({ budget }: Call, request: RangeRequest): Step {
+function rangeStep({ node, budget }: Call, request: RangeRequest): Step {
   const rows = new RangeRows(request, budget)
   return {
     reads: rows.ranges,
@@ -48,7 +48,9 @@ function rangeStep({ budget }: Call, request: RangeRequest): Step {
     sink: rows,
     writes: [],
     operations: () => [],
-    toResponse: (header) => ({ responseRange: { header, ...rows.toResponse() } }),
+    toResponse: async (header) => ({
+      responseRange: { header, ...(await rows.toResponse(node.context.clock)) },
+    }),
   }
 }
 
@@ -141,7 +143,7 @@ export async function responsesOf(
     else for (const { items } of pages) for (const item of items) step.sink.add(item)
     hasChanged ||= own.some(isChange)
     const deleted = own.reduce((sum, each) => sum + (each.kind === 'delete' ? each.deleted : 0), 0)
-    responses.push(step.toResponse({ revision: BigInt(hasChanged ? at : before) }, deleted))
+    responses.push(await step.toResponse({ revision: BigInt(hasChanged ? at : before) }, deleted))
   }
   return responses
 }

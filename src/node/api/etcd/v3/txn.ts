@@ -12,7 +12,7 @@ import type { Consistency, TransactionResult } from '../../../replica/store-acce
 import type { Selection } from '../../kv/shapes.ts'
 import type { Call } from './call.ts'
 import { type Condition, conditionOf } from './compares.ts'
-import { etcdError } from './errors.ts'
+import { committedError, etcdError } from './errors.ts'
 import { covers, selectionOf, userRanges } from './keys.ts'
 import type * as messages from './messages.ts'
 import { scan } from './range.ts'
@@ -147,7 +147,7 @@ async function read(
   for (const step of succeeded ? then : otherwise) {
     const at = step.readRevision ?? revision
     await scan(node, step.reads, { revision: at, consistency: 'local' }, step.sink)
-    responses.push(step.toResponse({ revision: BigInt(revision) }, 0))
+    responses.push(await step.toResponse({ revision: BigInt(revision) }, 0))
   }
   return { succeeded, revision, responses }
 }
@@ -217,8 +217,17 @@ async function commit(
   const resultsByStep = (succeeded ? ifHolds : ifFails).map(({ length }) =>
     unread.splice(0, length),
   )
-  const responses = await responsesOf(call, succeeded ? then : otherwise, resultsByStep, revision)
-  return { succeeded, revision, responses }
+  const steps = succeeded ? then : otherwise
+  try {
+    return {
+      succeeded,
+      revision,
+      responses: await responsesOf(call, steps, resultsByStep, revision),
+    }
+  } catch (error) {
+    if (steps.every(({ writes }) => writes.length === 0)) throw error
+    throw committedError(revision, error, call.node.context.log)
+  }
 }
 
 async function transact(

@@ -7,9 +7,10 @@ import { isJangadaError } from '../../../../base/errors.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
 import type { EventBatch, KeyValue, StoreEvent } from '../../../../core/store/types.ts'
 import { sleep } from '../../../../ports/clock.ts'
+import { TimeSlices } from '../../../../ports/time-slices.ts'
 import { isSystemKey, type Selection } from '../../kv/shapes.ts'
 import { keyOfEvent } from '../../kv/watch-output.ts'
-import { ResponseBudget, type StreamCall } from './call.ts'
+import type { ResponseBudget, StreamCall } from './call.ts'
 import { nameOf } from './errors.ts'
 import { selectionOf, toKeyValue } from './keys.ts'
 import * as messages from './messages.ts'
@@ -26,6 +27,8 @@ type WatchCall = StreamCall<WatchResponse>
 const watchesPerNodeMax = 16_384
 /** One client must not take all watches of a node. */
 const watchesPerStreamMax = 4096
+/** A response with more events counts as large. */
+const eventsOfSmallResponseMax = 16
 /** etcd's default interval for `progress_notify`. */
 const progressEveryMs = 600_000
 /** The id in a response that concerns no single watch. */
@@ -52,7 +55,7 @@ export class WatchStream {
       else if (cancelRequest !== undefined) await this.#cancel(cancelRequest.watchId)
       else if (progressRequest !== undefined)
         await this.#sendProgress([...this.#watches.values()], true)
-      // A new watch may have read the whole history.
+      // A client can send thousands of requests in one packet.
       await node.slices.yieldToEventLoop()
     }
     await notifying
@@ -73,6 +76,8 @@ export class WatchStream {
     const from = revisionOf(request.startRevision) ?? revision(now + 1)
     const watch = new Watch(this.#call, id, request, selection, from)
     await this.#send({ ...created, watchId: id })
+    // A new watch may read the whole history at once, so the watches of many streams must not begin in the same turn.
+    await node.slices.yieldToEventLoop()
     if (signal.aborted) return
     this.#watches.set(id, watch)
     node.watches += 1
@@ -123,9 +128,9 @@ export class WatchStream {
     const { node, client } = this.#call
     const now = await node.localRevision()
     for (const watch of watches) {
+      await node.slices.yieldToEventLoop()
       await watch.catchUp(now)
       if (!isForAll) await watch.sendProgress()
-      await node.slices.yieldToEventLoop()
     }
     if (isForAll) await this.#send({ header: node.header(client, now), watchId: noWatchId })
   }
@@ -215,32 +220,30 @@ class Watch {
       this.#pass = new AbortController()
       const request = { ...this.#selection, fromRevision: this.#next }
       for await (const batch of store.watch(request, this.#pass.signal)) {
-        await this.#sendEvents(batch)
+        const { length } = batch.events
+        const build = (budget: ResponseBudget) => this.#responseOf(batch, budget)
+        if (length > 0) await this.#call.sendLazily(build, length > eventsOfSmallResponseMax)
         this.#next = revision(batch.revision + 1)
         this.#wake()
       }
     }
   }
 
-  async #sendEvents(batch: EventBatch): Promise<void> {
-    const { node, client, send } = this.#call
-    const budget = new ResponseBudget(node)
+  /** Undefined if the client wants none of the events. */
+  async #responseOf(batch: EventBatch, budget: ResponseBudget): Promise<WatchResponse | undefined> {
+    const { node, client } = this.#call
+    const slices = new TimeSlices(node.context.clock)
     const events: Event[] = []
-    try {
-      for (const event of batch.events) {
-        const key = keyOfEvent(event)
-        if (isSystemKey(key) || this.#omitted.has(event.kind)) continue
-        const previous = this.#withPrevious
-          ? await this.#itemBefore(key, batch.revision)
-          : undefined
-        if (previous !== undefined) budget.add(previous)
-        events.push({ ...toEvent(event), prevKv: previous && toKeyValue(previous) })
-      }
-      if (events.length === 0) return
-      await send({ header: node.header(client, batch.revision), watchId: this.#id, events })
-    } finally {
-      budget.release()
+    for (const event of batch.events) {
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+      const key = keyOfEvent(event)
+      if (isSystemKey(key) || this.#omitted.has(event.kind)) continue
+      const previous = this.#withPrevious ? await this.#itemBefore(key, batch.revision) : undefined
+      if (previous !== undefined) budget.add(previous)
+      events.push({ ...toEvent(event), prevKv: previous && toKeyValue(previous) })
     }
+    if (events.length === 0) return undefined
+    return { header: node.header(client, batch.revision), watchId: this.#id, events }
   }
 
   /** As in etcd, an event has no previous item if that has been compacted. */
