@@ -68,6 +68,9 @@ t.test(
     t.equal(await stateOf(cluster, 'agent.service'), 'active/running')
     await setDesiredState(cluster, 'agent.service', 'loaded')
     t.equal(await stateOf(cluster, 'agent.service'), 'inactive/dead', 'it can be stopped')
+    await setDesiredState(cluster, 'agent.service', 'launched')
+    t.equal(await stateOf(cluster, 'agent.service'), 'active/running', 'so a restart works')
+    await setDesiredState(cluster, 'agent.service', 'inactive')
     await t.rejects(setDesiredState(cluster, 'agent.service', 'launched'), /host units are off/)
   },
 )

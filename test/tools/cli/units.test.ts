@@ -297,6 +297,11 @@ t.test('unit files are checked without a node', async (t) => {
     out: /^web\.service: ok, hash \w{7}, runs as a container\n$/,
   })
   files.set('mount.service', unitFile('-v /srv:/data busybox true'))
+  files.set('backup.timer', '[Timer]\nOnCalendar=daily\n')
+  t.match(await jangada('verify backup.timer'), {
+    out: /runs as a host unit\n$/,
+    err: /^backup\.timer: note: only systemd can run a timer unit\nbackup\.timer: note: .*host-units=on/,
+  })
   t.match(await jangada('verify mount.service'), {
     code: 0,
     err: /^mount\.service:4: note: --volume=\/srv:\/data .* needs the right "privileged" for it\n$/,

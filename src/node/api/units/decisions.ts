@@ -197,7 +197,7 @@ const areHostUnitsOn = async ({ store }: StoreContext): Promise<boolean> =>
   (await readLocalRecord(store, clusterSettings, 'cluster'))?.value.hostUnits === true
 
 /** Throws JGD_FORBIDDEN for a host unit, unless the setting `host-units` is on. */
-export async function requireHostUnitsOn(
+async function requireHostUnitsOn(
   context: StoreContext,
   spec: UnitSpec,
   fileName: string,
@@ -252,8 +252,8 @@ export async function decideDesired(
   if (desired === found.value.desired) {
     return { value: toAnswer(record, kind), compare, then: crashDeletion }
   }
-  const isRaised = desired === 'launched' || found.value.desired === 'inactive'
-  if (isRaised && unitFileOf(found.value).rules?.needsSystemd === true) {
+  // A placed unit may be started even when host units are off. Otherwise `restart` would leave it stopped.
+  if (found.value.desired === 'inactive' && unitFileOf(found.value).rules?.needsSystemd === true) {
     const parsed = parseUnit(name, found.value.file)
     if (parsed.ok) await requireHostUnitsOn(context, parsed.spec, name)
   }

@@ -34,7 +34,7 @@ export const verify = defineCommand({
         const kind = cause === null ? 'a container' : 'a host unit'
         if (hash !== null)
           environment.printLines(`${file}: ok, hash ${hash.slice(0, 7)}, runs as ${kind}\n`)
-        if (cause !== null) environment.stderr(hostUnitNote(file, cause))
+        for (const note of hostUnitNotes(file, cause)) environment.stderr(`${note}\n`)
         for (const problem of problems) environment.stderr(`${problemText(problem)}\n`)
         for (const warning of warnings) environment.stderr(`${warningText(warning)}\n`)
         for (const { line, setting, effect } of privileged) {
@@ -78,9 +78,13 @@ async function verifyFile(file: string, text: string) {
 
 const lineOf = ({ file, line }: Pick<UnitWarning, 'file' | 'line'>): string =>
   `${file}${line === 0 ? '' : `:${line}`}`
-const hostUnitNote = (file: string, { line, reason }: Omit<UnitWarning, 'file'>): string =>
-  `${lineOf({ file, line })}: note: ${reason}\n` +
-  `${file}: note: a host unit needs the setting host-units=on, and a deploy token needs the right "host-units"\n`
+const hostUnitNotes = (file: string, cause: Omit<UnitWarning, 'file'> | null): string[] =>
+  cause === null
+    ? []
+    : [
+        `${lineOf({ file, line: cause.line })}: note: ${cause.reason}`,
+        `${file}: note: a host unit needs the setting host-units=on, and a deploy token needs the right "host-units"`,
+      ]
 const problemText = (problem: UnitProblem): string =>
   `${lineOf(problem)}: ${problem.reason} (${problem.code})`
 const warningText = (warning: UnitWarning): string =>
