@@ -27,7 +27,7 @@ export class GrpcError extends Error {
   }
 }
 
-/** One byte for the compression, and four for the length. */
+/** The frame header has a byte for the compression, and four bytes for the length. */
 const prefixBytes = 5
 
 export function grpcFrame(message: Uint8Array): Uint8Array {

@@ -3,7 +3,7 @@ import type { Writable } from 'node:stream'
 import type { EtcdClient } from '../node/api/etcd/exchange.ts'
 import type { HeldRequest } from './held-bytes.ts'
 
-/** One accepted connection, as `etcd-listener.ts` passes it to the server of its protocol. */
+/** An accepted connection, as `etcd-listener.ts` passes it to the server of its protocol. */
 export interface EtcdConnection {
   /** The client, without the token that each request may bring. */
   readonly client: EtcdClient

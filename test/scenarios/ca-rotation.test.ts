@@ -70,11 +70,14 @@ await t.test('a worker that was off gets a new certificate and its secret', asyn
     const answer = JSON.parse(await requestNode(rack, 'n1', 'GET', '/v1/ca')) as CaAnswer
     return answer.machines.every(({ hasNewCertificate }) => hasNewCertificate) ? true : undefined
   })
-  // `stop` waits only for containers that the cluster knows of.
   await waitForStatus(rack, 'n1', 'the unit is reported as active on all hosts', ({ units }) => {
     return units.filter(({ active }) => active === 'active').length === voters.length + 1
   })
   await rack.sh('n1', [jangadaPath, 'stop', unit])
+  // `stop` does not wait for a global unit.
+  await until(rack.clock, { ...wait, what: 'the unit has stopped on all hosts' }, async () =>
+    (await containerIds([...voters, worker])).length === 0 ? true : undefined,
+  )
   await rack.sh('n1', [jangadaPath, 'start', unit])
   for (const host of [...voters, worker]) t.equal(await readSecretOn(host), 'hunter2')
 })

@@ -216,8 +216,14 @@ export async function moveToOwnDisk(rack: Rack, host: string): Promise<void> {
   })
 }
 
-/** A shell script that mounts this file system again after it has failed. */
+/**
+ * A shell script that mounts this file system again after it has failed. Each start of the node copies the mount into
+ * its own namespace. While such a copy exists, `mount` would reuse the failed file system.
+ */
 export const repairDisk = `
+systemctl stop ${nodeService}
 until umount ${clusterStateDir}; do sleep 0.1; done
+while [ -n "$(losetup --associated /run/disk.img)" ]; do sleep 0.1; done
 mount -o loop /run/disk.img ${clusterStateDir}
+systemctl start ${nodeService}
 `

@@ -242,7 +242,7 @@ export class SystemdHostUnits implements HostUnits {
       await chown(this.dockerSocket, 0, gid)
       await chmod(this.dockerSocket, mode & 0o666)
     } catch {
-      // One of the sockets does not exist yet. Until the next start, only root can use the proxy.
+      // The engine's socket or the proxy's does not exist yet. The next start of a unit tries again.
     }
   }
 

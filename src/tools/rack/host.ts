@@ -1,5 +1,5 @@
 /**
- * One host of the rack: a set of namespaces with its own systemd and engine. A host consists only of processes, so
+ * A host of the rack: a set of namespaces with its own systemd and engine. A host consists only of processes, so
  * killing its PID 1 works like a power cut and leaves nothing behind.
  */
 import { readFile } from 'node:fs/promises'

@@ -25,7 +25,7 @@ type WatchCall = StreamCall<WatchResponse>
 
 /** Each change is tested against every watch that is not of a prefix ending in a slash. */
 const watchesPerNodeMax = 16_384
-/** One client must not take all watches of a node. */
+/** This limit keeps a single client from taking all watches of a node. */
 const watchesPerStreamMax = 4096
 /** A response with more events counts as large. */
 const eventsOfSmallResponseMax = 16
