@@ -52,6 +52,7 @@ const forTests = [
   ['curl', 'curl', 'a client that checks certificates'],
   ['faketime', 'faketime', 'another date, for a second build of the binary'],
   ['ssh-keygen', 'openssh-client', 'signs a release'],
+  ['/usr/lib/chromium/chromium-headless-shell', 'chromium-headless-shell', 'a real browser'],
 ]
 
 /**

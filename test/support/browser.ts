@@ -1,0 +1,67 @@
+/** Debian's Chromium, for the tests of the dashboard and of the documentation's pages. */
+import { mkdirSync, readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import path from 'node:path'
+import { type Browser, launch, type Page } from 'puppeteer-core'
+
+/** The wrapper in `/usr/bin` does not pass SIGTERM on. */
+const executablePath = '/usr/lib/chromium/chromium-headless-shell'
+export const screenshotDirectory = path.join(import.meta.dirname, '../../.cache/screenshots')
+
+export const screens = {
+  desktop: { width: 1280, height: 800 },
+  phone: { width: 390, height: 844, deviceScaleFactor: 2, isMobile: true, hasTouch: true },
+} as const
+
+/** The browser accepts the certificates of any test cluster. Chromium's sandbox does not run as root. */
+export const launchBrowser = (): Promise<Browser> =>
+  launch({
+    executablePath,
+    headless: 'shell',
+    pipe: true,
+    acceptInsecureCerts: true,
+    defaultViewport: screens.desktop,
+    args: ['--no-sandbox', '--disable-gpu', '--font-render-hinting=none'],
+  })
+
+export interface Tab {
+  readonly page: Page
+  /** The errors of the console and of scripts, and the requests to other origins, in the order of their arrival. */
+  readonly problems: string[]
+}
+
+/** Opens a tab that shares no credentials with other tabs, and that expects requests to `origin` only. */
+export async function openTab(browser: Browser, origin: string): Promise<Tab> {
+  const page = await (await browser.createBrowserContext()).newPage()
+  const problems: string[] = []
+  page.on('console', (message) => {
+    if (message.type() === 'error') problems.push(`${message.text()} (${message.location().url})`)
+  })
+  page.on('pageerror', (error) => problems.push(String(error)))
+  page.on('request', (request) => {
+    const url = new URL(request.url())
+    if (url.protocol !== 'data:' && url.origin !== origin) problems.push(`request to ${url.href}`)
+  })
+  return { page, problems }
+}
+
+export const setColorScheme = (page: Page, value: 'light' | 'dark'): Promise<void> =>
+  page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value }])
+
+let axeSource: string | undefined
+
+/** The violations that axe-core finds with its default rules: a line for each element. */
+export async function accessibilityViolations(page: Page): Promise<string[]> {
+  axeSource ??= readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8')
+  if ((await page.evaluate('typeof axe')) === 'undefined') await page.evaluate(axeSource)
+  const lines = await page.evaluate(`
+    axe.run({ resultTypes: ['violations'], preload: false }).then(({ violations }) =>
+      violations.flatMap(({ id, nodes }) => nodes.map((node) => id + ': ' + node.html + ' ' + node.failureSummary)))`)
+  return lines as string[]
+}
+
+/** Writes the whole page to `.cache/screenshots/NAME.png`. */
+export async function saveScreenshot(page: Page, name: string): Promise<void> {
+  mkdirSync(screenshotDirectory, { recursive: true })
+  await page.screenshot({ path: path.join(screenshotDirectory, `${name}.png`), fullPage: true })
+}
