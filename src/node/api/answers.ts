@@ -1,4 +1,5 @@
 /** The types of the API's responses, for the handlers that build them and the clients that read them. */
+import * as Type from 'typebox'
 import type { PlainReason } from '../../base/overlay.ts'
 import type {
   ClusterSettingsRecord,
@@ -12,6 +13,7 @@ import type {
 } from '../../core/records/schemas.ts'
 import type { Needs } from '../../base/resources.ts'
 import type { PlacementRules } from '../../base/placement-rules.ts'
+import type { Shape } from './responses.ts'
 
 /** `GET /health`. */
 export interface HealthAnswer {
@@ -571,7 +573,8 @@ export interface VolumesAnswer extends Listing {
   readonly volumes: readonly VolumeRow[]
 }
 
-/** The response to `POST /v1/connect`: the machine that answered. */
-export interface ConnectAnswer {
-  readonly machine: string
-}
+export const connectAnswerSchema = Type.Object(
+  { machine: Type.String({ description: 'The id of the machine that answered.' }) },
+  { title: 'ConnectAnswer' },
+)
+export type ConnectAnswer = Shape<typeof connectAnswerSchema>

@@ -8,6 +8,7 @@ import type { ErrorCode } from '../../base/errors.ts'
 import type { TokenRecord } from '../../core/records/schemas.ts'
 import type { ApiScope } from '../../core/trust/token-check.ts'
 import type { PeerIdentity } from '../../ports/streams.ts'
+import type { BodyOf, Responses } from './responses.ts'
 
 export type ApiListener =
   /** 7380: plain HTTP, read-only, no credentials. */
@@ -116,20 +117,41 @@ export interface ApiReply {
   stream(chunks: AsyncIterable<Uint8Array | string>, heldBytes?: number): unknown
 }
 
-/** The schemas have the form that fastify expects (`schema` of its route options). */
-export interface RouteSchema<Query extends TSchema = TSchema, Body extends TSchema = TSchema> {
+/**
+ * The schemas of a route. `querystring` and `body` have the form that fastify expects (`schema` of its route options).
+ * The API document is generated from all fields.
+ */
+export interface RouteSchema<
+  Query extends TSchema = TSchema,
+  Body extends TSchema = TSchema,
+  Answers extends Responses = Responses,
+> {
+  /** The name of the operation in the API document and in generated clients, such as `listUnits`. It never changes. */
+  readonly operationId?: string
   /** One line for the API's reference. */
   readonly summary: string
+  /** More about the operation, in Markdown. */
+  readonly description?: string
+  /** Leaves the route out of the API document. This is for pages and files, which are no API. */
+  readonly hide?: true
   readonly querystring?: Query
   /** With `content`, a body of another type is not checked. */
   readonly body?:
     Body | { readonly content: { readonly 'application/json': { readonly schema: Body } } }
+  /**
+   * See `responses.ts`. The field is not fastify's `response`, for which fastify would compile serializers at the
+   * start, and silently drop the fields that a schema lacks.
+   */
+  readonly responses?: Answers
 }
+
+type Awaitable<T> = T | Promise<T>
 
 export interface Route<
   Url extends string = string,
   Query extends TSchema = TSchema,
   Body extends TSchema = TSchema,
+  Answers extends Responses = Responses,
 > {
   /** GET also answers HEAD, unless an earlier route does. */
   readonly method: 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
@@ -160,8 +182,11 @@ export interface Route<
    * bytes, before it has arrived completely. `text`: any body is passed on as text.
    */
   readonly bodyFormat?: 'json' | 'bytes' | 'text'
-  readonly schema: RouteSchema<Query, Body>
-  handler(request: ApiRequest<Url, Query, Body>, reply: ApiReply): unknown
+  readonly schema: RouteSchema<Query, Body, Answers>
+  handler(
+    request: ApiRequest<Url, Query, Body>,
+    reply: ApiReply,
+  ): Awaitable<NoInfer<BodyOf<Answers[keyof Answers & number]>>>
 }
 
 /** The fields of a route that `auth.ts` needs. */
@@ -190,13 +215,14 @@ export interface Forwarding {
   ): Promise<unknown>
 }
 
-/** Infers the types of the parameters, the query and the body from the URL and the schemas. */
+/** Infers the types of the parameters, the query, the body and the answer from the URL and the schemas. */
 export const route = <
   const Url extends string,
   Query extends TSchema = TSchema,
   Body extends TSchema = TSchema,
+  Answers extends Responses = Responses,
 >(
-  definition: Route<Url, Query, Body>,
+  definition: Route<Url, Query, Body, Answers>,
 ): Route => definition
 
 /** The body of a route that reads `bytes`; undefined when the client sent JSON, or nothing. */

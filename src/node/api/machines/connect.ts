@@ -3,7 +3,7 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import type { ConnectAnswer } from '../answers.ts'
+import { connectAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 
@@ -15,8 +15,13 @@ export const connectRoutes = ({ connect, machineId }: ApiContext): Route[] => [
     url: '/v1/connect',
     access: 'admin',
     isNeverForwarded: true,
-    schema: { summary: 'Connects this node to another machine by address', body: connectSchema },
-    handler: async ({ body: { address } }): Promise<ConnectAnswer> => {
+    schema: {
+      operationId: 'connectToMachine',
+      summary: 'Connects this node to another machine by address',
+      body: connectSchema,
+      responses: { 200: connectAnswerSchema },
+    },
+    handler: async ({ body: { address } }) => {
       // This reads no records, because it serves nodes that have lost contact with the cluster.
       const machine = await connect(address)
       if (machine !== machineId) return { machine }
