@@ -58,9 +58,10 @@ import { upgrade } from './upgrade/upgrade.ts'
 export const commands: readonly CommandModule[] = [
   ...[start, stop, restart, submit, load, unload, destroy, verify, plan, exec, compose],
   ...[units, unitFiles, cat, status, logs, top, why, volumes],
-  ...[machines, metadata, drain, undrain, rebalance, leave, connect, acceptHardware],
+  ...[machines, metadata, drain, undrain, leave, rebalance, connect, acceptHardware],
   ...[boots, power],
-  ...[init, up, token, join, admit, user, image, profiles, subnets, leases, registry, secret],
-  ...[events, audit, ca, settings, upgrade, quorum, members, leader, snapshot, recover, kv],
+  ...[init, up, token, join, admit, user, ca],
+  ...[image, profiles, subnets, leases, secret, registry],
+  ...[events, audit, settings, upgrade, quorum, members, leader, snapshot, recover, kv],
   ...[rack, version, docs],
 ]

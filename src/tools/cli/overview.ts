@@ -17,16 +17,15 @@ Inspect units
 
 Manage machines
   machines, metadata        List machines and set their labels
-  drain, undrain            Move all units off a machine, or end a drain
+  drain, undrain, leave     Move all units off a machine, for a time or for good
   rebalance                 Move units that fit better on another machine
-  leave                     Drain a machine and remove it from the cluster
   connect, accept-hardware  Reconnect a machine with a new address or hardware
   boots, power              Follow machines that boot, and switch machines on
 
 Set up a cluster
   init, up                  Create a cluster and run its node
   token, join, admit        Let machines join
-  user                      Manage users and their certificates
+  user, ca                  Manage the certificates of users, and the CA
   image, profiles           Manage system images, and how machines boot them
   subnets, leases           Manage DHCP settings, addresses and reservations
   secret, registry          Manage secrets, and credentials for registries
@@ -34,7 +33,6 @@ Set up a cluster
 Operate the cluster
   status, events            Show the status and recent events
   audit                     Show who changed what, and who was refused
-  ca                        Show and rotate the CA of the cluster
   settings, upgrade         Change settings, and upgrade all machines
   quorum, members, leader   Show and change the voters and the leader
   snapshot, recover         Save, restore and recover the state
