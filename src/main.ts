@@ -72,6 +72,7 @@ async function environment(): Promise<CliEnvironment> {
     stderrBytes: (bytes) => writeBytes(process.stderr, bytes),
     isOutputTty: process.stdout.isTTY,
     isErrorTty: process.stderr.isTTY,
+    colourVariables: { NO_COLOR: process.env['NO_COLOR'], TERM: process.env['TERM'] },
     terminal: systemTerminal(),
     defaults: {
       stateDirectory: config.defaultStateDirectory,

@@ -35,6 +35,11 @@ export interface CliEnvironment {
   readonly isOutputTty: boolean
   /** Standard error is a terminal. */
   readonly isErrorTty: boolean
+  /** The environment variables that `colour.ts` reads. */
+  readonly colourVariables: {
+    readonly NO_COLOR?: string | undefined
+    readonly TERM?: string | undefined
+  }
   readonly terminal: Terminal
   readonly defaults: {
     readonly stateDirectory: string

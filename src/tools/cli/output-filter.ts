@@ -5,18 +5,25 @@
  */
 import { escapeControlCharacters, escapeTerminalControls } from '../../base/control-characters.ts'
 import { utf8 } from '../../base/bytes.ts'
+import { hasColour, type Paint, painter, type Span, withoutColours } from './colour.ts'
 import type { CliEnvironment } from './environment.ts'
+
+/** A line without its newline. */
+export type Line = string | readonly Span[]
 
 export interface CommandOutput {
   /**
    * Prints one line, whose text includes its newline, or a list of lines without newlines. Control characters
    * and line breaks within a line are escaped.
    */
-  readonly printLines: (lines: string | readonly string[]) => void
-  readonly stderr: (lines: string | readonly string[]) => void
+  readonly printLines: (lines: string | readonly Line[]) => void
+  readonly stderr: (lines: string | readonly Line[]) => void
+  /** Colours a text for `stdoutBytes` or `printText`. The other functions would escape the colour: they take spans. */
+  readonly paint: Paint
   /**
    * Prints the output of units, files and values. They are printed byte for byte, except on a terminal: there
-   * only newlines, tabs and colours are kept, and other control characters are escaped.
+   * only newlines, tabs and colours are kept, and other control characters are escaped. With `NO_COLOR`, the
+   * colours are removed there.
    */
   readonly stdoutBytes: (bytes: Uint8Array) => Promise<void>
   readonly stderrBytes: (bytes: Uint8Array) => Promise<void>
@@ -31,25 +38,41 @@ export type CommandEnvironment = Omit<CliEnvironment, keyof CommandOutput | 'std
 
 export function filterOutput(environment: CliEnvironment): CommandEnvironment {
   const { stdout, stderr, stdoutBytes, stderrBytes, isOutputTty, isErrorTty } = environment
+  const hasOutputColour = hasColour(isOutputTty, environment.colourVariables)
+  const hasErrorColour = hasColour(isErrorTty, environment.colourVariables)
+  const [paint, paintError] = [painter(hasOutputColour), painter(hasErrorColour)]
+  const [filter, filterError] = [terminalFilter(hasOutputColour), terminalFilter(hasErrorColour)]
   return {
     ...environment,
-    printLines: (lines) => stdout(escapeLines(lines)),
-    stderr: (lines) => stderr(escapeLines(lines)),
-    stdoutBytes: isOutputTty ? filterBytes(stdoutBytes) : stdoutBytes,
-    stderrBytes: isErrorTty ? filterBytes(stderrBytes) : stderrBytes,
-    printText: (text) => stdout(isOutputTty ? escapeTerminalControls(text) : text),
+    printLines: (lines) => stdout(escapeLines(lines, paint)),
+    stderr: (lines) => stderr(escapeLines(lines, paintError)),
+    paint,
+    stdoutBytes: isOutputTty ? filterBytes(stdoutBytes, filter) : stdoutBytes,
+    stderrBytes: isErrorTty ? filterBytes(stderrBytes, filterError) : stderrBytes,
+    printText: (text) => stdout(isOutputTty ? filter(text) : text),
     unfiltered: { stderr, stdoutBytes, stderrBytes },
   }
 }
 
-function escapeLines(lines: string | readonly string[]): string {
-  if (typeof lines !== 'string') {
-    return lines.map((line) => `${escapeControlCharacters(line)}\n`).join('')
-  }
+/** Colours are removed after escaping. Otherwise the text around a removed colour could form a new one. */
+const terminalFilter = (keepsColours: boolean): ((text: string) => string) =>
+  keepsColours ? escapeTerminalControls : (text) => withoutColours(escapeTerminalControls(text))
+
+function escapeLines(lines: string | readonly Line[], paint: Paint): string {
+  if (typeof lines !== 'string') return lines.map((line) => `${escapeLine(line, paint)}\n`).join('')
   return lines.endsWith('\n')
     ? `${escapeControlCharacters(lines.slice(0, -1))}\n`
     : escapeControlCharacters(lines)
 }
+
+const escapeLine = (line: Line, paint: Paint): string =>
+  (typeof line === 'string' ? [line] : line)
+    .map((span) =>
+      typeof span === 'string'
+        ? escapeControlCharacters(span)
+        : paint(span.colour, escapeControlCharacters(span.text)),
+    )
+    .join('')
 
 /**
  * A sequence that may continue in the next chunk: an escape character, perhaps with the first characters of a
@@ -63,6 +86,7 @@ const unfinishedSequence = /\p{Cc}(?:\[[0-9;:]{0,32})?$/u
  */
 function filterBytes(
   write: (bytes: Uint8Array) => Promise<void>,
+  filter: (text: string) => string,
 ): (bytes: Uint8Array) => Promise<void> {
   const decoder = new TextDecoder()
   let rest = ''
@@ -70,6 +94,6 @@ function filterBytes(
     const text = rest + decoder.decode(bytes, { stream: true })
     const tail = unfinishedSequence.exec(text)?.[0] ?? ''
     rest = tail.startsWith('\u001b') || tail === '\r' ? tail : ''
-    return write(utf8(escapeTerminalControls(text.slice(0, text.length - rest.length))))
+    return write(utf8(filter(text.slice(0, text.length - rest.length))))
   }
 }

@@ -1,6 +1,7 @@
 /** Prints API responses as JSON, or as fleetctl-style tables. */
 import type { InferredOptionTypes } from 'yargs'
 import { escapeControlCharacters, escapeTerminalControls } from '../../base/control-characters.ts'
+import type { Colour, Span } from './colour.ts'
 import { type GlobalArguments, usageError } from './command.ts'
 import type { tableOptions } from './options.ts'
 import type { CommandOutput } from './output-filter.ts'
@@ -16,6 +17,8 @@ export interface Column<Row> {
   /** Shown only with `--full`, or if `--fields` names it. */
   readonly isExtra?: boolean
   readonly cell: (row: Row, full: boolean) => string
+  /** The colour of the cell on a terminal. It only stresses what the text says. */
+  readonly colour?: (row: Row) => Colour | undefined
 }
 
 export type TableArguments = Pick<GlobalArguments, 'environment'> &
@@ -38,7 +41,10 @@ export function printTable<Row>(
   }
   const cells = rows.map((row) => shown.map(({ cell }) => cell(row, full) || '-'))
   const titles = shown.map(({ name }) => name.toUpperCase())
-  const lines = formatColumns(legend ? [titles, ...cells] : cells)
+  const colours = rows.map((row) => shown.map(({ colour }) => colour?.(row)))
+  const lines = legend
+    ? alignColumns([titles, ...cells], [[], ...colours])
+    : alignColumns(cells, colours)
   environment.printLines(lines)
 }
 
@@ -56,20 +62,30 @@ function shownColumns<Row>(
   })
 }
 
-/**
- * Aligns the columns, with two spaces between them and none at the end of a line. Cells are escaped first,
- * because escaping makes them wider.
- */
-export function formatColumns(cells: readonly (readonly string[])[]): string[] {
+/** Aligns the columns, with two spaces between them and none at the end of a line. */
+export const formatColumns = (cells: readonly (readonly string[])[]): string[] =>
+  alignColumns(cells, []).map((spans) =>
+    spans
+      .map((span) => (typeof span === 'string' ? span : span.text))
+      .join('')
+      .trimEnd(),
+  )
+
+/** `colours` has the same rows and columns as `cells`. Cells are escaped first, because escaping makes them wider. */
+function alignColumns(
+  cells: readonly (readonly string[])[],
+  colours: readonly (readonly (Colour | undefined)[])[],
+): Span[][] {
   const rows = cells.map((row) => row.map(escapeControlCharacters))
   const widths: number[] = []
   for (const row of rows) {
     for (const [at, cell] of row.entries()) widths[at] = Math.max(widths[at] ?? 0, cell.length)
   }
-  return rows.map((row) =>
-    row
-      .map((cell, at) => cell.padEnd(widths[at] ?? 0))
-      .join('  ')
-      .trimEnd(),
+  return rows.map((row, line) =>
+    row.flatMap((text, at) => {
+      const colour = colours[line]?.[at]
+      if (at === row.length - 1) return [{ text: text.trimEnd(), colour }]
+      return [{ text, colour }, ' '.repeat((widths[at] ?? 0) - text.length + 2)]
+    }),
   )
 }

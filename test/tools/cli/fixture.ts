@@ -111,6 +111,7 @@ const testEnvironment = (
   version: '0.1.0',
   isOutputTty: false,
   isErrorTty: false,
+  colourVariables: {},
   terminal: pipedTerminal(''),
   defaults: {
     stateDirectory: config.defaultStateDirectory,

@@ -9,7 +9,7 @@ import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
-import { hasEnded } from '../units/unit-row.ts'
+import { hasEnded, stateColour } from '../units/unit-row.ts'
 import { canaryLines } from './canary.ts'
 import {
   chooseServices,
@@ -75,7 +75,7 @@ export function printContainers(
     { name: 'image', isExtra: true, cell: ({ image }) => image ?? '' },
     { name: 'machine', cell: ({ machineName }) => machineName ?? '' },
     { name: 'ports', cell: portsOf },
-    { name: 'status', cell: statusText },
+    { name: 'status', cell: statusText, colour: stateColour },
   ]
   const rows = project.units.filter(({ service }) => services.some(({ name }) => name === service))
   printTable(args, columns, rows, `The project ${project.name} has no containers.`)

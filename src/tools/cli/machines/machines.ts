@@ -4,6 +4,7 @@ import type {
   MachinesAnswer,
   PendingMachine,
 } from '../../../node/api/answers.ts'
+import type { Colour } from '../colour.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, idText, metadataText, sizeText } from '../format.ts'
 import { machineEncryptionText } from '../network/encryption.ts'
@@ -22,6 +23,7 @@ const columns: readonly Column<MachineDetails>[] = [
       [status, ...(drain === null ? [] : ['draining']), ...conditions.map(conditionText)].join(
         ', ',
       ),
+    colour: statusColour,
   },
   { name: 'role', isExtra: true, cell: ({ role }) => role },
   { name: 'units', isExtra: true, cell: ({ units }) => String(units) },
@@ -58,6 +60,11 @@ const pendingColumns = (nowMs: number): readonly Column<PendingMachine>[] => [
     cell: ({ isReplacement }) => (isReplacement ? 'known machine with a new key' : 'new machine'),
   },
 ]
+
+function statusColour({ status, drain, conditions }: MachineDetails): Colour | undefined {
+  if (status === 'lost') return 'red'
+  return status === 'ready' && drain === null && conditions.length === 0 ? undefined : 'yellow'
+}
 
 /** `sda (8.0 GiB, empty)` */
 const disksText = (disks: MachineDetails['disks']): string =>

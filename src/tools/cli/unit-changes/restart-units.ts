@@ -5,6 +5,7 @@ import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitRow, UnitsAnswer } from '../../../node/api/answers.ts'
 import type { CliEnvironment } from '../environment.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
+import type { Line } from '../output-filter.ts'
 import { hasEnded } from '../units/unit-row.ts'
 import { type ChangedUnits, requestState } from './change-units.ts'
 import type { WaitArguments } from './options.ts'
@@ -60,16 +61,16 @@ export async function stopAndLaunch(
   args: WaitArguments,
   node: NodeClient,
   name: string,
-): Promise<{ readonly hasStopped: boolean; readonly output: readonly string[] }> {
+): Promise<{ readonly hasStopped: boolean; readonly output: readonly Line[] }> {
   const { environment } = args
   // Ctrl-C ends the wait but must not leave a running unit stopped.
   const { signal } = new AbortController()
   const uninterruptedNode = openNode({ ...args, environment: { ...environment, signal } })
   let hasStopped = false
-  let output: readonly string[] = []
+  let output: readonly Line[] = []
   try {
     await requestState(uninterruptedNode, name, 'loaded')
-    const keepLines = (lines: string | readonly string[]): void => {
+    const keepLines = (lines: string | readonly Line[]): void => {
       output = typeof lines === 'string' ? [lines.trimEnd()] : lines
     }
     const quietArgs = {

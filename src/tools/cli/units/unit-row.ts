@@ -1,6 +1,7 @@
 /** Interprets and formats a row of the unit list. */
 import { subStateText } from '../../../base/sub-state.ts'
 import type { UnitRow } from '../../../node/api/answers.ts'
+import type { Colour } from '../colour.ts'
 
 /**
  * The unit ran and ended without a failure. Its container is kept until the next start, unless a user removes
@@ -20,3 +21,10 @@ export const machineOf = ({ machineName, machineAddress, machine }: UnitRow): st
   machine === null
     ? 'no machine'
     : `${machineName ?? machine.slice(0, 8)} (${machineAddress ?? 'no address'})`
+
+/** Only states that need attention have a colour, so that they stand out in a long table. */
+export function stateColour({ active, sub, health }: UnitRow): Colour | undefined {
+  if (active === 'failed' || sub === 'lost' || health === 'unhealthy') return 'red'
+  if (active === 'active') return undefined
+  return active === 'inactive' && sub !== 'unplaced' ? 'dim' : 'yellow'
+}

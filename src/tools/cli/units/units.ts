@@ -5,6 +5,7 @@ import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
+import { stateColour } from './unit-row.ts'
 
 const columns: readonly Column<UnitRow>[] = [
   { name: 'unit', cell: ({ name }) => name },
@@ -13,8 +14,8 @@ const columns: readonly Column<UnitRow>[] = [
     cell: ({ machine, machineAddress }, full) => machineText(machine, machineAddress, { full }),
   },
   { name: 'load', isExtra: true, cell: ({ load }) => load ?? '' },
-  { name: 'active', cell: ({ active }) => active },
-  { name: 'sub', cell: subStateText },
+  { name: 'active', cell: ({ active }) => active, colour: stateColour },
+  { name: 'sub', cell: subStateText, colour: stateColour },
   { name: 'host', cell: ({ machineName }) => machineName ?? '' },
   { name: 'restarts', isExtra: true, cell: ({ restarts }) => String(restarts) },
   { name: 'hash', isExtra: true, cell: ({ hash }, full) => (full ? hash : hash.slice(0, 7)) },
