@@ -1,6 +1,6 @@
 /**
- * `npm run check`: checks types, lint and format and runs the tidy test, all in parallel, in less than 15
- * seconds.
+ * `npm run check`: checks types, lint, format and the links of the documentation, and runs the tidy test, all in
+ * parallel, in less than 15 seconds.
  */
 import { capture, inRoot, pinnedNode, runMain, say, seconds } from './lib/project.mjs'
 import { setUp } from './lib/setup.mjs'
@@ -12,6 +12,7 @@ const checks = {
   types: [bin('typescript/bin/tsc'), '--noEmit', '-p', '.', ...incremental],
   lint: [bin('oxlint/bin/oxlint'), '--type-aware', '--deny-warnings'],
   format: [bin('prettier/bin/prettier.cjs'), '--check', ...formatCache, '--log-level=warn', '.'],
+  docs: [inRoot('scripts/docs-site/build.mjs')],
   tidy: [inRoot('test/tidy.test.ts')],
 }
 

@@ -84,6 +84,7 @@ const groups = [
       'test/scenarios/conditions',
       'test/scenarios/fleet',
       'test/scenarios/',
+      'test/docs/real-',
       'test/tools/rack/',
       'test/grub/',
       'test/node/boot/real-',

@@ -8,7 +8,9 @@ import path from 'node:path'
 import { UserError, capture, filesUnder, hashOf, inRoot, pinnedNode } from './project.mjs'
 import { root, say, seconds } from './project.mjs'
 import { bundle } from './bundle.mjs'
+import { buildDocsSite } from './docs-site.mjs'
 import { loaders } from './loaders.mjs'
+import { staticAssets } from './static-files.mjs'
 
 /** Directories whose files are embedded in the binary, under their paths in the repository. */
 const assetDirectories = ['cloud-config', 'grub', 'ipxe', 'systemd']
@@ -49,7 +51,8 @@ export const bundleContentsFile = path.join(buildDirectory, 'bundle.json')
 
 /** Builds dist/jangada, unless it was already built from exactly these inputs. Resolves to its path. */
 export async function buildBinary() {
-  const assets = assetFiles()
+  await buildDocsSite()
+  const assets = { ...assetFiles(), ...staticAssets('docs') }
   const inputs = hashOf([...sourceFiles(), ...Object.values(assets)], Object.keys(assets).join())
   if (
     existsSync(output) &&

@@ -49,6 +49,7 @@ import { EarlyOptimization } from '../platform/early-optimization.ts'
 import { watchLoopDelay } from '../platform/loop-delay.ts'
 import { openMetrics, type MetricsRegistry } from '../platform/metrics.ts'
 import { type TlsStreams, tlsStreams } from '../platform/streams.ts'
+import { embeddedStaticFiles } from '../platform/static-files.ts'
 import { version } from '../platform/version.ts'
 import type { KeyPair } from '../ports/crypto.ts'
 import { sleep } from '../ports/clock.ts'
@@ -225,6 +226,7 @@ export class RunningNode {
       ...context,
       blobs,
       builds: engine.builds,
+      staticFiles: embeddedStaticFiles(),
       importImage: imageImport(core, images),
       apiForwarder: () => (core.isOnRestrictedWorker ? this.#apiForwarder : undefined),
     })

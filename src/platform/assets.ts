@@ -1,7 +1,7 @@
 /**
  * Files that are embedded in the binary: `cloud-config/…`, `docs/PAGE.md`, `grub/…`, `ipxe/…` and `systemd/…` of the repository,
- * `loaders/…` (Debian's iPXE, shim and GRUB), and `koffi.node` (the native part of koffi). A process that runs from a
- * checkout reads the original files.
+ * `loaders/…` (Debian's iPXE, shim and GRUB), `static/…` (files for browsers) and `koffi.node` (the native part of koffi).
+ * A process that runs from a checkout reads the original files.
  */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
@@ -30,6 +30,7 @@ function assetFile(name: string): string {
   if (name === 'koffi.node') return nativeKoffi()
   const loader = /^loaders\/(.+)$/.exec(name)?.[1]
   const checkout = path.join(import.meta.dirname, '..', '..')
+  if (name.startsWith('static/')) return path.join(checkout, '.cache', name)
   if (loader === undefined) return path.join(checkout, name)
   return loader === 'undionly.kpxe'
     ? path.join(ipxeDirectory, loader)

@@ -62,7 +62,14 @@ const builders: readonly [Builder, Builder] = [
 ]
 
 const copiedEntries = [
+  'ARCHITECTURE.md',
+  'CONTRIBUTING.md',
+  'LICENSE',
+  'README.md',
   'cloud-config',
+  'docs',
+  'examples',
+  'findings',
   'grub',
   'ipxe',
   'node_modules',
@@ -71,6 +78,7 @@ const copiedEntries = [
   'scripts',
   'src',
   'systemd',
+  'test',
   'tsconfig.json',
 ]
 

@@ -47,6 +47,7 @@ import { upToDateMs } from '../replica/freshness-check.ts'
 import { RecentCopy } from '../replica/recent-copy.ts'
 import { OpenRequests } from './open-requests.ts'
 import { publicRoutes } from './status/public.ts'
+import { docsRoutes } from './static/docs.ts'
 import { compileSchema } from './validator.ts'
 
 export type { RouteGroup } from './route.ts'
@@ -69,6 +70,7 @@ const mainRoutes = [
   kvWatchRoutes,
   kvQuotaRoutes,
   publicRoutes,
+  docsRoutes,
   machineRoutes,
   connectRoutes,
   bootRoutes,

@@ -8,6 +8,7 @@ import type { Crypto } from '../../ports/crypto.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Program } from '../../ports/program.ts'
+import type { StaticFiles } from '../../ports/static-files.ts'
 import type { PeerIdentity } from '../../ports/streams.ts'
 import type { ExecCommand } from '../agent/exec.ts'
 import type { ExecInput, ExecRequest, relayExec } from '../agent/exec-relay.ts'
@@ -112,6 +113,8 @@ export interface ApiContext {
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: Program
+  /** The files for browsers. Absent only in tests. */
+  readonly staticFiles?: StaticFiles
   /** Present on a node with a boot link. */
   readonly bootRoutes?: BootRoutes
   /**

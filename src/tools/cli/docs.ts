@@ -1,26 +1,7 @@
 import { defineCommand } from './command.ts'
+import { documentationPages, documentationSections } from './docs-pages.ts'
 import type { CliEnvironment } from './environment.ts'
 import { printJson } from './output.ts'
-
-/** The pages of `docs/` that are embedded in the binary, without the ending `.md`. */
-export const documentationPages = {
-  boot: 'Boot machines over the network',
-  compose: 'Run Compose files',
-  etcd: "Use etcd's clients",
-  fleet: 'Differences from fleet',
-  glossary: 'Terms, and their names in other systems',
-  'host-units': 'Scripts, timers and other units that systemd runs',
-  'known-limits': 'What Jangada does not do yet',
-  kv: 'Keys and values for programs',
-  networks: 'Networks and ports across machines',
-  operations: 'Operate a cluster; all error codes',
-  placement: 'Where units run',
-  postgresql: 'PostgreSQL with automatic failover',
-  security: 'Tokens, users and certificates',
-  units: 'Unit files: all keys and flags of "docker run"',
-} as const
-
-type Page = keyof typeof documentationPages
 
 export const docs = defineCommand({
   command: 'docs [page]',
@@ -28,30 +9,34 @@ export const docs = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('page', {
-        choices: Object.keys(documentationPages) as Page[],
+        choices: Object.keys(documentationPages),
         describe: 'Page to print; without it, all pages are listed',
       })
       .example([
         ['$0 docs units | less', ''],
         ['$0 docs operations | grep JGD_NO_QUORUM', ''],
       ])
-      .epilogue('The pages belong to the release of this program. No node is needed.'),
+      .epilogue(
+        'The pages belong to the release of this program. No node is needed. Every node also serves them, with a search, at http://MACHINE:7380/docs.',
+      ),
   handler: async ({ environment, page, json }) => {
     if (page === undefined) {
       if (json) printJson(environment, { pages: documentationPages })
-      else {
-        const lines = Object.entries(documentationPages).map(
-          ([name, subject]) => `${name.padEnd(14)}${subject}`,
-        )
-        environment.printLines([...lines, '', 'jangada docs PAGE prints a page'])
-      }
+      else environment.printLines([...listPages(), 'jangada docs PAGE prints a page'])
       return
     }
-    const text = withoutLinks(await environment.readDocumentation(page))
+    const text = withoutLinks(withoutComments(await environment.readDocumentation(page)))
     if (json) printJson(environment, { page, text })
     else environment.printText(text)
   },
 })
+
+const listPages = (): string[] =>
+  Object.entries(documentationSections).flatMap(([section, pages]) => [
+    `${section}:`,
+    ...pages.map(({ name, subject }) => `  ${name.padEnd(17)}${subject}`),
+    '',
+  ])
 
 /** The documented remedy for an error. Undefined for an unknown code. */
 export async function documentedRemedy(
@@ -62,6 +47,9 @@ export async function documentedRemedy(
   const row = rows.find((line) => line.startsWith(`| \`${code}\` |`))
   return row?.split(' | ').at(-1)?.replace(/ \|$/, '').replaceAll('`', '')
 }
+
+/** Removes the comments, which are notes for the tests of the documentation. */
+const withoutComments = (markdown: string): string => markdown.replace(/^ *<!--[^]*?-->\n/gm, '')
 
 /** Replaces links between pages by their text, plus the command that prints the linked page. */
 const withoutLinks = (markdown: string): string =>

@@ -1,7 +1,8 @@
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
 import { embeddedAsset } from '../../../src/platform/assets.ts'
-import { documentationPages, documentedRemedy } from '../../../src/tools/cli/docs.ts'
+import { documentedRemedy } from '../../../src/tools/cli/docs.ts'
+import { documentationPages } from '../../../src/tools/cli/docs-pages.ts'
 import { fromUtf8 } from '../../../src/base/bytes.ts'
 import { errorCodes, JangadaError } from '../../../src/base/errors.ts'
 import { makeTestCluster } from './fixture.ts'
@@ -14,6 +15,7 @@ t.test('the documentation is part of the program', async (t) => {
     const { code, out } = await jangada(`docs ${page}`)
     t.equal(code, 0)
     t.match(out, /^# /)
+    t.notMatch(out, '<!--')
     t.notMatch(out, /\]\([a-z-]+\.md/, 'links to other pages name a command')
   }
   t.match(await jangada('docs nosuch'), { code: 2, err: /units/ })

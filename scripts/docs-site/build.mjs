@@ -1,0 +1,28 @@
+/**
+ * Builds the documentation's site, and packs it for the binary, unless it was built from exactly these files. It needs
+ * the pinned Node. See docs/decisions/docs-are-built-with-eleventy.md.
+ */
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { documentationSections } from '../../src/tools/cli/docs-pages.ts'
+import { UserError, filesUnder, hashOf, inRoot, root, runMain } from '../lib/project.mjs'
+import { packSite, siteDirectory } from '../lib/static-files.mjs'
+import { rootPages } from './links.mjs'
+
+const inputsHashFile = `${siteDirectory('docs')}.inputs`
+const inputFiles = [
+  ...['docs', 'scripts/docs-site'].flatMap((directory) => filesUnder(inRoot(directory))),
+  ...[...rootPages.keys(), 'package-lock.json'].map((name) => inRoot(name)),
+  ...['scripts/lib/static-files.mjs', 'src/tools/cli/docs-pages.ts'].map((name) => inRoot(name)),
+]
+
+await runMain(async () => {
+  const inputs = hashOf(inputFiles)
+  const isBuilt = existsSync(siteDirectory('docs')) && existsSync(inputsHashFile)
+  if (isBuilt && readFileSync(inputsHashFile, 'utf8') === inputs) return
+  const { renderSite } = await import('./site.mjs')
+  const { files, problems } = await renderSite(root, documentationSections)
+  if (problems.length > 0) throw new UserError(problems.join('\n'))
+  rmSync(inputsHashFile, { force: true })
+  packSite('docs', files)
+  writeFileSync(inputsHashFile, inputs)
+})

@@ -1,0 +1,71 @@
+/** The paths of the site, and the check that each link leads to a page and an anchor that exist. */
+import { existsSync, statSync } from 'node:fs'
+import path from 'node:path'
+
+/** The pages outside of `docs/`, and their paths in the site. */
+export const rootPages = new Map([
+  ['README.md', 'overview.html'],
+  ['ARCHITECTURE.md', 'architecture.html'],
+  ['CONTRIBUTING.md', 'contributing.html'],
+])
+
+const isExternal = (url) => /^([a-z]+:|\/\/)/.test(url)
+
+/** The site's path for a path of the repository. Undefined for the rest of the repository, such as `examples/`. */
+export function sitePathOf(file) {
+  if (rootPages.has(file)) return rootPages.get(file)
+  if (/^docs(\/bench|\/decisions)?\/?$/.test(file)) return path.join(file, 'index.html').slice(5)
+  if (!file.startsWith('docs/')) return undefined
+  return file.slice('docs/'.length).replace('README.md', 'index.md').replace(/\.md$/, '.html')
+}
+
+/**
+ * Translates a link of the Markdown file `source`. Undefined for a file of the repository that the site does not have. A
+ * link to a missing file stays, so that `checkLinks` reports it.
+ */
+export function siteUrlOf(repository, source, url) {
+  if (isExternal(url) || url.startsWith('#')) return url
+  const [, file, anchor] = /^([^#]*)(.*)$/.exec(url)
+  const target = path.join(path.dirname(source), file)
+  const page = sitePathOf(target)
+  if (page === undefined) return existsSync(path.join(repository, target)) ? undefined : url
+  return path.relative(path.dirname(sitePathOf(source)), page) + anchor
+}
+
+/**
+ * Reads the finished HTML, so that it also sees the templates and the HTML within Markdown. Returns the `problems`, and
+ * the `attachments`: the other files of `docs/` that pages refer to, such as pictures.
+ */
+export function checkLinks(repository, files, pages) {
+  const problems = new Set()
+  const attachments = new Set()
+  const isAttachment = (name) =>
+    !name.startsWith('..') &&
+    statSync(path.join(repository, 'docs', name), { throwIfNoEntry: false })?.isFile()
+
+  function problemOf(page, attribute, url) {
+    if (isExternal(url)) return attribute === 'href' ? undefined : 'would load from another server'
+    // The dashboard.
+    if (url === '/') return undefined
+    const [file, anchor] = url.split('#')
+    const target = file === '' ? page : path.join(path.dirname(page), file)
+    if (files.has(target)) {
+      const hasAnchor = anchor === undefined || files.get(target).includes(` id="${anchor}"`)
+      return hasAnchor ? undefined : 'names no heading of that page'
+    }
+    if (!isAttachment(target)) return 'leads to no file'
+    attachments.add(target)
+    return undefined
+  }
+
+  for (const [page, html] of files) {
+    if (!page.endsWith('.html')) continue
+    const source = pages.find((each) => each.path === page)?.source ?? page
+    // Markdown escapes the quotes of text and code, so only attributes match.
+    for (const [, attribute, url] of html.matchAll(/ (href|src|srcset)="([^"]*)"/g)) {
+      const problem = problemOf(page, attribute, decodeURI(url))
+      if (problem !== undefined) problems.add(`${source}: the link ${url} ${problem}`)
+    }
+  }
+  return { problems: [...problems], attachments }
+}

@@ -1,0 +1,37 @@
+/** Answers a request for a file that is embedded in the binary. */
+import type { StaticFile } from '../../../ports/static-files.ts'
+import type { ApiReply, ApiRequest } from '../route.ts'
+
+/**
+ * Returns the body for the route's handler: compressed if the client accepts gzip, and none (304) if the client has this
+ * version. Browsers ask each time, because an upgrade changes the files under their URLs.
+ */
+export function answerFile(
+  file: StaticFile,
+  { headers }: Pick<ApiRequest, 'headers'>,
+  reply: ApiReply,
+): Uint8Array | undefined {
+  // The tag is weak, because it stands for both encodings (RFC 9110, section 8.8.1).
+  const tag = `"${file.digest}"`
+  reply.headers({
+    etag: `W/${tag}`,
+    'cache-control': 'no-cache',
+    vary: 'accept-encoding',
+    'x-content-type-options': 'nosniff',
+  })
+  if (String(headers['if-none-match']).includes(tag)) {
+    reply.code(304)
+    return undefined
+  }
+  reply.type(file.type)
+  if (!acceptsGzip(String(headers['accept-encoding']))) return file.plain()
+  reply.headers({ 'content-encoding': 'gzip' })
+  return file.gzipped()
+}
+
+/** A weight of 0 refuses an encoding (RFC 9110, section 12.5.3). */
+const acceptsGzip = (header: string): boolean =>
+  header.split(',').some((item) => {
+    const [name, weight = 'q=1'] = item.toLowerCase().replaceAll(' ', '').split(';')
+    return name === 'gzip' && Number(weight.slice('q='.length)) > 0
+  })

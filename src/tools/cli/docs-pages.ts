@@ -1,0 +1,51 @@
+/**
+ * The pages of `docs/`, in the order in which a newcomer needs them. `jangada docs` and the site under `/docs` list them
+ * from here, and a test compares `docs/README.md` with this list.
+ */
+
+interface Page {
+  /** The name of the file, without `.md`. */
+  readonly name: string
+  /** A short title for the site's menu. */
+  readonly label: string
+  readonly subject: string
+}
+
+const page = (name: string, label: string, subject: string): Page => ({ name, label, subject })
+
+export const documentationSections: Readonly<Record<string, readonly Page[]>> = {
+  Start: [
+    page('getting-started', 'Getting started', 'Start a cluster, run containers, cut the power'),
+  ],
+  'Run containers': [
+    page('compose', 'Compose files', 'Run Compose files'),
+    page('placement', 'Placement', 'Where units run'),
+    page('networks', 'Networks', 'Networks and ports across machines'),
+    page('host-units', 'Host units', 'Scripts, timers and other units that systemd runs'),
+    page('postgresql', 'PostgreSQL', 'PostgreSQL with automatic failover'),
+    page('fleet', 'Coming from fleet', 'Differences from fleet'),
+  ],
+  'Run the cluster': [
+    page('boot', 'Blank machines', 'Boot machines over the network'),
+    page('security', 'Security', 'Tokens, users and certificates'),
+    page('operations', 'Operations', 'Operate a cluster; all error codes'),
+  ],
+  Reference: [
+    page('units', 'Unit files', 'Unit files: all keys and flags of "docker run"'),
+    page('kv', 'Keys and values', 'Keys and values for programs'),
+    page('etcd', "etcd's APIs", "Use etcd's clients"),
+    page('glossary', 'Glossary', 'Terms, and their names in other systems'),
+    page('known-limits', 'Known limits', 'What Jangada does not do yet'),
+  ],
+  'The project': [
+    page('releases', 'Releases', 'Make, verify and reproduce a release'),
+    page('scenarios', 'Tested failures', 'The failures that tests cause in whole clusters'),
+  ],
+}
+
+/** The subject of each page, by its name. */
+export const documentationPages: Readonly<Record<string, string>> = Object.fromEntries(
+  Object.values(documentationSections).flatMap((pages) =>
+    pages.map(({ name, subject }) => [name, subject]),
+  ),
+)

@@ -1,0 +1,66 @@
+/** The build of the documentation's site, on small repositories. */
+import { readFileSync } from 'node:fs'
+import path from 'node:path'
+import t, { type Test } from 'tap'
+import { documentationSections } from '../../src/tools/cli/docs-pages.ts'
+
+const repository = path.join(import.meta.dirname, '../..')
+const { renderSite } = (await import(path.join(repository, 'scripts/docs-site/site.mjs'))) as {
+  readonly renderSite: (
+    repository: string,
+    sections: typeof documentationSections,
+  ) => Promise<{ files: Map<string, string | Uint8Array>; problems: string[] }>
+}
+
+/** Renders a repository whose menu has only `guide.md`. */
+function render(t: Test, docs: Readonly<Record<string, string>>) {
+  const directory = t.testdir({
+    'README.md': '# Jangada\n<img src="docs/rack.png" alt="A rack">',
+    'ARCHITECTURE.md': '# Architecture\n## 12. Known limits',
+    'CONTRIBUTING.md': '# Contributing',
+    examples: {},
+    docs: { 'README.md': '# Documentation', 'rack.png': 'picture', ...docs },
+  })
+  return renderSite(directory, { Start: [{ name: 'guide', label: 'Guide', subject: '' }] })
+}
+
+t.test('links that work on GitHub work in the site', async (t) => {
+  const guide = [
+    "# Guide\n## A `[Container]` section\n## A member's disk",
+    '[a](#a-container-section) [b](guide.md#a-members-disk) [c](../ARCHITECTURE.md#12-known-limits)',
+    '[d](decisions) [the examples](../examples) `{{.Node.ID}}`',
+  ].join('\n')
+  const { files, problems } = await render(t, { 'guide.md': guide, 'unused.png': 'picture' })
+  t.same(problems, [])
+  t.match(files.get('guide.html'), '<a href="architecture.html#12-known-limits">c</a>')
+  t.match(files.get('guide.html'), '</a> the examples <code>{{.Node.ID}}</code>')
+  t.same([files.has('rack.png'), files.has('unused.png')], [true, false], 'only used pictures')
+})
+
+t.test('the build names each broken link, and each page that is not in the menu', async (t) => {
+  const guide = [
+    '# Guide\n[a](gone.md) [b](#gone) [c](README.md#gone) [d](../gone)',
+    '![e](gone.png) ![f](https://example.com/f.png) [g](https://example.com)',
+  ].join('\n')
+  const { problems } = await render(t, { 'guide.md': guide, 'new.md': '# New' })
+  t.same(problems, [
+    'docs/new.md: add the page to src/tools/cli/docs-pages.ts',
+    'docs/guide.md: the link gone.html leads to no file',
+    'docs/guide.md: the link #gone names no heading of that page',
+    'docs/guide.md: the link index.html#gone names no heading of that page',
+    'docs/guide.md: the link ../gone leads to no file',
+    'docs/guide.md: the link gone.png leads to no file',
+    'docs/guide.md: the link https://example.com/f.png would load from another server',
+  ])
+})
+
+t.test('docs/README.md lists the pages as `jangada docs` and the menu do', async (t) => {
+  const index = readFileSync(path.join(repository, 'docs/README.md'), 'utf8')
+  t.same(
+    index.match(/^## .*|^- \[.*\]\([a-z-]+\.md\).*/gm),
+    Object.entries(documentationSections).flatMap(([section, pages]) => [
+      `## ${section}`,
+      ...pages.map(({ name, label, subject }) => `- [${label}](${name}.md): ${subject}`),
+    ]),
+  )
+})
