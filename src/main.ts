@@ -58,6 +58,7 @@ async function environment(): Promise<CliEnvironment> {
   const { openHttpClient } = await import('./platform/http-client.ts')
   const { createPrivateFile, openFile, readTextIfExists } = await import('./platform/file-tree.ts')
   const { systemClock } = await import('./platform/clock.ts')
+  const { userConfigFiles } = await import('./platform/config-files.ts')
   const { systemTerminal } = await import('./platform/terminal.ts')
   const config = await import('./daemon/config.ts')
   const { sleep } = await import('./ports/clock.ts')
@@ -83,7 +84,9 @@ async function environment(): Promise<CliEnvironment> {
       token: process.env['JANGADA_TOKEN'],
       tokenFile: process.env['JANGADA_TOKEN_FILE'],
       certFile: process.env['JANGADA_CERT_FILE'],
+      context: process.env['JANGADA_CONTEXT'],
     },
+    configFiles: userConfigFiles(process.env),
     openNode: openHttpClient,
     readFile: readTextIfExists,
     readDocumentation: async (page) => {

@@ -1,6 +1,7 @@
 /** Commands are yargs command modules. They get the environment through yargs's parse context. */
 import type { Arguments, Argv, CommandModule, InferredOptionTypes } from 'yargs'
 import { JangadaError } from '../../base/errors.ts'
+import type { HttpClient } from '../../ports/http-client.ts'
 import { text } from './options.ts'
 import type { CommandEnvironment } from './output-filter.ts'
 
@@ -12,6 +13,7 @@ function refuseToken(): never {
 
 /** Options of every command. */
 export const globalOptions = {
+  context: text('Cluster to use, by its name in "jangada context ls" [$JANGADA_CONTEXT]'),
   endpoint: text('Node to connect to: https://HOST[:7381] or unix:///PATH [$JANGADA_ENDPOINT]'),
   'token-file': text(
     'File with the API token to use; - is standard input [$JANGADA_TOKEN_FILE, or the token in $JANGADA_TOKEN]',
@@ -29,6 +31,11 @@ export interface CommandContext {
   readonly environment: CommandEnvironment
   /** Sets the exit code of the process. Without a call it is 0. */
   readonly setExitCode: (code: number) => void
+  /**
+   * All requests of a command use the client that the first one has opened. So the command stays with its cluster
+   * when `jangada context use` runs in another terminal.
+   */
+  readonly shared: { client?: Promise<HttpClient> }
 }
 
 export type GlobalArguments = CommandContext & InferredOptionTypes<typeof globalOptions>

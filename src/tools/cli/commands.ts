@@ -15,6 +15,7 @@ import { up } from './cluster/up.ts'
 import { user } from './cluster/user.ts'
 import { version } from './cluster/version.ts'
 import { compose } from './compose/compose.ts'
+import { context } from './contexts/context.ts'
 import { docs } from './docs.ts'
 import { image } from './images/image.ts'
 import { kv } from './kv/kv.ts'
@@ -63,5 +64,5 @@ export const commands: readonly CommandModule[] = [
   ...[init, up, token, join, admit, user, ca],
   ...[image, profiles, subnets, leases, secret, registry],
   ...[events, audit, settings, upgrade, quorum, members, leader, snapshot, recover, kv],
-  ...[rack, version, docs],
+  ...[context, docs, version, rack],
 ]

@@ -7,6 +7,7 @@ import type { InitConfig, JoinConfig, MachineConfig, Ports, UpConfig } from '../
 import type { JoinProgress } from '../../daemon/membership.ts'
 import type { ImageRow } from '../../node/api/answers.ts'
 import type { ProjectFiles } from '../../ports/blobs.ts'
+import type { ConfigFiles } from '../../ports/config-files.ts'
 import type { HttpClient, NodeTarget } from '../../ports/http-client.ts'
 import type { Terminal } from '../../ports/terminal.ts'
 import type { RecoveryPlan } from '../offline/recover.ts'
@@ -52,7 +53,10 @@ export interface CliEnvironment {
     readonly tokenFile: string | undefined
     /** From `JANGADA_CERT_FILE`. */
     readonly certFile: string | undefined
+    /** From `JANGADA_CONTEXT`. */
+    readonly context?: string | undefined
   }
+  readonly configFiles: ConfigFiles
   readonly openNode: (target: NodeTarget) => HttpClient
   /** Undefined when there is no such file. */
   readonly readFile: (path: string) => Promise<string | undefined>

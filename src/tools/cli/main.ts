@@ -85,6 +85,7 @@ export async function runCli(
   const context: CommandContext = {
     environment: filtered,
     setExitCode: (code) => (exitCode = code),
+    shared: {},
   }
   let output = ''
   try {

@@ -1,16 +1,10 @@
 /** The API client of the commands. Requests and responses are JSON. Error responses become a `JangadaError`. */
 import { type ErrorBody, JangadaError } from '../../base/errors.ts'
-import { formatBearer, parseToken, rootNeedsNoToken } from '../../core/trust/token-text.ts'
 import type { Listing } from '../../node/api/answers.ts'
-import type {
-  ClientRequest,
-  ClientResponse,
-  HttpClient,
-  NodeTarget,
-} from '../../ports/http-client.ts'
-import { type GlobalArguments, usageError } from './command.ts'
+import type { ClientRequest, ClientResponse, HttpClient } from '../../ports/http-client.ts'
+import type { GlobalArguments } from './command.ts'
+import { connect, type ConnectionArguments } from './connection.ts'
 import type { CliEnvironment } from './environment.ts'
-import { isTokenGiven, readToken } from './token-file.ts'
 
 type Method = ClientRequest['method']
 
@@ -129,102 +123,12 @@ function parseJson(text: string): unknown {
 }
 
 /**
- * Returns a client for the node given in the options or the environment. Its first request rejects with
- * JGD_USAGE when the endpoint or the token is not valid.
+ * Returns a client for the node that `connection.ts` chooses. Its first request rejects with JGD_USAGE when the
+ * endpoint or the token is not valid, and with JGD_NOT_FOUND for an unknown context.
  */
-export function openNode(
-  args: Pick<GlobalArguments, 'environment' | 'endpoint' | 'token-file' | 'cert-file'>,
-): NodeClient {
-  const { environment, endpoint } = args
-  const { defaults } = environment
-  const open = async (): Promise<HttpClient> => {
-    const given = endpoint ?? defaults.endpoint
-    const certificate = await readCertificateFile(args)
-    if (certificate !== undefined) {
-      const { host, port } = addressOf(given, defaults.ports.api)
-      return environment.openNode({ kind: 'certificate', host, port, pem: certificate })
-    }
-    const token = await readToken(args)
-    return environment.openNode(targetOf(given, token, defaults.socketPath, defaults.ports.api))
-  }
-  return new NodeClient(open, environment)
-}
-
-/**
- * Parses the endpoint and the token. Without an endpoint, the target is the node on this machine. Throws
- * JGD_USAGE.
- */
-export function targetOf(
-  endpoint: string | undefined,
-  token: string | undefined,
-  socketPath: string,
-  apiPort: number,
-): NodeTarget {
-  const path = endpoint === undefined ? socketPath : /^unix:\/\/(\/.+)$/.exec(endpoint)?.[1]
-  const accessHint =
-    'on a machine of the cluster: jangada user add NAME, or jangada token --scope read'
-  const parsed = token === undefined ? undefined : parseToken(token)
-  if (token !== undefined && parsed?.use !== 'api') {
-    throw usageError(
-      'the token is not a complete API token; API tokens begin with A1.',
-      path === undefined ? accessHint : rootNeedsNoToken,
-    )
-  }
-  if (path !== undefined) {
-    return { kind: 'socket', path, ...(parsed && { bearer: formatBearer(parsed) }) }
-  }
-  const address = addressOf(endpoint, apiPort)
-  if (parsed === undefined) {
-    throw usageError(
-      'an https endpoint needs --cert-file, or an API token in --token-file or $JANGADA_TOKEN',
-      accessHint,
-    )
-  }
-  return { kind: 'tls', ...address, pin: parsed.pin, bearer: formatBearer(parsed) }
-}
-
-function addressOf(
-  endpoint: string | undefined,
-  apiPort: number,
-): { readonly host: string; readonly port: number } {
-  const match = /^(?:https:\/\/)?(\[[0-9a-fA-F:]+\]|[^/:@\s]+)(?::(\d{1,5}))?\/?$/.exec(
-    endpoint ?? '',
-  )
-  const host = match?.[1]
-  if (host === undefined) {
-    throw usageError(`"${endpoint}" is not an endpoint`, 'use https://HOST:7381 or unix:///PATH')
-  }
-  return { host: host.replace(/^\[|\]$/g, ''), port: Number(match?.[2] ?? apiPort) }
-}
-
-const isSocket = (endpoint: string | undefined): boolean =>
-  endpoint === undefined || endpoint.startsWith('unix://')
-
-/**
- * The contents of `--cert-file`, or of `$JANGADA_CERT_FILE` if no token is given. Undefined if neither is
- * given, and for a socket: root needs no certificate there.
- */
-async function readCertificateFile(
-  args: Pick<GlobalArguments, 'environment' | 'endpoint' | 'token-file' | 'cert-file'>,
-): Promise<string | undefined> {
-  const { defaults, readFile } = args.environment
-  const option = args['cert-file']
-  if (option !== undefined && args['token-file'] !== undefined) {
-    throw usageError('--cert-file and --token-file exclude each other')
-  }
-  if (isSocket(args.endpoint ?? defaults.endpoint)) {
-    if (option === undefined) return undefined
-    throw usageError(
-      '--cert-file needs --endpoint https://HOST',
-      'HOST must be a machine that may vote: the others cannot check certificates',
-    )
-  }
-  const file = option ?? (isTokenGiven(args) ? undefined : defaults.certFile)
-  if (file === undefined) return undefined
-  const text = await readFile(file)
-  if (text === undefined) throw usageError(`the certificate file ${file} does not exist`)
-  return text
-}
+export const openNode = (
+  args: ConnectionArguments & Pick<GlobalArguments, 'json' | 'shared'>,
+): NodeClient => new NodeClient(() => (args.shared.client ??= connect(args)), args.environment)
 
 /** Encodes a segment of a URL path. */
 export const encodeUrlPart = (text: string): string => encodeURIComponent(text)

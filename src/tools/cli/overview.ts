@@ -39,10 +39,11 @@ Operate the cluster
   kv                        Read and write keys of the cluster store
 
 Other
+  context                   Name your clusters, and switch between them
   docs, version             Print the documentation, or the versions
   rack, completion          Run a test cluster, or complete commands in a shell
 
 "jangada COMMAND --help" explains a command. Commands ask the node on this
-machine, or the node of --endpoint. Every command has --json.
+machine, or that of a context or --endpoint. Every command has --json.
 Exit codes: 0 success, 1 failure, 2 wrong usage, 3 no machine, 130 interrupted.
 `

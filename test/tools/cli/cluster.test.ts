@@ -11,7 +11,7 @@ import {
 import type { AdmissionRecord } from '../../../src/core/records/schemas.ts'
 import { parseToken } from '../../../src/core/trust/token-text.ts'
 import type { InitConfig, JoinConfig, UpConfig } from '../../../src/daemon/config.ts'
-import { targetOf } from '../../../src/tools/cli/node-client.ts'
+import { targetOf } from '../../../src/tools/cli/connection.ts'
 import { plainImage } from '../../sim/system-images.ts'
 import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster } from './fixture.ts'

@@ -11,6 +11,7 @@ import { parseUnitName } from '../../../src/core/units/names.ts'
 import * as config from '../../../src/daemon/config.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { embeddedAsset } from '../../../src/platform/assets.ts'
+import { userConfigFiles } from '../../../src/platform/config-files.ts'
 import { createPrivateFile } from '../../../src/platform/file-tree.ts'
 import { openHttpClient } from '../../../src/platform/http-client.ts'
 import { openListener } from '../../../src/platform/http-server.ts'
@@ -36,6 +37,8 @@ export interface CommandResult {
 
 export interface TestCluster {
   readonly node: Node
+  /** The node's socket. Its directory is also the home directory of the commands. */
+  readonly socket: string
   /** Files that the commands find, by path. */
   readonly files: Map<string, string>
   /** Runs a command line. `changes` replaces parts of the environment. */
@@ -79,7 +82,7 @@ export async function makeTestCluster(
     })
     return { code, out, err }
   }
-  return { node, files, jangada }
+  return { node, socket, files, jangada }
 }
 
 /** Standard input from a pipe, or what a user types at a terminal. */
@@ -123,6 +126,7 @@ const testEnvironment = (
     tokenFile: undefined,
     certFile: undefined,
   },
+  configFiles: userConfigFiles({ HOME: path.dirname(socketPath) }),
   openNode: openHttpClient,
   readFile: async (name) => files.get(name),
   readDocumentation: async (page) => fromUtf8(embeddedAsset(`docs/${page}.md`)),

@@ -38,7 +38,7 @@ export const compose: CommandModule = {
 
 /** The options of `compose`, `compose exec` and `compose run` that are followed by a value. */
 const takesValue =
-  /^(?:-[fpeuwv]|--(?:file|project-name|project-directory|env-file|profile|endpoint|token-file|cert-file|index|machine|env|user|workdir|entrypoint|publish|name|upload|volume))$/
+  /^(?:-[fpeuwv]|--(?:file|project-name|project-directory|env-file|profile|context|endpoint|token-file|cert-file|index|machine|env|user|workdir|entrypoint|publish|name|upload|volume))$/
 
 /**
  * Rewrites the forms of Docker Compose's command lines that yargs cannot parse. `-f` means `--file` before the

@@ -2,6 +2,7 @@ import { isJangadaError } from '../../../base/errors.ts'
 import type { ImageRow } from '../../../node/api/answers.ts'
 import { stateDirectoryOption } from '../cluster/machine-options.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
+import { chooseNode } from '../connection.ts'
 import { sizeText } from '../format.ts'
 import { encodeUrlPart, openNode } from '../node-client.ts'
 import { text } from '../options.ts'
@@ -52,7 +53,8 @@ async function upload(
   args: GlobalArguments,
   { file, sha256, stateDirectory, name }: Upload,
 ): Promise<ImageRow> {
-  const { environment, endpoint } = args
+  const { environment } = args
+  const { endpoint } = await chooseNode(args)
   const open = async (): Promise<AsyncIterable<Uint8Array>> => {
     const { chunks, bytes } = await environment.openFile(file)
     return withProgress(args, chunks, bytes)

@@ -8,6 +8,7 @@ import type {
 } from '../../../node/api/answers.ts'
 import type { LeaveAnswer } from '../../../node/api/operation-answers.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
+import { chooseNode } from '../connection.ts'
 import { countText } from '../format.ts'
 import { type NodeClient, openNode, encodeUrlPart } from '../node-client.ts'
 import { duration } from '../options.ts'
@@ -47,7 +48,7 @@ export const leave = defineCommand({
   handler: async (args) => {
     const { environment, deadline: deadlineMs, force = false, json, setExitCode } = args
     const node = openNode(args)
-    const machine = args.machine ?? (await localMachineId(node))
+    const machine = args.machine ?? (await localMachineId(args, node))
     if (deadlineMs !== undefined && force) {
       throw usageError('--force does not drain, so it excludes --deadline')
     }
@@ -96,7 +97,15 @@ async function requireNotLost(node: NodeClient, machine: string): Promise<void> 
   })
 }
 
-async function localMachineId(node: NodeClient): Promise<string> {
+/** Refuses a saved context: the user may mean this machine, but the node of another machine would answer. */
+async function localMachineId(args: GlobalArguments, node: NodeClient): Promise<string> {
+  const { context, endpoint } = await chooseNode(args)
+  if (context !== undefined && endpoint !== undefined) {
+    throw usageError(
+      `with the context ${context}, "leave" needs the name of a machine`,
+      'jangada leave MACHINE; to remove this machine: jangada leave --context local',
+    )
+  }
   return (await node.get<NodeAnswer>('/v1/node')).machineId
 }
 

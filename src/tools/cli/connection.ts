@@ -1,0 +1,195 @@
+/**
+ * Chooses the node that a command talks to, and the credentials. Options come before variables, and variables
+ * come before the current context. `docs/command-line.md` has the rules for users.
+ */
+import { formatBearer, parseToken, rootNeedsNoToken } from '../../core/trust/token-text.ts'
+import type { HttpClient, NodeTarget } from '../../ports/http-client.ts'
+import { type GlobalArguments, usageError } from './command.ts'
+import {
+  type Credentials,
+  currentContextName,
+  localContext,
+  readContext,
+} from './contexts/saved-contexts.ts'
+import { isTokenGiven, readToken } from './token-file.ts'
+
+export type ConnectionArguments = Pick<
+  GlobalArguments,
+  'environment' | 'context' | 'endpoint' | 'token-file' | 'cert-file'
+>
+
+export interface Connection {
+  readonly chosenBy:
+    | '--endpoint'
+    | '--context'
+    | '$JANGADA_ENDPOINT'
+    | '$JANGADA_CONTEXT'
+    | 'jangada context use'
+    | 'default'
+  /** Undefined if an endpoint was given instead of a context. */
+  readonly context: string | undefined
+  /** Undefined for the socket of this machine's node. */
+  readonly endpoint: string | undefined
+  readonly credentials: Credentials | undefined
+}
+
+/** Rejects with JGD_USAGE, and with JGD_NOT_FOUND for an unknown context. It never falls back to another node. */
+export async function chooseConnection(args: ConnectionArguments): Promise<Connection> {
+  const chosen = await chooseNode(args)
+  const hasOption = (args['token-file'] ?? args['cert-file']) !== undefined
+  // `--context` is an option, so its credentials come before those in variables.
+  if (chosen.chosenBy === '--context' && chosen.credentials !== undefined && !hasOption) {
+    return chosen
+  }
+  const given = await readGivenCredentials(args, chosen.endpoint)
+  return { ...chosen, credentials: given ?? chosen.credentials }
+}
+
+/**
+ * The result has only the credentials of a context. They come together with its endpoint or not at all, so they
+ * never reach another endpoint.
+ */
+export async function chooseNode(args: ConnectionArguments): Promise<Connection> {
+  const { defaults, configFiles } = args.environment
+  const byContext = async (name: string, chosenBy: Connection['chosenBy']): Promise<Connection> => {
+    const { endpoint, credentials } = await readContext(configFiles, name)
+    return { chosenBy, context: name, endpoint, credentials }
+  }
+  for (const [{ endpoint, context }, endpointSource, contextSource] of [
+    [args, '--endpoint', '--context'],
+    [defaults, '$JANGADA_ENDPOINT', '$JANGADA_CONTEXT'],
+  ] as const) {
+    if (endpoint !== undefined && context !== undefined) {
+      throw usageError(
+        `${endpointSource} and ${contextSource} exclude each other`,
+        'use one of them',
+      )
+    }
+    if (context !== undefined) return byContext(context, contextSource)
+    if (endpoint !== undefined) {
+      return { chosenBy: endpointSource, context: undefined, endpoint, credentials: undefined }
+    }
+  }
+  const current = await currentContextName(configFiles)
+  return byContext(current, current === localContext.name ? 'default' : 'jangada context use')
+}
+
+/** The credentials in options or variables. `$JANGADA_CERT_FILE` counts only without a token, and not for a socket. */
+async function readGivenCredentials(
+  args: ConnectionArguments,
+  endpoint: string | undefined,
+): Promise<Credentials | undefined> {
+  const { defaults, readFile } = args.environment
+  const option = args['cert-file']
+  if (option !== undefined && args['token-file'] !== undefined) {
+    throw usageError('--cert-file and --token-file exclude each other')
+  }
+  const isSocket = endpoint === undefined || endpoint.startsWith('unix://')
+  if (option !== undefined && isSocket) {
+    throw usageError(
+      '--cert-file needs --endpoint https://HOST',
+      'HOST must be a machine that may vote: the others cannot check certificates',
+    )
+  }
+  const file = option ?? (isSocket || isTokenGiven(args) ? undefined : defaults.certFile)
+  if (file === undefined) {
+    const token = await readToken(args)
+    return token === undefined ? undefined : { kind: 'token', text: token }
+  }
+  const text = await readFile(file)
+  if (text === undefined) throw usageError(`the certificate file ${file} does not exist`)
+  return { kind: 'certificate', text }
+}
+
+/** Throws JGD_USAGE when the endpoint or the token is not valid. Connects only at a request. */
+export function openConnection(
+  { defaults, openNode }: GlobalArguments['environment'],
+  { endpoint, credentials }: Connection,
+): HttpClient {
+  return openNode(
+    credentials?.kind === 'certificate'
+      ? { kind: 'certificate', ...addressOf(endpoint, defaults.ports.api), pem: credentials.text }
+      : targetOf(endpoint, credentials?.text, defaults.socketPath, defaults.ports.api),
+  )
+}
+
+/**
+ * Opens the connection of a command. Before the first request that may change something, the client names the
+ * cluster on standard error, if the user works with contexts.
+ */
+export async function connect(
+  args: ConnectionArguments & Pick<GlobalArguments, 'json'>,
+): Promise<HttpClient> {
+  const { environment } = args
+  const connection = await chooseConnection(args)
+  const client = openConnection(environment, connection)
+  // With --json, a program reads standard error.
+  let notice = args.json ? undefined : await noticeOf(args, connection)
+  return {
+    request: (request) => {
+      if (request.method !== 'GET' && notice !== undefined) {
+        environment.stderr(`${notice}\n`)
+        notice = undefined
+      }
+      return client.request(request)
+    },
+  }
+}
+
+async function noticeOf(
+  { environment }: ConnectionArguments,
+  { chosenBy, context, endpoint }: Connection,
+): Promise<string | undefined> {
+  if (chosenBy === 'default' || chosenBy === '--endpoint') return undefined
+  if (context !== undefined) return `Using the context ${context} (${endpoint ?? 'this machine'})`
+  const current = await currentContextName(environment.configFiles)
+  if (current === localContext.name) return undefined
+  return `Using $JANGADA_ENDPOINT (${endpoint}), not the context ${current}`
+}
+
+/**
+ * Parses the endpoint and the token. Without an endpoint, the target is the node on this machine. Throws
+ * JGD_USAGE.
+ */
+export function targetOf(
+  endpoint: string | undefined,
+  token: string | undefined,
+  socketPath: string,
+  apiPort: number,
+): NodeTarget {
+  const path = endpoint === undefined ? socketPath : /^unix:\/\/(\/.+)$/.exec(endpoint)?.[1]
+  const accessHint =
+    'on a machine of the cluster: jangada user add NAME, or jangada token --scope read'
+  const parsed = token === undefined ? undefined : parseToken(token)
+  if (token !== undefined && parsed?.use !== 'api') {
+    throw usageError(
+      'the token is not a complete API token; API tokens begin with A1.',
+      path === undefined ? accessHint : rootNeedsNoToken,
+    )
+  }
+  if (path !== undefined) {
+    return { kind: 'socket', path, ...(parsed && { bearer: formatBearer(parsed) }) }
+  }
+  const address = addressOf(endpoint, apiPort)
+  if (parsed === undefined) {
+    throw usageError(
+      'an https endpoint needs --cert-file, or an API token in --token-file or $JANGADA_TOKEN',
+      accessHint,
+    )
+  }
+  return { kind: 'tls', ...address, pin: parsed.pin, bearer: formatBearer(parsed) }
+}
+
+function addressOf(
+  endpoint: string | undefined,
+  apiPort: number,
+): { readonly host: string; readonly port: number } {
+  const match = /^(?:https:\/\/)?(\[[0-9a-fA-F:]+\]|[^/:@\s]+)(?::(\d{1,5}))?\/?$/.exec(
+    endpoint ?? '',
+  )
+  const host = match?.[1]
+  if (host === undefined) {
+    throw usageError(`"${endpoint}" is not an endpoint`, 'use https://HOST:7381 or unix:///PATH')
+  }
+  return { host: host.replace(/^\[|\]$/g, ''), port: Number(match?.[2] ?? apiPort) }
+}

@@ -1,0 +1,226 @@
+/** `jangada context`: saves the endpoints and credentials of several clusters, and switches between them. */
+import { JangadaError } from '../../../base/errors.ts'
+import { parseToken } from '../../../core/trust/token-text.ts'
+import { defineCommand, defineGroup, usageError } from '../command.ts'
+import { chooseConnection, chooseNode, type Connection, openConnection } from '../connection.ts'
+import { NodeClient } from '../node-client.ts'
+import { tableOptions } from '../options.ts'
+import type { CommandEnvironment } from '../output-filter.ts'
+import { type Column, formatColumns, printJson, printTable } from '../output.ts'
+import {
+  type Context,
+  contextNames,
+  type Credentials,
+  currentContextName,
+  isContextName,
+  localContext,
+  readContext,
+  removeContext,
+  saveContext,
+  setCurrentContext,
+  unknownContextError,
+} from './saved-contexts.ts'
+
+const namePositional = {
+  type: 'string',
+  demandOption: true,
+  describe: 'Name of the context',
+  completes: ['contexts'],
+} as const
+
+const add = defineCommand({
+  command: 'add <name>',
+  describe: 'Save an endpoint and its credentials under a name',
+  builder: (yargs) =>
+    yargs
+      .positional('name', { ...namePositional, completes: [] })
+      .options({
+        check: {
+          type: 'boolean',
+          default: true,
+          describe: 'Check that the node accepts the credentials; --no-check skips this',
+        },
+        replace: { type: 'boolean', describe: 'Replace a context of this name' },
+      })
+      .example([
+        ['$0 context add prod --endpoint https://10.0.0.1 --cert-file alice.pem', ''],
+        ['$0 context add lab --endpoint https://10.9.0.1 --token-file -', ''],
+      ])
+      .epilogue(
+        'The context keeps a copy of the token or certificate, in a file that only you can read. The current ' +
+          'context does not change.',
+      ),
+  handler: async (args) => {
+    const { environment, name } = args
+    const { configFiles } = environment
+    if (!isContextName(name) || name === localContext.name) {
+      throw usageError(
+        `"${name}" cannot be the name of a new context`,
+        'use up to 63 letters, digits, "_", "." and "-"; "local" always means this machine',
+      )
+    }
+    if (args.endpoint === undefined) {
+      throw usageError('the option endpoint is missing', 'jangada context add --help')
+    }
+    if (!args.replace && (await contextNames(configFiles)).includes(name)) {
+      throw new JangadaError('JGD_CONFLICT', `the context ${name} exists`, {
+        hint: 'choose another name, or add --replace',
+      })
+    }
+    const connection = await chooseConnection(args)
+    // This checks the form of the endpoint and the token, also with --no-check.
+    const client = openConnection(environment, connection)
+    if (args.check) await new NodeClient(async () => client, environment).get('/v1/version')
+    const saved = { ...connection, name }
+    await saveContext(configFiles, saved)
+    if (args.json) printJson(environment, { name, ...publicFields(environment, saved) })
+    else environment.printLines([`Context ${name} saved`, `next: jangada context use ${name}`])
+  },
+})
+
+const use = defineCommand({
+  command: 'use <name>',
+  describe: 'Choose the context that commands use',
+  builder: (yargs) =>
+    yargs
+      .positional('name', namePositional)
+      .example([
+        ['$0 context use prod', ''],
+        ['$0 context use local', 'The node on this machine'],
+      ])
+      .epilogue(
+        'The choice holds for all your shells. For one shell, set $JANGADA_CONTEXT. For one command, use --context.',
+      ),
+  handler: async ({ environment, name, json }) => {
+    const { configFiles, defaults } = environment
+    const fields = publicFields(environment, await readContext(configFiles, name))
+    await setCurrentContext(configFiles, name)
+    if (json) {
+      printJson(environment, { name, ...fields })
+      return
+    }
+    environment.printLines(`The current context is ${name} (${fields.endpoint})\n`)
+    const overriding = Object.entries({
+      JANGADA_CONTEXT: defaults.context,
+      JANGADA_ENDPOINT: defaults.endpoint,
+      JANGADA_TOKEN: defaults.token,
+      JANGADA_TOKEN_FILE: defaults.tokenFile,
+      JANGADA_CERT_FILE: defaults.certFile,
+    }).flatMap(([variable, value]) => (value === undefined ? [] : [variable]))
+    environment.stderr(
+      overriding.map((variable) => `warning: $${variable} is set, and comes before the context`),
+    )
+  },
+})
+
+interface ContextRow extends PublicFields {
+  readonly name: string
+  readonly isCurrent: boolean
+}
+
+const columns: readonly Column<ContextRow>[] = [
+  { name: 'name', cell: ({ name }) => name },
+  { name: 'current', cell: ({ isCurrent }) => (isCurrent ? '*' : '') },
+  { name: 'endpoint', cell: ({ endpoint }) => endpoint },
+  { name: 'credentials', cell: ({ credentials }) => credentials ?? '' },
+]
+
+const ls = defineCommand({
+  command: 'ls',
+  describe: 'List the contexts',
+  builder: (yargs) =>
+    yargs
+      .options(tableOptions)
+      .epilogue('CURRENT marks the context that commands in this shell use.'),
+  handler: async (args) => {
+    const { environment } = args
+    // Other commands send users here when the choice is wrong, so the list must work then too.
+    const chosen = await chooseNode(args).catch(() => undefined)
+    const contexts: ContextRow[] = []
+    for (const name of await contextNames(environment.configFiles)) {
+      const fields = publicFields(environment, await readContext(environment.configFiles, name))
+      contexts.push({ name, isCurrent: name === chosen?.context, ...fields })
+    }
+    if (args.json) printJson(environment, { contexts })
+    else printTable(args, columns, contexts)
+  },
+})
+
+const show = defineCommand({
+  command: 'show',
+  describe: 'Show which node commands use, and why',
+  builder: (yargs) =>
+    yargs
+      .example([
+        ['$0 context show', ''],
+        ['$0 context show --context prod', ''],
+      ])
+      .epilogue('The command asks no node, and prints no secret.'),
+  handler: async (args) => {
+    const { environment } = args
+    const connection = await chooseConnection(args)
+    const { context: name = null, chosenBy } = connection
+    const fields = publicFields(environment, connection)
+    if (args.json) {
+      printJson(environment, { name, ...fields, chosenBy })
+      return
+    }
+    const rows = [
+      ['Context:', name ?? 'none'],
+      ['Endpoint:', fields.endpoint],
+      ['Credentials:', fields.credentials ?? 'none'],
+      ['Chosen by:', chosenBy],
+    ]
+    environment.printLines(formatColumns(rows))
+  },
+})
+
+const rm = defineCommand({
+  command: 'rm <name>',
+  describe: 'Remove a context and its copy of the credentials',
+  builder: (yargs) =>
+    yargs
+      .positional('name', namePositional)
+      .epilogue(
+        'The cluster still accepts the credentials. "jangada token rm" and "jangada user rm" revoke them.',
+      ),
+  handler: async ({ environment, name, json }) => {
+    const { configFiles } = environment
+    if (name === localContext.name) throw usageError('the context local cannot be removed')
+    if (!(await contextNames(configFiles)).includes(name)) throw unknownContextError(name)
+    // Otherwise the next command would go to another cluster, which nobody has chosen.
+    if (name === (await currentContextName(configFiles))) {
+      throw new JangadaError('JGD_CONFLICT', `${name} is the current context`, {
+        hint: 'choose another one first, for example: jangada context use local',
+      })
+    }
+    await removeContext(configFiles, name)
+    if (json) printJson(environment, { removed: name })
+    else environment.printLines(`Context ${name} removed\n`)
+  },
+})
+
+interface PublicFields {
+  readonly endpoint: string
+  /** `certificate`, or `token` with the id that `jangada token ls` shows. */
+  readonly credentials: string | null
+}
+
+const publicFields = (
+  { defaults }: CommandEnvironment,
+  { endpoint, credentials }: Context | Connection,
+): PublicFields => ({
+  endpoint: endpoint ?? `unix://${defaults.socketPath}`,
+  credentials: credentials === undefined ? null : credentialsText(credentials),
+})
+
+const credentialsText = ({ kind, text }: Credentials): string =>
+  kind === 'token' ? `token ${parseToken(text)?.id ?? '(not valid)'}` : kind
+
+export const context = defineGroup('context', 'Name your clusters, and switch between them', [
+  add,
+  use,
+  ls,
+  show,
+  rm,
+])

@@ -1,0 +1,89 @@
+/**
+ * A context is a name for an endpoint and its credentials. Each context is one file, and another file names the
+ * current context. So commands that run at the same time cannot undo each other's changes.
+ */
+import { JangadaError } from '../../../base/errors.ts'
+import type { ConfigFiles } from '../../../ports/config-files.ts'
+import { usageError } from '../command.ts'
+
+export interface Credentials {
+  /** An API token, or the text of a file from `jangada user add`. */
+  readonly kind: 'token' | 'certificate'
+  readonly text: string
+}
+
+export interface Context {
+  readonly name: string
+  /** Undefined for the socket of this machine's node. */
+  readonly endpoint: string | undefined
+  readonly credentials: Credentials | undefined
+}
+
+/** This context always exists, and has no file. */
+export const localContext: Context = { name: 'local', endpoint: undefined, credentials: undefined }
+
+const folder = 'contexts'
+const currentFile = 'current-context'
+const fileOf = (name: string): string => `${folder}/${name}.json`
+
+export const isContextName = (name: string): boolean =>
+  /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(name)
+
+/** The names of all contexts, beginning with `local`. */
+export async function contextNames(files: ConfigFiles): Promise<string[]> {
+  const saved = (await files.list(folder))
+    .filter((file) => file.endsWith('.json'))
+    .map((file) => file.slice(0, -'.json'.length))
+  return [...new Set([localContext.name, ...saved.filter(isContextName)])]
+}
+
+export const unknownContextError = (name: string): JangadaError =>
+  new JangadaError('JGD_NOT_FOUND', `the context "${name}" does not exist`, {
+    hint: '"jangada context ls" lists the contexts; "jangada context use NAME" chooses one',
+  })
+
+/** Rejects with JGD_NOT_FOUND, and with JGD_USAGE if the file is damaged or has an unknown version. */
+export async function readContext(files: ConfigFiles, name: string): Promise<Context> {
+  if (name === localContext.name) return localContext
+  const text = isContextName(name) ? await files.read(fileOf(name)) : undefined
+  if (text === undefined) throw unknownContextError(name)
+  const saved = parseContextFile(text)
+  if (saved !== undefined) return { name, ...saved }
+  throw usageError(
+    `${files.pathOf(fileOf(name))} is damaged, or a newer release has written it`,
+    `jangada context add ${name} --replace --endpoint ENDPOINT, with its credentials`,
+  )
+}
+
+/** Returns no reason for a refusal, because the message of `JSON.parse` could quote the token. */
+function parseContextFile(text: string): Omit<Context, 'name'> | undefined {
+  try {
+    const { v, endpoint, token, certificate } = JSON.parse(text) as Record<string, unknown>
+    if (v !== 1 || typeof endpoint !== 'string') return undefined
+    if (typeof token === 'string') return { endpoint, credentials: { kind: 'token', text: token } }
+    if (typeof certificate === 'string') {
+      return { endpoint, credentials: { kind: 'certificate', text: certificate } }
+    }
+    return (token ?? certificate) === undefined ? { endpoint, credentials: undefined } : undefined
+  } catch {
+    return undefined
+  }
+}
+
+export function saveContext(
+  files: ConfigFiles,
+  { name, endpoint, credentials }: Context,
+): Promise<void> {
+  const saved = { v: 1, endpoint, ...(credentials && { [credentials.kind]: credentials.text }) }
+  return files.write(fileOf(name), `${JSON.stringify(saved, undefined, 2)}\n`)
+}
+
+export const removeContext = (files: ConfigFiles, name: string): Promise<void> =>
+  files.remove(fileOf(name))
+
+/** The name that `jangada context use` has saved. Without one, it is `local`. */
+export const currentContextName = async (files: ConfigFiles): Promise<string> =>
+  (await files.read(currentFile))?.trim() ?? localContext.name
+
+export const setCurrentContext = (files: ConfigFiles, name: string): Promise<void> =>
+  name === localContext.name ? files.remove(currentFile) : files.write(currentFile, `${name}\n`)
