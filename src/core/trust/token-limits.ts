@@ -9,7 +9,10 @@ import { globMatches } from '../../base/glob.ts'
 import { defaultPlacementRules, type PlacementRules } from '../../base/placement-rules.ts'
 import type { TokenRecord } from '../records/schemas.ts'
 
-export type TokenLimits = Pick<TokenRecord, 'units' | 'machines'>
+export interface TokenLimits {
+  readonly units?: readonly string[]
+  readonly machines?: Readonly<Record<string, readonly string[]>>
+}
 
 /** Undefined: the token has access to all units and machines. */
 export const limitsOf = ({ units, machines }: TokenLimits): TokenLimits | undefined =>

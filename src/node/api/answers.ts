@@ -1,580 +1,714 @@
-/** The types of the API's responses, for the handlers that build them and the clients that read them. */
-import * as Type from 'typebox'
-import type { PlainReason } from '../../base/overlay.ts'
-import type {
-  ClusterSettingsRecord,
-  DiskRecord,
-  EventRecord,
-  MachineRecord,
-  TokenRecord,
-  UserRecord,
-  UnitRecord,
-  UnitStateRecord,
-} from '../../core/records/schemas.ts'
-import type { Needs } from '../../base/resources.ts'
-import type { PlacementRules } from '../../base/placement-rules.ts'
-import type { Shape } from './responses.ts'
-
-/** `GET /health`. */
-export interface HealthAnswer {
-  readonly ok: boolean
-  readonly role: string
-  /** A member id; null when no leader is known. */
-  readonly leader: number | null
-  readonly hasQuorum: boolean
-}
-
-/** False when the response is current; otherwise how old it may be. */
-export type Staleness = false | { readonly forMs: number }
-
-export interface MemberRow {
-  readonly id: number
-  readonly machineId: string
-  readonly name: string
-  readonly address: string
-  readonly role: 'voter' | 'learner'
-  readonly isLeader: boolean
-}
-
-/** Something that is wrong on a machine: `EngineReady` is false, or `DiskPressure` is true. */
-export interface MachineConditionRow {
-  readonly type: string
-  readonly status: boolean
-  readonly reason: string
-  readonly sinceMs: number
-}
-
-export interface MachineRow {
-  readonly id: string
-  readonly name: string
-  readonly address: string
-  readonly status: MachineRecord['status']
-  readonly metadata: Readonly<Record<string, string>>
-  /** The number of units that are placed on the machine. */
-  readonly units: number
-  /** Empty when nothing is wrong. */
-  readonly conditions: readonly MachineConditionRow[]
-  /** Absent while the machine is not in the overlay. Traffic between two machines is encrypted if both have WireGuard. */
-  readonly overlay?: OverlayRow
-}
-
-export type OverlayRow =
-  | { readonly isEncrypted: true }
-  | { readonly isEncrypted: false; readonly reason: PlainReason | 'unknown' }
-
 /**
- * The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a
- * machine last reported counts only while the machine is alive, and only for the current placement.
+ * The API's answers about the cluster, its machines and its units. Each schema is the one source of a type for the
+ * handlers, and of a component in the API document.
  */
-export interface UnitRow {
-  readonly name: string
-  readonly desired: UnitRecord['desired']
-  readonly machine: string | null
-  readonly machineName: string | null
-  readonly machineAddress: string | null
-  /** The unit's load state, as in systemd; absent until the machine has reported it. */
-  readonly load?: UnitStateRecord['load']
-  readonly active: UnitStateRecord['active']
-  /**
-   * systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`,
-   * `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost.
-   */
-  readonly sub: string
-  readonly image?: string
-  /** The id of the image itself: the same tag may mean another image on another machine. */
-  readonly imageDigest?: string
-  /** The systemd of the machine runs the unit. */
-  readonly isHostUnit?: true
-  /** For a host unit, this is systemd's invocation id. */
-  readonly containerId?: string
-  /** When the unit entered this state. */
-  readonly sinceMs?: number
-  readonly hash: string
-  readonly restarts: number
-  /** The result of the container's health check; absent without a health check. */
-  readonly health?: NonNullable<UnitStateRecord['health']>
-  /** The unit ran out of memory in its last finished run. */
-  readonly outOfMemory?: true
-  /**
-   * Why the unit does not run, or is not healthy. An engine message may contain parts of a command line.
-   */
-  readonly message: string
-  /** The unit has ended. It runs again only when a user starts it. */
-  readonly ended?: true
-}
+import * as Type from 'typebox'
+import { plainReasons } from '../../base/overlay.ts'
+import * as records from '../../core/records/schemas.ts'
+import { boolean, component, fieldsOf, flag, integer, list, map } from './fields.ts'
+import { number, oneOf, string, strings, time } from './fields.ts'
+import { described, nullable, type Shape } from './responses.ts'
 
-/** The public fields of a unit. */
-export type PublicUnitRow = Omit<
-  UnitRow,
-  'message' | 'isHostUnit' | 'containerId' | 'sinceMs' | 'imageDigest' | 'load' | 'ended'
->
+export const machineIdField = string('The id of the machine: 32 hex digits.')
+export const machineNameField = string('The name of the machine.')
+const addressField = string('The IPv4 address of the machine.')
+export const unitNameField = string('The name of the unit, such as `web@1.service`.')
+export const silentMachinesField = strings('The names of the machines that did not answer.')
+const hashField = string('The SHA-1 of the options of the unit file, as in fleet.')
+const isTemplateField = boolean('The unit is a template, such as `web@.service`.')
+const isGlobalField = boolean('The unit runs on every machine that may run it.')
+const unitCountField = integer('The number of units that are placed on the machine.')
+const isLeaderField = boolean('The member is the leader.')
+export const labelsField = map(string(), 'The labels of the machine.')
 
-export interface PublicEvent {
-  readonly atMs: number
-  readonly kind: string
-  readonly severity: EventRecord['severity']
-  readonly message: string
-  readonly code: string
-  readonly machine: string
-  readonly unit: string
-}
+export const machineStatusSchema = Type.Enum(['ready', 'lost', 'left'], {
+  title: 'MachineStatus',
+  description: '`lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving.',
+})
+export const desiredStateSchema = Type.Enum(['inactive', 'loaded', 'launched'], {
+  title: 'DesiredState',
+  description: '`inactive`: only submitted. `loaded`: placed on a machine. `launched`: started.',
+})
+const memberRoleField = oneOf(['voter', 'learner'], 'A learner has the log, but does not vote.')
+const machineRoleField = oneOf(['voter', 'learner', 'worker'], 'The current role of the machine.')
 
-/** The latest network boot of one machine. */
-export interface BootRow {
-  /** The MAC address of the network card that boots. */
-  readonly mac: string
-  /** The machine's id. This and the next two fields are null until the machine has asked to join. */
-  readonly machine: string | null
-  readonly name: string | null
-  readonly address: string | null
-  /** The current stage, worded to follow the machine's name in a sentence. */
-  readonly stage: string
-  readonly isReady: boolean
-  readonly sinceMs: number
-  /** Why the machine is stuck, and what to do; null while it makes progress. */
-  readonly problem: { readonly cause: string; readonly remedy: string } | null
-  /** The number of boots before this one that did not end with a ready machine. */
-  readonly failedBoots: number
-  /** The stages since the first DHCP packet. */
-  readonly stages: readonly {
-    readonly text: string
-    readonly state: 'running' | 'done' | 'failed'
-    readonly beganMs: number
-    readonly endedMs: number | null
-  }[]
-}
+export const healthAnswerSchema = component('HealthAnswer', 'Whether this node has a quorum.', {
+  ok: boolean('The same as `hasQuorum`.'),
+  role: string('The role of this node in the Raft group, or `worker`.'),
+  leader: nullable(integer('The member id of the leader; null when no leader is known.')),
+  hasQuorum: boolean('This node is in contact with a majority of the voters.'),
+})
+export type HealthAnswer = Shape<typeof healthAnswerSchema>
 
-/** `GET /v1/boots`. */
-export interface BootsAnswer {
-  /** The newest boot comes last. */
-  readonly boots: readonly BootRow[]
-  /** The names of the boot nodes that did not answer. */
-  readonly silentNodes: readonly string[]
-}
-
-/** `POST /v1/machines/MACHINE/power-on`. */
-export interface PowerOnAnswer {
-  /** Null for a machine that has never asked to join. */
-  readonly machine: string | null
-  readonly name: string
-  /** The machine is on already, so nothing was sent. */
-  readonly isReady: boolean
-  /** The name of the node that sent the packets, and its links. */
-  readonly sender: string | null
-  readonly links: readonly string[]
-  /** A boot or a registration after this time shows that the machine is on. */
-  readonly sentMs: number
-}
-
-/** At a given revision, every node returns the same status, except for `node` and `stale`. */
-export interface StatusHead {
-  readonly cluster: string
-  readonly node: {
-    readonly machineId: string
-    readonly name: string
-    readonly role: string
-    readonly version: string
-  }
-  readonly leader: {
-    readonly memberId: number
-    readonly machineId: string | null
-    readonly name: string | null
-  } | null
-  readonly term: number
-  readonly revision: number
-  readonly stale: Staleness
-}
-
-export interface StoreStatus {
-  /** Null when no member answers. */
-  readonly usedBytes: number | null
-  /** The quota without the part that is reserved for the system. */
-  readonly userQuotaBytes: number | null
-  /**
-   * When the store began to refuse writes because it is full or nearly full; null while it accepts them.
-   */
-  readonly fullSinceMs: number | null
-}
-
-export interface StatusReport<Unit = UnitRow> extends StatusHead {
-  readonly store: StoreStatus
-  readonly members: readonly MemberRow[]
-  readonly machines: readonly MachineRow[]
-  readonly units: readonly Unit[]
-  /** The latest events, oldest first. */
-  readonly events: readonly PublicEvent[]
-  /** The machines that are booting, or have booted, over the network. */
-  readonly boots: readonly BootRow[]
-}
-
-/** `/status` under the setting `status: counts`. */
-export interface StatusCounts extends StatusHead {
-  readonly counts: {
-    readonly members: number
-    readonly machines: Readonly<Record<MachineRecord['status'], number>>
-    /** The number of rows for each active state. */
-    readonly units: Readonly<Partial<Record<UnitStateRecord['active'], number>>>
-  }
-}
+export const stalenessSchema = Type.Union(
+  [Type.Literal(false), Type.Object({ forMs: number('The least age of the data.') })],
+  { title: 'Staleness', description: 'False when the answer is current; otherwise its age.' },
+)
+export type Staleness = Shape<typeof stalenessSchema>
 
 /** Every list states its revision and how fresh it is. */
-export interface Listing {
-  readonly revision: number
-  readonly stale: Staleness
-}
+export const listingSchema = Type.Object({
+  revision: integer('The revision of the store at which the data was read.'),
+  stale: stalenessSchema,
+})
+export type Listing = Shape<typeof listingSchema>
+const listing = listingSchema.properties
 
-export interface MachineDetails extends MachineRow {
-  /** Each condition with the measured value and the next step. */
-  readonly conditions: readonly (MachineConditionRow & { readonly message: string })[]
-  readonly statusSinceMs: number
-  readonly version: string
-  readonly cpus: number
-  readonly memoryBytes: number
-  readonly durable: boolean
-  /** The disks of a machine that booted over the network. */
-  readonly disks: readonly DiskRecord[]
-  readonly liveRestore: boolean
-  readonly roleCeiling: MachineRecord['roleCeiling']
-  readonly role: 'voter' | 'learner' | 'worker'
-  /**
-   * The resources that units may reserve: the machine's own, unless its `capacity.…` labels override them.
-   */
-  readonly capacity: Amounts
-  /** The resources that the units on the machine reserve. */
-  readonly reserved: Amounts
-  /**
-   * When the drain began, and the deadline until which the units wait for their replacements; null if the machine is
-   * not draining.
-   */
-  readonly drain: { readonly sinceMs: number; readonly deadlineMs?: number } | null
-  /** The number of its units that may run elsewhere: all except the global units. */
-  readonly unitsToMove: number
-}
+export const memberRowSchema = component('MemberRow', 'A member of the Raft group.', {
+  id: integer('The member id.'),
+  machineId: machineIdField,
+  name: machineNameField,
+  address: string('The address at which the other members reach this one.'),
+  role: memberRoleField,
+  isLeader: isLeaderField,
+})
+export type MemberRow = Shape<typeof memberRowSchema>
 
-export interface Amounts {
-  readonly memoryBytes: number
-  readonly cpus: number
-}
+const conditionRowSchema = component('MachineConditionRow', 'A problem of a machine.', {
+  type: string('For example `EngineReady` or `DiskPressure`.'),
+  status: boolean('False for `EngineReady` and `ClockInSync`, true for all other types.'),
+  reason: string('A machine-readable reason, such as `EngineSilent`.'),
+  sinceMs: time('When the condition began.'),
+})
+export type MachineConditionRow = Shape<typeof conditionRowSchema>
 
-export interface PendingMachine {
-  readonly id: string
-  readonly name: string
-  readonly address: string
-  readonly macs: readonly string[]
-  readonly uuid: string
-  /** The hash of the machine's key. The machine shows it on its console. */
-  readonly keyHash: string
-  readonly requestedMs: number
-  readonly disks: readonly DiskRecord[]
-  /** The machine was previously admitted with a different key. */
-  readonly isReplacement: boolean
-  /** Its boot profile. */
-  readonly profile: string
-  /** Whether it may vote if it is admitted without options. */
-  readonly mayVote: boolean
-}
-
-export interface MachinesAnswer extends Listing {
-  readonly machines: readonly MachineDetails[]
-}
-
-export interface UnitsAnswer extends Listing {
-  readonly units: readonly UnitRow[]
-}
-
-/**
- * A unit's file. `state` is what the unit has reached: `inactive`, `loaded` or `launched`; `desired` is
- * what users want.
- */
-export interface UnitFileRow {
-  readonly name: string
-  readonly hash: string
-  readonly desired: UnitRecord['desired']
-  readonly state: UnitRecord['desired']
-  readonly isTemplate: boolean
-  readonly isGlobal: boolean
-  readonly description: string
-  readonly targets: readonly {
-    readonly machine: string
-    readonly name: string | null
-    readonly address: string | null
-  }[]
-}
-
-export interface UnitFilesAnswer extends Listing {
-  readonly unitFiles: readonly UnitFileRow[]
-}
-
-export interface UnitAnswer extends Listing {
-  readonly name: string
-  readonly file: string
-  readonly hash: string
-  readonly desired: UnitRecord['desired']
-  readonly submittedMs: number
-  readonly isTemplate: boolean
-  readonly isGlobal: boolean
-  readonly summary: {
-    readonly description: string
-    /** Older nodes omit this field: they know only containers. */
-    readonly runsAs?: 'container' | 'host'
-    /** Empty for a host unit. */
-    readonly image: string
-    readonly restart: string
-    readonly after: readonly string[]
-    readonly requires: readonly string[]
-    /** The resources that the unit reserves on its machine. */
-    readonly needs: Needs
-    /** The `[X-Fleet]` section. */
-    readonly rules: PlacementRules
-  } | null
-  /**
-   * Why the file would be refused if it were submitted now. The unit keeps the rules of the release that
-   * accepted it, unless `summary` is null: then this node cannot read the file at all. Older nodes omit this field.
-   */
-  readonly problems?: readonly { readonly line: number; readonly reason: string }[]
-  readonly states: readonly UnitRow[]
-}
-
-/** The result of a submit or of a change of the desired state. */
-export interface UnitChangeAnswer {
-  readonly name: string
-  readonly desired: UnitRecord['desired']
-  readonly hash: string
-  readonly created: boolean
-  /** The unit existed, and its content has changed. */
-  readonly replaced: boolean
-  readonly isTemplate: boolean
-  readonly isGlobal: boolean
-}
-
-export interface WhyAnswer extends Listing {
-  readonly unit: string
-  readonly desired: UnitRecord['desired']
-  readonly isPlaced: boolean
-  readonly machines: readonly {
-    readonly id: string
-    readonly name: string
-    readonly address: string
-    readonly verdict: 'placed' | 'possible' | 'refused'
-    readonly reason: string
-    /** Only for `refused`: what an operator can do so that the machine may run the unit. */
-    readonly remedy?: string
-    /** The machine refuses the unit only for a while. */
-    readonly isTemporary?: true
-    /** The number of units that are placed on the machine. */
-    readonly units: number
-  }[]
-}
-
-export interface PlanRow {
-  readonly unit: string
-  /**
-   * `start` on a machine where the unit does not run yet, `move`, `replace` the container because the file changed,
-   * `stop`, `stay`; `wait` while no machine may run the unit; `refused`: the file cannot be submitted.
-   */
-  readonly change: 'start' | 'move' | 'replace' | 'stop' | 'stay' | 'wait' | 'refused'
-  readonly machine: string | null
-  readonly machineName: string | null
-  readonly machineAddress: string | null
-  /** For a move: the name of the machine that the unit leaves. */
-  readonly from: string | null
-  readonly reason: string
-}
-
-/** The changes that the files would cause. Nothing has changed yet. */
-export interface PlanAnswer extends Listing {
-  readonly rows: readonly PlanRow[]
-}
-
-export interface EventsAnswer extends Listing {
-  readonly events: readonly PublicEvent[]
-}
-
-/** The role that an operator prefers for a machine; `auto` leaves the choice to the cluster. */
-export type RolePreference = 'auto' | 'voter' | 'worker'
-
-export interface MemberDetails extends MemberRow {
-  readonly status: MachineRecord['status']
-  readonly preference: RolePreference
-}
-
-export interface MembersAnswer extends Listing {
-  readonly members: readonly MemberDetails[]
-}
-
-/** `POST /v1/members/MACHINE/preference`. */
-export interface PreferenceAnswer {
-  readonly id: string
-  readonly name: string
-  readonly preference: RolePreference
-  /** The current role. The leader changes it later. */
-  readonly role: 'voter' | 'learner' | 'worker'
-}
-
-export interface QuorumRow {
-  readonly id: number
-  readonly name: string
-  readonly role: 'voter' | 'learner'
-  readonly isLeader: boolean
-  /**
-   * Whether the member answers the leader. This field and the next three are null while no leader answers.
-   */
-  readonly answers: boolean | null
-  /** How long the member has been silent; 0 while it answers. */
-  readonly silentMs: number | null
-  /** The age of the oldest write that the member lacks; 0 when it lacks none. */
-  readonly behindMs: number | null
-  /** The number of log entries that the member lacks. */
-  readonly behindEntries: number | null
-}
-
-/** `GET /v1/quorum`. */
-export interface QuorumAnswer extends Listing {
-  /** The state of the quorum, as one line of text. */
-  readonly summary: string
-  readonly voters: number
-  /** The number of voters that the cluster's settings ask for. A cluster with too few machines has fewer voters. */
-  readonly targetVoters: number
-  /** The number of voters that must agree. */
-  readonly majority: number
-  /** The number of voters that may still fail; negative while writes wait, null while no leader answers. */
-  readonly canLose: number | null
-  readonly featureLevel: number
-  /** The change that the leader wants to make and cannot make yet; empty when nothing waits. */
-  readonly pendingChange: string
-  readonly members: readonly QuorumRow[]
-}
-
-/** Only the machines that pull images receive the password. */
-export interface RegistryRow {
-  readonly registry: string
-  readonly username: string
-  readonly changedMs: number
-}
-
-/** The API never returns the value of a secret. Only the machines that run its units receive it. */
-export interface SecretRow {
-  readonly name: string
-  /** When the value was last set. */
-  readonly changedMs: number
-  /** Patterns of the units that may use the secret; null: every unit. */
-  readonly allowed: readonly string[] | null
-  /** The names of the units whose files name the secret. */
-  readonly units: readonly string[]
-}
-
-/** `GET /v1/ca`. */
-export interface CaAnswer {
-  readonly certificatePem: string
-  /** The hash of the CA's key. New tokens contain it as their pin. */
-  readonly keyHash: string
-  readonly createdMs: number
-  /** The CAs that clients with older tokens or certificates may still use, the newest first. */
-  readonly earlierKeyHashes: readonly string[]
-  /**
-   * True while any ready machine lacks a certificate from the new CA, or any secret is not yet encrypted for the new key.
-   */
-  readonly isRotating: boolean
-  readonly machines: readonly {
-    readonly id: string
-    readonly name: string
-    readonly isReady: boolean
-    readonly hasNewCertificate: boolean
-  }[]
-}
-
-/** `POST /v1/ca/rotation`. `isStarted` is false when a previous rotation is still in progress. */
-export interface CaRotated extends CaAnswer {
-  readonly isStarted: boolean
-}
-
-export interface TokenRow extends Omit<TokenRecord, 'v' | 'secretHash' | 'pin'> {
-  /** The token pins a CA that has since been replaced. The token still works. */
-  readonly namesEarlierCa?: true
-
-  /** Accurate to the minute. Null if none of the responding machines has seen a use. */
-  readonly lastUsedMs: number | null
-}
-
-export interface TokensAnswer {
-  readonly tokens: readonly TokenRow[]
-  /** The names of the machines that did not say when they last saw the tokens. */
-  readonly silentMachines: readonly string[]
-}
-
-export interface UserRow extends Omit<UserRecord, 'v' | 'keyHash'> {
-  /** Accurate to the minute. Null if none of the responding machines has seen a use. */
-  readonly lastUsedMs: number | null
-}
-
-export interface UsersAnswer {
-  readonly users: readonly UserRow[]
-  /** The names of the machines that did not say when they last saw the users. */
-  readonly silentMachines: readonly string[]
-}
-
-export interface UserCreated {
-  readonly name: string
-  readonly expiresMs: number
-  readonly certificatePem: string
-  /** The CA that signs the certificates of the nodes. */
-  readonly caCertificatePem: string
-}
-
-export interface TokenCreated {
-  /** The secret token. It is shown only once. */
-  readonly token: string
-  readonly id: string
-  readonly expiresMs: number
-}
-
-export interface ImageRow {
-  readonly name: string
-  readonly version: string
-  readonly kernel: string
-  readonly sha256: string
-  readonly bytes: number
-  /** The machines that have the image or copy it, sorted by name. */
-  readonly nodes: readonly ImageNodeRow[]
-}
-
-export interface ImageNodeRow {
-  readonly id: string
-  readonly name: string
-  readonly status: MachineRecord['status']
-  /** How many bytes of the image the machine has. */
-  readonly bytes: number
-}
-
-/** `GET /v1/node`: the node that received the request, even if it forwards other requests. */
-export type NodeAnswer = Pick<StatusHead['node'], 'machineId' | 'name' | 'version'>
-
-export interface VersionAnswer {
-  readonly version: string
-  readonly cluster: string
-  readonly settings: Pick<ClusterSettingsRecord, 'admission' | 'status' | 'voters'> | null
-}
-
-export interface VolumeRow {
-  readonly name: string
-  /** The machine's id. */
-  readonly machine: string
-  readonly machineName: string | null
-  /** The machine's status. */
-  readonly status: 'ready' | 'lost' | 'left'
-  readonly driver: string
-  /** The units that use the volume, wherever they are. */
-  readonly units: readonly string[]
-  /** When the first unit with the volume was placed on the machine. */
-  readonly sinceMs: number
-}
-
-export interface VolumesAnswer extends Listing {
-  readonly volumes: readonly VolumeRow[]
-}
-
-export const connectAnswerSchema = Type.Object(
-  { machine: Type.String({ description: 'The id of the machine that answered.' }) },
-  { title: 'ConnectAnswer' },
+const overlayRowSchema = Type.Union(
+  [
+    Type.Object({ isEncrypted: Type.Literal(true) }),
+    Type.Object({ isEncrypted: Type.Literal(false), reason: oneOf([...plainReasons, 'unknown']) }),
+  ],
+  {
+    title: 'OverlayRow',
+    description: 'Traffic between two machines of the overlay is encrypted if both have WireGuard.',
+  },
 )
+export type OverlayRow = Shape<typeof overlayRowSchema>
+
+export const machineRowSchema = component('MachineRow', 'A machine, as the status shows it.', {
+  id: machineIdField,
+  name: machineNameField,
+  address: addressField,
+  status: machineStatusSchema,
+  metadata: labelsField,
+  units: unitCountField,
+  conditions: list(conditionRowSchema, 'Empty when nothing is wrong.'),
+  overlay: Type.Optional(described(overlayRowSchema, 'Absent outside of the overlay.')),
+})
+export type MachineRow = Shape<typeof machineRowSchema>
+
+export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields of a UnitRow.', {
+  name: unitNameField,
+  desired: desiredStateSchema,
+  machine: nullable(string('The id of the machine; null while the unit is not placed.')),
+  machineName: nullable(machineNameField),
+  machineAddress: nullable(addressField),
+  ...fieldsOf(records.unitStateSchema, { active: 'The active state, as in systemd.' }),
+  sub: string(
+    "systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, " +
+      '`crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost.',
+  ),
+  image: Type.Optional(string('The image of the container.')),
+  hash: hashField,
+  restarts: integer('How often the machine has restarted the unit.'),
+  ...fieldsOf(records.unitStateSchema, {
+    health: "The result of the container's health check; absent without a health check.",
+    outOfMemory: 'The unit ran out of memory in its last finished run.',
+  }),
+})
+export type PublicUnitRow = Shape<typeof publicUnitRowSchema>
+
+export const unitRowSchema = component(
+  'UnitRow',
+  'The state of a unit on one machine. A unit without a machine has one row with `machine: null`. ' +
+    'The state that a machine last reported counts only while the machine is alive, and only for ' +
+    'the current placement.',
+  {
+    ...publicUnitRowSchema.properties,
+    load: Type.Optional(
+      oneOf(['loaded', 'not-found', 'error'], 'As in systemd; absent until the machine reports.'),
+    ),
+    imageDigest: Type.Optional(string('The id of the image. A tag may differ between machines.')),
+    isHostUnit: flag('The systemd of the machine runs the unit.'),
+    containerId: Type.Optional(string("For a host unit, this is systemd's invocation id.")),
+    sinceMs: Type.Optional(time('When the unit entered this state.')),
+    message: string(
+      'Why the unit does not run, or is not healthy. It may contain parts of a command line.',
+    ),
+    ended: flag('The unit has ended. It runs again only when a user starts it.'),
+  },
+)
+export type UnitRow = Shape<typeof unitRowSchema>
+
+export const publicEventSchema = component('PublicEvent', 'An event of the cluster.', {
+  atMs: time('When it happened.'),
+  kind: string('For example `machine.lost`.'),
+  ...fieldsOf(records.eventSchema, { severity: 'An alarm needs an operator.' }),
+  message: string('A sentence for people.'),
+  code: string('An error code; may be empty.'),
+  machine: string('The id of the machine that the event concerns; may be empty.'),
+  unit: string('The unit that the event concerns; may be empty.'),
+})
+export type PublicEvent = Shape<typeof publicEventSchema>
+
+export const eventsAnswerSchema = component('EventsAnswer', 'The latest events.', {
+  ...listing,
+  events: list(publicEventSchema, 'The oldest comes first.'),
+})
+export type EventsAnswer = Shape<typeof eventsAnswerSchema>
+
+export const bootRowSchema = component('BootRow', 'The latest network boot of one machine.', {
+  mac: string('The MAC address of the network card that boots.'),
+  machine: nullable(string('The id of the machine; null until the machine has asked to join.')),
+  name: nullable(machineNameField),
+  address: nullable(addressField),
+  stage: string("The current stage, worded to follow the machine's name in a sentence."),
+  isReady: boolean('The boot has ended with a ready machine.'),
+  sinceMs: time('When the current stage began.'),
+  problem: nullable(Type.Object({ cause: string(), remedy: string() }), {
+    description: 'Why the machine is stuck, and what to do; null while it makes progress.',
+  }),
+  failedBoots: integer('The number of earlier boots that did not end with a ready machine.'),
+  stages: list(
+    Type.Object({
+      text: string('The stage, worded as `stage` is.'),
+      state: oneOf(['running', 'done', 'failed']),
+      beganMs: time('When the stage began.'),
+      endedMs: nullable(time('When the stage ended.')),
+    }),
+    'The stages since the first DHCP packet.',
+  ),
+})
+export type BootRow = Shape<typeof bootRowSchema>
+
+export const bootsAnswerSchema = component('BootsAnswer', 'The network boots of machines.', {
+  boots: list(bootRowSchema, 'The newest boot comes last.'),
+  silentNodes: strings('The names of the boot nodes that did not answer.'),
+})
+export type BootsAnswer = Shape<typeof bootsAnswerSchema>
+
+export const powerOnAnswerSchema = component('PowerOnAnswer', 'The result of Wake-on-LAN.', {
+  machine: nullable(string('The id of the machine; null if it has never asked to join.')),
+  name: machineNameField,
+  isReady: boolean('The machine is on already, so nothing was sent.'),
+  sender: nullable(string('The name of the node that sent the packets.')),
+  links: strings('The links on which that node sent them.'),
+  sentMs: time('A boot or a registration after this time shows that the machine is on.'),
+})
+export type PowerOnAnswer = Shape<typeof powerOnAnswerSchema>
+
+export const nodeAnswerSchema = component(
+  'NodeAnswer',
+  'The node that received the request, even if it forwards other requests.',
+  { machineId: machineIdField, name: machineNameField, version: string('The release of Jangada.') },
+)
+export type NodeAnswer = Shape<typeof nodeAnswerSchema>
+
+/** At a given revision, every node returns the same status, except for `node` and `stale`. */
+const statusHeadSchema = Type.Object({
+  cluster: string('The id of the cluster.'),
+  node: Type.Object(
+    { ...nodeAnswerSchema.properties, role: healthAnswerSchema.properties.role },
+    { description: 'The node that answers.' },
+  ),
+  leader: nullable(
+    Type.Object({ memberId: integer(), machineId: nullable(string()), name: nullable(string()) }),
+    { description: 'Null when this node knows no leader.' },
+  ),
+  term: integer('The term of the Raft group.'),
+  ...listing,
+})
+export type StatusHead = Shape<typeof statusHeadSchema>
+
+const storeStatusSchema = component('StoreStatus', 'How full the store is.', {
+  usedBytes: nullable(integer('Null when no member answers.')),
+  userQuotaBytes: nullable(integer('The quota without the part that is reserved for the system.')),
+  fullSinceMs: nullable(time('When the store began to refuse writes; null while it accepts them.')),
+})
+export type StoreStatus = Shape<typeof storeStatusSchema>
+
+export const statusReportSchema = component('StatusReport', 'The status of the cluster.', {
+  ...statusHeadSchema.properties,
+  store: storeStatusSchema,
+  members: list(memberRowSchema),
+  machines: list(machineRowSchema),
+  units: list(unitRowSchema),
+  events: list(publicEventSchema, 'The latest events, oldest first.'),
+  boots: list(bootRowSchema, 'The machines that are booting, or have booted, over the network.'),
+})
+export type StatusReport<Unit = UnitRow> = Omit<Shape<typeof statusReportSchema>, 'units'> & {
+  readonly units: readonly Unit[]
+}
+
+export const publicStatusSchema = component(
+  'PublicStatusReport',
+  'The status for the public and for the scope `monitor`. It has no messages of units.',
+  { ...statusReportSchema.properties, units: list(publicUnitRowSchema) },
+)
+
+export const statusCountsSchema = component(
+  'StatusCounts',
+  'The public status of a cluster with the setting `status=counts`.',
+  {
+    ...statusHeadSchema.properties,
+    counts: Type.Object({
+      members: integer('The number of members.'),
+      machines: Type.Object({ ready: integer(), lost: integer(), left: integer() }),
+      units: map(integer(), 'The number of rows for each active state that occurs.'),
+    }),
+  },
+)
+export type StatusCounts = Shape<typeof statusCountsSchema>
+
+export const amountsSchema = component('Amounts', 'Memory and processors.', {
+  memoryBytes: number(),
+  cpus: number('In processors; may be a fraction.'),
+})
+export type Amounts = Shape<typeof amountsSchema>
+
+const diskSchema = component(
+  'Disk',
+  'A disk of a machine that booted over the network.',
+  fieldsOf(records.diskSchema, {
+    name: "The kernel's name, such as `sda`.",
+    bytes: 'The size of the disk.',
+    status: '`labelled`: the disk holds data of Jangada that this machine does not use.',
+    reason: 'Why the disk is not used; empty for `used` and `empty`.',
+    diskId: 'Only for `labelled`: identifies what is on the disk.',
+    isOwn: "Only for `labelled`: the disk holds this machine's state.",
+  }),
+)
+
+export const drainSchema = nullable(
+  component('Drain', 'The units of a draining machine move to other machines.', {
+    sinceMs: time('When the drain began.'),
+    deadlineMs: Type.Optional(time('Until then, units wait for their replacements.')),
+    byUpgrade: flag('An upgrade has begun the drain, and will end it.'),
+  }),
+  { description: 'Null if the machine is not draining.' },
+)
+
+export const machineDetailsSchema = component('MachineDetails', 'A machine of the cluster.', {
+  ...machineRowSchema.properties,
+  conditions: list(
+    Type.Object({
+      ...conditionRowSchema.properties,
+      message: string('The measured value, and the next step.'),
+    }),
+    'Empty when nothing is wrong.',
+  ),
+  statusSinceMs: time('When the machine got its status.'),
+  version: nodeAnswerSchema.properties.version,
+  cpus: integer('The number of processors.'),
+  memoryBytes: integer('The size of the memory.'),
+  durable: boolean("The machine's state survives a restart."),
+  disks: list(diskSchema, 'Empty unless the machine booted over the network.'),
+  liveRestore: boolean('Containers keep running while the engine restarts.'),
+  roleCeiling: oneOf(['worker', 'voter'], 'The highest role that the machine may have.'),
+  role: machineRoleField,
+  capacity: described(amountsSchema, 'Units may reserve this much. `capacity.…` labels change it.'),
+  reserved: described(amountsSchema, 'The units on the machine reserve this much.'),
+  drain: drainSchema,
+  unitsToMove: integer('The number of its units that may run elsewhere: all but global units.'),
+})
+export type MachineDetails = Shape<typeof machineDetailsSchema>
+
+export const machinesAnswerSchema = component('MachinesAnswer', 'The machines of the cluster.', {
+  ...listing,
+  machines: list(machineDetailsSchema),
+})
+export type MachinesAnswer = Shape<typeof machinesAnswerSchema>
+
+export const pendingMachineSchema = component('PendingMachine', 'A machine that asks to join.', {
+  id: machineIdField,
+  name: machineNameField,
+  address: addressField,
+  macs: strings('The MAC addresses of its network cards.'),
+  uuid: string('The SMBIOS UUID; may be empty.'),
+  keyHash: string("The hash of the machine's key. The machine shows it on its console."),
+  requestedMs: time('When the machine asked.'),
+  disks: list(diskSchema),
+  isReplacement: boolean('The machine was previously admitted with a different key.'),
+  profile: string('Its boot profile.'),
+  mayVote: boolean('Whether it may vote if it is admitted without options.'),
+})
+export type PendingMachine = Shape<typeof pendingMachineSchema>
+
+export const unitsAnswerSchema = component('UnitsAnswer', 'The states of all units.', {
+  ...listing,
+  units: list(unitRowSchema),
+})
+export type UnitsAnswer = Shape<typeof unitsAnswerSchema>
+
+const unitFileRowSchema = component('UnitFileRow', 'A unit file, without its text.', {
+  name: unitNameField,
+  hash: hashField,
+  desired: desiredStateSchema,
+  state: described(desiredStateSchema, 'The state that the unit has reached.'),
+  isTemplate: isTemplateField,
+  isGlobal: isGlobalField,
+  description: string('`Description=` of the file.'),
+  targets: list(
+    Type.Object({
+      machine: machineIdField,
+      name: nullable(machineNameField),
+      address: nullable(addressField),
+    }),
+    'The machines on which the unit is placed.',
+  ),
+})
+export type UnitFileRow = Shape<typeof unitFileRowSchema>
+
+export const unitFilesAnswerSchema = component('UnitFilesAnswer', 'All unit files.', {
+  ...listing,
+  unitFiles: list(unitFileRowSchema),
+})
+export type UnitFilesAnswer = Shape<typeof unitFilesAnswerSchema>
+
+const needsSchema = component('Needs', 'The resources that a unit reserves on its machine.', {
+  memoryBytes: number(),
+  nanoCpus: number('Billionths of a processor.'),
+  ports: list(
+    Type.Object({ port: string('For example `8080/tcp`.'), ip: string('Empty: all addresses.') }),
+    'Fixed ports of the host.',
+  ),
+  volumes: Type.Optional(strings('Named volumes. The unit is placed where they are.')),
+})
+
+/** A field that is undefined in the handler's value, and so is absent from the JSON. */
+const omissible = <Schema extends Type.TSchema>(schema: Schema) =>
+  Type.Optional(Type.Unsafe<Type.Static<Schema> | undefined>(schema))
+const label = { key: string(), value: string() }
+
+const placementRulesSchema = component('PlacementRules', 'The `[X-Fleet]` section of a unit.', {
+  machineId: omissible(string('The id of the only machine that may run the unit, or 8 digits.')),
+  global: isGlobalField,
+  machineOf: strings('The unit runs only on a machine where all of these units are placed.'),
+  conflicts: strings('Patterns of units that never share a machine with this unit.'),
+  replaces: strings('Patterns of units that leave the machine on which this unit is placed.'),
+  metadata: map(list(string()), "For every key, the machine's label must have one of the values."),
+  excludedMachineIds: strings('The unit never runs on these machines.'),
+  excludedMetadata: list(Type.Object(label), 'The unit never runs on machines with these labels.'),
+  spread: strings('The instances of a template are spread over the values of these labels.'),
+  prefer: list(
+    Type.Object({ ...label, weight: number('From -100 to 100.') }),
+    'Labels that the unit prefers on its machine. With a weight below 0, the unit avoids them.',
+  ),
+  strategy: oneOf(['spread', 'pack'], '`spread` takes the emptiest machine, `pack` the fullest.'),
+  priority: integer('0 to 100. A unit may preempt units of lower priority.'),
+  fencing: oneOf(['keep', 'stop'], '`stop`: the unit is stopped when its machine is cut off.'),
+  fencingGraceMs: number('The time between the stop signal and SIGKILL in that case.'),
+  minAvailable: integer('The instance is not stopped while fewer other instances are available.'),
+  maxPerMachine: omissible(integer("The limit for the template's instances on one machine.")),
+  group: omissible(string('The units of one group are placed on one machine.')),
+  needsSystemd: flag('The unit is a host unit.'),
+})
+
+const unitSummarySchema = component('UnitSummary', 'The main facts of a unit file.', {
+  description: unitFileRowSchema.properties.description,
+  runsAs: Type.Optional(oneOf(['container', 'host'], 'Older nodes know only containers.')),
+  image: string('Empty for a host unit.'),
+  restart: string('`Restart=` of the file.'),
+  after: strings('`After=` of the file.'),
+  requires: strings('`Requires=` and `BindsTo=` of the file.'),
+  needs: needsSchema,
+  rules: placementRulesSchema,
+})
+
+export const unitAnswerSchema = component('UnitAnswer', 'A unit with its file and its states.', {
+  ...listing,
+  name: unitNameField,
+  file: string('The unit file as it was submitted.'),
+  hash: hashField,
+  desired: desiredStateSchema,
+  submittedMs: time('When the file was submitted.'),
+  isTemplate: isTemplateField,
+  isGlobal: isGlobalField,
+  summary: nullable(unitSummarySchema, { description: 'Null if this node cannot read the file.' }),
+  problems: Type.Optional(
+    list(
+      Type.Object({ line: integer(), reason: string() }),
+      'Why the file would be refused if it were submitted now. The unit keeps the rules of the ' +
+        'release that accepted it. Older nodes omit this field.',
+    ),
+  ),
+  states: list(unitRowSchema),
+})
+export type UnitAnswer = Shape<typeof unitAnswerSchema>
+
+export const unitChangeAnswerSchema = component('UnitChangeAnswer', 'A unit after a change.', {
+  name: unitNameField,
+  desired: desiredStateSchema,
+  hash: hashField,
+  created: boolean('The unit did not exist before.'),
+  replaced: boolean('The unit existed, and its content has changed.'),
+  isTemplate: isTemplateField,
+  isGlobal: isGlobalField,
+})
+export type UnitChangeAnswer = Shape<typeof unitChangeAnswerSchema>
+
+export const whyAnswerSchema = component('WhyAnswer', 'Which machines may run a unit, and why.', {
+  ...listing,
+  unit: unitNameField,
+  desired: desiredStateSchema,
+  isPlaced: boolean('The unit is placed on a machine.'),
+  machines: list(
+    Type.Object({
+      id: machineIdField,
+      name: machineNameField,
+      address: addressField,
+      verdict: oneOf(['placed', 'possible', 'refused']),
+      reason: string('The reason for the verdict, for people.'),
+      remedy: Type.Optional(string('Only for `refused`: what an operator can do about it.')),
+      isTemporary: flag('The machine refuses the unit only for a while.'),
+      units: unitCountField,
+    }),
+  ),
+})
+export type WhyAnswer = Shape<typeof whyAnswerSchema>
+
+const planRowSchema = component('PlanRow', 'The planned change of one unit on one machine.', {
+  unit: unitNameField,
+  change: oneOf(
+    ['start', 'move', 'replace', 'stop', 'stay', 'wait', 'refused'],
+    '`replace`: the file has changed. `wait`: no machine may run the unit. `refused`: the file ' +
+      'cannot be submitted.',
+  ),
+  machine: nullable(machineIdField),
+  machineName: nullable(machineNameField),
+  machineAddress: nullable(addressField),
+  from: nullable(string('For a move: the name of the machine that the unit leaves.')),
+  reason: string('The reason for the change; may be empty.'),
+})
+export type PlanRow = Shape<typeof planRowSchema>
+
+export const planAnswerSchema = component(
+  'PlanAnswer',
+  'The changes that the files would cause. Nothing has changed yet.',
+  { ...listing, rows: list(planRowSchema) },
+)
+export type PlanAnswer = Shape<typeof planAnswerSchema>
+
+const rolePreferenceSchema = Type.Enum(['auto', 'voter', 'worker'], {
+  title: 'RolePreference',
+  description: 'The role that an operator prefers; `auto` leaves the choice to the cluster.',
+})
+export type RolePreference = Shape<typeof rolePreferenceSchema>
+
+const memberDetailsSchema = component('MemberDetails', "A member, and its machine's status.", {
+  ...memberRowSchema.properties,
+  status: machineStatusSchema,
+  preference: rolePreferenceSchema,
+})
+export type MemberDetails = Shape<typeof memberDetailsSchema>
+
+export const membersAnswerSchema = component('MembersAnswer', 'The members of the Raft group.', {
+  ...listing,
+  members: list(memberDetailsSchema),
+})
+export type MembersAnswer = Shape<typeof membersAnswerSchema>
+
+export const preferenceAnswerSchema = component(
+  'PreferenceAnswer',
+  'The preferred role of a machine. The leader changes the current role later.',
+  {
+    id: machineIdField,
+    name: machineNameField,
+    preference: rolePreferenceSchema,
+    role: machineRoleField,
+  },
+)
+export type PreferenceAnswer = Shape<typeof preferenceAnswerSchema>
+
+const quorumRowSchema = component(
+  'QuorumRow',
+  'A member as the leader sees it. The last four fields are null while no leader answers.',
+  {
+    id: memberRowSchema.properties.id,
+    name: machineNameField,
+    role: memberRoleField,
+    isLeader: isLeaderField,
+    answers: nullable(boolean('Whether the member answers the leader.')),
+    silentMs: nullable(number('How long the member has been silent; 0 while it answers.')),
+    behindMs: nullable(number('The age of the oldest write that the member lacks; 0 for none.')),
+    behindEntries: nullable(integer('The number of log entries that the member lacks.')),
+  },
+)
+export type QuorumRow = Shape<typeof quorumRowSchema>
+
+export const quorumAnswerSchema = component('QuorumAnswer', 'The state of the quorum.', {
+  ...listing,
+  summary: string('The state as one line of text.'),
+  voters: integer('The number of voters.'),
+  targetVoters: integer('The number of voters that the settings ask for.'),
+  majority: integer('The number of voters that must agree.'),
+  canLose: nullable(
+    integer('How many voters may still fail; negative while writes wait, null without a leader.'),
+  ),
+  featureLevel: integer('The feature level of the cluster.'),
+  pendingChange: string('The change that the leader cannot make yet; empty when nothing waits.'),
+  members: list(quorumRowSchema),
+})
+export type QuorumAnswer = Shape<typeof quorumAnswerSchema>
+
+export const registryRowSchema = component(
+  'RegistryRow',
+  'The credentials of a registry. Only the machines that pull images receive the password.',
+  {
+    registry: string('The host of the registry, with its port if it has one.'),
+    username: string(),
+    changedMs: time('When the credentials were last set.'),
+  },
+)
+export type RegistryRow = Shape<typeof registryRowSchema>
+
+export const secretRowSchema = component(
+  'SecretRow',
+  'A secret. The API never returns its value: only the machines that run its units receive it.',
+  {
+    name: string('The name by which unit files refer to the secret.'),
+    changedMs: time('When the value was last set.'),
+    allowed: nullable(strings('Patterns of the units that may use the secret; null: every unit.')),
+    units: strings('The names of the units whose files name the secret.'),
+  },
+)
+export type SecretRow = Shape<typeof secretRowSchema>
+
+export const caAnswerSchema = component('CaAnswer', 'The CA of the cluster.', {
+  certificatePem: string('The certificate of the CA.'),
+  keyHash: string("The hash of the CA's key. New tokens contain it as their pin."),
+  createdMs: time('When the CA was created.'),
+  earlierKeyHashes: strings('The CAs that older tokens or certificates may use, newest first.'),
+  isRotating: boolean(
+    'A ready machine lacks a certificate from the new CA, or a secret is not yet encrypted for it.',
+  ),
+  machines: list(
+    Type.Object({
+      id: machineIdField,
+      name: machineNameField,
+      isReady: boolean('The machine sends heartbeats.'),
+      hasNewCertificate: boolean("This CA has signed the machine's certificate."),
+    }),
+  ),
+})
+export type CaAnswer = Shape<typeof caAnswerSchema>
+
+export const caRotatedSchema = component('CaRotated', 'The CA after a request to rotate it.', {
+  ...caAnswerSchema.properties,
+  isStarted: boolean('False when a previous rotation is still in progress.'),
+})
+export type CaRotated = Shape<typeof caRotatedSchema>
+
+/** The rights that a token or a user has in addition to the scope. */
+export const rightsFields = fieldsOf(records.userSchema, {
+  privileged: 'With the scope `deploy`: units with privileged settings may be submitted.',
+  hostUnits: 'With the scope `deploy`: host units may be submitted.',
+  units: 'Patterns of unit names. If set, access is limited to matching units.',
+  machines: 'The allowed values of each label. If set, access is limited to matching machines.',
+})
+const lifetimeFields = {
+  createdMs: time('When it was created.'),
+  expiresMs: time('When it expires.'),
+  lastUsedMs: nullable(time('Accurate to the minute; null if no answering machine saw a use.')),
+}
+
+const tokenRowSchema = component('TokenRow', 'A token, without its secret.', {
+  ...fieldsOf(records.tokenSchema, {
+    id: 'The id of the token: 16 hex digits.',
+    scope: '`machine`: a join token.',
+    roleCeiling: 'For a join token: the highest role of the machines that join with it.',
+    usesLeft: 'For a join token: the number of machines that may still join with it.',
+  }),
+  ...rightsFields,
+  ...lifetimeFields,
+  namesEarlierCa: flag('The token pins a CA that has since been replaced. The token still works.'),
+})
+export type TokenRow = Shape<typeof tokenRowSchema>
+
+export const tokensAnswerSchema = component('TokensAnswer', 'All tokens.', {
+  tokens: list(tokenRowSchema),
+  silentMachines: silentMachinesField,
+})
+export type TokensAnswer = Shape<typeof tokensAnswerSchema>
+
+export const tokenCreatedSchema = component('TokenCreated', 'A new token.', {
+  token: string('The secret token. It is shown only once.'),
+  id: tokenRowSchema.properties.id,
+  expiresMs: lifetimeFields.expiresMs,
+})
+export type TokenCreated = Shape<typeof tokenCreatedSchema>
+
+const userRowSchema = component('UserRow', 'A person or program with a certificate.', {
+  ...fieldsOf(records.userSchema, { name: 'The name of the user.', scope: 'The scope.' }),
+  ...rightsFields,
+  ...lifetimeFields,
+})
+export type UserRow = Shape<typeof userRowSchema>
+
+export const usersAnswerSchema = component('UsersAnswer', 'All users.', {
+  users: list(userRowSchema),
+  silentMachines: silentMachinesField,
+})
+export type UsersAnswer = Shape<typeof usersAnswerSchema>
+
+export const userCreatedSchema = component('UserCreated', 'A new user.', {
+  name: userRowSchema.properties.name,
+  expiresMs: lifetimeFields.expiresMs,
+  certificatePem: string('The certificate of the user.'),
+  caCertificatePem: string('The CA that signs the certificates of the nodes.'),
+})
+export type UserCreated = Shape<typeof userCreatedSchema>
+
+const imageNodeRowSchema = component('ImageNodeRow', 'A machine that stores a system image.', {
+  id: machineIdField,
+  name: machineNameField,
+  status: machineStatusSchema,
+  bytes: integer('How many bytes of the image the machine has.'),
+})
+export type ImageNodeRow = Shape<typeof imageNodeRowSchema>
+
+export const imageRowSchema = component('ImageRow', 'A system image that machines can boot.', {
+  name: string('The name by which profiles refer to the image.'),
+  version: string('The version of the image.'),
+  kernel: string('The version of its kernel.'),
+  sha256: string('The digest of the archive that it was imported from.'),
+  bytes: integer('The size of its files.'),
+  nodes: list(imageNodeRowSchema, 'The machines that have the image or copy it, sorted by name.'),
+})
+export type ImageRow = Shape<typeof imageRowSchema>
+
+export const versionAnswerSchema = component('VersionAnswer', 'The release of this node.', {
+  version: nodeAnswerSchema.properties.version,
+  cluster: statusHeadSchema.properties.cluster,
+  settings: nullable(
+    Type.Object(
+      fieldsOf(records.clusterSettingsSchema, {
+        admission: 'How machines that boot over the network are admitted.',
+        status: 'The part of `/status` that is shown without a credential.',
+        voters: 'The desired number of voters.',
+      }),
+    ),
+  ),
+})
+export type VersionAnswer = Shape<typeof versionAnswerSchema>
+
+export const volumeRowSchema = component('VolumeRow', 'A named volume on one machine.', {
+  name: string('The name of the volume.'),
+  machine: machineIdField,
+  machineName: nullable(machineNameField),
+  status: machineStatusSchema,
+  driver: string('The volume driver of the engine.'),
+  units: strings('The units that use the volume, wherever they are.'),
+  sinceMs: time('When the first unit with the volume was placed on the machine.'),
+})
+export type VolumeRow = Shape<typeof volumeRowSchema>
+
+export const volumesAnswerSchema = component('VolumesAnswer', 'All named volumes.', {
+  ...listing,
+  volumes: list(volumeRowSchema),
+})
+export type VolumesAnswer = Shape<typeof volumesAnswerSchema>
+
+export const connectAnswerSchema = component('ConnectAnswer', 'The machine that answered.', {
+  machine: machineIdField,
+})
 export type ConnectAnswer = Shape<typeof connectAnswerSchema>

@@ -46,6 +46,8 @@ import type { ApiClient, Caller, RouteGroup, RouteRights } from './route.ts'
 import { upToDateMs } from '../replica/freshness-check.ts'
 import { RecentCopy } from '../replica/recent-copy.ts'
 import { OpenRequests } from './open-requests.ts'
+import { errorAnswerSchema } from './error-answers.ts'
+import { openApiRoute } from './openapi/openapi.ts'
 import { publicRoutes } from './status/public.ts'
 import { docsRoutes } from './static/docs.ts'
 import { compileSchema } from './validator.ts'
@@ -112,7 +114,8 @@ export function createApi(nodeContext: ApiContext): Api {
   const main: RouteGroup = {
     prefix: '',
     answersHead: true,
-    routes,
+    routes: [...routes, openApiRoute(context, () => groups)],
+    errorSchema: errorAnswerSchema,
     notFound,
     toErrorBody: (error, request, reply) => {
       const coded = codedError(context, request, error)
@@ -120,11 +123,12 @@ export function createApi(nodeContext: ApiContext): Api {
       return { error: coded.toBody() }
     },
   }
+  const groups: readonly RouteGroup[] = [main, fleetApi(context)]
   const access = checkedAccess(context)
   return {
     // On a restricted worker, requests are forwarded before they reach the audit log: the voter that answers
     // records them.
-    groups: [main, fleetApi(context)]
+    groups: groups
       .map((group) => access.openRequests.guardGroup(group))
       .map((group) => auditedGroup(context, group))
       .map((group) => forwardFromWorker(context, group)),

@@ -1,178 +1,333 @@
-/** The response types of the routes for operators: settings, machines that leave, units that move. */
-import type { MachineRecord } from '../../core/records/schemas.ts'
-import type { UpgradeRecord } from '../../core/records/upgrade-schemas.ts'
-import type { AuditEntry } from '../audit/audit-entry.ts'
-import type { Amounts, Listing } from './answers.ts'
+/** The answers of the routes for operators: settings, machines that join or leave, units that move, upgrades. */
+import * as Type from 'typebox'
+import { upgradeSchema } from '../../core/records/upgrade-schemas.ts'
+import { auditEntrySchema } from '../audit/audit-entry.ts'
+import { enrolAnswerSchema } from '../enrol/messages.ts'
+import {
+  amountsSchema,
+  drainSchema,
+  imageRowSchema,
+  labelsField,
+  listingSchema,
+  machineIdField,
+  machineNameField,
+  machineStatusSchema,
+  pendingMachineSchema,
+  registryRowSchema,
+  secretRowSchema,
+  silentMachinesField,
+  unitNameField,
+  volumeRowSchema,
+} from './answers.ts'
+import { boolean, component, fieldsOf, integer, list } from './fields.ts'
+import { number, oneOf, string, strings, time } from './fields.ts'
+import { described, nullable, type Shape } from './responses.ts'
 
-interface IdAndName {
-  readonly id: string
-  readonly name: string
-}
+const machine = { id: machineIdField, name: machineNameField }
+const machineSchema = component('MachineReference', 'The id and the name of a machine.', machine)
+const setting = { name: string('The name of the setting.'), value: string('Its value, as text.') }
+const isDefaultField = boolean('The setting has its default value.')
 
-export interface RebalanceAnswer extends Listing {
-  readonly moves: readonly {
-    readonly unit: string
-    readonly from: IdAndName
-    readonly to: IdAndName
-    readonly why: string
-  }[]
-}
+export const rebalanceAnswerSchema = component(
+  'RebalanceAnswer',
+  'The units that would be placed better elsewhere.',
+  {
+    ...listingSchema.properties,
+    moves: list(
+      Type.Object({
+        unit: unitNameField,
+        from: machineSchema,
+        to: machineSchema,
+        why: string('The reason, for people.'),
+      }),
+    ),
+  },
+)
+export type RebalanceAnswer = Shape<typeof rebalanceAnswerSchema>
 
-export interface MoveAnswer {
-  readonly unit: string
-  readonly from: IdAndName
-  /** If no other machine is found by this time, the unit stays. */
-  readonly untilMs: number
-  /** `untilMs` as a duration from now, for clients with clock skew. */
-  readonly forMs: number
-}
+export const moveAnswerSchema = component('MoveAnswer', 'A move that has begun.', {
+  unit: unitNameField,
+  from: machineSchema,
+  untilMs: time('If no other machine is found by this time, the unit stays.'),
+  forMs: number('`untilMs` as a duration from now, for clients with clock skew.'),
+})
+export type MoveAnswer = Shape<typeof moveAnswerSchema>
 
-export interface AuditRow extends AuditEntry {
-  /** The name of the machine that answered the request. */
-  readonly node: string
-}
+const auditRowSchema = component('AuditRow', 'An entry of the audit log.', {
+  ...fieldsOf(auditEntrySchema, {
+    atMs: 'When the request ended. In Unix milliseconds.',
+    caller: '`root`: over the socket of the machine. `anonymous`: the request proved no identity.',
+    id: 'The id of the token or machine, or the name of the user.',
+    address: "The client's address; empty for the Unix socket.",
+    method: 'The HTTP method.',
+    url: 'The path and the query string. Bodies are never recorded.',
+    unit: 'The unit that the request changed.',
+    revision: 'The revision of the store that the request wrote; absent if it wrote nothing.',
+    result: '`ok`, or the code of the error. `started`: a later entry has the result.',
+    repeated: 'The number of similar requests that were counted, not listed.',
+  }),
+  node: string('The name of the machine that answered the request.'),
+})
+export type AuditRow = Shape<typeof auditRowSchema>
 
-export interface AuditAnswer {
-  /** The newest last. */
-  readonly entries: readonly AuditRow[]
-  /** The names of the machines whose audit logs are missing from the response. */
-  readonly silentMachines: readonly string[]
-}
+export const auditAnswerSchema = component('AuditAnswer', 'The audit logs of all machines.', {
+  entries: list(auditRowSchema, 'The newest comes last.'),
+  silentMachines: silentMachinesField,
+})
+export type AuditAnswer = Shape<typeof auditAnswerSchema>
 
-export interface UsageRow {
-  readonly unit: string
-  readonly machine: string
-  readonly machineName: string
-  readonly used: Amounts
-  readonly reserved: Amounts
-}
+const usageRowSchema = component('UsageRow', 'The resources of a unit on one machine.', {
+  unit: unitNameField,
+  machine: machineIdField,
+  machineName: machineNameField,
+  used: described(amountsSchema, 'The unit uses this much now.'),
+  reserved: described(amountsSchema, 'Its file reserves this much.'),
+})
+export type UsageRow = Shape<typeof usageRowSchema>
 
-export interface UsageAnswer extends Listing {
-  readonly units: readonly UsageRow[]
-  /** The names of the machines that did not answer. */
-  readonly silentMachines: readonly string[]
-}
+export const usageAnswerSchema = component('UsageAnswer', 'The resources that units use.', {
+  ...listingSchema.properties,
+  units: list(usageRowSchema),
+  silentMachines: silentMachinesField,
+})
+export type UsageAnswer = Shape<typeof usageAnswerSchema>
 
-/** The progress of a machine that leaves the cluster. */
-export interface LeaveAnswer {
-  readonly id: string
-  readonly name: string
-  readonly status: MachineRecord['status']
-  /** The number of units that are still placed there or known to its engine. */
-  readonly units: number
-  readonly isMember: boolean
-  readonly isDone: boolean
-}
+export const admissionAnswerSchema = component('AdmissionAnswer', 'An admitted machine.', {
+  ...machine,
+  state: oneOf(['pending', 'approved', 'joined', 'refused'], '`joined`: it has its certificate.'),
+  sticky: boolean('The approval stays valid when the machine reboots.'),
+  mayVote: boolean('The machine may become a voter.'),
+})
 
-export interface SettingsAnswer {
-  readonly settings: readonly {
-    readonly name: string
-    readonly value: string
-    readonly isDefault: boolean
-    /** The accepted values, as text. */
-    readonly values: string
-    readonly description: string
-  }[]
-}
+export const labelsAnswerSchema = component('LabelsAnswer', 'A machine with its new labels.', {
+  ...machine,
+  metadata: labelsField,
+})
 
-export interface SubnetRow {
-  /** For example `10.77.0.0/24`. */
-  readonly subnet: string
-  /** The names of the ready machines that serve DHCP on it. */
-  readonly nodes: readonly string[]
-  /** The addresses to which the relays of the subnet can forward requests. Empty for a subnet without relays. */
-  readonly relayTargets: readonly string[]
-  /** The settings in force. An empty value means that machines do not get the setting. */
-  readonly settings: readonly {
-    readonly name: string
-    readonly value: string
-    readonly isDefault: boolean
-  }[]
-}
+export const drainAnswerSchema = component('DrainAnswer', 'A machine, and its drain.', {
+  ...machine,
+  drain: drainSchema,
+})
 
-export interface SubnetsAnswer {
-  readonly subnets: readonly SubnetRow[]
-}
+export const leaveAnswerSchema = component('LeaveAnswer', 'The progress of a leaving machine.', {
+  ...machine,
+  status: machineStatusSchema,
+  units: integer('The number of units that are still placed there or known to its engine.'),
+  isMember: boolean('The machine is still a member of the Raft group.'),
+  isDone: boolean('The machine has left, and its key is revoked.'),
+})
+export type LeaveAnswer = Shape<typeof leaveAnswerSchema>
 
-/** A boot profile with the settings that it has. */
-export interface ProfileRow {
-  readonly name: string
-  readonly settings: readonly {
-    readonly name: string
-    readonly value: string
-    /** The setting selects machines. */
-    readonly isMatch: boolean
-  }[]
-}
+export const leaderAnswerSchema = component('LeaderAnswer', 'The new leader.', {
+  machine: machineIdField,
+  name: machineNameField,
+  memberId: integer('The member id.'),
+})
 
-export interface ProfilesAnswer {
-  readonly profiles: readonly ProfileRow[]
-}
+export const settingsAnswerSchema = component('SettingsAnswer', 'The settings of the cluster.', {
+  settings: list(
+    Type.Object({
+      ...setting,
+      isDefault: isDefaultField,
+      values: string('The accepted values, as text.'),
+      description: string('The purpose of the setting.'),
+    }),
+  ),
+})
+export type SettingsAnswer = Shape<typeof settingsAnswerSchema>
 
-export interface MachineProfileAnswer {
-  readonly machine: string
-  /** The name of the profile that applies. */
-  readonly profile: string
-  /** The selectors of the profile that match the machine. Empty for the profile `default`. */
-  readonly matches: readonly string[]
-  /** Less specific profiles that match too. */
-  readonly others: readonly string[]
-  /** The serial number of the machine is not known, and could select another profile. */
-  readonly needsSerial: boolean
-  /** The settings in force. `from` is the profile that has the setting, or null for a built-in default. */
-  readonly settings: readonly {
-    readonly name: string
-    readonly value: string
-    readonly from: string | null
-  }[]
-}
+const subnetField = string('For example `10.77.0.0/24`.')
 
-/** An address that DHCP has given to a machine, or that is reserved for it. */
-export interface LeaseRow {
-  readonly address: string
-  readonly mac: string
-  readonly subnet: string
-  /** `expired`: another machine may get the address. `declined`: the machine found that another host uses it. */
-  readonly state: 'leased' | 'expired' | 'declined'
-  readonly isReserved: boolean
-  readonly isAdmitted: boolean
-  /** The machine that asked for admission with this network card; null for any other client. */
-  readonly machineId: string | null
-  readonly machineName: string | null
-  readonly boundMs: number
-  /** The last recorded use; null when the machine has never used the address. */
-  readonly seenMs: number | null
-}
+const subnetRowSchema = component('SubnetRow', 'A subnet with its DHCP settings.', {
+  subnet: subnetField,
+  nodes: strings('The names of the ready machines that serve DHCP on it.'),
+  relayTargets: strings('The addresses to which its relays can forward; empty without relays.'),
+  settings: list(
+    Type.Object({ ...setting, isDefault: isDefaultField }),
+    'The settings in force. An empty value means that machines do not get the setting.',
+  ),
+})
+export type SubnetRow = Shape<typeof subnetRowSchema>
 
-export interface LeasesAnswer {
-  readonly leases: readonly LeaseRow[]
-}
+export const subnetsAnswerSchema = component('SubnetsAnswer', 'Subnets, ordered by address.', {
+  subnets: list(subnetRowSchema),
+})
+export type SubnetsAnswer = Shape<typeof subnetsAnswerSchema>
 
-export interface UpgradeAnswer {
-  /** The last upgrade; null if there was none. */
-  readonly upgrade: Pick<
-    UpgradeRecord,
-    'image' | 'to' | 'from' | 'state' | 'reason' | 'startedMs' | 'backUntilMs'
-  > | null
-  /** In the order in which they are upgraded. */
-  readonly machines: readonly {
-    readonly id: string
-    readonly name: string
-    readonly role: 'leader' | 'voter' | 'standby' | 'worker'
-    readonly status: 'ready' | 'lost'
-    readonly version: string
-    readonly isUpgraded: boolean
-    /** It is this machine's turn. */
-    readonly isCurrent: boolean
-    /** Why the upgrade of a system image leaves the reboot of this machine to an operator. */
-    readonly skipReason?: string
-  }[]
-}
+const profileRowSchema = component('ProfileRow', 'A boot profile with the settings that it has.', {
+  name: string('The name of the profile.'),
+  settings: list(Type.Object({ ...setting, isMatch: boolean('The setting selects machines.') })),
+})
+export type ProfileRow = Shape<typeof profileRowSchema>
 
-export interface ImagePlanAnswer {
-  /** The machines that boot the image, in the order in which they are upgraded. */
-  readonly machines: readonly (UpgradeAnswer['machines'][number] & {
-    /** Units that no other machine may run. They are down during the reboot. */
-    readonly unmovableUnits: readonly string[]
-  })[]
-}
+export const profilesAnswerSchema = component('ProfilesAnswer', 'Boot profiles.', {
+  profiles: list(profileRowSchema),
+})
+export type ProfilesAnswer = Shape<typeof profilesAnswerSchema>
+
+export const machineProfileAnswerSchema = component(
+  'MachineProfileAnswer',
+  'The boot profile of a machine.',
+  {
+    machine: machineNameField,
+    profile: string('The name of the profile that applies.'),
+    matches: strings('The selectors of the profile that match the machine; empty for `default`.'),
+    others: strings('Less specific profiles that match too.'),
+    needsSerial: boolean('The serial number is not known, and could select another profile.'),
+    settings: list(
+      Type.Object({
+        ...setting,
+        from: nullable(string('The profile that has the setting; null for a built-in default.')),
+      }),
+      'The settings in force.',
+    ),
+  },
+)
+export type MachineProfileAnswer = Shape<typeof machineProfileAnswerSchema>
+
+const leaseRowSchema = component('LeaseRow', 'An address that DHCP has given out or reserved.', {
+  address: string('The IPv4 address.'),
+  mac: string('The MAC address of the network card.'),
+  subnet: subnetField,
+  state: oneOf(
+    ['leased', 'expired', 'declined'],
+    '`expired`: another machine may get the address. `declined`: another host uses it.',
+  ),
+  isReserved: boolean('An operator has reserved the address for this card.'),
+  isAdmitted: boolean('The card belongs to an admitted machine.'),
+  machineId: nullable(string('The machine that asked to join with this card; null for others.')),
+  machineName: nullable(machineNameField),
+  boundMs: time('When the card got the address.'),
+  seenMs: nullable(time('The last recorded use; null if the address was never used.')),
+})
+export type LeaseRow = Shape<typeof leaseRowSchema>
+
+export const leasesAnswerSchema = component('LeasesAnswer', 'DHCP leases, ordered by address.', {
+  leases: list(leaseRowSchema),
+})
+export type LeasesAnswer = Shape<typeof leasesAnswerSchema>
+
+const releaseSchema = component(
+  'Release',
+  'A `jangada` binary, or a system image.',
+  fieldsOf(upgradeSchema.properties.to, {
+    sha256: 'The digest of the binary, or of the root image in a system image.',
+    size: 'In bytes.',
+    version: 'The version of the binary or image.',
+    featureLevel: 'The highest feature level that the binary knows. 0 for a system image.',
+  }),
+)
+
+const upgradeMachineSchema = component('UpgradeMachine', 'A machine in an upgrade.', {
+  ...machine,
+  role: oneOf(['leader', 'voter', 'standby', 'worker']),
+  status: oneOf(['ready', 'lost']),
+  version: string('The version that the machine runs now.'),
+  isUpgraded: boolean('The machine runs the new release.'),
+  isCurrent: boolean("It is this machine's turn."),
+  skipReason: Type.Optional(string('Why the reboot of this machine is left to an operator.')),
+})
+
+export const upgradeAnswerSchema = component('UpgradeAnswer', 'The progress of an upgrade.', {
+  upgrade: nullable(
+    Type.Object({
+      to: described(releaseSchema, 'The release that all machines get.'),
+      from: described(releaseSchema, 'The previous release.'),
+      ...fieldsOf(upgradeSchema, {
+        image: 'The name of the system image. Absent when the upgrade replaces the binary.',
+        state: '`failed`: no other machine is touched until an operator continues.',
+        reason: 'Why the upgrade waits or has failed; empty while it makes progress.',
+        startedMs: 'When the upgrade began. In Unix milliseconds.',
+        backUntilMs: 'Until then, the machines can return to `from`. In Unix milliseconds.',
+      }),
+    }),
+    { description: 'The last upgrade; null if there was none.' },
+  ),
+  machines: list(upgradeMachineSchema, 'In the order in which they are upgraded.'),
+})
+export type UpgradeAnswer = Shape<typeof upgradeAnswerSchema>
+
+export const imagePlanAnswerSchema = component('ImagePlanAnswer', 'The plan of an image upgrade.', {
+  machines: list(
+    Type.Object({
+      ...upgradeMachineSchema.properties,
+      unmovableUnits: strings('Units that no other machine may run. The reboot stops them.'),
+    }),
+    'The machines that boot the image, in the order in which they are upgraded.',
+  ),
+})
+export type ImagePlanAnswer = Shape<typeof imagePlanAnswerSchema>
+
+export const leasesFreedSchema = component('LeasesFreed', 'The leases have ended.', {
+  freed: strings('Their addresses.'),
+})
+
+export const pendingMachinesAnswerSchema = component(
+  'PendingMachinesAnswer',
+  'The machines that wait for admission.',
+  { machines: list(pendingMachineSchema) },
+)
+
+export const admittedAnswerSchema = component(
+  'MachineAdmitted',
+  'The machine has joined.',
+  fieldsOf(enrolAnswerSchema.anyOf[0], {
+    state: 'Tells the two answers apart.',
+    machineId: 'The id of the machine.',
+    clusterId: 'The id of the cluster.',
+    certificatePem: 'The certificate of the machine.',
+    caCertificatePem: 'The certificate of the CA.',
+    roleCeiling: 'The highest role that the machine may have.',
+    peers: 'The members, and the addresses of their peer ports.',
+    disk: 'Absent when the machine may not use a disk.',
+    cloudConfig: 'The cloud-config of a machine that booted over the network.',
+    wallMs: "The cluster's time, in Unix milliseconds.",
+  }),
+)
+
+export const pendingAnswerSchema = component(
+  'MachinePending',
+  'An operator must admit the machine. Repeat the request.',
+  fieldsOf(enrolAnswerSchema.anyOf[1], {
+    state: 'Tells the two answers apart.',
+    machineId: 'The id of the machine.',
+    retryAfterMs: 'The shortest time before the next request.',
+    wallMs: "The cluster's time, in Unix milliseconds.",
+  }),
+)
+
+export const renewalAnswerSchema = component('RenewalAnswer', 'A renewed certificate.', {
+  certificatePem: string('The new certificate of the machine.'),
+})
+
+export const imagesAnswerSchema = component('ImagesAnswer', 'All system images.', {
+  images: list(imageRowSchema),
+})
+
+export const registriesAnswerSchema = component(
+  'RegistriesAnswer',
+  'The registries with credentials.',
+  { registries: list(registryRowSchema) },
+)
+
+export const secretsAnswerSchema = component('SecretsAnswer', 'All secrets.', {
+  secrets: list(secretRowSchema),
+})
+
+export const volumesForgottenSchema = component(
+  'VolumesForgotten',
+  'The records were removed. The data stays on its machine.',
+  { volumes: list(volumeRowSchema) },
+)
+
+export const removedSchema = component('Removed', 'The resource was removed.', {
+  name: string('Its name.'),
+})
+
+export const registryRemovedSchema = component('RegistryRemoved', 'The credentials were removed.', {
+  registry: registryRowSchema.properties.registry,
+})
+
+export const tokenRevokedSchema = component('TokenRevoked', 'The token was revoked.', {
+  id: string('The id of the token.'),
+})

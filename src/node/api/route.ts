@@ -138,6 +138,10 @@ export interface RouteSchema<
   /** With `content`, a body of another type is not checked. */
   readonly body?:
     Body | { readonly content: { readonly 'application/json': { readonly schema: Body } } }
+  /** Describes a JSON body that the handler checks itself, because its errors have texts of their own. */
+  readonly bodyCheckedByHandler?: TSchema
+  /** Describes the headers that the handler reads and checks. */
+  readonly headerParameters?: TSchema
   /**
    * See `responses.ts`. The field is not fastify's `response`, for which fastify would compile serializers at the
    * start, and silently drop the fields that a schema lacks.
@@ -200,6 +204,8 @@ export interface RouteGroup {
   readonly routes: readonly Route[]
   /** The error for a request that matches no route. `allowed`: the methods that its URL supports. */
   notFound(request: ApiRequest, allowed: readonly string[]): Error
+  /** The schema of the bodies that `toErrorBody` returns. */
+  readonly errorSchema: TSchema
   /** Sets the status of a request that failed, and returns the body. */
   toErrorBody(error: unknown, request: FailedRequest, reply: ApiReply): unknown
 }

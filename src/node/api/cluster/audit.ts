@@ -6,18 +6,30 @@ import {
   newestEntries,
 } from '../../audit/audit-entry.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
-import type { AuditAnswer } from '../operation-answers.ts'
+import { type AuditAnswer, auditAnswerSchema } from '../operation-answers.ts'
 import type { ApiContext } from '../context.ts'
 import { askMachines } from '../machines/ask-machines.ts'
 import { type Route, route } from '../route.ts'
 import * as Type from 'typebox'
+import { fieldsOf } from '../fields.ts'
 
 const querySchema = Type.Object({
-  since: Type.Optional(Type.Integer({ minimum: 0 })),
-  until: Type.Optional(Type.Integer({ minimum: 0 })),
-  callerId: auditQuerySchema.properties.callerId,
-  unit: auditQuerySchema.properties.unit,
-  limit: Type.Integer({ minimum: 1, maximum: auditEntriesMax, default: 50 }),
+  since: Type.Optional(
+    Type.Integer({ minimum: 0, description: 'The earliest time, in Unix milliseconds.' }),
+  ),
+  until: Type.Optional(
+    Type.Integer({ minimum: 0, description: 'The latest time, in Unix milliseconds.' }),
+  ),
+  ...fieldsOf(auditQuerySchema, {
+    callerId: 'Only the requests of this token (its id) or user.',
+    unit: 'Only the requests that changed this unit.',
+  }),
+  limit: Type.Integer({
+    minimum: 1,
+    maximum: auditEntriesMax,
+    default: 50,
+    description: 'The newest entries are returned.',
+  }),
 })
 
 export const auditRoutes = (context: ApiContext): Route[] => [
@@ -26,8 +38,10 @@ export const auditRoutes = (context: ApiContext): Route[] => [
     url: '/v1/audit',
     access: 'admin',
     schema: {
-      summary: 'Who changed what, and who was refused; since and until are in Unix milliseconds',
+      operationId: 'readAuditLog',
+      summary: 'Who changed what, and who was refused',
       querystring: querySchema,
+      responses: { 200: auditAnswerSchema },
     },
     handler: async ({ query: { since, until, callerId, unit, limit } }): Promise<AuditAnswer> => {
       const query = {

@@ -5,19 +5,29 @@ import { features, firstFeatureLevel } from '../../../core/records/features.ts'
 import { isRotating } from '../../../core/trust/ca.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { readCa } from '../../enrol/ca.ts'
-import type { CaAnswer, CaRotated } from '../answers.ts'
+import { type CaAnswer, caAnswerSchema, type CaRotated, caRotatedSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import { requireFeature } from './feature-level.ts'
 
-const rotationSchema = Type.Object({ force: Type.Optional(Type.Boolean()) })
+const rotationSchema = Type.Object({
+  force: Type.Optional(
+    Type.Boolean({
+      description: 'Begin a new rotation even if the previous one is still in progress.',
+    }),
+  ),
+})
 
 export const caRoutes = (context: ApiContext): Route[] => [
   route({
     method: 'GET',
     url: '/v1/ca',
     access: 'admin',
-    schema: { summary: 'The CA of the cluster, and the machines with its certificates' },
+    schema: {
+      operationId: 'getCa',
+      summary: 'The CA of the cluster, and the machines with its certificates',
+      responses: { 200: caAnswerSchema },
+    },
     handler: () => readAnswer(context),
   }),
   route({
@@ -25,8 +35,10 @@ export const caRoutes = (context: ApiContext): Route[] => [
     url: '/v1/ca/rotation',
     access: 'admin',
     schema: {
+      operationId: 'rotateCa',
       summary: 'Replaces the CA, unless its last rotation still goes on',
       body: rotationSchema,
+      responses: { 200: caRotatedSchema },
     },
     handler: async ({ body: { force = false } }): Promise<CaRotated> => {
       await requireUpgradedMachines(context)

@@ -1,7 +1,7 @@
 /** Lists the events of the cluster. */
 import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { readEvents } from '../../cluster-state/events.ts'
-import type { EventsAnswer } from '../answers.ts'
+import { type EventsAnswer, eventsAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { rightsOf, visibleTo } from '../rights.ts'
 import { eventRow, publicEventRow, stalenessOf } from '../rows.ts'
@@ -20,7 +20,12 @@ export const eventRoutes = (context: ApiContext): Route[] => [
     url: '/v1/events',
     access: 'monitor',
     limitedTokens: 'filtered',
-    schema: { summary: 'Lists the latest events, oldest first', querystring: eventsQuery },
+    schema: {
+      operationId: 'listEvents',
+      summary: 'Lists the latest events, oldest first',
+      querystring: eventsQuery,
+      responses: { 200: eventsAnswerSchema },
+    },
     handler: async ({ query: { limit }, caller }): Promise<EventsAnswer> => {
       const rights = rightsOf(caller)
       const view = await viewOrUnreachable(context)

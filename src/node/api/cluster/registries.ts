@@ -4,11 +4,12 @@ import { registries } from '../../../core/records/keyspace.ts'
 import type { RegistryRecord } from '../../../core/records/schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { deleteRegistry, registryLoginSchema, saveRegistry } from '../../enrol/registries.ts'
-import type { RegistryRow } from '../answers.ts'
+import { type RegistryRow, registryRowSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { readAndRequireFeature } from './feature-level.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
+import { registriesAnswerSchema, registryRemovedSchema } from '../operation-answers.ts'
 
 export function registryRoutes(context: ApiContext): Route[] {
   const { store } = context
@@ -17,7 +18,11 @@ export function registryRoutes(context: ApiContext): Route[] {
       method: 'GET',
       url: '/v1/registries',
       access: 'admin',
-      schema: { summary: 'Lists the registries with credentials' },
+      schema: {
+        operationId: 'listRegistries',
+        summary: 'Lists the registries with credentials',
+        responses: { 200: registriesAnswerSchema },
+      },
       handler: async () => {
         const found = await listRecords(store, registries, 'linearizable')
         return { registries: found.map(({ value }) => rowOf(value)) }
@@ -27,7 +32,12 @@ export function registryRoutes(context: ApiContext): Route[] {
       method: 'PUT',
       url: '/v1/registries/:registry',
       access: 'admin',
-      schema: { summary: 'Stores the credentials of a registry', body: registryLoginSchema },
+      schema: {
+        operationId: 'setRegistry',
+        summary: 'Stores the credentials of a registry',
+        body: registryLoginSchema,
+        responses: { 200: registryRowSchema },
+      },
       handler: async ({ params, body }): Promise<RegistryRow> => {
         const registry = checkName(params.registry)
         if (registryOfImage(`${registry}/image`) !== registry) {
@@ -44,7 +54,11 @@ export function registryRoutes(context: ApiContext): Route[] {
       method: 'DELETE',
       url: '/v1/registries/:registry',
       access: 'admin',
-      schema: { summary: 'Removes the credentials of a registry' },
+      schema: {
+        operationId: 'deleteRegistry',
+        summary: 'Removes the credentials of a registry',
+        responses: { 200: registryRemovedSchema },
+      },
       handler: async ({ params }) => {
         const registry = checkName(params.registry)
         await deleteRegistry(context, registry)

@@ -11,85 +11,102 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { readRecord } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { deleteSecret, saveSecret } from '../../secrets/secrets.ts'
-import type { SecretRow } from '../answers.ts'
+import { type SecretRow, secretRowSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { readAndRequireFeature } from './feature-level.ts'
+import { removedSchema, secretsAnswerSchema } from '../operation-answers.ts'
 
 /** Four bytes of base64 hold three bytes. A longer text is refused before it is decoded. */
 const textMax = Math.ceil(secretBytesMax / 3) * 4
 
 const secretSchema = Type.Object({
-  /** If absent, only `allowed` changes. */
-  value: Type.Optional(Type.String({ maxLength: textMax })),
-  encoding: Type.Optional(Type.Enum(['utf8', 'base64'])),
-  /**
-   * Patterns of the units that may use the secret, as for tokens. If absent, the patterns do not change, and
-   * every unit may use a new secret.
-   */
+  value: Type.Optional(
+    Type.String({ maxLength: textMax, description: 'If absent, only `allowed` changes.' }),
+  ),
+  encoding: Type.Optional(
+    Type.Enum(['utf8', 'base64'], {
+      description: 'How `value` is written. The default is `utf8`.',
+    }),
+  ),
   allowed: Type.Optional(
-    Type.Array(Type.String({ maxLength: 256 }), { minItems: 1, maxItems: 64 }),
+    Type.Array(Type.String({ maxLength: 256 }), {
+      minItems: 1,
+      maxItems: 64,
+      description:
+        'Patterns of the units that may use the secret, as for tokens. If absent, the patterns do not change, and every unit may use a new secret.',
+    }),
   ),
 })
 type SecretBody = Type.Static<typeof secretSchema>
 
-export function secretRoutes(context: ApiContext): Route[] {
-  const { store } = context
-  return [
-    route({
-      method: 'GET',
-      url: '/v1/secrets',
-      access: 'read',
-      schema: { summary: 'Lists secrets without their values, and the units that use them' },
-      handler: async () => {
-        const found = await listRecords(store, secrets, 'linearizable')
-        const unitsBySecret = await readUnitsBySecret(context)
-        return { secrets: found.map(({ value }) => rowOf(value, unitsBySecret)) }
-      },
-    }),
-    route({
-      method: 'PUT',
-      url: '/v1/secrets/:name',
-      access: 'admin',
-      schema: {
-        summary: 'Stores a secret, or changes which units may use it',
-        body: secretSchema,
-      },
-      handler: async ({ params: { name }, body }): Promise<SecretRow> => {
-        if (!isSecretName(name)) {
-          throw badRequest(
-            `"${name}" is not a name for a secret`,
-            'use up to 128 letters, digits, "_", "." and "-", and begin with a letter or a digit',
-          )
-        }
-        await readAndRequireFeature(store, 'secrets')
-        const change = { value: valueOf(body), units: body.allowed?.map(patternOf) }
-        const record = await saveSecret(context, name, change)
-        return rowOf(record, await readUnitsBySecret(context))
-      },
-    }),
-    route({
-      method: 'DELETE',
-      url: '/v1/secrets/:name',
-      access: 'admin',
-      schema: {
-        summary: 'Removes a secret that no unit uses',
-        querystring: Type.Object({ force: Type.Boolean({ default: false }) }),
-      },
-      handler: async ({ params: { name }, query: { force } }) => {
-        const [unit] = force ? [] : ((await readUnitsBySecret(context)).get(name) ?? [])
-        if (unit !== undefined && (await readRecord(store, secrets, name)) !== undefined) {
-          throw new JangadaError('JGD_CONFLICT', `${unit} uses the secret ${name}`, {
-            hint: 'destroy the unit, or submit a file without the secret; --force removes the secret anyway',
-          })
-        }
-        await deleteSecret(context, name)
-        return { name }
-      },
-    }),
-  ]
-}
+export const secretRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/secrets',
+    access: 'read',
+    schema: {
+      operationId: 'listSecrets',
+      summary: 'Lists secrets without their values, and the units that use them',
+      responses: { 200: secretsAnswerSchema },
+    },
+    handler: async () => {
+      const found = await listRecords(context.store, secrets, 'linearizable')
+      const unitsBySecret = await readUnitsBySecret(context)
+      return { secrets: found.map(({ value }) => rowOf(value, unitsBySecret)) }
+    },
+  }),
+  route({
+    method: 'PUT',
+    url: '/v1/secrets/:name',
+    access: 'admin',
+    schema: {
+      operationId: 'setSecret',
+      summary: 'Stores a secret, or changes which units may use it',
+      body: secretSchema,
+      responses: { 200: secretRowSchema },
+    },
+    handler: async ({ params: { name }, body }): Promise<SecretRow> => {
+      if (!isSecretName(name)) {
+        throw badRequest(
+          `"${name}" is not a name for a secret`,
+          'use up to 128 letters, digits, "_", "." and "-", and begin with a letter or a digit',
+        )
+      }
+      await readAndRequireFeature(context.store, 'secrets')
+      const change = { value: valueOf(body), units: body.allowed?.map(patternOf) }
+      const record = await saveSecret(context, name, change)
+      return rowOf(record, await readUnitsBySecret(context))
+    },
+  }),
+  route({
+    method: 'DELETE',
+    url: '/v1/secrets/:name',
+    access: 'admin',
+    schema: {
+      operationId: 'deleteSecret',
+      summary: 'Removes a secret that no unit uses',
+      querystring: Type.Object({
+        force: Type.Boolean({
+          default: false,
+          description: 'Remove the secret even if a unit uses it.',
+        }),
+      }),
+      responses: { 200: removedSchema },
+    },
+    handler: async ({ params: { name }, query: { force } }) => {
+      const [unit] = force ? [] : ((await readUnitsBySecret(context)).get(name) ?? [])
+      if (unit !== undefined && (await readRecord(context.store, secrets, name)) !== undefined) {
+        throw new JangadaError('JGD_CONFLICT', `${unit} uses the secret ${name}`, {
+          hint: 'destroy the unit, or submit a file without the secret; --force removes the secret anyway',
+        })
+      }
+      await deleteSecret(context, name)
+      return { name }
+    },
+  }),
+]
 
 function patternOf(text: string): string {
   const pattern = parseUnitPattern(text)

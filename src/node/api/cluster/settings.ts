@@ -12,16 +12,16 @@ import {
   readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
-import type { SettingsAnswer } from '../operation-answers.ts'
+import { type SettingsAnswer, settingsAnswerSchema } from '../operation-answers.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { readAndRequireFeature } from './feature-level.ts'
 
 const changesSchema = Type.Object({
-  /** By setting name; an empty text restores the default. */
   settings: Type.Record(Type.String({ maxLength: 64 }), Type.String({ maxLength: 256 }), {
     maxProperties: 64,
+    description: 'By setting name; an empty text restores the default.',
   }),
 })
 
@@ -30,14 +30,23 @@ export const settingsRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/settings',
     access: 'read',
-    schema: { summary: 'Lists the settings of the cluster' },
+    schema: {
+      operationId: 'listSettings',
+      summary: 'Lists the settings of the cluster',
+      responses: { 200: settingsAnswerSchema },
+    },
     handler: async () => toAnswer((await readSettings(context)).value),
   }),
   route({
     method: 'PATCH',
     url: '/v1/settings',
     access: 'admin',
-    schema: { summary: 'Changes settings of the cluster', body: changesSchema },
+    schema: {
+      operationId: 'changeSettings',
+      summary: 'Changes settings of the cluster',
+      body: changesSchema,
+      responses: { 200: settingsAnswerSchema },
+    },
     handler: async ({ body }) => {
       const changes = Object.entries(body.settings)
       return toAnswer(await commitAndAwaitLocal(context.store, () => decide(context, changes)))

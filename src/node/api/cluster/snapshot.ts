@@ -3,6 +3,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import { resumeStream } from '../units/resume-stream.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
+import { bytes } from '../responses.ts'
 
 export const snapshotRoutes = ({ saveSnapshot }: ApiContext): Route[] => [
   route({
@@ -11,7 +12,11 @@ export const snapshotRoutes = ({ saveSnapshot }: ApiContext): Route[] => [
     // A snapshot holds everything, including sealed secrets and the hashes of tokens.
     access: 'admin',
     isAudited: true,
-    schema: { summary: "A snapshot of the cluster's state" },
+    schema: {
+      operationId: 'getSnapshot',
+      summary: "A snapshot of the cluster's state",
+      responses: { 200: bytes('The file that `jangada snapshot restore` reads.') },
+    },
     handler: async ({ client }, reply) => {
       if (saveSnapshot === undefined) {
         throw new JangadaError('JGD_NOT_FOUND', 'this node cannot save snapshots')

@@ -3,25 +3,41 @@ import * as Type from 'typebox'
 import { type TokenRecord, tokenSchema as recordSchema } from '../../../core/records/schemas.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { createToken, deleteToken, listTokens } from '../../enrol/tokens.ts'
-import type { TokenCreated, TokenRow, TokensAnswer } from '../answers.ts'
+import {
+  type TokenCreated,
+  tokenCreatedSchema,
+  type TokenRow,
+  type TokensAnswer,
+  tokensAnswerSchema,
+} from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { readLastUses } from './last-uses.ts'
+import { tokenRevokedSchema } from '../operation-answers.ts'
 
 const defaultLifetimeMs = 24 * 3_600_000
 
 const requestSchema = Type.Object({
-  /** The scope of the token. */
-  role: Type.Enum(['machine', 'monitor', 'read', 'deploy', 'admin']),
+  role: Type.Enum(['machine', 'monitor', 'read', 'deploy', 'admin'], {
+    description: 'The scope of the token.',
+  }),
   privileged: Type.Optional(Type.Boolean()),
   hostUnits: Type.Optional(Type.Boolean()),
   units: recordSchema.properties.units,
   machines: recordSchema.properties.machines,
-  /** For the machines that join with the token. */
-  roleCeiling: Type.Optional(Type.Enum(['worker', 'voter'])),
-  uses: Type.Optional(Type.Integer({ minimum: 1 })),
-  ttlMs: Type.Optional(Type.Integer({ minimum: 1 })),
+  roleCeiling: Type.Optional(
+    Type.Enum(['worker', 'voter'], { description: 'For the machines that join with the token.' }),
+  ),
+  uses: Type.Optional(
+    Type.Integer({
+      minimum: 1,
+      description: 'The number of machines that may join with the token. The default is 1.',
+    }),
+  ),
+  ttlMs: Type.Optional(
+    Type.Integer({ minimum: 1, description: 'The lifetime of the token. The default is one day.' }),
+  ),
 })
 
 export const tokenRoutes = (context: ApiContext): Route[] => [
@@ -29,7 +45,12 @@ export const tokenRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/tokens',
     access: 'admin',
-    schema: { summary: 'Creates a token', body: requestSchema },
+    schema: {
+      operationId: 'createToken',
+      summary: 'Creates a token',
+      body: requestSchema,
+      responses: { 201: tokenCreatedSchema },
+    },
     handler: async ({ body }, reply): Promise<TokenCreated> => {
       const { role, roleCeiling = 'worker', uses = 1, ttlMs, privileged, units, machines } = body
       const { text, record } = await createToken(
@@ -54,14 +75,22 @@ export const tokenRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/tokens',
     access: 'admin',
-    schema: { summary: 'Lists tokens, without their secrets' },
+    schema: {
+      operationId: 'listTokens',
+      summary: 'Lists tokens, without their secrets',
+      responses: { 200: tokensAnswerSchema },
+    },
     handler: () => listWithUses(context),
   }),
   route({
     method: 'DELETE',
     url: '/v1/tokens/:id',
     access: 'admin',
-    schema: { summary: 'Revokes a token' },
+    schema: {
+      operationId: 'revokeToken',
+      summary: 'Revokes a token',
+      responses: { 200: tokenRevokedSchema },
+    },
     handler: async ({ params: { id } }) => {
       if (!/^[0-9a-f]{16}$/.test(id)) {
         throw badRequest('a token id must have 16 hex digits', 'jangada token ls')

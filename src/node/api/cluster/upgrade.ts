@@ -53,7 +53,12 @@ import {
   readImageMachines,
   toUpgradeMachines,
 } from '../../leader/upgrade-machines.ts'
-import type { ImagePlanAnswer, UpgradeAnswer } from '../operation-answers.ts'
+import {
+  type ImagePlanAnswer,
+  imagePlanAnswerSchema,
+  type UpgradeAnswer,
+  upgradeAnswerSchema,
+} from '../operation-answers.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route, uploadOf } from '../route.ts'
@@ -66,21 +71,35 @@ const binaryBytesMax = 2 * 1024 ** 3
 const intervalMsMax = 7 * 86_400_000
 
 const startQuery = Type.Object({
-  sha256: Type.String({ default: '' }),
-  size: Type.Integer({ minimum: 1, maximum: binaryBytesMax }),
-  /** The pause between upgrading one machine and the next, in milliseconds. */
-  interval: Type.Integer({ minimum: 0, maximum: intervalMsMax, default: 10_000 }),
+  sha256: Type.String({
+    default: '',
+    description: 'The SHA-256 of the body, in lower-case hex. It is required.',
+  }),
+  size: Type.Integer({
+    minimum: 1,
+    maximum: binaryBytesMax,
+    description: 'The size of the body, in bytes.',
+  }),
+  interval: Type.Integer({
+    minimum: 0,
+    maximum: intervalMsMax,
+    default: 10_000,
+    description: 'The pause between upgrading one machine and the next, in milliseconds.',
+  }),
 })
 
 const statusQuery = Type.Object({
-  /** Lists the machines for the next binary upgrade, even if the last upgrade was an image upgrade. */
-  plan: Type.Optional(Type.Literal('binary')),
+  plan: Type.Optional(
+    Type.Literal('binary', {
+      description:
+        'Lists the machines for the next binary upgrade, even if the last upgrade was an image upgrade.',
+    }),
+  ),
 })
 
-const imageName = Type.String({ maxLength: 64 })
+const imageName = Type.String({ maxLength: 64, description: 'The name of the system image.' })
 
 const imageQuery = Type.Object({
-  /** The digest of the archive. */
   sha256: startQuery.properties.sha256,
   name: imageName,
   interval: startQuery.properties.interval,
@@ -88,8 +107,10 @@ const imageQuery = Type.Object({
 
 const planQuery = Type.Object({
   name: imageName,
-  /** The digest of the new root image. */
-  root: Type.String({ pattern: '^[0-9a-f]{64}$' }),
+  root: Type.String({
+    pattern: '^[0-9a-f]{64}$',
+    description: 'The digest of the new root image.',
+  }),
 })
 
 const imageRoutes = (context: ApiContext): Route[] => [
@@ -98,8 +119,10 @@ const imageRoutes = (context: ApiContext): Route[] => [
     url: '/v1/upgrade/image',
     access: 'read',
     schema: {
+      operationId: 'planImageUpgrade',
       summary: 'The machines that an upgrade of a system image would reboot',
       querystring: planQuery,
+      responses: { 200: imagePlanAnswerSchema },
     },
     handler: ({ query: { name, root } }) => planImageUpgrade(context, name, root),
   }),
@@ -109,8 +132,10 @@ const imageRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     bodyFormat: 'bytes',
     schema: {
+      operationId: 'startImageUpgrade',
       summary: 'Reboots the machines of a system image with the image in the body',
       querystring: imageQuery,
+      responses: { 200: upgradeAnswerSchema },
     },
     handler: async ({ query: { sha256, name, interval }, body }) => {
       const archive = requireUpload(sha256, body)
@@ -127,8 +152,10 @@ const binaryRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     bodyFormat: 'bytes',
     schema: {
+      operationId: 'startUpgrade',
       summary: 'Upgrades all machines to the jangada binary in the body',
       querystring: startQuery,
+      responses: { 200: upgradeAnswerSchema },
     },
     handler: async ({ query: { sha256, size, interval }, body }) => {
       const chunks = requireUpload(sha256, body)
@@ -144,8 +171,10 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
     url: '/v1/upgrade',
     access: 'read',
     schema: {
+      operationId: 'getUpgrade',
       summary: 'The last upgrade, and the machines in the order of their turns',
       querystring: statusQuery,
+      responses: { 200: upgradeAnswerSchema },
     },
     handler: ({ query: { plan } }) => readUpgrade(context, { isPlan: plan !== undefined }),
   }),
@@ -153,21 +182,32 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
   ...imageRoutes(context),
   ...(
     [
-      ['pause', 'Pauses the upgrade after the current machine', pauseUpgrade],
-      ['resume', 'Continues an upgrade that was paused or has failed', resumeUpgrade],
+      ['pause', 'pauseUpgrade', 'Pauses the upgrade after the current machine', pauseUpgrade],
+      [
+        'resume',
+        'resumeUpgrade',
+        'Continues an upgrade that was paused or has failed',
+        resumeUpgrade,
+      ],
       [
         'accept',
+        'acceptUpgrade',
         'Lets the cluster use features that the earlier release does not know',
         acceptUpgrade,
       ],
-      ['back', 'Returns all machines to the release from before the upgrade', revertUpgrade],
+      [
+        'back',
+        'revertUpgrade',
+        'Returns all machines to the release from before the upgrade',
+        revertUpgrade,
+      ],
     ] as const
-  ).map(([name, summary, decide]) =>
+  ).map(([name, operationId, summary, decide]) =>
     route({
       method: 'POST',
       url: `/v1/upgrade/${name}`,
       access: 'admin',
-      schema: { summary },
+      schema: { operationId, summary, responses: { 200: upgradeAnswerSchema } },
       handler: async () => {
         const nowMs = context.clock.wallMs()
         await changeUpgrade(context, (current, conditions) => decide(current, conditions, nowMs))

@@ -4,12 +4,19 @@ import { users } from '../../../core/records/keyspace.ts'
 import { type UserRecord, userSchema } from '../../../core/records/schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { addUser, deleteUser } from '../../enrol/users.ts'
-import type { UserCreated, UserRow, UsersAnswer } from '../answers.ts'
+import {
+  type UserCreated,
+  userCreatedSchema,
+  type UserRow,
+  type UsersAnswer,
+  usersAnswerSchema,
+} from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import { readAndRequireFeature } from './feature-level.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { readLastUses } from './last-uses.ts'
+import { removedSchema } from '../operation-answers.ts'
 
 const userLifetimeMs = 90 * 24 * 3_600_000
 
@@ -21,10 +28,18 @@ const requestSchema = Type.Object({
   hostUnits: Type.Optional(Type.Boolean()),
   units,
   machines,
-  ttlMs: Type.Optional(Type.Integer({ minimum: 1 })),
-  /** A certificate request (PKCS#10), as PEM. */
-  csrPem: Type.String(),
-  replace: Type.Optional(Type.Boolean()),
+  ttlMs: Type.Optional(
+    Type.Integer({
+      minimum: 1,
+      description: 'The lifetime of the certificate. The default is 90 days.',
+    }),
+  ),
+  csrPem: Type.String({ description: 'A certificate request (PKCS#10), as PEM.' }),
+  replace: Type.Optional(
+    Type.Boolean({
+      description: 'Replace the user of this name, and so revoke the earlier certificate.',
+    }),
+  ),
 })
 
 export const userRoutes = (context: ApiContext): Route[] => [
@@ -32,7 +47,12 @@ export const userRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/users',
     access: 'admin',
-    schema: { summary: 'Adds a user and issues the certificate', body: requestSchema },
+    schema: {
+      operationId: 'addUser',
+      summary: 'Adds a user and issues the certificate',
+      body: requestSchema,
+      responses: { 201: userCreatedSchema },
+    },
     handler: async ({ body }, reply): Promise<UserCreated> => {
       const { name, scope, csrPem, privileged, hostUnits, ...rest } = body
       const { replace = false, ttlMs: lifetimeMs = userLifetimeMs } = rest
@@ -62,7 +82,11 @@ export const userRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/users',
     access: 'admin',
-    schema: { summary: 'Lists users and their rights' },
+    schema: {
+      operationId: 'listUsers',
+      summary: 'Lists users and their rights',
+      responses: { 200: usersAnswerSchema },
+    },
     handler: async (): Promise<UsersAnswer> => {
       const { lastUsedMs, silentMachines } = await readLastUses(context)
       const records = await listRecords(context.store, users, 'linearizable')
@@ -74,7 +98,11 @@ export const userRoutes = (context: ApiContext): Route[] => [
     method: 'DELETE',
     url: '/v1/users/:name',
     access: 'admin',
-    schema: { summary: 'Removes a user, whose certificate is then invalid' },
+    schema: {
+      operationId: 'deleteUser',
+      summary: 'Removes a user, whose certificate is then invalid',
+      responses: { 200: removedSchema },
+    },
     handler: async ({ params: { name } }) => {
       await deleteUser(context, name)
       return { name }

@@ -2,6 +2,7 @@
  * fleet's HTTP API v1, for fleet's own clients: `fleetctl --endpoint=unix:///run/jangada/jangada.sock`.
  * Statuses, bodies and texts are fleet's (`api/*.go`), so that programs written for fleet keep working.
  */
+import * as Type from 'typebox'
 import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
 import { type ApiReply, type Route, route, type RouteGroup } from '../route.ts'
@@ -10,10 +11,12 @@ import { machineRoutes } from './machines.ts'
 import { FleetError, fleetJson } from './replies.ts'
 import { stateRoutes } from './states.ts'
 import { unitRoutes } from './units.ts'
+import { errorAnswerSchema } from './answers.ts'
 
 export const fleetApi = (context: ApiContext): RouteGroup => ({
   prefix: '/fleet/v1',
   answersHead: false,
+  errorSchema: errorAnswerSchema,
   routes: [
     ...unitRoutes(context),
     ...stateRoutes(context),
@@ -45,7 +48,15 @@ const discoveryRoute: Route = route({
   url: '/discovery',
   access: 'monitor',
   limitedTokens: 'filtered',
-  schema: { summary: "The description of fleet's API" },
+  schema: {
+    operationId: 'fleetGetDiscovery',
+    summary: "The description of fleet's API",
+    responses: {
+      200: Type.Record(Type.String(), Type.Unknown(), {
+        description: "A document in Google's Discovery format.",
+      }),
+    },
+  },
   handler: (_request, reply) => fleetJson(reply, discoveryDocument),
 })
 

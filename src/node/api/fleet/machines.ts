@@ -11,21 +11,22 @@ import { type Route, route } from '../route.ts'
 import { readBodyOf } from '../validator.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readJson } from './replies.ts'
+import { type FleetMachine, machinePageSchema } from './answers.ts'
+import { noContent } from '../responses.ts'
 
 const opsMax = 1000
 
 /** fleet's documentation describes the value as a string, but its server expects an object. Both are accepted. */
 const valueSchema = Type.Union([Type.String(), Type.Object({ value: Type.String() })])
-const readPatch = readBodyOf(
-  Type.Array(
-    Type.Object({
-      op: Type.Optional(Type.String()),
-      path: Type.Optional(Type.String()),
-      value: Type.Optional(Type.Union([valueSchema, Type.Null()])),
-    }),
-    { maxItems: opsMax },
-  ),
+const patchSchema = Type.Array(
+  Type.Object({
+    op: Type.Optional(Type.String()),
+    path: Type.Optional(Type.String()),
+    value: Type.Optional(Type.Union([valueSchema, Type.Null()])),
+  }),
+  { maxItems: opsMax },
 )
+const readPatch = readBodyOf(patchSchema)
 type Patch = ReturnType<typeof readPatch>[number]
 
 export const machineRoutes = (context: ApiContext): Route[] => [
@@ -34,7 +35,12 @@ export const machineRoutes = (context: ApiContext): Route[] => [
     url: '/machines',
     access: 'monitor',
     limitedTokens: 'filtered',
-    schema: { summary: 'A page of the machines that are not lost', querystring: pageQuery },
+    schema: {
+      operationId: 'fleetListMachines',
+      summary: 'A page of the machines that are not lost',
+      querystring: pageQuery,
+      responses: { 200: machinePageSchema },
+    },
     handler: async ({ query, caller }, reply) => {
       const { visible } = visibleTo(rightsOf(caller), await readCluster(context.store))
       const { machines } = visible
@@ -47,7 +53,12 @@ export const machineRoutes = (context: ApiContext): Route[] => [
     url: '/machines',
     access: 'deploy',
     bodyFormat: 'text',
-    schema: { summary: 'Changes the labels of machines, by JSONPatch' },
+    schema: {
+      operationId: 'fleetChangeMachineLabels',
+      summary: 'Changes the labels of machines, by JSONPatch',
+      bodyCheckedByHandler: patchSchema,
+      responses: { 204: noContent('All changes were made.') },
+    },
     handler: async ({ body }, reply) => {
       await patchMachines(context, readJson(body))
       reply.code(204)
@@ -55,7 +66,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-const entityOf = ({ id, metadata, address }: MachineRecord): unknown => ({
+const entityOf = ({ id, metadata, address }: MachineRecord): FleetMachine => ({
   id,
   ...(Object.keys(metadata).length === 0 ? {} : { metadata: sortByName(metadata) }),
   ...(address === '' ? {} : { primaryIP: address }),

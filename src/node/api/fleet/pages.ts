@@ -7,11 +7,12 @@ import * as Type from 'typebox'
 import { FleetError } from './replies.ts'
 
 /** A parameter that occurs more than once becomes an array of its values. */
-const parameter = Type.Optional(Type.Union([Type.String(), Type.Array(Type.String())]))
+const parameter = (description: string) =>
+  Type.Optional(Type.Union([Type.String(), Type.Array(Type.String())], { description }))
 export const pageQuery = Type.Object({
-  nextPageToken: parameter,
-  machineID: parameter,
-  unitName: parameter,
+  nextPageToken: parameter('The token that the previous page contained.'),
+  machineID: parameter('For states: only those on this machine.'),
+  unitName: parameter('For states: only those of this unit.'),
 })
 type Query = Type.Static<typeof pageQuery>
 

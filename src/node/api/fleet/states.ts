@@ -6,6 +6,7 @@ import { rightsOf, visibleTo } from '../rights.ts'
 import { type Route, route } from '../route.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readUnitName } from './replies.ts'
+import { type FleetUnitState, unitStatePageSchema, unitStateSchema } from './answers.ts'
 
 export const stateRoutes = ({ store }: ApiContext): Route[] => [
   route({
@@ -13,7 +14,12 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
     url: '/state',
     access: 'monitor',
     limitedTokens: 'filtered',
-    schema: { summary: 'A page of the states of units', querystring: pageQuery },
+    schema: {
+      operationId: 'fleetListUnitStates',
+      summary: 'A page of the states of units',
+      querystring: pageQuery,
+      responses: { 200: unitStatePageSchema },
+    },
     handler: async ({ query, caller }, reply) => {
       const machine = firstValue(query.machineID)
       const unit = firstValue(query.unitName)
@@ -30,7 +36,11 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
     url: '/state/:name',
     access: 'monitor',
     limitedTokens: 'filtered',
-    schema: { summary: 'The state of a unit; on several machines, the state on the first' },
+    schema: {
+      operationId: 'fleetGetUnitState',
+      summary: 'The state of a unit; on several machines, the state on the first',
+      responses: { 200: unitStateSchema },
+    },
     handler: async ({ params, caller }, reply) => {
       const name = readUnitName(params)
       const { visible } = visibleTo(rightsOf(caller), await readCluster(store))
@@ -59,7 +69,7 @@ export const statesOf = (records: ClusterRecords): UnitStateRecord[] =>
 
 const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 
-const entityOf = ({ hash, machine, unit, active, load, sub }: UnitStateRecord): unknown => ({
+const entityOf = ({ hash, machine, unit, active, load, sub }: UnitStateRecord): FleetUnitState => ({
   hash,
   machineID: machine,
   name: unit,

@@ -28,33 +28,25 @@ import { type ApiRequest, type Route, route } from '../route.ts'
 import { readBodyOf } from '../validator.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readUnitName, readJson } from './replies.ts'
+import { type FleetUnit, unitPageSchema, unitSchema } from './answers.ts'
+import { noContent } from '../responses.ts'
 
 const nullable = <T extends Type.TSchema>(schema: T) =>
   Type.Optional(Type.Union([schema, Type.Null()]))
 const nullableText = nullable(Type.String())
 /** Unknown fields are ignored, as in fleet. */
-const readEntity = readBodyOf(
-  Type.Object({
-    name: nullableText,
-    desiredState: nullableText,
-    options: nullable(
-      Type.Array(Type.Object({ section: nullableText, name: nullableText, value: nullableText })),
-    ),
-  }),
-)
+const entitySchema = Type.Object({
+  name: nullableText,
+  desiredState: nullableText,
+  options: nullable(
+    Type.Array(Type.Object({ section: nullableText, name: nullableText, value: nullableText })),
+  ),
+})
+const readEntity = readBodyOf(entitySchema)
 
 interface RequestedUnit {
   readonly desired: DesiredState | undefined
   readonly options: readonly UnitOption[]
-}
-
-/** Fields in the order of fleet's own responses; fields without a value are left out. */
-interface UnitEntity {
-  readonly currentState?: DesiredState
-  readonly desiredState: DesiredState
-  readonly machineID?: string
-  readonly name: string
-  readonly options: readonly Partial<UnitOption>[]
 }
 
 const unitUrl = '/units/:name'
@@ -65,14 +57,19 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     url: '/units',
     access: 'read',
     limitedTokens: 'filtered',
-    schema: { summary: 'A page of the units', querystring: pageQuery },
+    schema: {
+      operationId: 'fleetListUnits',
+      summary: 'A page of the units',
+      querystring: pageQuery,
+      responses: { 200: unitPageSchema },
+    },
     handler: async ({ query, caller }, reply) => {
       const all = await readClusterWithFiles(context)
       const { visible: records } = visibleTo(rightsOf(caller), all)
       const schedule = scheduleOf(records)
       // fleet's list treats a global unit as a unit that is scheduled nowhere. fleet's response for a single
       // global unit has no state.
-      const entity = (unit: UnitRecord): UnitEntity =>
+      const entity = (unit: UnitRecord): FleetUnit =>
         entityOf(unit, unitFileOf(unit).isGlobal ? { state: 'inactive' } : schedule(unit.name))
       return fleetJson(reply, pageOf('units', [...records.units.values()], entity, query))
     },
@@ -82,7 +79,11 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     url: unitUrl,
     access: 'read',
     limitedTokens: 'filtered',
-    schema: { summary: 'A unit' },
+    schema: {
+      operationId: 'fleetGetUnit',
+      summary: 'A unit',
+      responses: { 200: unitSchema },
+    },
     handler: async ({ params, caller }, reply) => {
       const name = readUnitName(params)
       const { visible: records } = visibleTo(rightsOf(caller), await readCluster(context.store))
@@ -100,7 +101,15 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     access: 'deploy',
     limitedTokens: 'filtered',
     bodyFormat: 'text',
-    schema: { summary: 'Creates a unit, or changes its desired state' },
+    schema: {
+      operationId: 'fleetSetUnit',
+      summary: 'Creates a unit, or changes its desired state',
+      bodyCheckedByHandler: entitySchema,
+      responses: {
+        201: noContent('The unit was created or replaced.'),
+        204: noContent('The desired state was changed.'),
+      },
+    },
     handler: async (request, reply) => {
       reply.code(await setUnit(context, request))
     },
@@ -110,7 +119,11 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     url: unitUrl,
     access: 'deploy',
     limitedTokens: 'filtered',
-    schema: { summary: 'Destroys a unit' },
+    schema: {
+      operationId: 'fleetDestroyUnit',
+      summary: 'Destroys a unit',
+      responses: { 204: noContent('The unit was destroyed.') },
+    },
     handler: async ({ params, caller }, reply) => {
       await destroyUnit(context, rightsOf(caller), readUnitName(params))
       reply.code(204)
@@ -213,7 +226,8 @@ async function destroyUnit(context: ApiContext, rights: Rights, text: string): P
 
 const unitNotFound = (): FleetError => new FleetError(404, 'unit does not exist')
 
-function entityOf(unit: UnitRecord, scheduled: Partial<Scheduled>): UnitEntity {
+/** The fields are in the order of fleet's own responses. */
+function entityOf(unit: UnitRecord, scheduled: Partial<Scheduled>): FleetUnit {
   const parsed = parseOptions(unit.file)
   const { state, machine } = scheduled
   return {

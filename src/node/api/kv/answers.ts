@@ -1,125 +1,132 @@
-/**
- * The response types of `/v1/kv`, for the handlers that build them and the clients that read them.
- */
+/** The answers of `/v1/kv`. */
+import * as Type from 'typebox'
+import { boolean, component, integer, list, number, oneOf, string, time } from '../fields.ts'
+import { nullable, type Shape } from '../responses.ts'
 
-/** How a value is written in JSON: as text, or as standard base64 of its bytes. */
-export type KvEncoding = 'utf8' | 'base64'
+export const kvEncodingSchema = Type.Enum(['utf8', 'base64'], {
+  title: 'KvEncoding',
+  description: 'How a value is written in JSON: as text, or as standard base64 of its bytes.',
+})
+export type KvEncoding = Shape<typeof kvEncodingSchema>
 
-export interface KvItem {
-  readonly key: string
-  /** Absent when the request asked for keys only. */
-  readonly value?: string
-  readonly encoding?: KvEncoding
-  /** The revision that created the key. */
-  readonly createRevision: number
-  /** The revision that last wrote the key. */
-  readonly modRevision: number
-  /** The number of writes since the key was created; 1 for a new key. */
-  readonly version: number
-  readonly lease: string | null
-}
+const kvItemSchema = component('KvItem', 'A key with its value.', {
+  key: string(),
+  value: Type.Optional(string('Absent when the request asked for keys only.')),
+  encoding: Type.Optional(kvEncodingSchema),
+  createRevision: integer('The revision that created the key.'),
+  modRevision: integer('The revision that last wrote the key.'),
+  version: integer('The number of writes since the key was created; 1 for a new key.'),
+  lease: nullable(string('The id of the lease with which the key ends.')),
+})
+export type KvItem = Shape<typeof kvItemSchema>
+
+const revisionAfterField = integer('The revision of the store after the request.')
+const deletedField = integer('The number of keys that were deleted.')
 
 /** Every response to a read states its revision. */
-export interface KvRead {
-  readonly revision: number
-  readonly consistency: 'linearizable' | 'local'
-  /** Milliseconds since the answering node last heard from its leader; 0 for a linearizable read. */
-  readonly staleForMs: number
-}
+const kvReadSchema = Type.Object({
+  revision: integer('The revision at which the keys were read.'),
+  consistency: oneOf(['linearizable', 'local']),
+  staleForMs: number('The time since the node heard from its leader; 0 for a linearizable read.'),
+})
+export type KvRead = Shape<typeof kvReadSchema>
 
-/** `GET /v1/kv?key=K`. */
-export interface KvGetAnswer extends KvRead {
-  /** Null when the key does not exist. */
-  readonly item: KvItem | null
-}
+export const kvGetAnswerSchema = component('KvGetAnswer', 'The answer for `key`.', {
+  ...kvReadSchema.properties,
+  item: nullable(kvItemSchema, { description: 'Null when the key does not exist.' }),
+})
+export type KvGetAnswer = Shape<typeof kvGetAnswerSchema>
 
-/** `GET /v1/kv?prefix=P`, or `?from=A&end=B`: ordered by key. */
-export interface KvListAnswer extends KvRead {
-  readonly items: readonly KvItem[]
-  /** There are more items: repeat the request with `after` set to the last key, and the same `revision`. */
-  readonly more: boolean
-}
+export const kvListAnswerSchema = component('KvListAnswer', 'The answer for a prefix or a range.', {
+  ...kvReadSchema.properties,
+  items: list(kvItemSchema, 'Ordered by key.'),
+  more: boolean('Repeat the request with `after` set to the last key, and the same `revision`.'),
+})
+export type KvListAnswer = Shape<typeof kvListAnswerSchema>
 
-/** `PUT /v1/kv?key=K`. */
-export interface KvPutAnswer {
-  readonly revision: number
-}
+export const kvPutAnswerSchema = component('KvPutAnswer', 'The value was written.', {
+  revision: revisionAfterField,
+})
+export type KvPutAnswer = Shape<typeof kvPutAnswerSchema>
 
-/** `DELETE /v1/kv?…`. */
-export interface KvDeleteAnswer {
-  readonly revision: number
-  readonly deleted: number
-}
+export const kvDeleteAnswerSchema = component('KvDeleteAnswer', 'The keys were deleted.', {
+  revision: revisionAfterField,
+  deleted: deletedField,
+})
+export type KvDeleteAnswer = Shape<typeof kvDeleteAnswerSchema>
 
-/** `POST /v1/kv/cas`. */
-export interface KvCasAnswer {
-  readonly succeeded: boolean
-  readonly revision: number
-  /**
-   * Null after success. Otherwise the key's current item, or null when the key does not exist.
-   */
-  readonly item: KvItem | null
-}
+export const kvCasAnswerSchema = component('KvCasAnswer', 'The result of a compare-and-swap.', {
+  succeeded: boolean('The key was as expected, and was written.'),
+  revision: revisionAfterField,
+  item: nullable(kvItemSchema, { description: 'After a failure: the key, if it exists.' }),
+})
+export type KvCasAnswer = Shape<typeof kvCasAnswerSchema>
 
-export type KvTxnResult =
-  | { readonly op: 'put' }
-  | { readonly op: 'delete'; readonly deleted: number }
-  | { readonly op: 'get'; readonly items: readonly KvItem[]; readonly more: boolean }
+const kvTxnResultSchema = Type.Union(
+  [
+    Type.Object({ op: Type.Literal('put') }),
+    Type.Object({ op: Type.Literal('delete'), deleted: deletedField }),
+    Type.Object({ op: Type.Literal('get'), items: list(kvItemSchema), more: boolean() }),
+  ],
+  { title: 'KvTxnResult', description: 'The result of one operation of a transaction.' },
+)
+export type KvTxnResult = Shape<typeof kvTxnResultSchema>
 
-/** `POST /v1/kv/txn`. */
-export interface KvTxnAnswer {
-  /** True when every compare held and `then` ran; false when `else` ran. */
-  readonly succeeded: boolean
-  readonly revision: number
-  /** One result for each operation of the branch that ran, in the same order. */
-  readonly results: readonly KvTxnResult[]
-}
+export const kvTxnAnswerSchema = component('KvTxnAnswer', 'The result of a transaction.', {
+  succeeded: boolean('True when every compare held and `then` ran; false when `else` ran.'),
+  revision: revisionAfterField,
+  results: list(kvTxnResultSchema, 'A result for each operation that ran, in the same order.'),
+})
+export type KvTxnAnswer = Shape<typeof kvTxnAnswerSchema>
 
-/** `POST /v1/kv/compact`. */
-export interface KvCompactAnswer {
-  /** The oldest revision that the caller asked to keep. */
-  readonly revision: number
-}
+export const kvCompactAnswerSchema = component('KvCompactAnswer', 'The history was deleted.', {
+  revision: integer('The oldest revision that the caller asked to keep.'),
+})
+export type KvCompactAnswer = Shape<typeof kvCompactAnswerSchema>
 
-/** One change in a watch. */
-export type KvEvent =
-  | { readonly kind: 'put'; readonly item: KvItem }
-  | { readonly kind: 'delete'; readonly key: string }
+const kvEventSchema = Type.Union(
+  [
+    Type.Object({ kind: Type.Literal('put'), item: kvItemSchema }),
+    Type.Object({ kind: Type.Literal('delete'), key: string() }),
+  ],
+  { title: 'KvEvent', description: 'The change of one key.' },
+)
+export type KvEvent = Shape<typeof kvEventSchema>
 
-/** The data of an event `change` of `GET /v1/kv/watch`: all changes of one revision, ordered by key. */
-export interface KvChange {
-  readonly revision: number
-  readonly events: readonly KvEvent[]
-}
+export const kvChangeSchema = component('KvChange', 'All changes of one revision in a watch.', {
+  revision: integer(),
+  events: list(kvEventSchema, 'Ordered by key.'),
+})
+export type KvChange = Shape<typeof kvChangeSchema>
 
-/** The data of an event `progress`: the watch has sent every change up to this revision. */
-export interface KvProgress {
-  readonly revision: number
-}
+export const kvProgressSchema = component('KvProgress', 'The progress of a watch.', {
+  revision: integer('The watch has sent every change up to this revision.'),
+})
+export type KvProgress = Shape<typeof kvProgressSchema>
 
-export interface KvLease {
-  readonly id: string
-  readonly ttlMs: number
-}
+export const kvLeaseSchema = component('KvLease', 'A lease. Its keys are deleted when it ends.', {
+  id: string('The id of the lease.'),
+  ttlMs: integer('The lease ends this long after its last renewal.'),
+})
+export type KvLease = Shape<typeof kvLeaseSchema>
 
-/** `GET /v1/kv/leases`. */
-export interface KvLeasesAnswer {
-  /** Sorted by id. */
-  readonly leases: readonly (KvLease & {
-    /** The number of keys that are deleted when the lease ends. */
-    readonly keys: number
-  })[]
-  /** There are more leases: repeat the request with `after` set to the last id. */
-  readonly more: boolean
-}
+export const kvLeasesAnswerSchema = component('KvLeasesAnswer', 'A page of the leases.', {
+  leases: list(
+    Type.Object({ ...kvLeaseSchema.properties, keys: integer('The number of its keys.') }),
+    'Sorted by id.',
+  ),
+  more: boolean('There are more leases: repeat the request with `after` set to the last id.'),
+})
+export type KvLeasesAnswer = Shape<typeof kvLeasesAnswerSchema>
 
-/** The response to `GET /v1/kv/quota` and to `PUT`. */
-export interface KvQuotaAnswer {
-  /** The size of live keys and values, plus about 256 bytes for each key. The history is not included. */
-  readonly usedBytes: number
-  readonly quotaBytes: number
-  /** The part of the quota that only the system's own keys may use. */
-  readonly reserveBytes: number
-  /** When the quota alarm was raised; null when there is no alarm. */
-  readonly fullSinceMs: number | null
-}
+export const kvQuotaAnswerSchema = component('KvQuotaAnswer', 'The quota of the store.', {
+  usedBytes: integer('The size of live keys and values, plus about 256 bytes for each key.'),
+  quotaBytes: integer('The limit for `usedBytes`.'),
+  reserveBytes: integer("The part of the quota that only the system's own keys may use."),
+  fullSinceMs: nullable(time('When the quota alarm was raised; null when there is no alarm.')),
+})
+export type KvQuotaAnswer = Shape<typeof kvQuotaAnswerSchema>
+
+export const kvLeaseIdSchema = component('KvLeaseId', 'The lease that the request named.', {
+  id: kvLeaseSchema.properties.id,
+})

@@ -20,15 +20,22 @@ import {
 import type { Consistency, TransactionResult } from '../../replica/store-access.ts'
 import { authorize } from '../auth.ts'
 import type { ApiContext } from '../context.ts'
-import type {
-  KvCasAnswer,
-  KvCompactAnswer,
-  KvDeleteAnswer,
-  KvEncoding,
-  KvGetAnswer,
-  KvListAnswer,
-  KvPutAnswer,
-  KvRead,
+import {
+  type KvCasAnswer,
+  kvCasAnswerSchema,
+  type KvCompactAnswer,
+  kvCompactAnswerSchema,
+  type KvDeleteAnswer,
+  kvDeleteAnswerSchema,
+  type KvEncoding,
+  kvEncodingSchema,
+  type KvGetAnswer,
+  kvGetAnswerSchema,
+  type KvListAnswer,
+  kvListAnswerSchema,
+  type KvPutAnswer,
+  kvPutAnswerSchema,
+  type KvRead,
 } from './answers.ts'
 import {
   isInSystemRange,
@@ -43,6 +50,8 @@ import {
 } from './shapes.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, uploadOf } from '../route.ts'
+import { string } from '../fields.ts'
+import { content } from '../responses.ts'
 
 /** The largest number of keys in one response. The store also limits the size of a response in bytes. */
 export const keysPerPageMax = maxRowsPerRange
@@ -52,39 +61,72 @@ const streamedBytesMin = 65_536
 const jsonType = 'application/json; charset=utf-8'
 
 const noOtherProperties = { additionalProperties: false }
-const text = Type.Optional(Type.String())
+const leaseField = Type.Optional(
+  string('The id of a lease. The key is deleted when the lease ends.'),
+)
 
 /** JSON numbers above this bound are not exact. */
 export const revisionSchema = Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER })
-export const encodingSchema = Type.Optional(Type.Enum(['utf8', 'base64']))
+export const encodingSchema = Type.Optional(kvEncodingSchema)
 /** The fields by which a request selects keys: see `selectionOf`. */
-export const selectionQuery = { key: text, prefix: text, from: text, end: text }
+export const selectionQuery = {
+  key: Type.Optional(
+    string('Selects one key. Give either `key`, or `prefix`, or `from` and `end`.'),
+  ),
+  prefix: Type.Optional(string('Selects all keys that begin with this text.')),
+  from: Type.Optional(string('Selects the keys from this key on.')),
+  end: Type.Optional(string('Selects the keys before this key.')),
+}
 
 const readQuery = Type.Object({
   ...selectionQuery,
   encoding: encodingSchema,
-  consistency: Type.Enum(['linearizable', 'local'], { default: 'linearizable' }),
-  keysOnly: Type.Boolean({ default: false }),
-  limit: Type.Integer({ minimum: 1, maximum: keysPerPageMax, default: keysPerPageMax }),
-  revision: Type.Optional(revisionSchema),
-  after: text,
+  consistency: Type.Enum(['linearizable', 'local'], {
+    default: 'linearizable',
+    description: 'A `local` read needs no quorum, and may be stale.',
+  }),
+  keysOnly: Type.Boolean({ default: false, description: 'Leave out the values.' }),
+  limit: Type.Integer({
+    minimum: 1,
+    maximum: keysPerPageMax,
+    default: keysPerPageMax,
+    description: 'The largest number of keys in the answer.',
+  }),
+  revision: Type.Optional(
+    Type.With(revisionSchema, { description: 'Reads the keys as they were at this revision.' }),
+  ),
+  after: Type.Optional(string('The last key of the previous page.')),
 })
-const putQuery = Type.Object({ ...selectionQuery, lease: text })
+const putQuery = Type.Object({ ...selectionQuery, lease: leaseField })
 const putSchema = Type.Object(
-  { value: Type.String(), encoding: encodingSchema, lease: text },
+  { value: Type.String(), encoding: encodingSchema, lease: leaseField },
   noOtherProperties,
 )
 const casSchema = Type.Object(
   {
     key: Type.String(),
-    expected: Type.Optional(Type.Union([Type.String(), Type.Null()])),
+    expected: Type.Optional(
+      Type.Union([Type.String(), Type.Null()], {
+        description: 'The value that the key must have; null if it must not exist.',
+      }),
+    ),
     expectedEncoding: encodingSchema,
-    modRevision: Type.Optional(Type.Union([Type.Literal(0), revisionSchema])),
+    modRevision: Type.Optional(
+      Type.Union([Type.Literal(0), revisionSchema], {
+        description: 'Instead of `expected`: the revision of the last write; 0 for no key.',
+      }),
+    ),
     value: Type.Union([Type.String(), Type.Null()]),
     encoding: encodingSchema,
-    lease: text,
+    lease: leaseField,
   },
   noOtherProperties,
+)
+
+const readAnswer = content(
+  'application/json',
+  Type.Union([kvGetAnswerSchema, kvListAnswerSchema]),
+  'One key, or a page of keys.',
 )
 
 const url = '/v1/kv'
@@ -94,7 +136,12 @@ export const kvRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url,
     access: 'read',
-    schema: { summary: 'Reads one key, or a list', querystring: readQuery },
+    schema: {
+      operationId: 'readKeys',
+      summary: 'Reads one key, or a list',
+      querystring: readQuery,
+      responses: { 200: readAnswer },
+    },
     handler: (request, reply) => read(context, request, reply),
   }),
   route({
@@ -103,9 +150,11 @@ export const kvRoutes = (context: ApiContext): Route[] => [
     access: 'deploy',
     bodyFormat: 'bytes',
     schema: {
+      operationId: 'putKey',
       summary: 'Writes a value',
       querystring: putQuery,
       body: { content: { 'application/json': { schema: putSchema } } },
+      responses: { 200: kvPutAnswerSchema },
     },
     handler: (request) => put(context, request),
   }),
@@ -114,8 +163,10 @@ export const kvRoutes = (context: ApiContext): Route[] => [
     url,
     access: 'deploy',
     schema: {
+      operationId: 'deleteKeys',
       summary: 'Deletes a key, a prefix or a range',
       querystring: Type.Object(selectionQuery),
+      responses: { 200: kvDeleteAnswerSchema },
     },
     handler: async ({ query }): Promise<KvDeleteAnswer> => {
       const operation = { kind: 'delete', ...selectionOf(query) } as const
@@ -132,9 +183,11 @@ export const kvRoutes = (context: ApiContext): Route[] => [
     url: `${url}/cas`,
     access: 'deploy',
     schema: {
+      operationId: 'compareAndSwapKey',
       summary: 'Writes a value if the key is as expected',
       querystring: Type.Object({ encoding: encodingSchema }),
       body: casSchema,
+      responses: { 200: kvCasAnswerSchema },
     },
     handler: ({ body, query }) => compareAndSwap(context, body, query.encoding),
   }),
@@ -143,8 +196,10 @@ export const kvRoutes = (context: ApiContext): Route[] => [
     url: `${url}/compact`,
     access: 'admin',
     schema: {
+      operationId: 'compactHistory',
       summary: 'Deletes the history below a revision',
       body: Type.Object({ revision: revisionSchema }, noOtherProperties),
+      responses: { 200: kvCompactAnswerSchema },
     },
     handler: async ({ body: { revision: oldestKept } }): Promise<KvCompactAnswer> => {
       await context.store.compact(revision(oldestKept))

@@ -3,7 +3,13 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { maxLeaseIdLength, maxLeaseTtlMs } from '../../../core/store/types.ts'
 import type { ApiContext } from '../context.ts'
-import type { KvLease, KvLeasesAnswer } from './answers.ts'
+import {
+  type KvLease,
+  kvLeaseIdSchema,
+  type KvLeasesAnswer,
+  kvLeasesAnswerSchema,
+  kvLeaseSchema,
+} from './answers.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 
@@ -11,7 +17,13 @@ import { type Route, route } from '../route.ts'
 const ttlMsMin = 1000
 
 const grantSchema = Type.Object(
-  { ttlMs: Type.Integer({ minimum: ttlMsMin, maximum: maxLeaseTtlMs }) },
+  {
+    ttlMs: Type.Integer({
+      minimum: ttlMsMin,
+      maximum: maxLeaseTtlMs,
+      description: 'The lease ends this long after its last renewal.',
+    }),
+  },
   { additionalProperties: false },
 )
 
@@ -21,8 +33,12 @@ export const kvLeaseRoutes = ({ store }: ApiContext): Route[] => [
     url: '/v1/kv/leases',
     access: 'read',
     schema: {
+      operationId: 'listKvLeases',
       summary: 'Lists leases',
-      querystring: Type.Object({ after: Type.String({ default: '' }) }),
+      querystring: Type.Object({
+        after: Type.String({ default: '', description: 'The last id of the previous page.' }),
+      }),
+      responses: { 200: kvLeasesAnswerSchema },
     },
     handler: ({ query: { after } }): Promise<KvLeasesAnswer> => {
       if (after.length > maxLeaseIdLength) throw badRequest('after must be the id of a lease')
@@ -33,7 +49,12 @@ export const kvLeaseRoutes = ({ store }: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/kv/leases',
     access: 'deploy',
-    schema: { summary: 'Grants a lease', body: grantSchema },
+    schema: {
+      operationId: 'grantKvLease',
+      summary: 'Grants a lease',
+      body: grantSchema,
+      responses: { 201: kvLeaseSchema },
+    },
     handler: async ({ body: { ttlMs } }, reply): Promise<KvLease> => {
       reply.code(201)
       return { id: await store.leaseGrant(ttlMs), ttlMs }
@@ -45,7 +66,11 @@ export const kvLeaseRoutes = ({ store }: ApiContext): Route[] => [
     access: 'deploy',
     // A keep-alive writes nothing, and programs send one every few seconds.
     isAudited: false,
-    schema: { summary: 'Renews a lease for its full time' },
+    schema: {
+      operationId: 'renewKvLease',
+      summary: 'Renews a lease for its full time',
+      responses: { 200: kvLeaseIdSchema },
+    },
     handler: async ({ params }) => {
       const id = checkId(params.id)
       if (await store.leaseKeepAlive(id)) return { id }
@@ -58,7 +83,11 @@ export const kvLeaseRoutes = ({ store }: ApiContext): Route[] => [
     method: 'DELETE',
     url: '/v1/kv/leases/:id',
     access: 'deploy',
-    schema: { summary: 'Revokes a lease and deletes its keys' },
+    schema: {
+      operationId: 'revokeKvLease',
+      summary: 'Revokes a lease and deletes its keys',
+      responses: { 200: kvLeaseIdSchema },
+    },
     handler: async ({ params }) => {
       const id = checkId(params.id)
       await store.leaseRevoke(id)

@@ -6,7 +6,7 @@ import { quotaBytesMin } from '../../../core/store/quota.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { readRecord } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
-import type { KvQuotaAnswer } from './answers.ts'
+import { type KvQuotaAnswer, kvQuotaAnswerSchema } from './answers.ts'
 import { type Route, route } from '../route.ts'
 
 /** The largest quota that can be set. It is more than a node can hold in memory. */
@@ -22,14 +22,23 @@ export const kvQuotaRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/kv/quota',
     access: 'read',
-    schema: { summary: 'Shows the quota and how much of it is used' },
+    schema: {
+      operationId: 'getQuota',
+      summary: 'Shows the quota and how much of it is used',
+      responses: { 200: kvQuotaAnswerSchema },
+    },
     handler: () => readQuota(context),
   }),
   route({
     method: 'PUT',
     url: '/v1/kv/quota',
     access: 'admin',
-    schema: { summary: 'Sets the quota', body: quotaSchema },
+    schema: {
+      operationId: 'setQuota',
+      summary: 'Sets the quota',
+      body: quotaSchema,
+      responses: { 200: kvQuotaAnswerSchema },
+    },
     handler: async ({ body: { quotaBytes: bytes } }) => {
       const mib = Math.floor(bytes / 1_048_576)
       const message = `the quota of the store is now ${mib} MiB`

@@ -6,7 +6,7 @@ import { authorize } from '../auth.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
-import type { KvTxnAnswer } from './answers.ts'
+import { type KvTxnAnswer, kvTxnAnswerSchema } from './answers.ts'
 import { commit, encodingSchema, keysPerPageMax, revisionSchema } from './kv.ts'
 import { isInSystemRange, rejectSystemKeys, resultOf, selectionOf, valueOf } from './shapes.ts'
 
@@ -16,8 +16,9 @@ const compareSchema = Type.Object(
     key: Type.String(),
     target: Type.Enum(['value', 'version', 'createRevision', 'modRevision']),
     is: Type.Optional(Type.Enum(['=', '!=', '<', '>'])),
-    /** A number; for `value` a text, or null for a key that does not exist. */
-    to: Type.Union([Type.String(), Type.Integer({ minimum: 0 }), Type.Null()]),
+    to: Type.Union([Type.String(), Type.Integer({ minimum: 0 }), Type.Null()], {
+      description: 'A number; for `value` a text, or null for a key that does not exist.',
+    }),
     encoding: encodingSchema,
   },
   noOtherProperties,
@@ -57,9 +58,11 @@ export const kvTxnRoutes = (context: ApiContext): Route[] => [
     url: '/v1/kv/txn',
     access: 'deploy',
     schema: {
+      operationId: 'runTransaction',
       summary: 'Compares keys, then runs one of two lists of operations',
       querystring: txnQuery,
       body: txnSchema,
+      responses: { 200: kvTxnAnswerSchema },
     },
     handler: (request) => transact(context, request),
   }),

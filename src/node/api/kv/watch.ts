@@ -14,13 +14,15 @@ import type { EventBatch } from '../../../core/store/types.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import { authorize } from '../auth.ts'
 import type { ApiContext } from '../context.ts'
-import type { KvEncoding } from './answers.ts'
+import { kvChangeSchema, type KvEncoding, kvProgressSchema } from './answers.ts'
 import { eventText, keyOfEvent, WatchOutput } from './watch-output.ts'
 import * as Type from 'typebox'
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
 import { encodingSchema, selectionQuery } from './kv.ts'
 import { isInSystemRange, isSystemKey, type Selection, selectionOf } from './shapes.ts'
+import { errorBodySchema } from '../error-answers.ts'
+import { serverSentEvents } from '../responses.ts'
 
 /**
  * Firewalls and proxies cut idle connections, so an idle watch sends a comment this often. This also
@@ -31,7 +33,18 @@ const keepAliveMs = 15_000
 const watchQuery = Type.Object({
   ...selectionQuery,
   encoding: encodingSchema,
-  revision: Type.Optional(Type.Integer({ minimum: 1, maximum: 999_999_999_999_999 })),
+  revision: Type.Optional(
+    Type.Integer({
+      minimum: 1,
+      maximum: 999_999_999_999_999,
+      description: 'The first revision to send. The default is the next one.',
+    }),
+  ),
+})
+const watchHeaders = Type.Object({
+  'Last-Event-ID': Type.Optional(
+    Type.String({ description: 'Continues after this event, without gap or duplicate.' }),
+  ),
 })
 type WatchRequest = ApiRequest<string, typeof watchQuery>
 
@@ -42,7 +55,18 @@ export function kvWatchRoutes(context: ApiContext): Route[] {
       method: 'GET',
       url: '/v1/kv/watch',
       access: 'read',
-      schema: { summary: 'Streams changes as they happen', querystring: watchQuery },
+      schema: {
+        operationId: 'watchKeys',
+        summary: 'Streams changes as they happen',
+        querystring: watchQuery,
+        headerParameters: watchHeaders,
+        responses: {
+          200: serverSentEvents(
+            { change: kvChangeSchema, progress: kvProgressSchema, error: errorBodySchema },
+            'The id of an event is a revision up to which the client has everything. `error` ends the stream.',
+          ),
+        },
+      },
       handler: (request, reply) => watch(context, output, request, reply),
     }),
   ]

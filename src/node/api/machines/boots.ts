@@ -19,7 +19,7 @@ import { sleep } from '../../../ports/clock.ts'
 import type { BootsOfNode } from '../../boot/boots-call.ts'
 import { slicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import type { BootRow, BootsAnswer } from '../answers.ts'
+import { type BootRow, type BootsAnswer, bootsAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import { askMachines } from './ask-machines.ts'
@@ -38,8 +38,17 @@ export const bootRoutes = (context: ApiContext): Route[] => {
       url: '/v1/boots',
       access: 'monitor',
       schema: {
+        operationId: 'listBoots',
         summary: 'The boots of machines over the network, with the reason if one is stuck',
-        querystring: Type.Object({ machine: Type.Optional(Type.String({ maxLength: 256 })) }),
+        querystring: Type.Object({
+          machine: Type.Optional(
+            Type.String({
+              maxLength: 256,
+              description: 'Only this machine: its name, id or MAC address.',
+            }),
+          ),
+        }),
+        responses: { 200: bootsAnswerSchema },
       },
       handler: async ({ query: { machine } }): Promise<BootsAnswer> => {
         const records = await listRecords(slicedReader(context), machines, 'local')

@@ -7,7 +7,12 @@ import { connectAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 
-const connectSchema = Type.Object({ address: Type.String({ maxLength: 256 }) })
+const connectSchema = Type.Object({
+  address: Type.String({
+    maxLength: 256,
+    description: 'The address of another machine of the cluster.',
+  }),
+})
 
 export const connectRoutes = ({ connect, machineId }: ApiContext): Route[] => [
   route({

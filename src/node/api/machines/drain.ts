@@ -16,18 +16,25 @@ import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { checkLeave } from './leave.ts'
 import { findMachine } from './find-machine.ts'
 import { type Route, route } from '../route.ts'
+import { drainAnswerSchema } from '../operation-answers.ts'
 
 /** One week. For a longer drain, an operator should repeat the request. */
 const deadlineMsMax = 7 * 86_400_000
 
 const drainSchema = Type.Object({
-  /** Counted from now. Without it, the drain takes as long as it needs. */
-  deadlineMs: Type.Optional(Type.Integer({ minimum: 0, maximum: deadlineMsMax })),
-  /**
-   * The client will remove the machine from the cluster after the drain. If the machine may not leave, the
-   * drain is refused.
-   */
-  leaves: Type.Optional(Type.Boolean()),
+  deadlineMs: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: deadlineMsMax,
+      description: 'Counted from now. Without it, the drain takes as long as it needs.',
+    }),
+  ),
+  leaves: Type.Optional(
+    Type.Boolean({
+      description:
+        'The client will remove the machine from the cluster after the drain. If the machine may not leave, the drain is refused.',
+    }),
+  ),
 })
 
 export function drainRoutes(context: ApiContext): Route[] {
@@ -44,7 +51,12 @@ export function drainRoutes(context: ApiContext): Route[] {
       method: 'POST',
       url: '/v1/machines/:id/drain',
       access: 'deploy',
-      schema: { summary: 'Moves the units of a machine elsewhere', body: drainSchema },
+      schema: {
+        operationId: 'drainMachine',
+        summary: 'Moves the units of a machine elsewhere',
+        body: drainSchema,
+        responses: { 200: drainAnswerSchema },
+      },
       handler: async ({ params: { id }, body: { deadlineMs, leaves } }) => {
         if (leaves === true) await checkLeave(context, id)
         const sinceMs = context.clock.wallMs()
@@ -58,7 +70,11 @@ export function drainRoutes(context: ApiContext): Route[] {
       method: 'POST',
       url: '/v1/machines/:id/undrain',
       access: 'deploy',
-      schema: { summary: 'Lets a machine take units again' },
+      schema: {
+        operationId: 'undrainMachine',
+        summary: 'Lets a machine take units again',
+        responses: { 200: drainAnswerSchema },
+      },
       handler: ({ params: { id } }) => setDrain(id, undefined),
     }),
   ]

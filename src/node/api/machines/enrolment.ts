@@ -4,17 +4,29 @@
  */
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import {
-  type EnrolRequest,
-  type RenewRequest,
   enrolPath,
+  type EnrolRequest,
+  enrolRequestSchema,
   isEnrolRequest,
   isRenewRequest,
   renewPath,
+  type RenewRequest,
+  renewRequestSchema,
 } from '../../enrol/messages.ts'
-import type { NodeAnswer, VersionAnswer } from '../answers.ts'
+import {
+  type NodeAnswer,
+  nodeAnswerSchema,
+  type VersionAnswer,
+  versionAnswerSchema,
+} from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
+import {
+  admittedAnswerSchema,
+  pendingAnswerSchema,
+  renewalAnswerSchema,
+} from '../operation-answers.ts'
 
 export const enrolmentRoutes = (context: ApiContext): Route[] => [
   route({
@@ -22,7 +34,12 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
     url: enrolPath,
     access: 'open',
     isNeverForwarded: true,
-    schema: { summary: 'Lets a machine join' },
+    schema: {
+      operationId: 'enrolMachine',
+      summary: 'Lets a machine join',
+      bodyCheckedByHandler: enrolRequestSchema,
+      responses: { 200: admittedAnswerSchema, 202: pendingAnswerSchema },
+    },
     handler: async ({ body, client }, reply) => {
       if (!isEnrolRequest(body))
         throw badRequest(
@@ -39,7 +56,12 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
     url: renewPath,
     access: 'machine',
     isNeverForwarded: true,
-    schema: { summary: "Renews a machine's certificate" },
+    schema: {
+      operationId: 'renewMachineCertificate',
+      summary: "Renews a machine's certificate",
+      bodyCheckedByHandler: renewRequestSchema,
+      responses: { 200: renewalAnswerSchema },
+    },
     handler: ({ body, client: { peer } }) => {
       if (!isRenewRequest(body))
         throw badRequest('the body is not a valid request to renew a certificate')
@@ -52,7 +74,11 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
     url: '/v1/node',
     access: 'read',
     isNeverForwarded: true,
-    schema: { summary: 'The node that answers' },
+    schema: {
+      operationId: 'getNode',
+      summary: 'The node that answers',
+      responses: { 200: nodeAnswerSchema },
+    },
     handler: async (): Promise<NodeAnswer> => ({
       machineId: context.machineId,
       name: context.machineName,
@@ -64,7 +90,11 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
     url: '/v1/version',
     access: 'monitor',
     limitedTokens: 'filtered',
-    schema: { summary: 'The version of this node, and the main settings of its cluster' },
+    schema: {
+      operationId: 'getVersion',
+      summary: 'The version of this node, and the main settings of its cluster',
+      responses: { 200: versionAnswerSchema },
+    },
     handler: () => readVersion(context),
   }),
 ]

@@ -9,15 +9,20 @@ import type { StoredImage } from '../../assets/assets.ts'
 import { readImageRecord } from '../../assets/image-record.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/record-access.ts'
-import type { ImageNodeRow, ImageRow } from '../answers.ts'
+import { type ImageNodeRow, type ImageRow, imageRowSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route, uploadOf } from '../route.ts'
+import { imagesAnswerSchema, removedSchema } from '../operation-answers.ts'
 
 const importQuery = Type.Object({
-  sha256: Type.String({ default: '' }),
-  /** Overrides the name in the image's manifest. */
-  name: Type.Optional(Type.String({ maxLength: 64 })),
+  sha256: Type.String({
+    default: '',
+    description: 'The SHA-256 of the body, in lower-case hex. It is required.',
+  }),
+  name: Type.Optional(
+    Type.String({ maxLength: 64, description: "Overrides the name in the image's manifest." }),
+  ),
 })
 
 export const imageRoutes = (context: ApiContext): Route[] => [
@@ -25,7 +30,11 @@ export const imageRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/images',
     access: 'read',
-    schema: { summary: 'Lists the system images, and the machines that have them' },
+    schema: {
+      operationId: 'listImages',
+      summary: 'Lists the system images, and the machines that have them',
+      responses: { 200: imagesAnswerSchema },
+    },
     handler: async () => ({ images: await listImages(context) }),
   }),
   route({
@@ -34,7 +43,12 @@ export const imageRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     isNeverForwarded: true,
     bodyFormat: 'bytes',
-    schema: { summary: 'Imports a system image', querystring: importQuery },
+    schema: {
+      operationId: 'importImage',
+      summary: 'Imports a system image',
+      querystring: importQuery,
+      responses: { 201: imageRowSchema },
+    },
     handler: async ({ query: { sha256, name }, body }, reply) => {
       if (!isSha256(sha256)) {
         throw badRequest('sha256= must have 64 lower-case hex digits', 'sha256sum FILE prints them')
@@ -60,7 +74,11 @@ export const imageRoutes = (context: ApiContext): Route[] => [
     method: 'DELETE',
     url: '/v1/images/:name',
     access: 'admin',
-    schema: { summary: 'Deletes a system image on all machines' },
+    schema: {
+      operationId: 'deleteImage',
+      summary: 'Deletes a system image on all machines',
+      responses: { 200: removedSchema },
+    },
     handler: ({ params: { name } }) => deleteImage(context, name),
   }),
 ]

@@ -31,7 +31,7 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import type { MemberRow } from '../answers.ts'
-import type { LeaveAnswer } from '../operation-answers.ts'
+import { type LeaveAnswer, leaveAnswerSchema } from '../operation-answers.ts'
 import type { ApiContext } from '../context.ts'
 import { requireFeature } from '../cluster/feature-level.ts'
 import { findMachine } from './find-machine.ts'
@@ -40,11 +40,12 @@ import { memberRows, unitsToMove } from '../rows.ts'
 import { type Route, route } from '../route.ts'
 
 const leaveSchema = Type.Object({
-  /**
-   * Leave even if some units have not moved yet, the machine is lost, or the cluster would tolerate fewer failures
-   * afterwards.
-   */
-  force: Type.Optional(Type.Boolean()),
+  force: Type.Optional(
+    Type.Boolean({
+      description:
+        'Leave even if some units have not moved yet, the machine is lost, or the cluster would tolerate fewer failures afterwards.',
+    }),
+  ),
 })
 
 export const leaveRoutes = (context: ApiContext): Route[] => [
@@ -53,8 +54,10 @@ export const leaveRoutes = (context: ApiContext): Route[] => [
     url: '/v1/machines/:id/leave',
     access: 'admin',
     schema: {
+      operationId: 'removeMachine',
       summary: 'Removes a machine; repeat the request until isDone is true',
       body: leaveSchema,
+      responses: { 200: leaveAnswerSchema },
     },
     handler: ({ params: { id }, body: { force = false } }) =>
       commitAndAwaitLocal(context.store, () => decideLeave(context, id, force)),

@@ -1,11 +1,12 @@
 /** Machines: the list, the machines that wait for admission, and labels. */
 import * as Type from 'typebox'
+import { assert } from '../../../base/assert.ts'
 import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
 import type { AdmissionRecord } from '../../../core/records/schemas.ts'
 import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitLocal } from '../../cluster-state/record-access.ts'
 import { admit, defaultGrant, pendingMachines } from '../../enrol/admit.ts'
-import type { MachinesAnswer, PendingMachine } from '../answers.ts'
+import { type MachinesAnswer, machinesAnswerSchema, type PendingMachine } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { decideLabels, labelNameMax, labelValueMax } from './labels.ts'
 import { findMachine, findByIdOrName } from './find-machine.ts'
@@ -13,6 +14,11 @@ import { type Rights, rightsOf, visibleTo } from '../rights.ts'
 import { machineDetails, stalenessOf } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
+import {
+  admissionAnswerSchema,
+  labelsAnswerSchema,
+  pendingMachinesAnswerSchema,
+} from '../operation-answers.ts'
 
 /**
  * Only characters that a placement rule can contain: no spaces, no equals sign, nothing that a unit file
@@ -21,17 +27,26 @@ import { type Route, route } from '../route.ts'
 const labelNamePattern = '^[A-Za-z0-9][A-Za-z0-9_./-]*$'
 
 const admitSchema = Type.Object({
-  keyHash: Type.Optional(Type.String({ pattern: '^[0-9a-f]{64}$' })),
-  roleCeiling: Type.Optional(Type.Enum(['worker', 'voter'])),
-  /**
-   * The machine may keep its state on an empty disk, or on the disk whose id begins with `eraseId`. That disk is
-   * erased only if `isConfirmed` is set. Otherwise the request fails with an error that says whose data is on it.
-   */
-  disk: Type.Optional(
-    Type.Object({
-      eraseId: Type.Optional(Type.String({ pattern: '^[0-9a-f]{8,32}$' })),
-      isConfirmed: Type.Optional(Type.Boolean()),
+  keyHash: Type.Optional(
+    Type.String({
+      pattern: '^[0-9a-f]{64}$',
+      description: 'Admit the machine only if it has this key.',
     }),
+  ),
+  roleCeiling: Type.Optional(
+    Type.Enum(['worker', 'voter'], { description: 'The highest role that the machine may have.' }),
+  ),
+  disk: Type.Optional(
+    Type.Object(
+      {
+        eraseId: Type.Optional(Type.String({ pattern: '^[0-9a-f]{8,32}$' })),
+        isConfirmed: Type.Optional(Type.Boolean()),
+      },
+      {
+        description:
+          'The machine may keep its state on an empty disk, or on the disk whose id begins with `eraseId`. That disk is erased only if `isConfirmed` is set. Otherwise the request fails with an error that says whose data is on it.',
+      },
+    ),
   ),
 })
 const metadataSchema = Type.Object({
@@ -43,61 +58,79 @@ const metadataSchema = Type.Object({
   ),
 })
 
-export function machineRoutes(context: ApiContext): Route[] {
-  const { store } = context
-  return [
-    route({
-      method: 'GET',
-      url: '/v1/machines',
-      access: 'monitor',
-      limitedTokens: 'filtered',
-      schema: { summary: 'Lists machines' },
-      handler: ({ caller }) => listMachines(context, rightsOf(caller)),
-    }),
-    route({
-      method: 'GET',
-      url: '/v1/machines/pending',
-      access: 'read',
-      schema: { summary: 'Lists the machines that wait for admission' },
-      handler: async () => {
-        const rows: PendingMachine[] = []
-        for (const admission of await pendingMachines(store)) {
-          rows.push(pendingRow(admission, await defaultGrant(store, admission)))
-        }
-        return { machines: rows }
-      },
-    }),
-    route({
-      method: 'POST',
-      url: '/v1/machines/:id/admit',
-      access: 'admin',
-      schema: { summary: 'Admits a machine', body: admitSchema },
-      handler: async ({ params, body: { keyHash, roleCeiling, disk } }) => {
-        const id = await findPending(context, params.id)
-        const admission = await admit(context, id, {
-          ...(keyHash === undefined ? {} : { keyHash }),
-          ...(roleCeiling === undefined ? {} : { roleCeiling }),
-          ...(disk === undefined ? {} : { disk }),
-        })
-        // `sticky`: the approval stays valid when the machine reboots.
-        const { name, state, sticky, roleCeiling: role } = admission
-        return { id, name, state, sticky, mayVote: role === 'voter' }
-      },
-    }),
-    route({
-      method: 'PATCH',
-      url: '/v1/machines/:id',
-      access: 'deploy',
-      schema: { summary: "Changes a machine's labels; null removes one", body: metadataSchema },
-      handler: async ({ params, body: { metadata } }) => {
-        const { id } = findMachine(await readCluster(store), params.id)
-        const changes = new Map([[machineId(id), metadata]])
-        const [labelled] = await commitAndAwaitLocal(store, () => decideLabels(context, changes))
-        return { id, name: labelled?.name, metadata: labelled?.metadata }
-      },
-    }),
-  ]
-}
+export const machineRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/machines',
+    access: 'monitor',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'listMachines',
+      summary: 'Lists machines',
+      responses: { 200: machinesAnswerSchema },
+    },
+    handler: ({ caller }) => listMachines(context, rightsOf(caller)),
+  }),
+  route({
+    method: 'GET',
+    url: '/v1/machines/pending',
+    access: 'read',
+    schema: {
+      operationId: 'listPendingMachines',
+      summary: 'Lists the machines that wait for admission',
+      responses: { 200: pendingMachinesAnswerSchema },
+    },
+    handler: async () => {
+      const rows: PendingMachine[] = []
+      for (const admission of await pendingMachines(context.store)) {
+        rows.push(pendingRow(admission, await defaultGrant(context.store, admission)))
+      }
+      return { machines: rows }
+    },
+  }),
+  route({
+    method: 'POST',
+    url: '/v1/machines/:id/admit',
+    access: 'admin',
+    schema: {
+      operationId: 'admitMachine',
+      summary: 'Admits a machine',
+      body: admitSchema,
+      responses: { 200: admissionAnswerSchema },
+    },
+    handler: async ({ params, body: { keyHash, roleCeiling, disk } }) => {
+      const id = await findPending(context, params.id)
+      const admission = await admit(context, id, {
+        ...(keyHash === undefined ? {} : { keyHash }),
+        ...(roleCeiling === undefined ? {} : { roleCeiling }),
+        ...(disk === undefined ? {} : { disk }),
+      })
+      // `sticky`: the approval stays valid when the machine reboots.
+      const { name, state, sticky, roleCeiling: role } = admission
+      return { id, name, state, sticky, mayVote: role === 'voter' }
+    },
+  }),
+  route({
+    method: 'PATCH',
+    url: '/v1/machines/:id',
+    access: 'deploy',
+    schema: {
+      operationId: 'changeMachineLabels',
+      summary: "Changes a machine's labels; null removes one",
+      body: metadataSchema,
+      responses: { 200: labelsAnswerSchema },
+    },
+    handler: async ({ params, body: { metadata } }) => {
+      const { id } = findMachine(await readCluster(context.store), params.id)
+      const changes = new Map([[machineId(id), metadata]])
+      const [labelled] = await commitAndAwaitLocal(context.store, () =>
+        decideLabels(context, changes),
+      )
+      assert(labelled !== undefined, 'each changed machine has a result')
+      return { id, ...labelled }
+    },
+  }),
+]
 
 async function listMachines(context: ApiContext, rights: Rights): Promise<MachinesAnswer> {
   const view = await viewOrUnreachable(context)

@@ -7,7 +7,7 @@ import { admissions, bindingsByMachine, machines } from '../../../core/records/k
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import { slicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import type { PowerOnAnswer } from '../answers.ts'
+import { type PowerOnAnswer, powerOnAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import { askMachines } from './ask-machines.ts'
@@ -18,7 +18,11 @@ export const powerRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/machines/:id/power-on',
     access: 'deploy',
-    schema: { summary: 'Switches a machine on by Wake-on-LAN, from a node on its link' },
+    schema: {
+      operationId: 'powerOnMachine',
+      summary: 'Switches a machine on by Wake-on-LAN, from a node on its link',
+      responses: { 200: powerOnAnswerSchema },
+    },
     handler: ({ params: { id } }) => powerOn(context, id),
   }),
 ]

@@ -39,7 +39,13 @@ import { putCloudConfig } from '../../enrol/cloud-configs.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import type { MachineProfileAnswer, ProfileRow, ProfilesAnswer } from '../operation-answers.ts'
+import {
+  type MachineProfileAnswer,
+  machineProfileAnswerSchema,
+  type ProfileRow,
+  type ProfilesAnswer,
+  profilesAnswerSchema,
+} from '../operation-answers.ts'
 import { type Route, route } from '../route.ts'
 import { findByIdOrName } from './find-machine.ts'
 
@@ -53,12 +59,17 @@ const cloudConfigBytesMax = 32_768
 
 const changesSchema = Type.Object({
   name: Type.String({ maxLength: 64 }),
-  /** By setting name; an empty string removes the setting. */
   settings: Type.Record(Type.String({ maxLength: 64 }), Type.String({ maxLength: 16_384 }), {
     maxProperties: 32,
+    description: 'By setting name; an empty string removes the setting.',
   }),
-  /** Stored encrypted, and never shown. */
-  cloudConfig: Type.Optional(Type.String({ minLength: 1, maxLength: cloudConfigBytesMax })),
+  cloudConfig: Type.Optional(
+    Type.String({
+      minLength: 1,
+      maxLength: cloudConfigBytesMax,
+      description: 'Stored encrypted, and never shown.',
+    }),
+  ),
 })
 
 export const profileRoutes = (context: ApiContext): Route[] => [
@@ -66,14 +77,23 @@ export const profileRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/profiles',
     access: 'read',
-    schema: { summary: 'Lists the boot profiles' },
+    schema: {
+      operationId: 'listProfiles',
+      summary: 'Lists the boot profiles',
+      responses: { 200: profilesAnswerSchema },
+    },
     handler: async (): Promise<ProfilesAnswer> => ({ profiles: await readRows(context) }),
   }),
   route({
     method: 'PATCH',
     url: '/v1/profiles',
     access: 'admin',
-    schema: { summary: 'Creates, changes or deletes a boot profile', body: changesSchema },
+    schema: {
+      operationId: 'changeProfile',
+      summary: 'Creates, changes or deletes a boot profile',
+      body: changesSchema,
+      responses: { 200: profilesAnswerSchema },
+    },
     handler: async ({ body: { name, settings, cloudConfig } }): Promise<ProfilesAnswer> => {
       const changes = Object.entries(settings)
       if (cloudConfig !== undefined) await checkCloudConfig(cloudConfig)
@@ -85,7 +105,11 @@ export const profileRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/machines/:id/profile',
     access: 'read',
-    schema: { summary: 'The boot profile of a machine, and why it applies' },
+    schema: {
+      operationId: 'getMachineProfile',
+      summary: 'The boot profile of a machine, and why it applies',
+      responses: { 200: machineProfileAnswerSchema },
+    },
     handler: async ({ params: { id } }): Promise<MachineProfileAnswer> => {
       const { name, hardware } = await findHardware(context, id)
       return machineProfile(name, await readProfileOf(context.store, hardware))

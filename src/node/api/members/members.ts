@@ -10,20 +10,34 @@ import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
-import type { MemberDetails, MembersAnswer, RolePreference, PreferenceAnswer } from '../answers.ts'
+import {
+  type MemberDetails,
+  type MembersAnswer,
+  membersAnswerSchema,
+  type PreferenceAnswer,
+  preferenceAnswerSchema,
+  type RolePreference,
+} from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { requireFeature } from '../cluster/feature-level.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { memberRows, stalenessOf } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
+import { leaderAnswerSchema } from '../operation-answers.ts'
 
-const transferSchema = Type.Object({ machine: Type.String({ maxLength: 256 }) })
+const transferSchema = Type.Object({
+  machine: Type.String({ maxLength: 256, description: 'The name or id of a machine.' }),
+})
 const preferenceSchema = Type.Object({
-  /** `as-is` makes the current role permanent. */
-  preference: Type.Enum(['auto', 'voter', 'worker', 'as-is']),
-  /** Accept that the cluster would tolerate fewer failures afterwards. */
-  force: Type.Optional(Type.Boolean()),
+  preference: Type.Enum(['auto', 'voter', 'worker', 'as-is'], {
+    description: '`as-is` makes the current role permanent.',
+  }),
+  force: Type.Optional(
+    Type.Boolean({
+      description: 'Accept that the cluster would tolerate fewer failures afterwards.',
+    }),
+  ),
 })
 
 export const memberRoutes = (context: ApiContext): Route[] => [
@@ -31,21 +45,35 @@ export const memberRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/members',
     access: 'monitor',
-    schema: { summary: 'Lists the members of the Raft group' },
+    schema: {
+      operationId: 'listMembers',
+      summary: 'Lists the members of the Raft group',
+      responses: { 200: membersAnswerSchema },
+    },
     handler: () => listMembers(context),
   }),
   route({
     method: 'POST',
     url: '/v1/members/:machine/preference',
     access: 'admin',
-    schema: { summary: 'Sets whether a machine should vote', body: preferenceSchema },
+    schema: {
+      operationId: 'setRolePreference',
+      summary: 'Sets whether a machine should vote',
+      body: preferenceSchema,
+      responses: { 200: preferenceAnswerSchema },
+    },
     handler: ({ params: { machine }, body }) => setPreference(context, machine, body),
   }),
   route({
     method: 'POST',
     url: '/v1/leader/transfer',
     access: 'admin',
-    schema: { summary: 'Transfers leadership to a voter', body: transferSchema },
+    schema: {
+      operationId: 'transferLeadership',
+      summary: 'Transfers leadership to a voter',
+      body: transferSchema,
+      responses: { 200: leaderAnswerSchema },
+    },
     handler: ({ body: { machine } }) => transfer(context, machine),
   }),
 ]

@@ -10,7 +10,12 @@ import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { MemberReport, QuorumReport } from '../../leader/quorum-report.ts'
-import type { MemberRow, QuorumAnswer, QuorumRow } from '../answers.ts'
+import {
+  type MemberRow,
+  type QuorumAnswer,
+  quorumAnswerSchema,
+  type QuorumRow,
+} from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { requireFeature } from '../cluster/feature-level.ts'
 import { memberRows, stalenessOf } from '../rows.ts'
@@ -21,8 +26,9 @@ const votingSchema = Type.Object({
   voters: Type.Optional(
     Type.Union([Type.Literal(1), Type.Literal(3), Type.Literal(5), Type.Literal(7)]),
   ),
-  /** Whether machines that keep their state in memory may vote. */
-  volatile: Type.Optional(Type.Boolean()),
+  volatile: Type.Optional(
+    Type.Boolean({ description: 'Whether machines that keep their state in memory may vote.' }),
+  ),
 })
 const defaultVoters = 3
 
@@ -31,7 +37,11 @@ export const quorumRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/quorum',
     access: 'monitor',
-    schema: { summary: 'The state of the quorum' },
+    schema: {
+      operationId: 'getQuorum',
+      summary: 'The state of the quorum',
+      responses: { 200: quorumAnswerSchema },
+    },
     handler: () => readQuorum(context),
   }),
   route({
@@ -39,8 +49,10 @@ export const quorumRoutes = (context: ApiContext): Route[] => [
     url: '/v1/quorum',
     access: 'admin',
     schema: {
+      operationId: 'changeQuorum',
       summary: 'Sets the number of voters, and which machines may vote',
       body: votingSchema,
+      responses: { 200: quorumAnswerSchema },
     },
     handler: ({ body }) => setVoting(context, body),
   }),

@@ -14,13 +14,19 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import type { LeaseRow, LeasesAnswer } from '../operation-answers.ts'
+import {
+  type LeaseRow,
+  type LeasesAnswer,
+  leasesAnswerSchema,
+  leasesFreedSchema,
+} from '../operation-answers.ts'
 import { type Route, route } from '../route.ts'
 import { readSubnets } from './subnets.ts'
 
 const reservationSchema = Type.Object({
-  /** Defaults to the client's current address. */
-  address: Type.Optional(Type.String({ maxLength: 64 })),
+  address: Type.Optional(
+    Type.String({ maxLength: 64, description: "Defaults to the client's current address." }),
+  ),
 })
 
 /** `:lease` is a MAC address or an IP address. */
@@ -29,14 +35,23 @@ export const leaseRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/leases',
     access: 'read',
-    schema: { summary: 'Lists the addresses that DHCP has given to machines' },
+    schema: {
+      operationId: 'listDhcpLeases',
+      summary: 'Lists the addresses that DHCP has given to machines',
+      responses: { 200: leasesAnswerSchema },
+    },
     handler: async (): Promise<LeasesAnswer> => ({ leases: await readRows(context) }),
   }),
   route({
     method: 'PUT',
     url: '/v1/leases/:lease',
     access: 'admin',
-    schema: { summary: 'Reserves an address for a network card', body: reservationSchema },
+    schema: {
+      operationId: 'reserveDhcpLease',
+      summary: 'Reserves an address for a network card',
+      body: reservationSchema,
+      responses: { 200: leasesAnswerSchema },
+    },
     handler: async ({ params, body }): Promise<LeasesAnswer> => {
       const address = await commitAndAwaitLocal(context.store, () =>
         decideReservation(context, params.lease, body.address),
@@ -48,7 +63,11 @@ export const leaseRoutes = (context: ApiContext): Route[] => [
     method: 'DELETE',
     url: '/v1/leases/:lease',
     access: 'admin',
-    schema: { summary: 'Frees the address of a network card, and ends its reservation' },
+    schema: {
+      operationId: 'freeDhcpLease',
+      summary: 'Frees the address of a network card, and ends its reservation',
+      responses: { 200: leasesFreedSchema },
+    },
     handler: async ({ params }): Promise<{ readonly freed: readonly string[] }> => ({
       freed: await commitAndAwaitLocal(context.store, () => decideRelease(context, params.lease)),
     }),

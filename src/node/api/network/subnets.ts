@@ -29,19 +29,21 @@ import {
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import type { SubnetRow, SubnetsAnswer } from '../operation-answers.ts'
+import { type SubnetRow, type SubnetsAnswer, subnetsAnswerSchema } from '../operation-answers.ts'
 import { type Route, route } from '../route.ts'
 
 /** Enough for every subnet of a large site. Each change reads all of them. */
 const subnetsMax = 1000
 
 const changesSchema = Type.Object({
-  /** Any address of the subnet, with its prefix length. */
-  subnet: Type.String({ maxLength: 64 }),
-  /** By setting name; an empty text restores the default. */
+  subnet: Type.String({
+    maxLength: 64,
+    description: 'Any address of the subnet, with its prefix length.',
+  }),
   settings: Type.Record(Type.String({ maxLength: 64 }), Type.String({ maxLength: 1024 }), {
     minProperties: 1,
     maxProperties: 16,
+    description: 'By setting name; an empty text restores the default.',
   }),
 })
 
@@ -50,14 +52,23 @@ export const subnetRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/subnets',
     access: 'read',
-    schema: { summary: 'Lists the subnets with their DHCP settings' },
+    schema: {
+      operationId: 'listSubnets',
+      summary: 'Lists the subnets with their DHCP settings',
+      responses: { 200: subnetsAnswerSchema },
+    },
     handler: async (): Promise<SubnetsAnswer> => ({ subnets: await readRows(context) }),
   }),
   route({
     method: 'PATCH',
     url: '/v1/subnets',
     access: 'admin',
-    schema: { summary: 'Changes DHCP settings of a subnet', body: changesSchema },
+    schema: {
+      operationId: 'changeSubnet',
+      summary: 'Changes DHCP settings of a subnet',
+      body: changesSchema,
+      responses: { 200: subnetsAnswerSchema },
+    },
     handler: async ({ body }): Promise<SubnetsAnswer> => {
       const subnet = parseSubnet(body.subnet)
       if (subnet === undefined) {

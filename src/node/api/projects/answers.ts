@@ -1,52 +1,102 @@
-/** The response types of the routes for projects, blobs and builds. */
-import type { ErrorBody } from '../../../base/errors.ts'
-import type { ServiceRecord } from '../../../core/records/project-schemas.ts'
-import type { Listing, UnitRow } from '../answers.ts'
+/** The answers of the routes for projects, blobs and builds. */
+import * as Type from 'typebox'
+import * as records from '../../../core/records/project-schemas.ts'
+import { listingSchema, unitNameField, unitRowSchema } from '../answers.ts'
+import { errorBodySchema } from '../error-answers.ts'
+import { boolean, component, fieldsOf, integer, list } from '../fields.ts'
+import { oneOf, string, strings, time } from '../fields.ts'
+import type { Shape } from '../responses.ts'
 
-export type { ServiceRecord }
+const serviceNameField = string('The name of the service.')
+const revisionNumberField = integer('The number of the revision. The first one is 1.')
 
-export interface ProjectRow {
-  readonly name: string
-  /** The number of the current revision. The first one is 1. */
-  readonly number: number
-  /** The kept revisions, the current one last. */
-  readonly history: readonly {
-    readonly number: number
-    readonly createdMs: number
-    /** Set if the leader created this revision by an automatic rollback: the failure that caused it. */
-    readonly rollbackCause?: string
-  }[]
-  /** The leader rolls the current revision back if one of these units fails. Empty once the update is complete. */
-  readonly watchedUnits: readonly string[]
-  /** The networks of its units. `isSpread`: the network is in the overlay, and not a bridge on one machine. */
-  readonly networks: readonly { readonly name: string; readonly isSpread: boolean }[]
-  /** The rows of the current units, and of earlier units that have not stopped yet. */
-  readonly units: readonly (UnitRow & { readonly service: string })[]
-}
+export const serviceSchema = component(
+  'Service',
+  'A service of a project.',
+  fieldsOf(records.serviceSchema, {
+    name: 'The name of the service.',
+    file: 'The unit file of each instance.',
+    replicas: 'The number of instances, or `global` for one unit that runs on every machine.',
+    canary: 'Only the first `replicas` instances have `file`. The others keep `otherFile`.',
+    ports: 'The published ports as the client shows them, such as `8080->80/tcp`.',
+    build: 'For a built image. The image is not rebuilt while `inputs` is unchanged.',
+  }),
+)
+export type ServiceRecord = Shape<typeof serviceSchema>
 
-export interface ProjectsAnswer extends Listing {
-  readonly projects: readonly ProjectRow[]
-}
+const projectRowSchema = component('ProjectRow', 'A set of units that are deployed as one.', {
+  name: string('The name of the project.'),
+  number: integer('The number of the current revision.'),
+  history: list(
+    Type.Object({
+      number: revisionNumberField,
+      createdMs: time('When the revision was deployed.'),
+      rollbackCause: Type.Optional(string('For an automatic rollback: the failure behind it.')),
+    }),
+    'The kept revisions, the current one last.',
+  ),
+  watchedUnits: strings('The leader rolls back if one of these units fails during the update.'),
+  networks: list(
+    Type.Object({
+      name: string(),
+      isSpread: boolean('The network is in the overlay, and not a bridge on one machine.'),
+    }),
+    'The networks of its units.',
+  ),
+  units: list(
+    Type.Object({ ...unitRowSchema.properties, service: serviceNameField }),
+    'The rows of the current units, and of earlier units that have not stopped yet.',
+  ),
+})
+export type ProjectRow = Shape<typeof projectRowSchema>
 
-export interface RevisionAnswer {
-  readonly number: number
-  readonly services: readonly ServiceRecord[]
-}
+export const projectsAnswerSchema = component('ProjectsAnswer', 'Projects with their units.', {
+  ...listingSchema.properties,
+  projects: list(projectRowSchema),
+})
+export type ProjectsAnswer = Shape<typeof projectsAnswerSchema>
 
-export interface DeployedUnit {
-  readonly name: string
-  readonly service: string
-  readonly hash: string
-  /** `started`: the unit was stopped or had failed, and its file is the same. */
-  readonly change: 'created' | 'replaced' | 'started' | 'none' | 'removed'
-}
+export const revisionAnswerSchema = component('RevisionAnswer', 'A revision of a project.', {
+  number: revisionNumberField,
+  services: list(serviceSchema),
+})
+export type RevisionAnswer = Shape<typeof revisionAnswerSchema>
 
-export interface DeploymentAnswer {
-  /** The number of the current revision; 0 after the project was removed. */
-  readonly number: number
-  readonly units: readonly DeployedUnit[]
-}
+const deployedUnitSchema = component('DeployedUnit', 'The change of a unit in a deployment.', {
+  name: unitNameField,
+  service: serviceNameField,
+  hash: unitRowSchema.properties.hash,
+  change: oneOf(
+    ['created', 'replaced', 'started', 'none', 'removed'],
+    '`started`: the unit was stopped or had failed, and its file is the same.',
+  ),
+})
+export type DeployedUnit = Shape<typeof deployedUnitSchema>
 
-/** A line of a build response. The last line has either `digest` (the blob with the image) or `error`. */
-export type BuildLine =
-  { readonly output: string } | { readonly digest: string } | { readonly error: ErrorBody }
+export const deploymentAnswerSchema = component('DeploymentAnswer', 'A changed project.', {
+  number: integer('The number of the current revision; 0 after the project was removed.'),
+  units: list(deployedUnitSchema),
+})
+export type DeploymentAnswer = Shape<typeof deploymentAnswerSchema>
+
+export const buildLineSchema = Type.Union(
+  [
+    Type.Object({ output: string("A line of the builder's output.") }),
+    Type.Object({ digest: string('The blob with the image.') }),
+    Type.Object({ error: errorBodySchema }),
+  ],
+  { title: 'BuildLine', description: 'The last line of a build has `digest` or `error`.' },
+)
+export type BuildLine = Shape<typeof buildLineSchema>
+
+export const projectSecretSchema = component('ProjectSecret', 'A stored secret of a project.', {
+  name: string('The name for unit files. Each value of the secret gets a name of its own.'),
+})
+
+export const blobExistsSchema = component('BlobExists', 'Whether the cluster has a blob.', {
+  exists: boolean(),
+})
+
+export const blobStoredSchema = component('BlobStored', 'The blob was stored.', {
+  digest: string('Its SHA-256, in hex.'),
+})

@@ -8,11 +8,14 @@ import { recordResult } from '../audited.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiRequest, type Route, route, uploadOf } from '../route.ts'
-import type { BuildLine } from './answers.ts'
+import { blobExistsSchema, blobStoredSchema, type BuildLine, buildLineSchema } from './answers.ts'
+import { jsonLines } from '../responses.ts'
 
 const texts = Type.Record(text, Type.String({ maxLength: 65_536 }), { maxProperties: 256 })
 const buildSchema = Type.Object({
-  context: digestSchema,
+  context: Type.With(digestSchema, {
+    description: 'The blob with the files of the build, as a tar archive.',
+  }),
   args: texts,
   labels: texts,
   target: text,
@@ -36,7 +39,11 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/blobs/:digest',
     access: 'deploy',
-    schema: { summary: 'Whether the cluster has a blob' },
+    schema: {
+      operationId: 'checkBlob',
+      summary: 'Whether the cluster has a blob',
+      responses: { 200: blobExistsSchema },
+    },
     handler: async ({ params: { digest } }) => ({
       exists: await blobsOf(context).exists(requireDigest(digest)),
     }),
@@ -47,7 +54,9 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     access: 'deploy',
     bodyFormat: 'bytes',
     schema: {
+      operationId: 'putBlob',
       summary: 'Stores a blob. It is removed after an hour, unless a project or a unit uses it',
+      responses: { 200: blobStoredSchema },
     },
     handler: async ({ params: { digest }, body }) => {
       const chunks = uploadOf(body)
@@ -61,8 +70,12 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     access: 'deploy',
     recordsResult: true,
     schema: {
+      operationId: 'buildImage',
       summary: 'Builds an image and stores it as a blob; answers with lines of JSON',
       body: buildSchema,
+      responses: {
+        200: jsonLines(buildLineSchema, 'The output of the build, and then its result.'),
+      },
     },
     handler: (request, reply) =>
       reply.type('application/x-ndjson').stream(buildLines(context, request.body, request)),

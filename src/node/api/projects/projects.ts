@@ -4,11 +4,7 @@ import { fromBase64, toHex } from '../../../base/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { isProjectName, unitsOfService } from '../../../base/projects.ts'
 import { projectRevisions, projects, secrets } from '../../../core/records/keyspace.ts'
-import {
-  type ProjectRecord,
-  projectUnitsMax,
-  serviceSchema,
-} from '../../../core/records/project-schemas.ts'
+import { type ProjectRecord, projectUnitsMax } from '../../../core/records/project-schemas.ts'
 import { secretBytesMax, type UnitRecord } from '../../../core/records/schemas.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -27,7 +23,17 @@ import { type Rights, rightsOf } from '../rights.ts'
 import { type Route, route } from '../route.ts'
 import { stalenessOf, unitRows } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
-import type { DeploymentAnswer, ProjectRow, ProjectsAnswer, RevisionAnswer } from './answers.ts'
+import {
+  type DeploymentAnswer,
+  deploymentAnswerSchema,
+  type ProjectRow,
+  type ProjectsAnswer,
+  projectsAnswerSchema,
+  projectSecretSchema,
+  type RevisionAnswer,
+  revisionAnswerSchema,
+  serviceSchema,
+} from './answers.ts'
 import { blobsOf } from './blobs.ts'
 import {
   decideDeployment,
@@ -39,19 +45,27 @@ import {
 
 const deploymentSchema = Type.Object({
   services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
-  start: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
-  basedOn: Type.Integer({ minimum: 0 }),
+  start: Type.Array(Type.String({ maxLength: 128 }), {
+    maxItems: projectUnitsMax,
+    description: 'The services that must run afterwards.',
+  }),
+  basedOn: Type.Integer({
+    minimum: 0,
+    description: 'The number of the revision that the client has read; 0 for a new project.',
+  }),
   rollsBack: Type.Optional(
-    Type.Object({
-      services: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
-      monitorMs: Type.Integer({ minimum: 0, maximum: 3_600_000 }),
-    }),
+    Type.Object(
+      {
+        services: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
+        monitorMs: Type.Integer({ minimum: 0, maximum: 3_600_000 }),
+      },
+      { description: 'Roll back if a unit of these services fails within `monitorMs`.' },
+    ),
   ),
 })
 const secretSchema = Type.Object({
   name: Type.String({ pattern: '^[\\w.-]{1,48}$' }),
-  /** In base64. */
-  value: Type.String({ maxLength: Math.ceil(secretBytesMax / 3) * 4 }),
+  value: Type.String({ maxLength: Math.ceil(secretBytesMax / 3) * 4, description: 'In base64.' }),
 })
 
 export const projectRoutes = (context: ApiContext): Route[] => [
@@ -60,8 +74,12 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     url: '/v1/projects',
     access: 'read',
     schema: {
+      operationId: 'listProjects',
       summary: 'Lists projects with the states of their units',
-      querystring: Type.Object({ name: Type.Optional(Type.String()) }),
+      querystring: Type.Object({
+        name: Type.Optional(Type.String({ description: 'Only this project.' })),
+      }),
+      responses: { 200: projectsAnswerSchema },
     },
     handler: ({ query: { name } }) => listProjects(context, name),
   }),
@@ -70,8 +88,14 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     url: '/v1/projects/:name/revision',
     access: 'read',
     schema: {
+      operationId: 'getProjectRevision',
       summary: 'The services of a revision of a project, by default of the current one',
-      querystring: Type.Object({ number: Type.Optional(Type.Integer({ minimum: 1 })) }),
+      querystring: Type.Object({
+        number: Type.Optional(
+          Type.Integer({ minimum: 1, description: 'The number of the revision.' }),
+        ),
+      }),
+      responses: { 200: revisionAnswerSchema },
     },
     handler: ({ params: { name }, query: { number } }) => readRevision(context, name, number),
   }),
@@ -80,8 +104,10 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     url: '/v1/projects/:name',
     access: 'deploy',
     schema: {
+      operationId: 'deployProject',
       summary: 'Creates a project, or changes all its units at once',
       body: deploymentSchema,
+      responses: { 200: deploymentAnswerSchema },
     },
     handler: async ({ params, body, caller }) => {
       const project = requireProjectName(params.name)
@@ -99,7 +125,11 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     method: 'DELETE',
     url: '/v1/projects/:name',
     access: 'deploy',
-    schema: { summary: 'Destroys the units of a project, and deletes its revisions and secrets' },
+    schema: {
+      operationId: 'deleteProject',
+      summary: 'Destroys the units of a project, and deletes its revisions and secrets',
+      responses: { 200: deploymentAnswerSchema },
+    },
     handler: ({ params: { name }, caller }) =>
       removeProject(context, rightsOf(caller), requireProjectName(name)),
   }),
@@ -107,7 +137,12 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/projects/:name/secrets',
     access: 'deploy',
-    schema: { summary: 'Stores a secret for the next revision of a project', body: secretSchema },
+    schema: {
+      operationId: 'addProjectSecret',
+      summary: 'Stores a secret for the next revision of a project',
+      body: secretSchema,
+      responses: { 200: projectSecretSchema },
+    },
     handler: async ({ params: { name }, body }) => ({
       name: await storeSecret(context, requireProjectName(name), body),
     }),

@@ -1,53 +1,48 @@
 /** Routes without authentication: `/health`, `/status`, `/metrics`; and `/boot/…` on boot links. */
+import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import type { HealthAnswer } from '../answers.ts'
+import {
+  type HealthAnswer,
+  healthAnswerSchema,
+  publicStatusSchema,
+  statusCountsSchema,
+  statusReportSchema,
+} from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type ApiListener, type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
 import { type Rights, rightsOf, visibleTo } from '../rights.ts'
 import { pageHeaders } from './page.ts'
 import { type StatusSnapshot, StatusSource, viewOrUnreachable } from './status.ts'
 import { StatusText } from './status-text.ts'
+import { plainText } from '../responses.ts'
 
 const json = 'application/json; charset=utf-8'
 const noStore = { 'cache-control': 'no-store' }
 const everyListener: readonly ApiListener[] = ['plain', 'tls', 'socket']
+const open = { method: 'GET', access: 'open', listeners: everyListener } as const
 
 export function publicRoutes(context: ApiContext): Route[] {
   const source = new StatusSource(context)
   const statusText = new StatusText(context)
-  const open = { method: 'GET', access: 'open', listeners: everyListener } as const
   return [
-    route({
-      ...open,
-      url: '/health',
-      isNeverForwarded: true,
-      schema: { summary: 'Whether this node has a quorum' },
-      handler: (_request, reply) => answerHealth(context, reply),
-    }),
+    ...monitoringRoutes(context),
     route({
       ...open,
       url: '/status',
-      schema: { summary: 'The status of the cluster, for a browser as a page' },
+      schema: {
+        operationId: 'getPublicStatus',
+        summary: 'The status of the cluster, for a browser as a page',
+        responses: { 200: Type.Union([publicStatusSchema, statusCountsSchema]) },
+      },
       handler: (request, reply) => answerStatus(source, statusText, request, reply),
     }),
     route({
       ...open,
       url: '/',
       isNeverForwarded: true,
-      schema: { summary: 'Redirects to /status' },
+      schema: { summary: 'Redirects to /status', hide: true },
       handler: async (_request, reply) => {
         reply.code(302).headers({ location: '/status' })
-      },
-    }),
-    route({
-      ...open,
-      url: '/metrics',
-      isNeverForwarded: true,
-      schema: { summary: "Metrics in Prometheus' text format" },
-      handler: async (_request, reply) => {
-        const { text, contentType } = await context.metricsText()
-        reply.type(contentType).headers(noStore)
-        return text
       },
     }),
     route({
@@ -55,7 +50,11 @@ export function publicRoutes(context: ApiContext): Route[] {
       url: '/v1/status',
       access: 'monitor',
       limitedTokens: 'filtered',
-      schema: { summary: 'The status of the cluster' },
+      schema: {
+        operationId: 'getStatus',
+        summary: 'The status of the cluster',
+        responses: { 200: Type.Union([statusReportSchema, publicStatusSchema]) },
+      },
       handler: async ({ caller }, reply) => {
         reply.type(json)
         return renderStatusFor(statusText, rightsOf(caller), await source.read())
@@ -64,6 +63,35 @@ export function publicRoutes(context: ApiContext): Route[] {
     ...bootFileRoutes(context),
   ]
 }
+
+const monitoringRoutes = (context: ApiContext): Route[] => [
+  route({
+    ...open,
+    url: '/health',
+    isNeverForwarded: true,
+    schema: {
+      operationId: 'getHealth',
+      summary: 'Whether this node has a quorum',
+      responses: { 200: healthAnswerSchema, 503: healthAnswerSchema },
+    },
+    handler: (_request, reply) => answerHealth(context, reply),
+  }),
+  route({
+    ...open,
+    url: '/metrics',
+    isNeverForwarded: true,
+    schema: {
+      operationId: 'getPrometheusMetrics',
+      summary: "Metrics in Prometheus' text format",
+      responses: { 200: plainText('The metrics of this node.') },
+    },
+    handler: async (_request, reply) => {
+      const { text, contentType } = await context.metricsText()
+      reply.type(contentType).headers(noStore)
+      return text
+    },
+  }),
+]
 
 /**
  * HEAD has a route of its own, because its response gives the length of a file without sending the file. GRUB looks
@@ -78,7 +106,7 @@ const bootFileRoutes = (context: ApiContext): Route[] =>
         isNeverForwarded: true,
         access: 'open',
         listeners: ['plain'],
-        schema: { summary: 'Files for machines that boot over the network' },
+        schema: { summary: 'Files for machines that boot over the network', hide: true },
         handler: (request, reply) => answerBootRequest(context, request, reply),
       }),
     ),

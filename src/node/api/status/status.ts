@@ -130,7 +130,7 @@ export function countRows(
 ): StatusCounts['counts'] {
   const machines = { ready: 0, lost: 0, left: 0 }
   for (const { status } of all.values()) machines[status] += 1
-  const units: Partial<Record<string, number>> = {}
+  const units: Record<string, number> = {}
   for (const { active } of rows) units[active] = (units[active] ?? 0) + 1
   return { members: members.length, machines, units }
 }

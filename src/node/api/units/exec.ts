@@ -21,9 +21,20 @@ import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, uploadOf } from '../route.ts'
+import { bytes } from '../responses.ts'
 
-const execQuery = Type.Object({ machine: Type.Optional(Type.String()) })
+const execQuery = Type.Object({
+  machine: Type.Optional(
+    Type.String({ description: 'For a unit on several machines: the name or id of one.' }),
+  ),
+})
 const execUrl = '/v1/units/:name/exec'
+const framesText =
+  'Both bodies are frames, which flow at the same time: type (1 byte), length (4 bytes, ' +
+  'little-endian), and a payload of at most 65,536 bytes. The client begins with type 0, whose ' +
+  'payload is JSON such as `{"command":["ls"]}`. It then sends 1 (standard input), 2 (end of ' +
+  'input) and 3 (size of the terminal, as JSON). The node sends 4 (standard output), 5 (standard ' +
+  'error), and at last 6, such as `{"code":0}`.'
 
 export function execRoutes(context: ApiContext): Route[] {
   const events = new ExecEvents(context)
@@ -37,7 +48,13 @@ export function execRoutes(context: ApiContext): Route[] {
       access: 'deploy',
       limitedTokens: 'filtered',
       bodyFormat: 'bytes',
-      schema: { summary: "Runs a command in a unit's container", querystring: execQuery },
+      schema: {
+        operationId: 'execInUnit',
+        summary: "Runs a command in a unit's container",
+        querystring: execQuery,
+        description: framesText,
+        responses: { 200: bytes('Frames of the types 4, 5 and 6.') },
+      },
       handler: (request, reply) => runInContainer(context, events, request, reply),
     }),
   ]

@@ -10,6 +10,7 @@ import { requireAccess, rightsOf, visibleTo } from '../rights.ts'
 import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
 import { type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
+import { plainText } from '../responses.ts'
 
 const linesDefault = 10
 const linesMax = 10_000
@@ -30,7 +31,12 @@ export const logRoutes = (context: ApiContext): Route[] => [
     url: logsUrl,
     access: 'read',
     limitedTokens: 'filtered',
-    schema: { summary: 'The output of a unit', querystring: logsQuery },
+    schema: {
+      operationId: 'getUnitLogs',
+      summary: 'The output of a unit',
+      querystring: logsQuery,
+      responses: { 200: plainText('The output of the container.') },
+    },
     handler: (request, reply) => streamLogs(context, request, reply),
   }),
 ]

@@ -25,7 +25,7 @@ import {
   snapshotOf,
 } from '../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { PlanAnswer, PlanRow } from '../answers.ts'
+import { type PlanAnswer, planAnswerSchema, type PlanRow } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { isTemplate, stalenessOf } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
@@ -66,8 +66,13 @@ const planSchema = Type.Object({
   units: Type.Array(
     Type.Object({
       name: Type.String({ maxLength: 256 }),
-      /** Absent when the unit exists already, or when it is an instance and its template exists. */
-      file: Type.Optional(Type.String({ maxLength: unitTextBytesMax })),
+      file: Type.Optional(
+        Type.String({
+          maxLength: unitTextBytesMax,
+          description:
+            'Absent when the unit exists already, or when it is an instance and its template exists.',
+        }),
+      ),
     }),
     { maxItems: unitsMax },
   ),
@@ -82,7 +87,12 @@ export const planRoutes = (context: ApiContext): Route[] => [
     access: 'read',
     limitedTokens: 'filtered',
     isAudited: false,
-    schema: { summary: 'What unit files would change; nothing is written', body: planSchema },
+    schema: {
+      operationId: 'planUnits',
+      summary: 'What unit files would change; nothing is written',
+      body: planSchema,
+      responses: { 200: planAnswerSchema },
+    },
     handler: async ({ body, caller }): Promise<PlanAnswer> => {
       const view = await viewOrUnreachable(context)
       const records = await readClusterWithFiles(context)

@@ -11,7 +11,12 @@ import {
 import { putEvent } from '../../cluster-state/events.ts'
 import { commitAndAwaitLocal, type Decision, unchanged } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { MoveAnswer, RebalanceAnswer } from '../operation-answers.ts'
+import {
+  type MoveAnswer,
+  moveAnswerSchema,
+  type RebalanceAnswer,
+  rebalanceAnswerSchema,
+} from '../operation-answers.ts'
 import type { ApiContext } from '../context.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { stalenessOf } from '../rows.ts'
@@ -27,7 +32,12 @@ const movesMax = 1000
 const movingMs = 300_000
 
 const rebalanceQuery = Type.Object({
-  max: Type.Integer({ minimum: 1, maximum: movesMax, default: movesDefault }),
+  max: Type.Integer({
+    minimum: 1,
+    maximum: movesMax,
+    default: movesDefault,
+    description: 'The largest number of moves in the answer.',
+  }),
 })
 
 export const rebalanceRoutes = (context: ApiContext): Route[] => [
@@ -37,8 +47,10 @@ export const rebalanceRoutes = (context: ApiContext): Route[] => [
     access: 'read',
     limitedTokens: 'filtered',
     schema: {
+      operationId: 'planRebalance',
       summary: 'Lists the units that would be placed better elsewhere',
       querystring: rebalanceQuery,
+      responses: { 200: rebalanceAnswerSchema },
     },
     handler: ({ query: { max }, caller }) => listMoves(context, rightsOf(caller), max),
   }),
@@ -48,7 +60,9 @@ export const rebalanceRoutes = (context: ApiContext): Route[] => [
     access: 'deploy',
     limitedTokens: 'filtered',
     schema: {
+      operationId: 'moveUnit',
       summary: 'Moves a unit to another machine; its container stops once the replacement runs',
+      responses: { 200: moveAnswerSchema },
     },
     handler: ({ params: { name }, caller }) =>
       commitAndAwaitLocal(context.store, () => decideMove(context, rightsOf(caller), name)),

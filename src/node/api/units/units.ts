@@ -15,64 +15,95 @@ import {
   snapshotOf,
 } from '../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type {
-  Listing,
-  UnitAnswer,
-  UnitFileRow,
-  UnitFilesAnswer,
-  UnitsAnswer,
-  WhyAnswer,
+import {
+  type Listing,
+  type UnitAnswer,
+  unitAnswerSchema,
+  type UnitFileRow,
+  unitFilesAnswerSchema,
+  unitsAnswerSchema,
+  type WhyAnswer,
+  whyAnswerSchema,
 } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { requireAccess, type Rights, rightsOf, visibleTo, type VisibleRecords } from '../rights.ts'
 import { isTemplate, monitorUnitRow, scheduleOf, stalenessOf, unitRows } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
-import type { Route } from '../route.ts'
+import { type Route, route } from '../route.ts'
 
-export function unitRoutes(context: ApiContext): Route[] {
-  const get = (
-    url: string,
-    summary: string,
-    answer: (records: VisibleRecords, listing: Listing, name: string, rights: Rights) => unknown,
-    access: Route['access'] = 'read',
-  ): Route => ({
-    method: 'GET',
-    url,
-    access,
-    limitedTokens: 'filtered',
-    schema: { summary },
-    handler: async ({ params, caller }) => {
-      const rights = rightsOf(caller)
-      const { name = '' } = params as { readonly name?: string }
-      if (name !== '') requireAccess(rights, name)
-      const view = await viewOrUnreachable(context)
-      const records = await readClusterWithFiles(context)
-      const listing = { revision: records.revision, stale: stalenessOf(view) }
-      return answer(visibleTo(rights, records), listing, name, rights)
+const filteredRead = { method: 'GET', access: 'read', limitedTokens: 'filtered' } as const
+
+export const unitRoutes = (context: ApiContext): Route[] => [
+  route({
+    ...filteredRead,
+    url: '/v1/units',
+    access: 'monitor',
+    schema: {
+      operationId: 'listUnits',
+      summary: 'Lists units with their machines and states',
+      responses: { 200: unitsAnswerSchema },
     },
-  })
-  return [
-    get(
-      '/v1/units',
-      'Lists units with their machines and states',
-      ({ visible }, listing, _name, { isMonitor }): UnitsAnswer => {
-        const units = unitRows(visible)
-        return { ...listing, units: isMonitor ? units.map(monitorUnitRow) : units }
-      },
-      'monitor',
-    ),
-    get('/v1/unit-files', 'Lists unit files', ({ visible }, listing): UnitFilesAnswer => {
-      return { ...listing, unitFiles: unitFileRows(visible) }
-    }),
-    get('/v1/units/:name', 'A unit with its file', ({ visible }, listing, name) =>
-      unitAnswer(visible, listing, name),
-    ),
-    get(
-      '/v1/units/:name/why',
-      'Why a unit may or may not run on each machine',
-      (records, listing, name) => explainPlacement(context, records, listing, name),
-    ),
-  ]
+    handler: async ({ caller }) => {
+      const rights = rightsOf(caller)
+      const { records, listing } = await readVisible(context, rights)
+      const units = unitRows(records.visible)
+      return { ...listing, units: rights.isMonitor ? units.map(monitorUnitRow) : units }
+    },
+  }),
+  route({
+    ...filteredRead,
+    url: '/v1/unit-files',
+    schema: {
+      operationId: 'listUnitFiles',
+      summary: 'Lists unit files',
+      responses: { 200: unitFilesAnswerSchema },
+    },
+    handler: async ({ caller }) => {
+      const { records, listing } = await readVisible(context, rightsOf(caller))
+      return { ...listing, unitFiles: unitFileRows(records.visible) }
+    },
+  }),
+  route({
+    ...filteredRead,
+    url: '/v1/units/:name',
+    schema: {
+      operationId: 'getUnit',
+      summary: 'A unit with its file',
+      responses: { 200: unitAnswerSchema },
+    },
+    handler: async ({ params: { name }, caller }) => {
+      const { records, listing } = await readVisible(context, rightsOf(caller), name)
+      return unitAnswer(records.visible, listing, name)
+    },
+  }),
+  route({
+    ...filteredRead,
+    url: '/v1/units/:name/why',
+    schema: {
+      operationId: 'explainUnit',
+      summary: 'Why a unit may or may not run on each machine',
+      responses: { 200: whyAnswerSchema },
+    },
+    handler: async ({ params: { name }, caller }) => {
+      const { records, listing } = await readVisible(context, rightsOf(caller), name)
+      return explainPlacement(context, records, listing, name)
+    },
+  }),
+]
+
+/** Reads the records that the rights cover. Rejects like `requireAccess` if they do not cover `unit`. */
+async function readVisible(
+  context: ApiContext,
+  rights: Rights,
+  unit = '',
+): Promise<{ readonly records: VisibleRecords; readonly listing: Listing }> {
+  if (unit !== '') requireAccess(rights, unit)
+  const view = await viewOrUnreachable(context)
+  const all = await readClusterWithFiles(context)
+  return {
+    records: visibleTo(rights, all),
+    listing: { revision: all.revision, stale: stalenessOf(view) },
+  }
 }
 
 /** Throws JGD_UNIT_UNKNOWN. */

@@ -7,14 +7,16 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
 import { askMachines } from '../machines/ask-machines.ts'
 import { findMachine } from '../machines/find-machine.ts'
-import type { UsageAnswer, UsageRow } from '../operation-answers.ts'
+import { type UsageAnswer, usageAnswerSchema, type UsageRow } from '../operation-answers.ts'
 import { type Rights, rightsOf, visibleTo } from '../rights.ts'
 import { stalenessOf } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
 import * as Type from 'typebox'
 import { type Route, route } from '../route.ts'
 
-const usageQuery = Type.Object({ machine: Type.Optional(Type.String()) })
+const usageQuery = Type.Object({
+  machine: Type.Optional(Type.String({ description: 'Only this machine: its name or id.' })),
+})
 
 export const usageRoutes = (context: ApiContext): Route[] => [
   route({
@@ -22,7 +24,12 @@ export const usageRoutes = (context: ApiContext): Route[] => [
     url: '/v1/usage',
     access: 'monitor',
     limitedTokens: 'filtered',
-    schema: { summary: 'The memory and processors that units use now', querystring: usageQuery },
+    schema: {
+      operationId: 'getUsage',
+      summary: 'The memory and processors that units use now',
+      querystring: usageQuery,
+      responses: { 200: usageAnswerSchema },
+    },
     handler: ({ query: { machine }, caller }) => readUsage(context, rightsOf(caller), machine),
   }),
 ]

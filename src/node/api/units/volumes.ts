@@ -11,7 +11,7 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { VolumeRow, VolumesAnswer } from '../answers.ts'
+import { type VolumeRow, type VolumesAnswer, volumesAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { findByIdOrName } from '../machines/find-machine.ts'
 import { rightsOf, visibleTo } from '../rights.ts'
@@ -19,8 +19,13 @@ import { stalenessOf } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
 import * as Type from 'typebox'
 import { type Route, route } from '../route.ts'
+import { volumesForgottenSchema } from '../operation-answers.ts'
 
-const forgetQuery = Type.Object({ machine: Type.Optional(Type.String()) })
+const forgetQuery = Type.Object({
+  machine: Type.Optional(
+    Type.String({ description: 'For a volume on several machines: the name or id of one.' }),
+  ),
+})
 
 export const volumeRoutes = (context: ApiContext): Route[] => [
   route({
@@ -28,7 +33,11 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
     url: '/v1/volumes',
     access: 'read',
     limitedTokens: 'filtered',
-    schema: { summary: 'Lists named volumes' },
+    schema: {
+      operationId: 'listVolumes',
+      summary: 'Lists named volumes',
+      responses: { 200: volumesAnswerSchema },
+    },
     handler: async ({ caller }): Promise<VolumesAnswer> => {
       const view = await viewOrUnreachable(context)
       const all = await readClusterWithFiles(context)
@@ -44,8 +53,10 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
     url: '/v1/volumes/:name',
     access: 'deploy',
     schema: {
+      operationId: 'forgetVolume',
       summary: 'Forgets a volume, so that it can be created on another machine',
       querystring: forgetQuery,
+      responses: { 200: volumesForgottenSchema },
     },
     handler: async ({ params: { name }, query: { machine } }) => ({
       volumes: await commitAndAwaitLocal(context.store, () => decideForget(context, name, machine)),

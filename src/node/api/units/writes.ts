@@ -4,7 +4,7 @@ import { isJangadaError } from '../../../base/errors.ts'
 import { unitTextBytesMax } from '../../../core/units/options.ts'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
-import type { UnitChangeAnswer } from '../answers.ts'
+import { type UnitChangeAnswer, unitChangeAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Rights, rightsOf } from '../rights.ts'
 import { type Route, route } from '../route.ts'
@@ -25,66 +25,88 @@ import { unknownUnitError } from './units.ts'
 
 const desiredSchema = Type.Enum(['inactive', 'loaded', 'launched'])
 const submitSchema = Type.Object({
-  /** Absent when the unit exists already, or when it is an instance and its template exists. */
-  file: Type.Optional(Type.String({ maxLength: unitTextBytesMax })),
-  /** If absent, the desired state does not change, and a new unit is `inactive`. */
-  desired: Type.Optional(desiredSchema),
-  /** Replaces a unit that has other content. For an instance without `file`, its template's file is used. */
-  replace: Type.Optional(Type.Boolean()),
+  file: Type.Optional(
+    Type.String({
+      maxLength: unitTextBytesMax,
+      description:
+        'Absent when the unit exists already, or when it is an instance and its template exists.',
+    }),
+  ),
+  desired: Type.Optional(
+    Type.With(desiredSchema, {
+      description: 'If absent, the desired state does not change, and a new unit is `inactive`.',
+    }),
+  ),
+  replace: Type.Optional(
+    Type.Boolean({
+      description:
+        "Replaces a unit that has other content. For an instance without `file`, its template's file is used.",
+    }),
+  ),
 })
 type Submit = Type.Static<typeof submitSchema>
 const stateSchema = Type.Object({ desired: desiredSchema })
 
-export function unitWriteRoutes(context: ApiContext): Route[] {
-  const { store } = context
-  return [
-    route({
-      method: 'PUT',
-      url: '/v1/units/:name',
-      access: 'deploy',
-      limitedTokens: 'filtered',
-      schema: {
-        summary: 'Submits a unit file, or changes the desired state of the unit',
-        body: submitSchema,
-      },
-      handler: async ({ params, body, caller }, reply) => {
-        const name = requireName(params.name)
-        const rights = rightsOf(caller)
-        const answer = await commitAndAwaitLocal(store, () =>
-          decideSubmit(context, rights, name, body),
-        )
-        reply.code(answer.created ? 201 : 200)
-        return answer
-      },
-    }),
-    route({
-      method: 'POST',
-      url: '/v1/units/:name/state',
-      access: 'deploy',
-      limitedTokens: 'filtered',
-      schema: { summary: 'Changes the desired state of a unit', body: stateSchema },
-      handler: ({ params, body: { desired }, caller }) => {
-        const name = requireName(params.name)
-        return commitAndAwaitLocal(store, async () => {
-          const found = await findUnit(context, rightsOf(caller), name)
-          if (found === undefined) throw unknownUnitError(name.name)
-          return decideDesired(context, name, found, desired)
-        })
-      },
-    }),
-    route({
-      method: 'DELETE',
-      url: '/v1/units/:name',
-      access: 'deploy',
-      limitedTokens: 'filtered',
-      schema: { summary: 'Destroys a unit' },
-      handler: ({ params, caller }) => {
-        const name = requireName(params.name)
-        return commitAndAwaitLocal(store, () => decideDestroy(context, rightsOf(caller), name))
-      },
-    }),
-  ]
-}
+export const unitWriteRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'PUT',
+    url: '/v1/units/:name',
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'submitUnit',
+      summary: 'Submits a unit file, or changes the desired state of the unit',
+      body: submitSchema,
+      responses: { 200: unitChangeAnswerSchema, 201: unitChangeAnswerSchema },
+    },
+    handler: async ({ params, body, caller }, reply) => {
+      const name = requireName(params.name)
+      const rights = rightsOf(caller)
+      const answer = await commitAndAwaitLocal(context.store, () =>
+        decideSubmit(context, rights, name, body),
+      )
+      reply.code(answer.created ? 201 : 200)
+      return answer
+    },
+  }),
+  route({
+    method: 'POST',
+    url: '/v1/units/:name/state',
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'setUnitState',
+      summary: 'Changes the desired state of a unit',
+      body: stateSchema,
+      responses: { 200: unitChangeAnswerSchema },
+    },
+    handler: ({ params, body: { desired }, caller }) => {
+      const name = requireName(params.name)
+      return commitAndAwaitLocal(context.store, async () => {
+        const found = await findUnit(context, rightsOf(caller), name)
+        if (found === undefined) throw unknownUnitError(name.name)
+        return decideDesired(context, name, found, desired)
+      })
+    },
+  }),
+  route({
+    method: 'DELETE',
+    url: '/v1/units/:name',
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'destroyUnit',
+      summary: 'Destroys a unit',
+      responses: { 200: unitChangeAnswerSchema },
+    },
+    handler: ({ params, caller }) => {
+      const name = requireName(params.name)
+      return commitAndAwaitLocal(context.store, () =>
+        decideDestroy(context, rightsOf(caller), name),
+      )
+    },
+  }),
+]
 
 async function decideSubmit(
   context: ApiContext,

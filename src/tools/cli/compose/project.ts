@@ -98,7 +98,8 @@ export const readRevision = (
 export const deploy = (
   node: NodeClient,
   project: string,
-  deployment: Pick<Deployment, 'services' | 'start' | 'basedOn' | 'rollsBack'>,
+  deployment: Pick<Deployment, 'start' | 'basedOn' | 'rollsBack'> &
+    Pick<RevisionAnswer, 'services'>,
 ): Promise<DeploymentAnswer> => node.call('PUT', projectPath(project), deployment)
 
 /** Rejects with JGD_NOT_FOUND. */

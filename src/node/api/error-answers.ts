@@ -1,0 +1,21 @@
+/** The form of the API's errors. `base/errors.ts` has the codes, and the status of each. */
+import * as Type from 'typebox'
+import type { ErrorCode } from '../../base/errors.ts'
+import { component, string } from './fields.ts'
+
+export const errorBodySchema = component('ErrorBody', 'An error, with the next step.', {
+  // The schema does not list the codes, because a client must accept the codes of later releases.
+  code: Type.Unsafe<ErrorCode>(
+    Type.String({
+      pattern: '^JGD_[A-Z_]+$',
+      description: 'For example `JGD_NOT_FOUND`. The meaning of a code never changes.',
+    }),
+  ),
+  message: string('The cause, for people.'),
+  hint: Type.Optional(string('The next step.')),
+  details: Type.Optional(Type.Unknown({ description: 'More facts, depending on the code.' })),
+})
+
+export const errorAnswerSchema = component('ErrorAnswer', 'The request has failed.', {
+  error: errorBodySchema,
+})

@@ -1,0 +1,56 @@
+/** Short forms of the typebox schemas that the answers of the API consist of. Each takes the text for the document. */
+import * as Type from 'typebox'
+
+const about = (description: string | undefined): Type.TSchemaOptions =>
+  description === undefined ? {} : { description }
+
+export const string = (description?: string): Type.TString => Type.String(about(description))
+export const integer = (description?: string): Type.TInteger => Type.Integer(about(description))
+export const number = (description?: string): Type.TNumber => Type.Number(about(description))
+export const boolean = (description?: string): Type.TBoolean => Type.Boolean(about(description))
+
+/** A point in time, in milliseconds since 1970 by the clock of a machine. */
+export const time = (description: string): Type.TNumber =>
+  number(`${description} In Unix milliseconds.`)
+
+/** A field that is either true or absent. */
+export const flag = (description: string) => Type.Optional(Type.Literal(true, { description }))
+
+export const oneOf = <Values extends string[]>(
+  values: readonly [...Values],
+  description?: string,
+): Type.TEnum<Values> => Type.Enum<Values>(values, about(description))
+
+export const list = <Item extends Type.TSchema>(
+  item: Item,
+  description?: string,
+): Type.TArray<Item> => Type.Array(item, about(description))
+
+export const strings = (description: string): Type.TArray<Type.TString> =>
+  list(string(), description)
+
+/** An object with any keys. */
+export const map = <Value extends Type.TSchema>(value: Value, description: string) =>
+  Type.Record(Type.String(), value, { description })
+
+/** An object that has a name in the document and in generated clients. */
+export const component = <Properties extends Type.TProperties>(
+  title: string,
+  description: string,
+  properties: Properties,
+): Type.TObject<Properties> => Type.Object(properties, { title, description })
+
+/**
+ * The fields of a record's schema that `descriptions` names, with these descriptions. An answer uses them where it
+ * passes on a record, or a part of one.
+ */
+export function fieldsOf<Properties extends Type.TProperties, Name extends keyof Properties>(
+  { properties }: { readonly properties: Properties },
+  descriptions: Readonly<Record<Name, string>>,
+): Pick<Properties, Name> {
+  const fields = Object.entries<string>(descriptions).map(([name, description]) => [
+    name,
+    Type.With(properties[name] ?? {}, { description }),
+  ])
+  return Object.fromEntries(fields) as Pick<Properties, Name>
+}

@@ -1,0 +1,32 @@
+/** `/openapi.json`: the API document, on every port and without authentication. */
+import * as Type from 'typebox'
+import { utf8 } from '../../../base/bytes.ts'
+import type { ApiContext } from '../context.ts'
+import { type Route, route, type RouteGroup } from '../route.ts'
+
+/** The document is generated at the first request, because most nodes are never asked for it. */
+export function openApiRoute({ version }: ApiContext, groups: () => readonly RouteGroup[]): Route {
+  let rendered: Promise<Uint8Array> | undefined
+  const render = async (): Promise<Uint8Array> => {
+    const { documentOf } = await import('./document.ts')
+    return utf8(JSON.stringify(documentOf(groups(), version)))
+  }
+  return route({
+    method: 'GET',
+    url: '/openapi.json',
+    access: 'open',
+    listeners: ['plain', 'tls', 'socket'],
+    isNeverForwarded: true,
+    schema: {
+      operationId: 'getOpenApiDocument',
+      summary: 'The OpenAPI document of this node',
+      responses: {
+        200: Type.Record(Type.String(), Type.Unknown(), { description: 'This document.' }),
+      },
+    },
+    handler: (_request, reply) => {
+      reply.type('application/json; charset=utf-8')
+      return (rendered ??= render())
+    },
+  })
+}
