@@ -94,6 +94,7 @@ const groups = [
       'test/contract/docker-run',
       'test/platform/container-firewall',
       'test/scripts/set-up',
+      'test/tools/cli/completion/real-shells',
     ],
   },
   // Nothing runs beside these. A machine with a new address has one second to connect again, and the start time of

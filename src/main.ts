@@ -86,6 +86,7 @@ async function environment(): Promise<CliEnvironment> {
       certFile: process.env['JANGADA_CERT_FILE'],
       context: process.env['JANGADA_CONTEXT'],
     },
+    readVariable: (name) => process.env[name],
     configFiles: userConfigFiles(process.env),
     openNode: openHttpClient,
     readFile: readTextIfExists,
@@ -106,6 +107,7 @@ async function environment(): Promise<CliEnvironment> {
     monotonicMs: () => clock.monotonicMs(),
     wallMs: () => clock.wallMs(),
     sleep: (ms) => sleep(clock, ms, signal),
+    timeout: (ms) => AbortSignal.timeout(ms),
     signal,
     interruptOnHangUp: () => interruptOnHangUp(interrupt),
     up: async (options) => {

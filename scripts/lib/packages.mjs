@@ -51,6 +51,9 @@ const forTests = [
   ['openssl', 'openssl', 'the other side of the TLS tests'],
   ['curl', 'curl', 'a client that checks certificates'],
   ['faketime', 'faketime', 'another date, for a second build of the binary'],
+  ['zsh', 'zsh', 'completes commands in the tests of the binary'],
+  ['fish', 'fish', 'completes commands in the tests of the binary'],
+  ['script', 'bsdutils', 'a terminal for these shells'],
   ['ssh-keygen', 'openssh-client', 'signs a release'],
   ['/usr/lib/chromium/chromium-headless-shell', 'chromium-headless-shell', 'a real browser'],
 ]

@@ -17,7 +17,7 @@ export function openHttpClient(given: NodeTarget): HttpClient {
   return {
     request: async (request) => {
       const target = await withCertificates(given)
-      const socket = await connectTo(target)
+      const socket = await connectTo(target, request.signal)
       return sendRequest(socket, target, request)
     },
   }
@@ -34,10 +34,15 @@ async function withCertificates(target: NodeTarget): Promise<Target> {
   return { ...target, ...readUserFile(target.pem) }
 }
 
-async function connectTo(target: Target): Promise<Socket> {
+async function connectTo(target: Target, signal: AbortSignal | undefined): Promise<Socket> {
   if (target.kind !== 'socket') {
     const { connectPinned } = await import('./pinned-https.ts')
-    return connectPinned(target, AbortSignal.timeout(connectTimeoutMs))
+    if (signal?.aborted === true) throw unreachableError(target, signal.reason)
+    const timeout = AbortSignal.timeout(connectTimeoutMs)
+    return connectPinned(
+      target,
+      signal === undefined ? timeout : AbortSignal.any([timeout, signal]),
+    )
   }
   return new Promise((resolve, reject) => {
     const socket = connectSocket({ path: target.path })

@@ -14,6 +14,7 @@ import { token } from './cluster/token.ts'
 import { up } from './cluster/up.ts'
 import { user } from './cluster/user.ts'
 import { version } from './cluster/version.ts'
+import { completion } from './completion/completion.ts'
 import { compose } from './compose/compose.ts'
 import { context } from './contexts/context.ts'
 import { docs } from './docs.ts'
@@ -64,5 +65,5 @@ export const commands: readonly CommandModule[] = [
   ...[init, up, token, join, admit, user, ca],
   ...[image, profiles, subnets, leases, secret, registry],
   ...[events, audit, settings, upgrade, quorum, members, leader, snapshot, recover, kv],
-  ...[context, docs, version, rack],
+  ...[context, completion, docs, version, rack],
 ]

@@ -56,6 +56,8 @@ export interface CliEnvironment {
     /** From `JANGADA_CONTEXT`. */
     readonly context?: string | undefined
   }
+  /** An environment variable that the user names. */
+  readonly readVariable: (name: string) => string | undefined
   readonly configFiles: ConfigFiles
   readonly openNode: (target: NodeTarget) => HttpClient
   /** Undefined when there is no such file. */
@@ -75,6 +77,8 @@ export interface CliEnvironment {
   readonly monotonicMs: () => number
   readonly wallMs: () => number
   readonly sleep: (ms: number) => Promise<void>
+  /** A signal that aborts after `ms`. It does not keep the process alive. */
+  readonly timeout: (ms: number) => AbortSignal
   /** Aborts on Ctrl-C. */
   readonly signal: AbortSignal
   /** From now on, a closed terminal or output pipe aborts `signal` instead of ending the process, which can then clean up. */

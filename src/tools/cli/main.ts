@@ -3,6 +3,7 @@ import yargs, { type Argv } from 'yargs'
 import { errorCodes, isJangadaError, type JangadaError } from '../../base/errors.ts'
 import { type CommandContext, globalOptions, usageError } from './command.ts'
 import { commands } from './commands.ts'
+import { printCompletion } from './completion/complete.ts'
 import { normalizeComposeArguments } from './compose/compose.ts'
 import { documentedRemedy } from './docs.ts'
 import { type CliEnvironment, interruptedCode } from './environment.ts'
@@ -57,7 +58,6 @@ const createParser = ({ version }: CliEnvironment): Argv =>
     .demandCommand(1, 'the command is missing')
     .recommendCommands()
     .strict()
-    .completion('completion', 'Print a script for shell completion')
     .fail((message, error, parser) => {
       // The help begins with the usage: `jangada kv put <key> [value]`.
       const command = /^[a-z -]*[a-z]/.exec(String(parser.help()))?.[0] ?? 'jangada'
@@ -80,8 +80,12 @@ export async function runCli(
     environment.stdout(overview)
     return first === undefined ? 2 : 0
   }
-  let exitCode = 0
   const filtered = filterOutput(environment)
+  if (first === '__complete') {
+    await printCompletion(filtered, commands, rest[0] ?? '')
+    return 0
+  }
+  let exitCode = 0
   const context: CommandContext = {
     environment: filtered,
     setExitCode: (code) => (exitCode = code),

@@ -18,6 +18,22 @@ const lastOf = <T>(value: T | readonly T[]): T => (Array.isArray(value) ? value.
 export const text = (describe: string) =>
   ({ type: 'string', requiresArg: true, describe, coerce: lastOf<string> }) as const
 
+/**
+ * The values that a shell can complete. Completion derives them from names such as `unit`, `machine` and `file`
+ * (`completion/definitions.ts`). An option or positional argument with another name lists them in `completes`.
+ */
+export type ValueKind =
+  | 'units'
+  | 'machines'
+  | 'pending-machines'
+  | 'projects'
+  | 'services'
+  | 'contexts'
+  | 'files'
+  | 'directories'
+
+export const completes = (...kinds: readonly ValueKind[]) => ({ completes: kinds })
+
 /** An option that may be repeated. */
 export const texts = (describe: string) =>
   ({ type: 'array', string: true, requiresArg: true, describe }) as const

@@ -39,9 +39,9 @@ Operate the cluster
   kv                        Read and write keys of the cluster store
 
 Other
-  context                   Name your clusters, and switch between them
+  context, completion       Switch between clusters, and set up the Tab key
   docs, version             Print the documentation, or the versions
-  rack, completion          Run a test cluster, or complete commands in a shell
+  rack                      Run a test cluster on this computer
 
 "jangada COMMAND --help" explains a command. Commands ask the node on this
 machine, or that of a context or --endpoint. Every command has --json.

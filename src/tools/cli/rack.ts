@@ -2,7 +2,7 @@
 import type { InferredOptionTypes } from 'yargs'
 import { defineCommand, defineGroup, usageError, wordsAfterDashes } from './command.ts'
 import type { Firmware } from '../rack/firmware.ts'
-import { choice, size, text, texts, wholeNumber } from './options.ts'
+import { choice, completes, size, text, texts, wholeNumber } from './options.ts'
 
 const rackOptions = {
   name: text('Name of the rack, if there are several'),
@@ -34,8 +34,14 @@ const up = defineCommand({
       firmware: choice('Firmware of the blank machines (default bios)', [
         ...(['bios', 'uefi', 'uefi-http', 'secure-boot'] satisfies readonly Firmware[]),
       ]),
-      binary: text('The jangada binary for the hosts (default: this one)'),
-      image: texts('Archive of a container image to load into every engine; repeatable'),
+      binary: {
+        ...text('The jangada binary for the hosts (default: this one)'),
+        ...completes('files'),
+      },
+      image: {
+        ...texts('Archive of a container image to load into every engine; repeatable'),
+        ...completes('files'),
+      },
       bare: { type: 'boolean', describe: 'Start the hosts and engines without a cluster' },
       replace: { type: 'boolean', describe: 'Remove an existing rack of the same name first' },
     }),
@@ -111,6 +117,7 @@ const logs = defineCommand({
       .positional('service', {
         type: 'string',
         describe: 'Name of the systemd unit (default jangada)',
+        ...completes(),
       })
       .options({ ...rackOptions, lines: { alias: 'n', ...wholeNumber('Number of lines') } }),
   handler: async (args) => {

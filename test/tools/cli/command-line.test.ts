@@ -1,4 +1,4 @@
-/** Behaviour that all commands share: help, usage errors, global options and completion. */
+/** Behaviour that all commands share: help, usage errors and global options. */
 import t from 'tap'
 import { commands } from '../../../src/tools/cli/commands.ts'
 import { makeTestCluster, type TestCluster } from './fixture.ts'
@@ -30,7 +30,7 @@ t.test('the overview names every command, and fits on one screen', async (t) => 
   const named = [...out.matchAll(/^ {2}([a-z, -]+?) {2,}/gm)].flatMap(([, names = '']) =>
     names.split(', '),
   )
-  t.same([...new Set(named)].toSorted(), [...topLevel, 'completion'].toSorted())
+  t.same([...new Set(named)].toSorted(), topLevel.toSorted())
   const lines = out.trimEnd().split('\n')
   t.ok(lines.length <= overviewLinesMax, `${lines.length} lines`)
   t.same(
@@ -95,14 +95,4 @@ t.test('global options may come before the command, and the last value wins', as
   t.match(await jangada('--endpoint ftp://x machines'), { code: 2, err: /is not an endpoint/ })
   const repeated = await jangada('--endpoint a --endpoint=ftp://x list-machines')
   t.match(repeated, { code: 2, err: /"ftp:\/\/x" is not an endpoint/ })
-})
-
-t.test('shells can complete commands, subcommands and options', async (t) => {
-  const { jangada } = await makeTestCluster(t)
-  t.match(await jangada('completion'), { code: 0, out: /complete .* jangada\n/ })
-  const complete = async (line: string): Promise<string[]> =>
-    (await jangada(['--get-yargs-completions', ...line.split(' ')])).out.trim().split('\n')
-  t.ok((await complete('jangada st')).includes('start'))
-  t.same(await complete('jangada leader t'), ['transfer'])
-  t.ok((await complete('jangada logs --')).includes('--follow'))
 })

@@ -1,7 +1,7 @@
 import type { UserCreated, UserRow, UsersAnswer } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { encodeUrlPart, openNode } from '../node-client.ts'
-import { choice, duration, tableOptions, text } from '../options.ts'
+import { choice, completes, duration, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { requestedRights, rightsOptions, credentialColumns, warnAboutSilent } from './token.ts'
 
@@ -22,7 +22,10 @@ const add = defineCommand({
         ...rightsOptions,
         ttl: { default: '90d', ...duration('Lifetime, such as 12h or 90d (default 90d)') },
         out: text('File to create (default NAME.pem)'),
-        csr: text('File with a certificate request, for a key that stays with its owner'),
+        csr: {
+          ...text('File with a certificate request, for a key that stays with its owner'),
+          ...completes('files'),
+        },
         replace: {
           type: 'boolean',
           describe:

@@ -8,7 +8,7 @@ import type { ProjectsAnswer, RevisionAnswer } from '../../../node/api/projects/
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { texts, wholeNumber } from '../options.ts'
+import { completes, texts, wholeNumber } from '../options.ts'
 import { withCanaries } from './canary.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
 import {
@@ -26,8 +26,11 @@ import { finishDeployment, waitOptions } from './wait.ts'
 
 export const uploadOptions = {
   build: { type: 'boolean', describe: 'Build images even if their files have not changed' },
-  upload: texts('Upload this mounted path, although it is large'),
-  volume: texts('Mount an empty volume in place of this path, although it has files'),
+  upload: { ...texts('Upload this mounted path, although it is large'), ...completes('files') },
+  volume: {
+    ...texts('Mount an empty volume in place of this path, although it has files'),
+    ...completes('files'),
+  },
 } as const
 
 export const spreadOption = {

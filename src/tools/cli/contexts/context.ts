@@ -4,7 +4,7 @@ import { parseToken } from '../../../core/trust/token-text.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { chooseConnection, chooseNode, type Connection, openConnection } from '../connection.ts'
 import { NodeClient } from '../node-client.ts'
-import { tableOptions } from '../options.ts'
+import { completes, tableOptions } from '../options.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import { type Column, formatColumns, printJson, printTable } from '../output.ts'
 import {
@@ -25,7 +25,7 @@ const namePositional = {
   type: 'string',
   demandOption: true,
   describe: 'Name of the context',
-  completes: ['contexts'],
+  ...completes('contexts'),
 } as const
 
 const add = defineCommand({
@@ -33,7 +33,7 @@ const add = defineCommand({
   describe: 'Save an endpoint and its credentials under a name',
   builder: (yargs) =>
     yargs
-      .positional('name', { ...namePositional, completes: [] })
+      .positional('name', { ...namePositional, ...completes() })
       .options({
         check: {
           type: 'boolean',

@@ -1,6 +1,6 @@
 import { defineCommand } from '../command.ts'
 import { sizeText } from '../format.ts'
-import { text, texts } from '../options.ts'
+import { completes, text, texts } from '../options.ts'
 import { printJson } from '../output.ts'
 
 const defaultFile = 'jangada-image.tar.zst'
@@ -17,7 +17,7 @@ export const build = defineCommand({
           ...text(`File to write (default ${defaultFile})`),
         },
         firmware: texts('Debian packages with firmware for network cards and disks'),
-        cache: text('Directory for the results of build steps'),
+        cache: { ...text('Directory for the results of build steps'), ...completes('directories') },
         refresh: { type: 'boolean', describe: 'Download the Debian packages again' },
       })
       .example('$0 image build -o /srv/image.tar.zst', '')

@@ -1,6 +1,6 @@
 import { defineCommand } from '../command.ts'
 import { sizeText } from '../format.ts'
-import { text, texts } from '../options.ts'
+import { completes, text, texts } from '../options.ts'
 import { printJson } from '../output.ts'
 
 export const pack = defineCommand({
@@ -10,8 +10,12 @@ export const pack = defineCommand({
     yargs
       .options({
         name: { ...text('Name of the image'), demandOption: true },
-        kernel: { ...text('File with the kernel'), demandOption: true },
-        initramfs: { ...text('File with the initramfs'), demandOption: true },
+        kernel: { ...text('File with the kernel'), ...completes('files'), demandOption: true },
+        initramfs: {
+          ...text('File with the initramfs'),
+          ...completes('files'),
+          demandOption: true,
+        },
         file: texts('Files that the system downloads when it starts'),
         arguments: text('Kernel arguments. {{NAME}} stands for the URL of the file NAME'),
         output: { alias: 'o', ...text('File to write (default NAME.tar.zst)') },

@@ -1,6 +1,6 @@
 import { defineCommand } from '../command.ts'
 import { openNode, encodeUrlPart } from '../node-client.ts'
-import { text } from '../options.ts'
+import { completes, text } from '../options.ts'
 import { printJson } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
 
@@ -9,7 +9,7 @@ export const admit = defineCommand({
   describe: 'Admit a machine that waits to join',
   builder: (yargs) =>
     yargs
-      .positional('machine', machinePositional)
+      .positional('machine', { ...machinePositional, ...completes('pending-machines') })
       .options({
         key: text('Admit the machine only if it has this key, as shown on its console'),
         voter: {

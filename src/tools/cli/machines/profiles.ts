@@ -5,7 +5,7 @@ import type {
 } from '../../../node/api/operation-answers.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { encodeUrlPart, openNode } from '../node-client.ts'
-import { tableOptions, text } from '../options.ts'
+import { completes, tableOptions, text } from '../options.ts'
 import {
   type Column,
   formatColumns,
@@ -77,7 +77,10 @@ const set = defineCommand({
       })
       .options({
         ...tableOptions,
-        'cloud-config': text('File with users, files and commands for the machines'),
+        'cloud-config': {
+          ...text('File with users, files and commands for the machines'),
+          ...completes('files'),
+        },
       })
       .example([
         ['$0 profiles set default console=ttyS1,115200', ''],

@@ -1,6 +1,7 @@
 /** Resolves the words of a command line that name units or unit files. */
 import { expandNames, parseUnitName, withServiceSuffix } from '../../../core/units/names.ts'
 import { usageError } from '../command.ts'
+import { completes } from '../options.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import { isQuadletFile, unitOfFile } from './unit-names.ts'
 
@@ -10,6 +11,7 @@ export const unitsOrFiles = {
   array: true,
   demandOption: true,
   describe: 'Unit files, or names of existing units: web.service, hello@{1..6}',
+  ...completes('units', 'files'),
 } as const
 
 export const replaceOption = {

@@ -1,0 +1,114 @@
+/**
+ * The hidden command `jangada __complete LINE`, which the scripts of `scripts.ts` run at each Tab. LINE is the
+ * command line up to the cursor. The command prints these lines:
+ *
+ * 1. `files`, `directories` or `none`: the paths that the shell adds to the candidates.
+ * 2. The word at the cursor, without quotes.
+ * 3. The candidates for this whole word, one on each line. A description may follow after a space.
+ *
+ * Users save the scripts in files, so later releases must keep this format.
+ */
+import type { CommandModule } from 'yargs'
+import { globalOptions } from '../command.ts'
+import { normalizeComposeArguments } from '../compose/compose.ts'
+import type { CommandEnvironment } from '../output-filter.ts'
+import { commandName, type Parameter, valueKinds } from './definitions.ts'
+import { readNames } from './names.ts'
+import { findPosition, findValueOption, type Position, splitOption } from './position.ts'
+import { splitWords, type TypedWords } from './words.ts'
+
+/** Shells need seconds to lay out longer lists. */
+const candidatesMax = 1000
+
+/** Names come from other people and machines. A shell gets only those that cannot be a command or an option. */
+const isPlainName = (name: string): boolean => /^[\w.:\\][\w.:@\\-]*$/.test(name)
+
+interface Candidate {
+  readonly word: string
+  readonly description?: string | undefined
+}
+
+interface Completion {
+  readonly paths: 'files' | 'directories' | 'none'
+  readonly candidates: readonly Candidate[]
+}
+
+const nothing: Completion = { paths: 'none', candidates: [] }
+
+const helpOption: Parameter = { name: 'help', type: 'boolean', describe: 'Show the help' }
+
+export async function printCompletion(
+  environment: CommandEnvironment,
+  commands: readonly CommandModule[],
+  line: string,
+): Promise<void> {
+  const typed = splitWords(line, environment.readVariable)
+  const { paths, candidates } = await complete(environment, commands, typed)
+  const matching = candidates.filter(({ word }) => word.startsWith(typed.current))
+  const sorted = [...new Map(matching.map((each) => [each.word, each])).values()].toSorted(
+    (a, b) => (a.word < b.word ? -1 : 1),
+  )
+  // The shell inserts the common prefix of all candidates. The first and the last one determine it, so they stay.
+  const shown = sorted.filter((_, at) => at < candidatesMax - 1 || at === sorted.length - 1)
+  const lines = shown.map(({ word, description }) => `${word} ${description ?? ''}`.trimEnd())
+  environment.printLines([paths, typed.current, ...lines])
+}
+
+async function complete(
+  environment: CommandEnvironment,
+  commands: readonly CommandModule[],
+  { previous, current }: TypedWords,
+): Promise<Completion> {
+  // bash asks for the target of a redirection too.
+  if (/^[\d&]?[<>]+$/.test(previous.at(-1) ?? '')) return { ...nothing, paths: 'files' }
+  // The result has a `--` before the words that belong to the command of `compose exec` or `compose run`.
+  const words = normalizeComposeArguments([...previous.slice(previous[0] === 'help' ? 1 : 0), ''])
+  if (words.includes('--')) return nothing
+  const globals = Object.entries(globalOptions).map(([name, option]) => ({ ...option, name }))
+  const program = { options: [...globals, helpOption], positionals: [], subcommands: commands }
+  const position = findPosition(program, words.slice(0, -1))
+  const valuesOf = (parameter: Parameter | undefined): Promise<Completion> =>
+    completeValue(environment, parameter, position)
+  if (position.openOption !== undefined) return valuesOf(position.openOption)
+  if (!current.startsWith('-')) {
+    const { paths, candidates } = await valuesOf(position.positional)
+    const unused = candidates.filter(({ word }) => !position.arguments.includes(word))
+    return { paths, candidates: [...position.subcommands.flatMap(commandCandidates), ...unused] }
+  }
+  const [flag, value] = splitOption(current)
+  if (value === undefined)
+    return { ...nothing, candidates: position.options.flatMap(flagCandidates) }
+  const { paths, candidates } = await valuesOf(findValueOption(position.options, flag))
+  return { paths, candidates: candidates.map(({ word }) => ({ word: `${flag}=${word}` })) }
+}
+
+async function completeValue(
+  environment: CommandEnvironment,
+  parameter: Parameter | undefined,
+  { values }: Position,
+): Promise<Completion> {
+  if (parameter === undefined) return nothing
+  if (parameter.choices !== undefined) {
+    return { ...nothing, candidates: parameter.choices.map((each) => ({ word: String(each) })) }
+  }
+  const kinds = valueKinds(parameter)
+  const names = await Promise.all(kinds.map((kind) => readNames(environment, kind, values)))
+  return {
+    paths: kinds.find((kind) => kind === 'files' || kind === 'directories') ?? 'none',
+    candidates: names
+      .flat()
+      .filter(isPlainName)
+      .map((word) => ({ word })),
+  }
+}
+
+const commandCandidates = (command: CommandModule): Candidate[] =>
+  command.describe === false ? [] : [{ word: commandName(command), description: command.describe }]
+
+/** An option that is on by default is offered as `--no-NAME`. */
+function flagCandidates({ name, hidden, type, describe, ...option }: Parameter): Candidate[] {
+  if (hidden === true) return []
+  const dashes = name.length === 1 ? '-' : '--'
+  const negation = type === 'boolean' && option.default === true ? 'no-' : ''
+  return [{ word: `${dashes}${negation}${name}`, description: describe }]
+}

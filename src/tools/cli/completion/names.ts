@@ -1,0 +1,82 @@
+/** The names that completion offers: those of units, machines, projects, services and contexts. */
+import { assertNever } from '../../../base/assert.ts'
+import { machineArgument } from '../../../base/machine-argument.ts'
+import type { MachinesAnswer, PendingMachine, UnitFilesAnswer } from '../../../node/api/answers.ts'
+import type { ProjectsAnswer } from '../../../node/api/projects/answers.ts'
+import { type ProjectArguments, readProject, readRevision } from '../compose/project.ts'
+import { contextNames } from '../contexts/saved-contexts.ts'
+import { openNode } from '../node-client.ts'
+import type { ValueKind } from '../options.ts'
+import type { CommandEnvironment } from '../output-filter.ts'
+import type { Position } from './position.ts'
+
+/** The shell accepts no keys while it waits for names. */
+const waitMsMax = 2000
+
+/**
+ * Asks the cluster that the typed options choose. Resolves with no names after any failure, and after
+ * `waitMsMax`. Prints nothing, because a message would land in the middle of the user's command line.
+ */
+export async function readNames(
+  environment: CommandEnvironment,
+  kind: ValueKind,
+  values: Position['values'],
+): Promise<readonly string[]> {
+  const last = (name: string): string | undefined => values.get(name)?.at(-1)
+  const args: ProjectArguments = {
+    environment: {
+      ...environment,
+      signal: environment.timeout(waitMsMax),
+      stderr: () => undefined,
+    },
+    setExitCode: () => undefined,
+    shared: {},
+    json: undefined,
+    token: undefined,
+    context: last('context'),
+    endpoint: last('endpoint'),
+    'token-file': last('token-file'),
+    'cert-file': last('cert-file'),
+    file: values.get('file')?.slice(),
+    'env-file': values.get('env-file')?.slice(),
+    'project-name': last('project-name'),
+    'project-directory': last('project-directory'),
+    profile: undefined,
+  }
+  return requestNames(args, kind).catch(() => [])
+}
+
+async function requestNames(args: ProjectArguments, kind: ValueKind): Promise<readonly string[]> {
+  const node = openNode(args)
+  switch (kind) {
+    case 'units':
+      return (await node.get<UnitFilesAnswer>('/v1/unit-files')).unitFiles.map(nameOf)
+    case 'machines':
+      return (await node.get<MachinesAnswer>('/v1/machines')).machines.map(machineArgument)
+    case 'pending-machines':
+      return (
+        await node.get<{ machines: readonly PendingMachine[] }>('/v1/machines/pending')
+      ).machines.map(machineArgument)
+    case 'projects':
+      return (await node.get<ProjectsAnswer>('/v1/projects')).projects.map(nameOf)
+    case 'services':
+      return args['project-name'] === undefined || args.file !== undefined
+        ? servicesInFile(args)
+        : (await readRevision(node, args['project-name'])).services.map(nameOf)
+    case 'contexts':
+      return contextNames(args.environment.configFiles)
+    // The shell lists these itself.
+    case 'files':
+    case 'directories':
+      return []
+    default:
+      return assertNever(kind)
+  }
+}
+
+const nameOf = ({ name }: { readonly name: string }): string => name
+
+async function servicesInFile(args: ProjectArguments): Promise<readonly string[]> {
+  const services = (await readProject(args)).loaded.root.entries.get('services')
+  return services?.kind === 'mapping' ? [...services.entries.keys()] : []
+}
