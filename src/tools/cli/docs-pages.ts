@@ -31,6 +31,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('operations', 'Operations', 'Operate a cluster; all error codes'),
   ],
   Reference: [
+    page('command-line', 'Command line', 'Several clusters, completion in the shell, colour'),
     page('units', 'Unit files', 'Unit files: all keys and flags of "docker run"'),
     page('kv', 'Keys and values', 'Keys and values for programs'),
     page('etcd', "etcd's APIs", "Use etcd's clients"),
