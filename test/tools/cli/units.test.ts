@@ -436,3 +436,23 @@ t.test('a plan with --replace reads the template of an instance again', async (t
   t.match(await jangada('plan hello@1'), { code: 0, out: /hello@1\.service +stay/ })
   t.match(await jangada('plan hello@1 --replace'), { code: 0, out: /hello@1\.service +replace/ })
 })
+
+t.test('a plan refuses the host units that a start refuses while host units are off', async (t) => {
+  const { node, files, jangada } = await makeTestCluster(t)
+  simulateAgents(t, node)
+  const hostUnit = '[Service]\nExecStart=/opt/bin/agent\n'
+  files.set('submitted.service', hostUnit).set('loaded.service', hostUnit)
+  await jangada('settings host-units=on')
+  await jangada('submit submitted.service')
+  await jangada('load loaded.service')
+  files.delete('submitted.service')
+  files.set('new.service', hostUnit)
+  t.notMatch((await jangada('plan new submitted')).out, /refused/)
+  await jangada('settings host-units=off')
+  for (const [unit, isRefused] of Object.entries({ new: true, submitted: true, loaded: false })) {
+    const plan = await jangada(`plan ${unit}`)
+    const start = await jangada(`start ${unit}`)
+    const refusals = [plan.out, start.err].map((text) => text.includes('host units are off'))
+    t.same(refusals, [isRefused, isRefused], unit)
+  }
+})

@@ -160,11 +160,12 @@ export async function decideNew(
   for (const feature of new Set([...options.map(featureOfKey), ...features])) {
     if (feature !== undefined) await readAndRequireFeature(context.store, feature)
   }
-  await requireHostUnitsOn(context, spec, source.fileName)
+  const areHostUnitsAllowed = await areHostUnitsOn(context)
+  if (!areHostUnitsAllowed) refuseHostUnit(spec, source.fileName)
   if (kind !== 'template' && spec.runsAs === 'container') {
     await requireSecretAccess(context, rights, spec)
   }
-  const mayRunOnHost = rights.mayUseHostUnits && (await areHostUnitsOn(context))
+  const mayRunOnHost = rights.mayUseHostUnits && areHostUnitsAllowed
   const hash = unitHash(options)
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const submittedMs = context.clock.wallMs()
@@ -196,13 +197,9 @@ export async function decideNew(
 const areHostUnitsOn = async ({ store }: StoreContext): Promise<boolean> =>
   (await readLocalRecord(store, clusterSettings, 'cluster'))?.value.hostUnits === true
 
-/** Throws JGD_FORBIDDEN for a host unit, unless the setting `host-units` is on. */
-async function requireHostUnitsOn(
-  context: StoreContext,
-  spec: UnitSpec,
-  fileName: string,
-): Promise<void> {
-  if (spec.runsAs === 'container' || (await areHostUnitsOn(context))) return
+/** Throws JGD_FORBIDDEN for a host unit. Call it while the setting `host-units` is off. */
+export function refuseHostUnit(spec: UnitSpec, fileName: string): void {
+  if (spec.runsAs === 'container') return
   throw new JangadaError(
     'JGD_FORBIDDEN',
     `host units are off, and ${describeHostUnit(spec, fileName)}`,
@@ -210,6 +207,16 @@ async function requireHostUnitsOn(
       hint: 'to let units run as root on the machines: jangada settings host-units=on',
     },
   )
+}
+
+/**
+ * Like `refuseHostUnit`, for the start of an existing unit. A placed unit may be started even when host units are
+ * off. Otherwise `restart` would leave it stopped.
+ */
+export function refuseInactiveHostUnit(record: UnitRecord): void {
+  if (record.desired !== 'inactive' || unitFileOf(record).rules?.needsSystemd !== true) return
+  const parsed = parseUnit(record.name, record.file)
+  if (parsed.ok) refuseHostUnit(parsed.spec, record.name)
 }
 
 /**
@@ -252,11 +259,7 @@ export async function decideDesired(
   if (desired === found.value.desired) {
     return { value: toAnswer(record, kind), compare, then: crashDeletion }
   }
-  // A placed unit may be started even when host units are off. Otherwise `restart` would leave it stopped.
-  if (found.value.desired === 'inactive' && unitFileOf(found.value).rules?.needsSystemd === true) {
-    const parsed = parseUnit(name, found.value.file)
-    if (parsed.ok) await requireHostUnitsOn(context, parsed.spec, name)
-  }
+  if (!(await areHostUnitsOn(context))) refuseInactiveHostUnit(found.value)
   const message = `the desired state of ${name} is now ${desired}`
   return {
     value: toAnswer(record, kind),

@@ -34,6 +34,8 @@ import {
   hasContent,
   missingReplacementError,
   parseNewFile,
+  refuseHostUnit,
+  refuseInactiveHostUnit,
   requireName,
   missingTemplateError,
 } from './decisions.ts'
@@ -197,13 +199,17 @@ async function withUnits(
   const ordered = request.units.toSorted(
     (a, b) => Number(isTemplate(b.name)) - Number(isTemplate(a.name)),
   )
+  const options = {
+    replace: request.replace === true,
+    areHostUnitsOn: records.settings?.hostUnits === true,
+  }
   const remaining = { characters: textCharactersMax, patterns: patternsMax, ports: portsMax }
   for (const { name, file } of ordered) {
     remaining.characters -= (file ?? fileFor(units, name)).length
     if (remaining.characters < 0)
       throw tooLargeError(`${textCharactersMax} characters of unit files`)
     try {
-      const record = recordOf(rights, units, name, file, request.replace === true)
+      const record = recordOf(rights, units, name, file, options)
       units.set(name, record)
       names.add(name)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
@@ -242,13 +248,17 @@ function recordOf(
   units: ReadonlyMap<string, UnitRecord>,
   text: string,
   file: string | undefined,
-  replace: boolean,
+  { replace, areHostUnitsOn }: { readonly replace: boolean; readonly areHostUnitsOn: boolean },
 ): UnitRecord {
   const name = requireName(text)
   const desired = name.kind === 'template' ? 'inactive' : 'launched'
   const found = units.get(name.name)
   requireAccess(rights, name.name, found)
-  if (file === undefined && found !== undefined && !replace) return { ...found, desired }
+  const keep = (record: UnitRecord): UnitRecord => {
+    if (!areHostUnitsOn && desired !== 'inactive') refuseInactiveHostUnit(record)
+    return { ...record, desired }
+  }
+  if (file === undefined && found !== undefined && !replace) return keep(found)
   const template = name.templateName === undefined ? undefined : units.get(name.templateName)
   const source = file ?? template?.file
   if (file === undefined && template !== undefined) requireAccess(rights, template.name)
@@ -259,11 +269,12 @@ function recordOf(
   const parsed = parseNewFile(name.name, { text: source, fileName })
   const hash = unitHash(parsed.options)
   const isSame = found !== undefined && hasContent(found, hash)
-  if (isSame) return { ...found, desired }
+  if (isSame) return keep(found)
   if (found !== undefined && !replace) {
     throw otherContentError(name.name, found.hash, hash)
   }
   requireMaySubmit(rights, parsed, fileName)
+  if (!areHostUnitsOn) refuseHostUnit(parsed.spec, fileName)
   return {
     v: 1,
     name: name.name,
