@@ -308,3 +308,16 @@ t.test('commands and options that only Docker Compose has say what to do instead
     )
   t.match(await compose('pull web'), { code: 2, err: /pull_policy: always/ })
 })
+
+t.test('"ps -q" prints only the ids of running containers', async (t) => {
+  const { node, write, compose } = await shop(t)
+  write(web, db)
+  await compose('up -d')
+  node.store.put(
+    state(node, 'shop-web@1.service', ids.n1, { containerId: 'web-id' }),
+    state(node, 'shop-db@1.service', ids.n1, { containerId: 'db-id', active: 'failed' }),
+  )
+  t.same(await compose('ps -q'), { code: 0, out: 'web-id\n', err: '' })
+  t.same(await compose('ps -q db'), { code: 0, out: '', err: '' })
+  t.equal((await compose('ps -aq')).out, 'db-id\nweb-id\n')
+})

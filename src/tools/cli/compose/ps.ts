@@ -98,7 +98,12 @@ export const ps = defineCommand({
         all: {
           alias: 'a',
           type: 'boolean',
-          describe: 'Has no effect: stopped containers are always listed',
+          describe: 'With --quiet, also print stopped containers; the table always has them',
+        },
+        quiet: {
+          alias: 'q',
+          type: 'boolean',
+          describe: 'Print only the ids of running containers',
         },
       }),
   handler: async (args) => {
@@ -107,7 +112,10 @@ export const ps = defineCommand({
     const state = await readState(node, project)
     const units = state.units.filter(({ service }) => services.some(({ name }) => name === service))
     if (args.json) printJson(args.environment, { ...state, units })
-    else printContainers(args, state, services)
+    else if (args.quiet) {
+      const listed = units.filter(({ active }) => args.all === true || active === 'active')
+      args.environment.printLines(listed.flatMap(({ containerId }) => containerId || []))
+    } else printContainers(args, state, services)
   },
 })
 
