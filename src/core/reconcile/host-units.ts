@@ -11,6 +11,7 @@
  * - It is bound to a unit that has ended.
  * - It was fenced.
  */
+import { containerServiceMessage, missingServiceMessage } from '../../base/activation-messages.ts'
 import type { HostUnitStart, HostUnitStatus, InstalledHostUnit } from '../../base/host-units.ts'
 import type { UnitName } from '../../base/ids.ts'
 import {
@@ -425,8 +426,8 @@ function waitReasonOf(
   const { activates } = rules
   if (activates !== undefined && !systemdRequires.includes(activates)) {
     return input.containerUnits.has(activates)
-      ? `cannot activate the container unit ${activates}: add RunAs=host to it`
-      : `needs ${activates} on this machine: load it, and place both together with MachineOf=`
+      ? containerServiceMessage(activates)
+      : missingServiceMessage(activates)
   }
   const missing = systemdRequires.find(
     (other) => input.desired.has(other) && !input.installed.has(other),

@@ -1,5 +1,9 @@
 /** The output of `why`, and of commands that wait for a unit, when the unit has no machine. */
 import t from 'tap'
+import {
+  containerServiceMessage,
+  missingServiceMessage,
+} from '../../../src/base/activation-messages.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
@@ -179,4 +183,29 @@ t.test('a waiting command shows what a slow unit is doing', async (t) => {
   const { code, err } = await jangada('start slow.service', { sleep, monotonicMs: () => nowMs })
   t.equal(code, 0)
   t.equal(err, 'slow.service is still activating (pulling) on n1 (10.77.0.1): busybox: 3 of 9 MB\n')
+})
+
+t.test('a start does not wait for a timer whose service is missing', async (t) => {
+  const { node, files, jangada } = await makeTestCluster(t)
+  await jangada('settings host-units=on')
+  files.set('backup.timer', '[Timer]\nOnCalendar=daily\n')
+  await jangada('start backup.timer --no-block')
+  node.store.put(placement('backup.timer', ids.n1))
+  const start = (message: string, activeAfterMs = Infinity) => {
+    const waiting = { active: 'activating', sub: 'waiting', message } as const
+    node.store.put(state(node, 'backup.timer', ids.n1, waiting))
+    let nowMs = 0
+    const sleep = async (ms: number): Promise<void> => {
+      nowMs += ms
+      if (nowMs === activeAfterMs) node.store.put(state(node, 'backup.timer', ids.n1))
+    }
+    return jangada('start backup.timer', { monotonicMs: () => nowMs, sleep })
+  }
+  const missing = missingServiceMessage('backup.service')
+  for (const message of [missing, containerServiceMessage('backup.service')]) {
+    const out = `Unit backup.timer cannot start yet on n1 (10.77.0.1): ${message}\n`
+    t.has(await start(message), { code: 1, out })
+  }
+  t.match(await start(missing, 2000), { code: 0 }, 'the service may arrive a little later')
+  t.match(await start('waits for db.service', 8000), { code: 0 }, 'other waits continue')
 })

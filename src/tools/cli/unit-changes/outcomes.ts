@@ -1,4 +1,5 @@
 /** Decides when a unit has reached the state that a command waits for. */
+import { isActivationMessage } from '../../../base/activation-messages.ts'
 import type { UnitAnswer, UnitRow, UnitsAnswer } from '../../../node/api/answers.ts'
 import { type NodeClient, encodeUrlPart } from '../node-client.ts'
 import { hasEnded, machineOf } from '../units/unit-row.ts'
@@ -15,6 +16,8 @@ export type CheckOutcome = (
 
 /** If a launched unit is still "dead" this long after its placement, it counts as ended. */
 const endedAfterMs = 5000
+/** A service that is loaded together with its timer reaches the machine within this time. */
+const serviceArrivesMs = 5000
 /** A machine that was unreachable for only a moment sends heartbeats again within this time. */
 const lostForMs = 10_000
 
@@ -30,6 +33,9 @@ export const launchOutcome: CheckOutcome = (rows, unchangedMs, name) => {
   const reason = row.message === '' ? '' : `: ${row.message}`
   if (row.active === 'failed') {
     return { ok: false, text: `Unit ${name} failed on ${machine}${reason}` }
+  }
+  if (isActivationMessage(row.message) && unchangedMs >= serviceArrivesMs) {
+    return { ok: false, text: `Unit ${name} cannot start yet on ${machine}${reason}` }
   }
   const isPlaced = row.machine !== null || row.ended === true
   const isDead = isPlaced && row.active === 'inactive' && row.sub === 'dead'
