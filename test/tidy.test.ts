@@ -86,7 +86,8 @@ t.test('files and functions are within their size limits', (t) => {
     longFunctions(file.code, functionLinesMax).map(
       ({ line, lines }) => `${file.path}:${line}: a function of ${lines} lines`,
     )
-  const files = [...sources, ...scripts, ...tests]
+  const written = sources.filter(({ path: file }) => !file.includes('/generated/'))
+  const files = [...written, ...scripts, ...tests]
   t.same(files.flatMap(longFile), [])
   t.same(files.flatMap(longFunction), [])
   t.end()

@@ -1,17 +1,22 @@
-/** The API client of the commands. Requests and responses are JSON. Error responses become a `JangadaError`. */
+/**
+ * The API client of the commands. Its methods are generated from the API document, and this file sends their
+ * requests. Error responses become a `JangadaError`.
+ */
 import { type ErrorBody, JangadaError } from '../../base/errors.ts'
 import type { Listing } from '../../node/api/answers.ts'
 import type { ClientRequest, ClientResponse, HttpClient } from '../../ports/http-client.ts'
 import type { GlobalArguments } from './command.ts'
 import { connect, type ConnectionArguments } from './connection.ts'
 import type { CliEnvironment } from './environment.ts'
+import { type OperationRequest, Operations, type RequestQuery } from './generated/api.ts'
 
-type Method = ClientRequest['method']
+/** The query of an operation that has no other argument. */
+export type QueryOf<Name extends keyof Operations> = NonNullable<Parameters<Operations[Name]>[0]>
 
 /** Larger than any response, even a list of 100,000 units with long names. */
 const answerBytesMax = 256 * 1024 * 1024
 
-export class NodeClient {
+export class NodeClient extends Operations {
   readonly #open: () => Promise<HttpClient>
   #http: Promise<HttpClient> | undefined
   readonly #environment: Pick<CliEnvironment, 'signal' | 'stderr'>
@@ -22,57 +27,40 @@ export class NodeClient {
     open: () => Promise<HttpClient>,
     environment: Pick<CliEnvironment, 'signal' | 'stderr'>,
   ) {
+    super()
     this.#open = open
     this.#environment = environment
   }
 
-  async #request(request: Omit<ClientRequest, 'signal'>): Promise<ClientResponse> {
-    this.#http ??= this.#open()
-    return (await this.#http).request({ ...request, signal: this.#environment.signal })
+  protected override async requestJson<Answer>(request: OperationRequest): Promise<Answer> {
+    return this.#read<Answer>(await this.#send(request))
+  }
+
+  /** The response can be read while a body of bytes is still being sent. */
+  protected override async requestStream(
+    request: OperationRequest,
+  ): Promise<AsyncIterable<Uint8Array>> {
+    const response = await this.#send(request)
+    if (response.status >= 400) await this.#read(response)
+    return response.chunks
   }
 
   get<T>(path: string): Promise<T> {
-    return this.call<T>('GET', path)
+    return this.requestJson({ method: 'GET', path })
   }
 
-  async call<T>(method: Method, path: string, value?: unknown): Promise<T> {
-    const response = await this.#request({
+  stream(path: string): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({ method: 'GET', path })
+  }
+
+  async #send({ method, path, query = {}, body }: OperationRequest): Promise<ClientResponse> {
+    this.#http ??= this.#open()
+    return (await this.#http).request({
       method,
-      path,
-      ...(value === undefined ? {} : { body: { kind: 'json', value } }),
+      path: path + formatQuery(query),
+      ...(body !== undefined && { body: bodyOf(body) }),
+      signal: this.#environment.signal,
     })
-    return this.#read<T>(response)
-  }
-
-  async upload<T>(
-    path: string,
-    chunks: AsyncIterable<Uint8Array>,
-    method: 'POST' | 'PUT' = 'POST',
-  ): Promise<T> {
-    const body = { kind: 'stream', chunks } as const
-    return this.#read<T>(await this.#request({ method, path, body }))
-  }
-
-  /** Resolves with the response body as a stream. With `value`, the request is a POST. */
-  async stream(path: string, value?: unknown): Promise<AsyncIterable<Uint8Array>> {
-    const response = await this.#request(
-      value === undefined
-        ? { method: 'GET', path }
-        : { method: 'POST', path, body: { kind: 'json', value } },
-    )
-    if (response.status >= 400) await this.#read(response)
-    return response.chunks
-  }
-
-  /** Sends `chunks` and receives the response body at the same time, both as streams. */
-  async exchange(
-    path: string,
-    chunks: AsyncIterable<Uint8Array>,
-  ): Promise<AsyncIterable<Uint8Array>> {
-    const body = { kind: 'stream', chunks } as const
-    const response = await this.#request({ method: 'POST', path, body })
-    if (response.status >= 400) await this.#read(response)
-    return response.chunks
   }
 
   async #read<T>(response: ClientResponse): Promise<T> {
@@ -99,6 +87,19 @@ export class NodeClient {
     )
   }
 }
+
+/** For example `?a=1&b=2`. Undefined values are left out, and a list repeats its name. */
+function formatQuery(query: RequestQuery): string {
+  const pairs = Object.entries(query).flatMap(([name, values = []]) =>
+    [values].flat().map((value) => `${name}=${encodeURIComponent(value)}`),
+  )
+  return pairs.length === 0 ? '' : `?${pairs.join('&')}`
+}
+
+const bodyOf = (body: object): NonNullable<ClientRequest['body']> =>
+  Symbol.asyncIterator in body
+    ? { kind: 'stream', chunks: body as AsyncIterable<Uint8Array> }
+    : { kind: 'json', value: body }
 
 async function readAll({ chunks }: ClientResponse): Promise<string> {
   const parts: string[] = []

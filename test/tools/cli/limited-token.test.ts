@@ -80,3 +80,13 @@ t.test('a dashboard sees states with a monitor token', async (t) => {
   }
   t.match(await jangada('cat web', monitor), { code: 1, err: /needs "read"/ })
 })
+
+t.test('with a monitor token, the status names a failed unit without its message', async (t) => {
+  const cluster = await makeTestCluster(t)
+  const { jangada, files, node } = cluster
+  simulateAgents(t, node, () => 'fails')
+  files.set('web.service', unitFile())
+  await jangada('start web.service')
+  const { out } = await jangada('status', await withToken(cluster, { scope: 'monitor' }))
+  t.match(out, 'web.service is failed (failed)')
+})

@@ -51,7 +51,7 @@ import {
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, uploadOf } from '../route.ts'
 import { string } from '../fields.ts'
-import { content } from '../responses.ts'
+import { content, described } from '../responses.ts'
 
 /** The largest number of keys in one response. The store also limits the size of a response in bytes. */
 export const keysPerPageMax = maxRowsPerRange
@@ -67,7 +67,9 @@ const leaseField = Type.Optional(
 
 /** JSON numbers above this bound are not exact. */
 export const revisionSchema = Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER })
-export const encodingSchema = Type.Optional(kvEncodingSchema)
+export const encodingSchema = Type.Optional(
+  described(kvEncodingSchema, 'How values are written. The default is text where possible.'),
+)
 /** The fields by which a request selects keys: see `selectionOf`. */
 export const selectionQuery = {
   key: Type.Optional(

@@ -77,7 +77,8 @@ const simplifications: readonly ((schema: JsonSchema) => JsonSchema)[] = [
     if (typeof first?.type !== 'string' || second?.type !== 'null' || third !== undefined) {
       return schema
     }
-    return 'enum' in first || 'const' in first
+    // Some generators drop the null from `type: [object, null]`.
+    return 'enum' in first || 'const' in first || ['object', 'array'].includes(first.type)
       ? schema
       : { ...first, ...rest, type: [first.type, 'null'] }
   },
@@ -92,7 +93,7 @@ const simplifications: readonly ((schema: JsonSchema) => JsonSchema)[] = [
     const [pattern, additionalProperties] = first
     if (pattern === '^.*$') return { ...rest, additionalProperties }
     return rest['additionalProperties'] === false
-      ? { ...rest, propertyNames: { pattern }, additionalProperties }
+      ? { ...rest, propertyNames: { type: 'string', pattern }, additionalProperties }
       : schema
   },
 ]

@@ -1,8 +1,7 @@
-import type { AuditAnswer, AuditRow } from '../../../node/api/operation-answers.ts'
+import type { AuditRow } from '../../../node/api/operation-answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { agoText, idText } from '../format.ts'
-import { queryOf } from '../kv/values.ts'
-import { type NodeClient, openNode } from '../node-client.ts'
+import { type NodeClient, openNode, type QueryOf } from '../node-client.ts'
 import { durationMs, tableOptions, text, wholeNumber } from '../options.ts'
 import { type Column, formatColumns, printJson, printTable } from '../output.ts'
 import { resolveUnit } from '../units/unit-names.ts'
@@ -95,7 +94,7 @@ export const audit = defineCommand({
       await followEntries(args, node, query)
       return
     }
-    const answer = await node.get<AuditAnswer>(`/v1/audit${queryOf(query)}`)
+    const answer = await node.readAuditLog(query)
     if (json) printJson(environment, answer)
     else printTable(args, columns(nowMs), answer.entries, 'no entry matches')
     if (answer.silentMachines.length === 0) return
@@ -119,7 +118,7 @@ type AuditArguments = Parameters<typeof printTable>[0] & { readonly json?: boole
 async function followEntries(
   { environment, json, full = false }: AuditArguments,
   node: NodeClient,
-  query: Readonly<Record<string, string | number | undefined>>,
+  query: QueryOf<'readAuditLog'>,
 ): Promise<void> {
   const { signal, sleep, wallMs } = environment
   /** The time of each printed entry, by the text of the entry. */
@@ -127,9 +126,7 @@ async function followEntries(
   let { since } = query
   let { limit } = query
   while (!signal.aborted) {
-    const { entries } = await node.get<AuditAnswer>(
-      `/v1/audit${queryOf({ ...query, since, limit })}`,
-    )
+    const { entries } = await node.readAuditLog({ ...query, since, limit })
     const added = entries.filter((entry) => !printed.has(JSON.stringify(entry)))
     for (const entry of added) printed.set(JSON.stringify(entry), entry.atMs)
     const cells = added.map((row) => columns(wallMs()).map(({ cell }) => cell(row, full) || '-'))
@@ -138,7 +135,7 @@ async function followEntries(
     )
     // A node's clock can be ahead. Capping the time at now avoids skipping new entries from the other nodes.
     const newestMs = Math.min(wallMs(), Math.max(0, ...printed.values()))
-    since = Math.max(Number(query['since'] ?? 0), newestMs - overlapMs)
+    since = Math.max(query.since ?? 0, newestMs - overlapMs)
     limit = linesMax
     printed = new Map(
       [...printed].filter(([, atMs]) => atMs >= newestMs - overlapMs).slice(-printedMax),

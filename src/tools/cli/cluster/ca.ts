@@ -1,4 +1,4 @@
-import type { CaAnswer, CaRotated } from '../../../node/api/answers.ts'
+import type { CaAnswer } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup, type GlobalArguments } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { agoText, countText } from '../format.ts'
@@ -20,7 +20,7 @@ const show = defineCommand({
       ),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).get<CaAnswer>('/v1/ca')
+    const answer = await openNode(args).getCa()
     if (json) {
       printJson(environment, answer)
       return
@@ -56,7 +56,7 @@ const rotate = defineCommand({
   handler: async (args) => {
     const { environment, force = false, json, setExitCode } = args
     const node = openNode(args)
-    const rotated = await node.call<CaRotated>('POST', '/v1/ca/rotation', { force })
+    const rotated = await node.rotateCa({ force })
     if (!json) {
       environment.printLines(
         rotated.isStarted
@@ -93,7 +93,7 @@ async function waitForCertificates(
     if (!answer.isRotating || environment.signal.aborted) return answer
     await environment.sleep(pollMs)
     if (environment.signal.aborted) return answer
-    answer = await node.get<CaAnswer>('/v1/ca')
+    answer = await node.getCa()
   }
 }
 

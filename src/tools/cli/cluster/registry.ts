@@ -4,7 +4,7 @@ import type { RegistryRow } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { prompt, readPiped } from './prompt.ts'
@@ -45,8 +45,7 @@ const login = defineCommand({
       setExitCode(interruptedCode)
       return
     }
-    const path = `/v1/registries/${encodeUrlPart(registry)}`
-    const row = await openNode(args).call<RegistryRow>('PUT', path, credentials)
+    const row = await openNode(args).setRegistry(registry, credentials)
     if (json) printJson(environment, row)
     else
       environment.printLines(`All machines now pull from ${registry} as ${credentials.username}\n`)
@@ -91,7 +90,7 @@ const logout = defineCommand({
   handler: async (args) => {
     const { environment, json } = args
     const registry = registryName(args.registry)
-    await openNode(args).call('DELETE', `/v1/registries/${encodeUrlPart(registry)}`)
+    await openNode(args).deleteRegistry(registry)
     if (json) printJson(environment, { registry })
     else environment.printLines(`Credentials for ${registry} deleted\n`)
   },
@@ -109,9 +108,7 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).get<{ registries: readonly RegistryRow[] }>(
-      '/v1/registries',
-    )
+    const answer = await openNode(args).listRegistries()
     if (json) printJson(environment, answer)
     else {
       const emptyMessage = 'no credentials are stored\nnext: jangada registry login REGISTRY'

@@ -4,7 +4,7 @@ import type { SecretRow } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
-import { encodeUrlPart, openNode } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { tableOptions, text, texts } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { prompt } from './prompt.ts'
@@ -20,8 +20,6 @@ const secretPositional = {
   demandOption: true,
   describe: 'Name of the secret',
 } as const
-
-const pathOf = (name: string): string => `/v1/secrets/${encodeUrlPart(name)}`
 
 const set = defineCommand({
   command: 'set <name>',
@@ -52,8 +50,8 @@ const set = defineCommand({
       setExitCode(interruptedCode)
       return
     }
-    const body = { value: toBase64(value), encoding: 'base64', ...(allowed && { allowed }) }
-    const row = await openNode(args).call<SecretRow>('PUT', pathOf(name), body)
+    const body = { value: toBase64(value), encoding: 'base64', allowed } as const
+    const row = await openNode(args).setSecret(name, body)
     if (json) {
       printJson(environment, row)
       return
@@ -124,7 +122,7 @@ const allow = defineCommand({
       .epilogue('Running units are not affected until they start again.'),
   handler: async (args) => {
     const { environment, name, units, json } = args
-    const row = await openNode(args).call<SecretRow>('PUT', pathOf(name), { allowed: units })
+    const row = await openNode(args).setSecret(name, { allowed: units })
     if (json) printJson(environment, row)
     else environment.printLines(`Units that may use ${name}: ${allowedText(row)}\n`)
   },
@@ -140,7 +138,7 @@ const rm = defineCommand({
       .epilogue('With --force, running units continue, and cannot start again without the secret.'),
   handler: async (args) => {
     const { environment, name, force, json } = args
-    await openNode(args).call('DELETE', `${pathOf(name)}${force ? '?force' : ''}`)
+    await openNode(args).deleteSecret(name, force ? { force } : {})
     if (json) printJson(environment, { name })
     else environment.printLines(`Secret ${name} deleted\n`)
   },
@@ -161,7 +159,7 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).get<{ secrets: readonly SecretRow[] }>('/v1/secrets')
+    const answer = await openNode(args).listSecrets()
     if (json) printJson(environment, answer)
     else {
       const emptyMessage = 'no secrets are stored\nnext: jangada secret set NAME'

@@ -45,8 +45,8 @@ export const settings = defineCommand({
     const node = openNode(args)
     const answer =
       changes.length === 0
-        ? await node.get<SettingsAnswer>('/v1/settings')
-        : await node.call<SettingsAnswer>('PATCH', '/v1/settings', {
+        ? await node.listSettings()
+        : await node.changeSettings({
             settings: Object.fromEntries(changes),
           })
     if (args.json) printJson(args.environment, answer)

@@ -1,6 +1,6 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
-import type { NodeAnswer, StatusCounts, StatusReport } from '../../../node/api/answers.ts'
+import type { PublicUnitRow, StatusReport, UnitRow } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, sizeText } from '../format.ts'
 import { encryptionText } from '../network/encryption.ts'
@@ -43,30 +43,33 @@ export const status = defineCommand({
   },
 })
 
+/** The public and the scope `monitor` get only the public fields of units. */
+type Report = StatusReport<PublicUnitRow & Partial<UnitRow>>
+
 /**
  * On a restricted worker, even root needs a token for `/v1/status`. Without one, this function reads the
  * public status instead.
  */
-async function readStatus(node: NodeClient): Promise<StatusReport> {
+async function readStatus(node: NodeClient): Promise<Report> {
   try {
-    return await node.get<StatusReport>('/v1/status')
+    return await node.getStatus()
   } catch (error) {
     if (!isJangadaError(error, 'JGD_UNAUTHENTICATED')) throw error
-    const report = await node.get<StatusReport | StatusCounts>('/status')
+    const report = await node.getPublicStatus()
     // The cluster setting `status` may reduce the public status to counts.
     if (!('units' in report)) throw error
-    const own = await node.get<NodeAnswer>('/v1/node')
+    const own = await node.getNode()
     return { ...report, node: { ...own, role: 'worker' } }
   }
 }
 
-function storeText({ store: { usedBytes, userQuotaBytes, fullSinceMs } }: StatusReport): string {
+function storeText({ store: { usedBytes, userQuotaBytes, fullSinceMs } }: Report): string {
   const full = fullSinceMs === null ? '' : ', FULL'
   if (usedBytes === null || userQuotaBytes === null) return `unknown${full}`
   return `${sizeText(usedBytes)} of ${sizeText(userQuotaBytes)}${full}`
 }
 
-function clusterLines(report: StatusReport, nowMs: number): string[] {
+function clusterLines(report: Report, nowMs: number): string[] {
   const { node, leader, members, machines, units, events } = report
   const voters = members.filter(({ role }) => role === 'voter')
   const ready = machines.filter((machine) => machine.status === 'ready')
@@ -90,7 +93,7 @@ function clusterLines(report: StatusReport, nowMs: number): string[] {
   ]
   const unitProblems = launched
     .filter((unit) => !running.includes(unit) && !ended.includes(unit))
-    .map(({ name, active, sub, message }) =>
+    .map(({ name, active, sub, message = '' }) =>
       message === '' ? `${name} is ${active} (${sub})` : `${name} is ${active}: ${message}`,
     )
   const problems = [...clusterProblems(report), ...unitProblems]
@@ -104,7 +107,7 @@ function clusterLines(report: StatusReport, nowMs: number): string[] {
   ]
 }
 
-function clusterProblems({ store, machines }: StatusReport): string[] {
+function clusterProblems({ store, machines }: Report): string[] {
   const lost = machines.filter((machine) => machine.status === 'lost')
   const ready = machines.filter((machine) => machine.status === 'ready')
   return [

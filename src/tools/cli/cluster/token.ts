@@ -1,10 +1,10 @@
 import type { InferredOptionTypes } from 'yargs'
 import { caLifetime } from '../../../core/trust/certificate.ts'
 import { rightsText } from '../../../core/trust/token-limits.ts'
-import type { TokenCreated, TokenRow, TokensAnswer, UserRow } from '../../../node/api/answers.ts'
+import type { TokenRow, UserRow } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { choice, duration, tableOptions, texts, wholeNumber } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
@@ -76,7 +76,7 @@ const create = defineCommand({
     if (!isForMachines && (voter || ceiling !== undefined)) {
       throw usageError('--voter and --ceiling work only with --scope machine')
     }
-    const token = await openNode(args).call<TokenCreated>('POST', '/v1/tokens', {
+    const token = await openNode(args).createToken({
       ...requestedRights(args),
       // The API calls the scope `role`.
       role: scope,
@@ -145,7 +145,7 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).get<TokensAnswer>('/v1/tokens')
+    const answer = await openNode(args).listTokens()
     if (json) {
       printJson(environment, answer)
       return
@@ -186,7 +186,7 @@ const rm = defineCommand({
     const { environment, ids, json } = args
     const node = openNode(args)
     for (const id of ids) {
-      await node.call('DELETE', `/v1/tokens/${encodeUrlPart(id)}`)
+      await node.revokeToken(id)
       if (!json) environment.printLines(`Token ${id} revoked\n`)
     }
     if (json) printJson(environment, { removed: ids })

@@ -1,6 +1,6 @@
-import type { UserCreated, UserRow, UsersAnswer } from '../../../node/api/answers.ts'
+import type { UserCreated, UserRow } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
-import { encodeUrlPart, openNode } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { choice, completes, duration, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { requestedRights, rightsOptions, credentialColumns, warnAboutSilent } from './token.ts'
@@ -57,7 +57,7 @@ const add = defineCommand({
     const file = await environment.createFile(out)
     let user: UserCreated
     try {
-      user = await openNode(args).call<UserCreated>('POST', '/v1/users', {
+      user = await openNode(args).addUser({
         ...requestedRights(args),
         name,
         ttlMs,
@@ -111,7 +111,7 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).get<UsersAnswer>('/v1/users')
+    const answer = await openNode(args).listUsers()
     if (json) {
       printJson(environment, answer)
       return
@@ -135,7 +135,7 @@ const rm = defineCommand({
     const { environment, names, json } = args
     const node = openNode(args)
     for (const name of names) {
-      await node.call('DELETE', `/v1/users/${encodeUrlPart(name)}`)
+      await node.deleteUser(name)
       if (!json) environment.printLines(`User ${name} removed\n`)
     }
     if (json) printJson(environment, { removed: names })

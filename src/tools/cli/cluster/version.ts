@@ -13,7 +13,7 @@ export const version = defineCommand({
     const { environment, json } = args
     let node: VersionAnswer | null = null
     try {
-      node = await openNode(args).get<VersionAnswer>('/v1/version')
+      node = await openNode(args).getVersion()
     } catch (error) {
       if (!isJangadaError(error, 'JGD_UNREACHABLE')) throw error
     }

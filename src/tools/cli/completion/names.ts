@@ -1,8 +1,6 @@
 /** The names that completion offers: those of units, machines, projects, services and contexts. */
 import { assertNever } from '../../../base/assert.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
-import type { MachinesAnswer, PendingMachine, UnitFilesAnswer } from '../../../node/api/answers.ts'
-import type { ProjectsAnswer } from '../../../node/api/projects/answers.ts'
 import { type ProjectArguments, readProject, readRevision } from '../compose/project.ts'
 import { contextNames } from '../contexts/saved-contexts.ts'
 import { openNode } from '../node-client.ts'
@@ -50,15 +48,13 @@ async function requestNames(args: ProjectArguments, kind: ValueKind): Promise<re
   const node = openNode(args)
   switch (kind) {
     case 'units':
-      return (await node.get<UnitFilesAnswer>('/v1/unit-files')).unitFiles.map(nameOf)
+      return (await node.listUnitFiles()).unitFiles.map(nameOf)
     case 'machines':
-      return (await node.get<MachinesAnswer>('/v1/machines')).machines.map(machineArgument)
+      return (await node.listMachines()).machines.map(machineArgument)
     case 'pending-machines':
-      return (
-        await node.get<{ machines: readonly PendingMachine[] }>('/v1/machines/pending')
-      ).machines.map(machineArgument)
+      return (await node.listPendingMachines()).machines.map(machineArgument)
     case 'projects':
-      return (await node.get<ProjectsAnswer>('/v1/projects')).projects.map(nameOf)
+      return (await node.listProjects()).projects.map(nameOf)
     case 'services':
       return args['project-name'] === undefined || args.file !== undefined
         ? servicesInFile(args)

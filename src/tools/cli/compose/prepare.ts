@@ -11,13 +11,12 @@ import type {
   SecretPlan,
 } from '../../../core/compose/plan.ts'
 import { type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
-import type { MachinesAnswer } from '../../../node/api/answers.ts'
 import type { BuildLine, ServiceRecord } from '../../../node/api/projects/answers.ts'
 import type { PackedBlob, ProjectFiles } from '../../../ports/blobs.ts'
 import { sizeText } from '../format.ts'
 import type { NodeClient } from '../node-client.ts'
 import { splitLines } from '../units/logs.ts'
-import { problemText, projectPath } from './project.ts'
+import { problemText } from './project.ts'
 
 /** A larger directory is usually the data of a database that once ran on this computer. */
 const uploadBytesMax = 16 * 2 ** 20
@@ -86,8 +85,7 @@ async function machineIds(
   const named = services.flatMap(({ name, at, machine: only, excluded }) =>
     [only ?? [], excluded.machines].flat().map((machine) => ({ name, at, machine })),
   )
-  const { machines } =
-    named.length === 0 ? { machines: [] } : await node.get<MachinesAnswer>('/v1/machines')
+  const { machines } = named.length === 0 ? { machines: [] } : await node.listMachines()
   const idsOf = (wanted: string): readonly string[] =>
     machines.flatMap(({ id, name }) => (name === wanted || id === wanted ? id : []))
   const unknownMachine = named.find(({ machine }) => idsOf(machine).length === 0)
@@ -128,7 +126,7 @@ function requireSize(secret: SecretPlan): SecretPlan {
 }
 
 const hasBlob = async (node: NodeClient, digest: string): Promise<boolean> =>
-  (await node.get<{ exists: boolean }>(`/v1/blobs/${digest}`)).exists
+  (await node.checkBlob(digest)).exists
 
 async function upload(
   blob: PackedBlob,
@@ -138,7 +136,7 @@ async function upload(
 ): Promise<string> {
   if (await hasBlob(node, digest)) return digest
   progress(`Uploading ${label} (${sizeText(blob.bytes)})`)
-  await node.upload(`/v1/blobs/${digest}`, blob.archive(), 'PUT')
+  await node.putBlob(digest, blob.archive())
   return digest
 }
 
@@ -148,7 +146,7 @@ async function storeSecret(
   node: NodeClient,
 ): Promise<string> {
   const body = { name: name.replaceAll(/[^\w.-]/g, '-').slice(-48), value: toBase64(value) }
-  return (await node.call<{ name: string }>('POST', `${projectPath(project)}/secrets`, body)).name
+  return (await node.addProjectSecret(project, body)).name
 }
 
 async function build(project: string, plan: BuildPlan, options: PrepareOptions): Promise<Built> {
@@ -166,7 +164,7 @@ async function build(project: string, plan: BuildPlan, options: PrepareOptions):
     return earlier
   await upload(blob, context, `the build context of ${service}`, options)
   progress(`Building ${service}`)
-  for await (const text of splitLines(await node.stream('/v1/builds', { ...settings, context }))) {
+  for await (const text of splitLines(await node.buildImage({ ...settings, context }))) {
     const line = JSON.parse(text) as BuildLine
     if ('output' in line) progress(`  ${line.output}`)
     else if ('error' in line)

@@ -3,19 +3,18 @@ import type { Argv, InferredOptionTypes } from 'yargs'
 import { JangadaError } from '../../../base/errors.ts'
 import { type LoadedProject, loadProject } from '../../../core/compose/load.ts'
 import { type Problem, Report } from '../../../core/compose/values.ts'
-import type { Deployment } from '../../../node/api/projects/deployment.ts'
 import type {
   DeploymentAnswer,
   ProjectRow,
-  ProjectsAnswer,
   RevisionAnswer,
   ServiceRecord,
 } from '../../../node/api/projects/answers.ts'
 import type { ProjectFiles } from '../../../ports/blobs.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
-import { encodeUrlPart, type NodeClient } from '../node-client.ts'
+import type { NodeClient } from '../node-client.ts'
 import { text, texts } from '../options.ts'
 import type { CommandOutput } from '../output-filter.ts'
+import type { DeployProjectRequest } from '../generated/api.ts'
 
 /** These options may come before or after the subcommand. */
 export const projectOptions = {
@@ -85,27 +84,22 @@ export function requireValid({ stderr }: CommandOutput, { errors, warnings }: Re
   })
 }
 
-export const projectPath = (project: string): string => `/v1/projects/${encodeUrlPart(project)}`
-
 export const readRevision = (
   node: NodeClient,
   project: string,
   number?: number,
-): Promise<RevisionAnswer> =>
-  node.get(`${projectPath(project)}/revision${number === undefined ? '' : `?number=${number}`}`)
+): Promise<RevisionAnswer> => node.getProjectRevision(project, { number })
 
 /** Changes all units of the project at once. `start` names the services that must run afterwards. */
 export const deploy = (
   node: NodeClient,
   project: string,
-  deployment: Pick<Deployment, 'start' | 'basedOn' | 'rollsBack'> &
-    Pick<RevisionAnswer, 'services'>,
-): Promise<DeploymentAnswer> => node.call('PUT', projectPath(project), deployment)
+  deployment: DeployProjectRequest,
+): Promise<DeploymentAnswer> => node.deployProject(project, deployment)
 
 /** Rejects with JGD_NOT_FOUND. */
 export async function readState(node: NodeClient, project: string): Promise<ProjectRow> {
-  const [row] = (await node.get<ProjectsAnswer>(`/v1/projects?name=${encodeUrlPart(project)}`))
-    .projects
+  const [row] = (await node.listProjects({ name: project })).projects
   if (row !== undefined) return row
   throw new JangadaError('JGD_NOT_FOUND', `the project ${project} does not exist`, {
     hint: '"jangada compose ls" lists the projects; "jangada compose up" creates one',

@@ -1,9 +1,5 @@
 import type { UnitRow } from '../../../node/api/answers.ts'
-import type {
-  ProjectRow,
-  ProjectsAnswer,
-  ServiceRecord,
-} from '../../../node/api/projects/answers.ts'
+import type { ProjectRow, ServiceRecord } from '../../../node/api/projects/answers.ts'
 import { defineCommand } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -131,7 +127,7 @@ export const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment } = args
-    const answer = await openNode(args).get<ProjectsAnswer>('/v1/projects')
+    const answer = await openNode(args).listProjects()
     const columns: readonly Column<ProjectRow>[] = [
       { name: 'name', cell: ({ name }) => name },
       { name: 'revision', cell: ({ number }) => String(number) },

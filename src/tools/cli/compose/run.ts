@@ -3,9 +3,9 @@ import { oneOffName, oneOffOf } from '../../../core/compose/one-off.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { splitWords } from '../../../core/compose/process.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
-import type { UnitAnswer, UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/answers.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
-import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { text, texts } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
@@ -19,8 +19,6 @@ import { unplacedMsMax } from './wait.ts'
 
 /** How long to retry an unreachable node. The command keeps running while that node restarts. */
 const nodeRestartMsMax = 60_000
-
-const unitPath = (unit: string): string => `/v1/units/${encodeUrlPart(unit)}`
 
 /** Options of `docker compose run`. They are declared so that the error can say what to do instead. */
 const unsupportedOptions = {
@@ -106,13 +104,13 @@ export const run = defineCommand({
     const unit = `${plan.name}-${name}@1.service`
     environment.interruptOnHangUp()
     try {
-      await node.call('PUT', unitPath(unit), { file: prepared?.file, desired: 'launched' })
+      await node.submitUnit(unit, { file: prepared?.file, desired: 'launched' })
       args.setExitCode(await runAttached(args, node, { unit, hasTerminal }))
     } finally {
       // Ctrl-C ends the other requests, but must not leave the container running.
       const { signal } = new AbortController()
       await openNode({ ...args, environment: { ...environment, signal } })
-        .call('DELETE', unitPath(unit))
+        .destroyUnit(unit)
         .catch((error: unknown) => {
           // If the cluster refused the unit, the unit does not exist. JGD_NOT_FOUND must not hide that refusal.
           if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
@@ -143,7 +141,7 @@ async function startDependencies(
 /** Attaches to the unit's container when it is ready to start, and resolves with its exit code. */
 async function runAttached(
   args: GlobalArguments,
-  node: Pick<NodeClient, 'get'>,
+  node: Pick<NodeClient, 'getUnit'>,
   { unit, hasTerminal }: { readonly unit: string; readonly hasTerminal: boolean },
 ): Promise<number> {
   const until = stateWaiter(args, node, unit)
@@ -193,7 +191,7 @@ const hasFinished = (row: UnitRow): boolean =>
 /** Returns a function that waits for a state of the unit, and prints the unit's status meanwhile. */
 function stateWaiter(
   { environment, json }: GlobalArguments,
-  node: Pick<NodeClient, 'get'>,
+  node: Pick<NodeClient, 'getUnit'>,
   unit: string,
 ) {
   const startMs = environment.monotonicMs()
@@ -202,7 +200,7 @@ function stateWaiter(
     const endMs = environment.monotonicMs() + nodeRestartMsMax
     for (;;) {
       try {
-        return (await node.get<UnitAnswer>(unitPath(unit))).states[0]
+        return (await node.getUnit(unit)).states[0]
       } catch (error) {
         const mayRetry = environment.monotonicMs() < endMs && !environment.signal.aborted
         if (!mayRetry || !isJangadaError(error, 'JGD_UNREACHABLE')) throw error

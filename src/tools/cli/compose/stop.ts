@@ -2,10 +2,8 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { unitsOfService } from '../../../base/projects.ts'
 import { oneOffDescription } from '../../../core/compose/unit-file.ts'
-import type { UnitFilesAnswer, UnitsAnswer } from '../../../node/api/answers.ts'
-import type { DeploymentAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
-import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { requestState } from '../unit-changes/change-units.ts'
 import { pollMs } from '../unit-changes/options.ts'
@@ -13,7 +11,6 @@ import {
   chooseServices,
   deploy,
   projectNameOf,
-  projectPath,
   readRevision,
   servicesPositional,
   withProjectOptions,
@@ -32,7 +29,7 @@ async function waitUntilStopped(
   const remaining = new Set(units)
   const endMs = environment.monotonicMs() + args['wait-timeout'] * 1000
   for (;;) {
-    const { units: rows } = await node.get<UnitsAnswer>('/v1/units')
+    const { units: rows } = await node.listUnits()
     for (const unit of remaining) {
       const own = rows.filter(({ name }) => name === unit)
       const hasContainer = own.some(
@@ -78,13 +75,11 @@ export const down = defineCommand({
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]
     const hasRemoved = await handleOneOffs(args, node, project)
-    const answer = await node
-      .call<DeploymentAnswer>('DELETE', projectPath(project))
-      .catch((error: unknown) => {
-        // `run` needs no deployed project, so its containers may be all that there was.
-        if (hasRemoved && isJangadaError(error, 'JGD_NOT_FOUND')) return { units: [] }
-        throw error
-      })
+    const answer = await node.deleteProject(project).catch((error: unknown) => {
+      // `run` needs no deployed project, so its containers may be all that there was.
+      if (hasRemoved && isJangadaError(error, 'JGD_NOT_FOUND')) return { units: [] }
+      throw error
+    })
     if (args.wait)
       await waitUntilStopped(
         args,
@@ -112,10 +107,10 @@ async function handleOneOffs(
   node: NodeClient,
   project: string,
 ): Promise<boolean> {
-  const { unitFiles } = await node.get<UnitFilesAnswer>('/v1/unit-files')
+  const { unitFiles } = await node.listUnitFiles()
   const oneOffs = unitFiles.filter(({ description }) => description === oneOffDescription(project))
   for (const { name } of oneOffs) {
-    if (removes) await node.call('DELETE', `/v1/units/${encodeUrlPart(name)}`)
+    if (removes) await node.destroyUnit(name)
     const text = removes
       ? 'removed'
       : 'this container of "compose run" stays. To remove it: --remove-orphans'

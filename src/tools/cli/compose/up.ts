@@ -3,8 +3,7 @@ import { isJangadaError } from '../../../base/errors.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
-import type { VolumesAnswer } from '../../../node/api/answers.ts'
-import type { ProjectsAnswer, RevisionAnswer } from '../../../node/api/projects/answers.ts'
+import type { RevisionAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -147,10 +146,10 @@ export async function planForCluster(
   const node = openNode(args)
   const { loaded, files, report } = await readProject(args)
   if (report.errors.length > 0) requireValid(environment, report)
-  const { volumes } = await node.get<VolumesAnswer>('/v1/volumes')
+  const { volumes } = await node.listVolumes()
   const existingVolumes = new Set(volumes.map(({ name }) => name))
   const options = { profiles: args.profile ?? [], volumePaths: args.volume ?? [], existingVolumes }
-  const { projects } = await node.get<ProjectsAnswer>('/v1/projects')
+  const { projects } = await node.listProjects()
   const otherNetworks = projects.flatMap(({ name, networks }) =>
     name === loaded.name ? [] : networks,
   )

@@ -1,12 +1,12 @@
 /** Waits until the containers of a deployment are ready, and prints each step. */
-import type { UnitRow, WhyAnswer } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/answers.ts'
 import type {
   DeployedUnit,
   DeploymentAnswer,
   ServiceRecord,
 } from '../../../node/api/projects/answers.ts'
 import { noMachineCode } from '../environment.ts'
-import { encodeUrlPart, type NodeClient } from '../node-client.ts'
+import type { NodeClient } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
@@ -220,7 +220,7 @@ class RolloutWait {
 
   /** Prints why no machine may run the unit. Prints nothing and resolves with false if the obstacle is temporary. */
   async #explain({ name }: DeployedUnit): Promise<boolean> {
-    const { machines } = await this.#node.get<WhyAnswer>(`/v1/units/${encodeUrlPart(name)}/why`)
+    const { machines } = await this.#node.explainUnit(name)
     if (machines.some(({ verdict, isTemporary }) => verdict === 'possible' || isTemporary))
       return false
     this.#args.environment.stderr([

@@ -70,7 +70,7 @@ const add = defineCommand({
     const connection = await chooseConnection(args)
     // This checks the form of the endpoint and the token, also with --no-check.
     const client = openConnection(environment, connection)
-    if (args.check) await new NodeClient(async () => client, environment).get('/v1/version')
+    if (args.check) await new NodeClient(async () => client, environment).getVersion()
     const saved = { ...connection, name }
     await saveContext(configFiles, saved)
     if (args.json) printJson(environment, { name, ...publicFields(environment, saved) })

@@ -1,7 +1,7 @@
 import type { ImageNodeRow, ImageRow } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup } from '../command.ts'
 import { sizeText } from '../format.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { build } from './build.ts'
@@ -35,7 +35,7 @@ const ls = defineCommand({
   describe: 'List the system images, and the nodes that have them',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const answer = await openNode(args).get<{ images: readonly ImageRow[] }>('/v1/images')
+    const answer = await openNode(args).listImages()
     if (args.json) printJson(args.environment, answer)
     else {
       const emptyMessage = 'no system image\nnext: jangada image import FILE --sha256 HASH'
@@ -57,7 +57,7 @@ const rm = defineCommand({
       .epilogue('Machines that were booted from the image keep running.'),
   handler: async (args) => {
     const { environment, image: name, json } = args
-    await openNode(args).call('DELETE', `/v1/images/${encodeUrlPart(name)}`)
+    await openNode(args).deleteImage(name)
     if (json) printJson(environment, { removed: name })
     else environment.printLines(`Image ${name} deleted\n`)
   },

@@ -4,7 +4,7 @@ import { stateDirectoryOption } from '../cluster/machine-options.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { chooseNode } from '../connection.ts'
 import { sizeText } from '../format.ts'
-import { encodeUrlPart, openNode } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { text } from '../options.ts'
 import { printJson } from '../output.ts'
 
@@ -60,8 +60,7 @@ async function upload(
     return withProgress(args, chunks, bytes)
   }
   try {
-    const query = `sha256=${sha256}${name === undefined ? '' : `&name=${encodeUrlPart(name)}`}`
-    return await openNode(args).upload<ImageRow>(`/v1/images?${query}`, await open())
+    return await openNode(args).importImage(await open(), { sha256, name })
   } catch (error) {
     if (!isJangadaError(error, 'JGD_UNREACHABLE') || endpoint !== undefined) throw error
     const directory = stateDirectory ?? environment.defaults.stateDirectory

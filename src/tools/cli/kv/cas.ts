@@ -1,9 +1,9 @@
-import type { KvCasAnswer } from '../../../node/api/kv/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { text, wholeNumber } from '../options.ts'
 import { printJson } from '../output.ts'
 import { valueOf, valueOptions, valuePositional, valueText } from './values.ts'
+import type { CompareAndSwapKeyRequest } from '../generated/api.ts'
 
 export const cas = defineCommand({
   command: 'cas <key> [value]',
@@ -30,7 +30,7 @@ export const cas = defineCommand({
   handler: async (args) => {
     const { environment, key, json, setExitCode } = args
     const body = requestBody({ ...args, value: valueOf(args) })
-    const answer = await openNode(args).call<KvCasAnswer>('POST', '/v1/kv/cas', body)
+    const answer = await openNode(args).compareAndSwapKey(body)
     if (json) printJson(environment, answer)
     else if (answer.succeeded) environment.printLines(`revision ${answer.revision}\n`)
     else {
@@ -54,7 +54,7 @@ interface CompareAndSet {
   readonly lease: string | undefined
 }
 
-function requestBody(request: CompareAndSet): unknown {
+function requestBody(request: CompareAndSet): CompareAndSwapKeyRequest {
   const { key, value, expect, absent = false, revision, base64, lease } = request
   if ((value === undefined) !== (request.delete === true)) {
     throw usageError('give either a value or --delete')

@@ -1,8 +1,6 @@
-import type { KvDeleteAnswer } from '../../../node/api/kv/answers.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
-import { queryOf } from './values.ts'
 
 export const del = defineCommand({
   command: 'del <key>',
@@ -23,8 +21,7 @@ export const del = defineCommand({
       .epilogue('It is not an error if the key does not exist.'),
   handler: async (args) => {
     const { environment, key, prefix, json } = args
-    const query = queryOf(prefix ? { prefix: key } : { key })
-    const answer = await openNode(args).call<KvDeleteAnswer>('DELETE', `/v1/kv${query}`)
+    const answer = await openNode(args).deleteKeys(prefix ? { prefix: key } : { key })
     if (json) printJson(environment, answer)
     else environment.printLines(`${answer.deleted} deleted\n`)
   },

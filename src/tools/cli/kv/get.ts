@@ -1,16 +1,9 @@
 import { JangadaError } from '../../../base/errors.ts'
-import type { KvGetAnswer } from '../../../node/api/kv/answers.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
-import {
-  bytesOf,
-  queryOf,
-  readOptions,
-  readQuery,
-  warnLocalRead,
-  withStaleReadHint,
-} from './values.ts'
+import { bytesOf, readOptions, readQuery, warnLocalRead, withStaleReadHint } from './values.ts'
+import type { KvGetAnswer } from '../../../node/api/kv/answers.ts'
 
 export const get = defineCommand({
   command: 'get <key>',
@@ -30,12 +23,12 @@ export const get = defineCommand({
   handler: async (args) => {
     const { environment, key, json, setExitCode } = args
     const answer = await openNode(args)
-      .get<KvGetAnswer>(`/v1/kv${queryOf({ key, ...readQuery(args) })}`)
+      .readKeys({ key, ...readQuery(args) })
       .catch((error: unknown) => {
         throw withStaleReadHint(error, args)
       })
     warnLocalRead(environment, answer)
-    const { item } = answer
+    const { item } = answer as KvGetAnswer
     if (json) printJson(environment, answer)
     else if (item === null) {
       const hint = 'jangada kv ls'

@@ -1,9 +1,8 @@
-import type { KvLease, KvLeasesAnswer } from '../../../node/api/kv/answers.ts'
+import type { KvLeasesAnswer } from '../../../node/api/kv/answers.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { duration, durationMs, tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
-import { queryOf } from './values.ts'
 
 const ttlMsMin = 1000
 
@@ -39,7 +38,7 @@ const grant = defineCommand({
   handler: async (args) => {
     const { environment, ttl: ttlMs, json } = args
     if (ttlMs < ttlMsMin) throw usageError('the time to live must be at least 1s')
-    const lease = await openNode(args).call<KvLease>('POST', '/v1/kv/leases', { ttlMs })
+    const lease = await openNode(args).grantKvLease({ ttlMs })
     if (json) printJson(environment, lease)
     else environment.printLines(`${lease.id}\n`)
   },
@@ -57,7 +56,7 @@ const keepalive = defineCommand({
     const { environment, id, every: intervalMs, json } = args
     const node = openNode(args)
     for (;;) {
-      const answer = await node.call('POST', `/v1/kv/leases/${encodeUrlPart(id)}/keepalive`)
+      const answer = await node.renewKvLease(id)
       environment.printLines(json ? `${JSON.stringify(answer)}\n` : `lease ${id} renewed\n`)
       if (intervalMs === undefined) return
       await environment.sleep(intervalMs)
@@ -72,7 +71,7 @@ const revoke = defineCommand({
   builder: (yargs) => yargs.positional('id', leaseId),
   handler: async (args) => {
     const { environment, id, json } = args
-    const answer = await openNode(args).call('DELETE', `/v1/kv/leases/${encodeUrlPart(id)}`)
+    const answer = await openNode(args).revokeKvLease(id)
     if (json) printJson(environment, answer)
     else environment.printLines(`lease ${id} revoked and its keys deleted\n`)
   },
@@ -87,8 +86,7 @@ const ls = defineCommand({
     const node = openNode(args)
     const leases: LeaseRow[] = []
     for (let hasMore = true; hasMore;) {
-      const query = queryOf({ after: leases.at(-1)?.id })
-      const page = await node.get<KvLeasesAnswer>(`/v1/kv/leases${query}`)
+      const page = await node.listKvLeases({ after: leases.at(-1)?.id })
       leases.push(...page.leases)
       hasMore = page.more && page.leases.length > 0
     }

@@ -4,7 +4,6 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { tableOptions, wholeNumber } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import {
-  queryOf,
   type ReadArguments,
   readOptions,
   readQuery,
@@ -68,13 +67,11 @@ async function readPages(
 ): Promise<KvListAnswer> {
   const { prefix, limit = Infinity } = args
   const items: KvItem[] = []
-  const firstQuery = { prefix, ...readQuery(args), keysOnly: withValues ? undefined : 1 }
-  let query: Record<string, string | number | undefined> = firstQuery
+  let query = { prefix, ...readQuery(args), keysOnly: !withValues }
   for (;;) {
     const after = items.at(-1)?.key
     const pageLimit = Math.min(pageSize, limit - items.length)
-    const path = `/v1/kv${queryOf({ ...query, after, limit: pageLimit })}`
-    const page = await node.get<KvListAnswer>(path)
+    const page = (await node.readKeys({ ...query, after, limit: pageLimit })) as KvListAnswer
     items.push(...page.items)
     const isLast = !page.more || page.items.length === 0 || items.length >= limit
     if (isLast) return { ...page, items }

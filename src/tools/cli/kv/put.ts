@@ -3,7 +3,7 @@ import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { text } from '../options.ts'
 import { printJson } from '../output.ts'
-import { queryOf, valueOf, valueOptions, valuePositional } from './values.ts'
+import { valueOf, valueOptions, valuePositional } from './values.ts'
 
 export const put = defineCommand({
   command: 'put <key> [value]',
@@ -48,11 +48,14 @@ async function write(
   const node = openNode(args)
   if (file !== undefined) {
     const { chunks } = await args.environment.openFile(file)
-    return node.upload<KvPutAnswer>(`/v1/kv${queryOf({ key, lease })}`, chunks, 'PUT')
+    return node.putKey(chunks, { key, lease })
   }
-  return node.call<KvPutAnswer>('PUT', `/v1/kv${queryOf({ key })}`, {
-    value,
-    ...(base64 && { encoding: 'base64' }),
-    ...(lease !== undefined && { lease }),
-  })
+  return node.putKey(
+    {
+      value: value ?? '',
+      ...(base64 && { encoding: 'base64' }),
+      ...(lease !== undefined && { lease }),
+    },
+    { key },
+  )
 }

@@ -30,11 +30,8 @@ export const quota = defineCommand({
   handler: async (args) => {
     const { environment, size: quotaBytes, json } = args
     const node = openNode(args)
-    const path = '/v1/kv/quota'
     const answer =
-      quotaBytes === undefined
-        ? await node.get<KvQuotaAnswer>(path)
-        : await node.call<KvQuotaAnswer>('PUT', path, { quotaBytes })
+      quotaBytes === undefined ? await node.getQuota() : await node.setQuota({ quotaBytes })
     if (json) printJson(environment, answer)
     else environment.printLines(quotaLines(answer, environment.wallMs()))
   },

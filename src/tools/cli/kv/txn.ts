@@ -3,6 +3,7 @@ import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { valueText } from './values.ts'
+import type { RunTransactionRequest } from '../generated/api.ts'
 
 export const txn = defineCommand({
   command: 'txn <file>',
@@ -29,20 +30,17 @@ export const txn = defineCommand({
     const { environment, file, json, setExitCode } = args
     const text = await environment.readFile(file === '-' ? '/dev/stdin' : file)
     if (text === undefined) throw usageError(`the file ${file} does not exist`)
-    const answer = await openNode(args).call<KvTxnAnswer>(
-      'POST',
-      '/v1/kv/txn',
-      parseJson(file, text),
-    )
+    const answer = await openNode(args).runTransaction(parseJson(file, text))
     if (json) printJson(environment, answer)
     else environment.printLines(resultLines(answer))
     if (!answer.succeeded) setExitCode(1)
   },
 })
 
-function parseJson(file: string, text: string): unknown {
+/** The node checks the content. */
+function parseJson(file: string, text: string): RunTransactionRequest {
   try {
-    return JSON.parse(text) as unknown
+    return JSON.parse(text) as RunTransactionRequest
   } catch (error) {
     throw usageError(`${file} is not valid JSON: ${String(error)}`)
   }

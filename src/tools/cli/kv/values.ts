@@ -5,8 +5,8 @@ import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { KvItem, KvRead } from '../../../node/api/kv/answers.ts'
 import { usageError, wordsAfterDashes } from '../command.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
-import { encodeUrlPart } from '../node-client.ts'
 import { text, wholeNumber } from '../options.ts'
+import type { QueryOf } from '../node-client.ts'
 
 /** Options of every command that reads keys. */
 export const readOptions = {
@@ -41,18 +41,7 @@ export function valueOf(args: {
   return value
 }
 
-/** Builds a query string such as `?a=1&b=2`. Undefined values are left out. */
-export function queryOf(values: Readonly<Record<string, string | number | undefined>>): string {
-  const given = Object.entries(values).flatMap(([name, value]) =>
-    value === undefined ? [] : [`${name}=${encodeUrlPart(String(value))}`],
-  )
-  return given.length === 0 ? '' : `?${given.join('&')}`
-}
-
-export const readQuery = ({
-  local,
-  revision,
-}: ReadArguments): Record<string, string | number | undefined> => ({
+export const readQuery = ({ local, revision }: ReadArguments): QueryOf<'readKeys'> => ({
   consistency: local ? 'local' : undefined,
   revision,
 })

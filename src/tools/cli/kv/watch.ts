@@ -1,11 +1,11 @@
 import { type ErrorBody, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { KvChange, KvEvent, KvProgress } from '../../../node/api/kv/answers.ts'
 import { defineCommand, type GlobalArguments } from '../command.ts'
-import { openNode } from '../node-client.ts'
+import { openNode, type QueryOf } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import type { CommandOutput } from '../output-filter.ts'
 import { readEvents } from './server-sent-events.ts'
-import { queryOf, valueText } from './values.ts'
+import { valueText } from './values.ts'
 
 const retryMs = 500
 
@@ -65,9 +65,9 @@ const isTemporary = (error: unknown): boolean =>
 /** Prints the changes, and yields each revision up to which all changes were printed. */
 async function* printChanges(
   args: GlobalArguments,
-  query: Readonly<Record<string, string | number | undefined>>,
+  query: QueryOf<'watchKeys'>,
 ): AsyncGenerator<number> {
-  const chunks = await openNode(args).stream(`/v1/kv/watch${queryOf(query)}`)
+  const chunks = await openNode(args).watchKeys(query)
   for await (const { event, data } of readEvents(chunks)) {
     const value: unknown = JSON.parse(data)
     if (event === 'error') throw JangadaError.fromBody(value as ErrorBody)

@@ -1,5 +1,5 @@
 import { defineCommand } from '../command.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { completes, text } from '../options.ts'
 import { printJson } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
@@ -39,19 +39,11 @@ export const admit = defineCommand({
   handler: async (args) => {
     const { environment, machine, key: keyHash, voter, disk, 'erase-disk': eraseId, json } = args
     const { yes: isConfirmed = false } = args
-    const answer = await openNode(args).call<{ id: string; name: string; mayVote: boolean }>(
-      'POST',
-      `/v1/machines/${encodeUrlPart(machine)}/admit`,
-      {
-        ...(keyHash === undefined ? {} : { keyHash }),
-        ...(voter === undefined ? {} : { roleCeiling: voter ? 'voter' : 'worker' }),
-        ...(eraseId === undefined
-          ? disk
-            ? { disk: {} }
-            : {}
-          : { disk: { eraseId, isConfirmed } }),
-      },
-    )
+    const answer = await openNode(args).admitMachine(machine, {
+      ...(keyHash === undefined ? {} : { keyHash }),
+      ...(voter === undefined ? {} : { roleCeiling: voter ? 'voter' : 'worker' }),
+      ...(eraseId === undefined ? (disk ? { disk: {} } : {}) : { disk: { eraseId, isConfirmed } }),
+    })
     if (json) printJson(environment, answer)
     else {
       const role = answer.mayVote ? ', and may vote' : ''

@@ -2,7 +2,7 @@ import type { BootRow, BootsAnswer } from '../../../node/api/answers.ts'
 import type { GlobalArguments } from '../command.ts'
 import { defineCommand } from '../command.ts'
 import { countText, durationText } from '../format.ts'
-import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, formatColumns, printJson, printTable } from '../output.ts'
 
@@ -71,7 +71,7 @@ export const boots = defineCommand({
 })
 
 export const readBoots = (node: NodeClient, machine: string | undefined): Promise<BootsAnswer> =>
-  node.get(`/v1/boots${machine === undefined ? '' : `?machine=${encodeUrlPart(machine)}`}`)
+  node.listBoots({ machine })
 
 /** Many machines often have the same problem, so each problem is printed once. */
 function printProblems({ environment }: GlobalArguments, rows: readonly BootRow[]): void {

@@ -1,4 +1,3 @@
-import type { ConnectAnswer } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
@@ -20,7 +19,7 @@ export const connect = defineCommand({
       ),
   handler: async (args) => {
     const { environment, address, json } = args
-    const answer = await openNode(args).call<ConnectAnswer>('POST', '/v1/connect', { address })
+    const answer = await openNode(args).connectToMachine({ address })
     if (json) printJson(environment, answer)
     else environment.printLines(`connected to machine ${answer.machine} at ${address}\n`)
   },

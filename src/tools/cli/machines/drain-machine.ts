@@ -2,17 +2,10 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
 import { reasonsByMachine } from '../../../base/reasons-text.ts'
-import type {
-  MachineDetails,
-  MachinesAnswer,
-  UnitAnswer,
-  UnitRow,
-  UnitsAnswer,
-  WhyAnswer,
-} from '../../../node/api/answers.ts'
+import type { MachineDetails, UnitRow, WhyAnswer } from '../../../node/api/answers.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import { countText } from '../format.ts'
-import { type NodeClient, encodeUrlPart } from '../node-client.ts'
+import type { NodeClient } from '../node-client.ts'
 
 const pollMs = 500
 /** When no unit has left the machine within this time, the command prints why the remaining units stay. */
@@ -36,13 +29,13 @@ export const requestDrain = (
   machine: string,
   { deadlineMs, leavesCluster = false }: DrainRequest,
 ): Promise<{ id: string; name: string }> =>
-  node.call('POST', `/v1/machines/${encodeUrlPart(machine)}/drain`, {
+  node.drainMachine(machine, {
     ...(deadlineMs === undefined ? {} : { deadlineMs }),
     ...(leavesCluster && { leaves: leavesCluster }),
   })
 
 export async function findMachine(node: NodeClient, id: string): Promise<MachineDetails> {
-  const { machines } = await node.get<MachinesAnswer>('/v1/machines')
+  const { machines } = await node.listMachines()
   const machine = machines.find((each) => each.id === id)
   if (machine === undefined) throw usageError('the machine has left the cluster')
   return machine
@@ -109,7 +102,7 @@ export async function waitForDrain(
 
 /** Lists the units that remain on a draining machine, each with the reason why it stays. */
 async function remainingUnits(node: NodeClient, id: string): Promise<string[]> {
-  const { units } = await node.get<UnitsAnswer>('/v1/units')
+  const { units } = await node.listUnits()
   const lines: string[] = []
   for (const row of units.filter(({ machine }) => machine === id).slice(0, requestsMax)) {
     const reason = await reasonUnitStays(node, id, row)
@@ -125,10 +118,9 @@ async function reasonUnitStays(
   id: string,
   { name, active }: UnitRow,
 ): Promise<string | undefined> {
-  const path = `/v1/units/${encodeUrlPart(name)}`
   try {
-    if ((await node.get<UnitAnswer>(path)).isGlobal) return undefined
-    const { machines } = await node.get<WhyAnswer>(`${path}/why`)
+    if ((await node.getUnit(name)).isGlobal) return undefined
+    const { machines } = await node.explainUnit(name)
     const drainedMachine = machines.find((machine) => machine.id === id)
     if (active === 'deactivating' || drainedMachine?.verdict !== 'placed') return 'it is stopping'
     return otherMachinesText(machines.filter((machine) => machine.id !== id))

@@ -1,5 +1,5 @@
 import { defineCommand } from '../command.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
 import { printJson } from '../output.ts'
 import { findMachine, requestDrain, waitForDrain } from './drain-machine.ts'
@@ -49,8 +49,7 @@ export const undrain = defineCommand({
       .epilogue('Units that have moved stay on their new machines.'),
   handler: async (args) => {
     const { environment, machine, json } = args
-    const path = `/v1/machines/${encodeUrlPart(machine)}/undrain`
-    const answer = await openNode(args).call<{ name: string }>('POST', path)
+    const answer = await openNode(args).undrainMachine(machine)
     if (json) printJson(environment, answer)
     else environment.printLines(`${answer.name} gets units again\n`)
   },

@@ -1,16 +1,11 @@
 import { JangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
-import type {
-  MachinesAnswer,
-  NodeAnswer,
-  VolumeRow,
-  VolumesAnswer,
-} from '../../../node/api/answers.ts'
+import type { VolumeRow } from '../../../node/api/answers.ts'
 import type { LeaveAnswer } from '../../../node/api/operation-answers.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { chooseNode } from '../connection.ts'
 import { countText } from '../format.ts'
-import { type NodeClient, openNode, encodeUrlPart } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
 import { printJson } from '../output.ts'
 import { requestDrain, waitForDrain } from './drain-machine.ts'
@@ -61,7 +56,7 @@ export const leave = defineCommand({
       }
     }
     // Read the volumes before the machine leaves: it may be the node that answers these requests.
-    const { volumes } = await node.get<VolumesAnswer>('/v1/volumes')
+    const { volumes } = await node.listVolumes()
     const answer = await removeMachine(args, node, machine, force)
     if (json) printJson(environment, answer)
     else if (answer.isDone) {
@@ -89,7 +84,7 @@ function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveAnswer):
 
 /** Refuses a lost machine. A drain could never confirm that the machine is empty. */
 async function requireNotLost(node: NodeClient, machine: string): Promise<void> {
-  const { machines } = await node.get<MachinesAnswer>('/v1/machines')
+  const { machines } = await node.listMachines()
   const found = machines.find(({ id, name }) => id === machine || name === machine)
   if (found?.status !== 'lost') return
   throw new JangadaError('JGD_CONFLICT', `${found.name} is lost, and its units may still run`, {
@@ -106,7 +101,7 @@ async function localMachineId(args: GlobalArguments, node: NodeClient): Promise<
       'jangada leave MACHINE; to remove this machine: jangada leave --context local',
     )
   }
-  return (await node.get<NodeAnswer>('/v1/node')).machineId
+  return (await node.getNode()).machineId
 }
 
 /** Repeats the request until the machine has left, and prints the progress. */
@@ -118,7 +113,7 @@ async function removeMachine(
 ): Promise<LeaveAnswer> {
   let id = machine
   for (let lastProgress = ''; ;) {
-    const answer = await node.call<LeaveAnswer>('POST', `/v1/machines/${encodeUrlPart(id)}/leave`, {
+    const answer = await node.removeMachine(id, {
       force,
     })
     id = answer.id

@@ -1,7 +1,6 @@
 import type {
   MachineConditionRow,
   MachineDetails,
-  MachinesAnswer,
   PendingMachine,
 } from '../../../node/api/answers.ts'
 import type { Colour } from '../colour.ts'
@@ -102,7 +101,7 @@ export const machines = defineCommand({
     const { environment, pending, json } = args
     const node = openNode(args)
     if (pending) {
-      const answer = await node.get<{ machines: readonly PendingMachine[] }>('/v1/machines/pending')
+      const answer = await node.listPendingMachines()
       if (json) printJson(environment, answer)
       else {
         const table = pendingColumns(environment.wallMs())
@@ -115,7 +114,7 @@ export const machines = defineCommand({
       }
       return
     }
-    const answer = await node.get<MachinesAnswer>('/v1/machines')
+    const answer = await node.listMachines()
     if (json) printJson(environment, answer)
     else printTable(args, columns, answer.machines)
   },

@@ -1,6 +1,6 @@
 import { defineCommand, usageError } from '../command.ts'
 import { metadataText } from '../format.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
 
@@ -30,11 +30,9 @@ export const metadata = defineCommand({
       const value = label.slice(equals + 1)
       return [label.slice(0, equals), value === '' ? null : value]
     })
-    const answer = await openNode(args).call<{ name: string; metadata: Record<string, string> }>(
-      'PATCH',
-      `/v1/machines/${encodeUrlPart(machine)}`,
-      { metadata: Object.fromEntries(changes) },
-    )
+    const answer = await openNode(args).changeMachineLabels(machine, {
+      metadata: Object.fromEntries(changes),
+    })
     if (json) printJson(environment, answer)
     else environment.printLines(`${answer.name}: ${metadataText(answer.metadata) || 'no labels'}\n`)
   },

@@ -1,8 +1,8 @@
 import { isJangadaError } from '../../../base/errors.ts'
-import type { BootsAnswer, MachinesAnswer, PowerOnAnswer } from '../../../node/api/answers.ts'
+import type { PowerOnAnswer } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup, type GlobalArguments } from '../command.ts'
 import { durationText } from '../format.ts'
-import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
 import { printJson } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
@@ -39,8 +39,7 @@ const on = defineCommand({
   handler: async (args) => {
     const { environment, machine, block, json, setExitCode } = args
     const node = openNode(args)
-    const path = `/v1/machines/${encodeUrlPart(machine)}/power-on`
-    const answer = await node.call<PowerOnAnswer>('POST', path)
+    const answer = await node.powerOnMachine(machine)
     const { name, isReady, sender, links } = answer
     const print = (line: string): void => {
       if (!json) environment.printLines(`${line}\n`)
@@ -89,14 +88,12 @@ async function hasBegunToBoot(
   node: NodeClient,
   { machine, name, sentMs }: PowerOnAnswer,
 ): Promise<boolean> {
-  const { boots } = await node
-    .get<BootsAnswer>(`/v1/boots?machine=${encodeUrlPart(machine ?? name)}`)
-    .catch((error: unknown) => {
-      if (isJangadaError(error, 'JGD_NOT_FOUND')) return { boots: [] }
-      throw error
-    })
+  const { boots } = await node.listBoots({ machine: machine ?? name }).catch((error: unknown) => {
+    if (isJangadaError(error, 'JGD_NOT_FOUND')) return { boots: [] }
+    throw error
+  })
   if (boots.some(({ stages }) => (stages[0]?.beganMs ?? 0) >= sentMs)) return true
-  const { machines } = await node.get<MachinesAnswer>('/v1/machines')
+  const { machines } = await node.listMachines()
   return machines.some(
     ({ id, status, statusSinceMs }) =>
       id === machine && status === 'ready' && statusSinceMs >= sentMs,

@@ -4,7 +4,7 @@ import type {
   ProfilesAnswer,
 } from '../../../node/api/operation-answers.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
-import { encodeUrlPart, openNode } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { completes, tableOptions, text } from '../options.ts'
 import {
   type Column,
@@ -42,7 +42,7 @@ const ls = defineCommand({
   command: 'ls',
   describe: 'List the profiles',
   builder: (yargs) => yargs.options(tableOptions),
-  handler: async (args) => print(args, await openNode(args).get<ProfilesAnswer>('/v1/profiles')),
+  handler: async (args) => print(args, await openNode(args).listProfiles()),
 })
 
 const profilePositional = {
@@ -57,7 +57,7 @@ const change = (
   settings: Readonly<Record<string, string>>,
   cloudConfig?: string,
 ): Promise<ProfilesAnswer> =>
-  openNode(args).call<ProfilesAnswer>('PATCH', '/v1/profiles', {
+  openNode(args).changeProfile({
     name,
     settings,
     ...(cloudConfig !== undefined && { cloudConfig }),
@@ -135,7 +135,7 @@ const unset = defineCommand({
 })
 
 async function settingsOf(args: GlobalArguments, name: string): Promise<readonly string[]> {
-  const { profiles: all } = await openNode(args).get<ProfilesAnswer>('/v1/profiles')
+  const { profiles: all } = await openNode(args).listProfiles()
   const found = all.find((profile) => profile.name === name)
   if (found === undefined) throw usageError(`there is no profile ${name}`, 'jangada profiles ls')
   return found.settings.map((setting) => setting.name)
@@ -152,8 +152,7 @@ const show = defineCommand({
     }),
   handler: async (args) => {
     const { environment, machine, json } = args
-    const url = `/v1/machines/${encodeUrlPart(machine)}/profile`
-    const answer = await openNode(args).get<MachineProfileAnswer>(url)
+    const answer = await openNode(args).getMachineProfile(machine)
     if (json) printJson(environment, answer)
     else environment.printLines(profileLines(answer))
   },

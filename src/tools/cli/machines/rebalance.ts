@@ -1,9 +1,8 @@
 import { isJangadaError } from '../../../base/errors.ts'
-import type { UnitsAnswer } from '../../../node/api/answers.ts'
-import type { MoveAnswer, RebalanceAnswer } from '../../../node/api/operation-answers.ts'
+import type { RebalanceAnswer } from '../../../node/api/operation-answers.ts'
 import { defineCommand, type GlobalArguments } from '../command.ts'
 import { countText } from '../format.ts'
-import { type NodeClient, openNode, encodeUrlPart } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { tableOptions, wholeNumber } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
@@ -47,7 +46,7 @@ export const rebalance = defineCommand({
   handler: async (args) => {
     const { environment, apply, max, json, setExitCode } = args
     const node = openNode(args)
-    const answer = await node.get<RebalanceAnswer>(`/v1/rebalance?max=${max}`)
+    const answer = await node.planRebalance({ max })
     if (!apply) {
       if (json) printJson(environment, answer)
       else printMoves(args, answer.moves)
@@ -122,13 +121,10 @@ async function moveUnit(
   node: NodeClient,
   unit: string,
 ): Promise<MovedUnit | undefined> {
-  const { from, forMs: timeoutMs } = await node.call<MoveAnswer>(
-    'POST',
-    `/v1/units/${encodeUrlPart(unit)}/move`,
-  )
+  const { from, forMs: timeoutMs } = await node.moveUnit(unit)
   const deadlineMs = environment.monotonicMs() + timeoutMs
   while (!environment.signal.aborted && environment.monotonicMs() < deadlineMs) {
-    const { units } = await node.get<UnitsAnswer>('/v1/units')
+    const { units } = await node.listUnits()
     const rows = units.filter(({ name, machine }) => name === unit && machine !== null)
     const hasLeft = !rows.some(({ machine }) => machine === from.id)
     const replacement = rows.find(

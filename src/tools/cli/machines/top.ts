@@ -1,7 +1,7 @@
-import type { UsageAnswer, UsageRow } from '../../../node/api/operation-answers.ts'
+import type { UsageRow } from '../../../node/api/operation-answers.ts'
 import { defineCommand } from '../command.ts'
 import { sizeText } from '../format.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 
@@ -41,8 +41,7 @@ export const top = defineCommand({
       ),
   handler: async (args) => {
     const { environment, machine, json, setExitCode } = args
-    const query = machine === undefined ? '' : `?machine=${encodeUrlPart(machine)}`
-    const answer = await openNode(args).get<UsageAnswer>(`/v1/usage${query}`)
+    const answer = await openNode(args).getUsage({ machine })
     if (json) {
       printJson(environment, answer)
       return

@@ -1,5 +1,4 @@
 import { JangadaError } from '../../../base/errors.ts'
-import type { MembersAnswer } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
 import { openNode } from '../node-client.ts'
@@ -15,11 +14,7 @@ const transfer = defineCommand({
     yargs.positional('machine', machinePositional).example('$0 leader transfer n2', ''),
   handler: async (args) => {
     const { environment, machine, json } = args
-    const answer = await openNode(args).call<{ name: string; memberId: number }>(
-      'POST',
-      '/v1/leader/transfer',
-      { machine },
-    )
+    const answer = await openNode(args).transferLeadership({ machine })
     if (json) printJson(environment, answer)
     else environment.printLines(leaderText(answer.name, answer.memberId))
   },
@@ -40,7 +35,7 @@ export const leader = defineCommand({
       ),
   handler: async (args) => {
     const { environment, json } = args
-    const { members } = await openNode(args).get<MembersAnswer>('/v1/members')
+    const { members } = await openNode(args).listMembers()
     const found = members.find(({ isLeader }) => isLeader)
     if (found === undefined) {
       throw new JangadaError('JGD_NO_QUORUM', 'this node knows no leader', {

@@ -1,4 +1,4 @@
-import type { MemberDetails, MembersAnswer } from '../../../node/api/answers.ts'
+import type { MemberDetails } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { idText } from '../format.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
@@ -87,7 +87,7 @@ export const members = defineCommand({
           'voters. The cluster chooses the voters by itself; "jangada quorum" sets their number.',
       ),
   handler: async (args) => {
-    const answer = await openNode(args).get<MembersAnswer>('/v1/members')
+    const answer = await openNode(args).listMembers()
     if (args.json) printJson(args.environment, answer)
     else printTable(args, columns, answer.members)
   },

@@ -1,10 +1,10 @@
-import type { QuorumAnswer, QuorumRow } from '../../../node/api/answers.ts'
+import type { QuorumRow } from '../../../node/api/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, wholeNumber } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 
-const voterCounts = [1, 3, 5, 7]
+const voterCounts = [1, 3, 5, 7] as const
 
 const secondsText = (ms: number | null): string =>
   ms === null ? '?' : ms === 0 ? '' : `${(ms / 1000).toFixed(1)}s`
@@ -44,8 +44,9 @@ export const quorum = defineCommand({
           'the same time, all data of the cluster is lost.',
       ),
   handler: async (args) => {
-    const { environment, voters, volatile, full, json, setExitCode } = args
-    if (voters !== undefined && !voterCounts.includes(voters)) {
+    const { environment, volatile, full, json, setExitCode } = args
+    const voters = voterCounts.find((count) => count === args.voters)
+    if (voters !== args.voters) {
       throw usageError(
         '--voters must be 1, 3, 5 or 7',
         'use an odd number: 4 voters survive the loss of only 1, like 3 voters',
@@ -54,8 +55,8 @@ export const quorum = defineCommand({
     const node = openNode(args)
     const answer =
       voters === undefined && volatile === undefined
-        ? await node.get<QuorumAnswer>('/v1/quorum')
-        : await node.call<QuorumAnswer>('PATCH', '/v1/quorum', { voters, volatile })
+        ? await node.getQuorum()
+        : await node.changeQuorum({ voters, volatile })
     if (json) printJson(environment, answer)
     else {
       environment.printLines(`${answer.summary}\n`)

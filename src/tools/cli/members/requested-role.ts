@@ -2,7 +2,7 @@
 import { assertNever } from '../../../base/assert.ts'
 import type { PreferenceAnswer } from '../../../node/api/answers.ts'
 import type { GlobalArguments } from '../command.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 
 interface RoleRequest {
@@ -16,8 +16,7 @@ export async function requestRole(
   machine: string,
   { preference, force = false }: RoleRequest,
 ): Promise<void> {
-  const path = `/v1/members/${encodeUrlPart(machine)}/preference`
-  const answer = await openNode(args).call<PreferenceAnswer>('POST', path, { preference, force })
+  const answer = await openNode(args).setRolePreference(machine, { preference, force })
   if (args.json) printJson(args.environment, answer)
   else args.environment.printLines(`${answer.name} ${roleText(answer)}\n`)
 }

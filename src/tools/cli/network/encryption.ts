@@ -1,6 +1,6 @@
 /** Describes whether the traffic of the overlay is encrypted. */
 import type { PlainReason } from '../../../base/overlay.ts'
-import type { MachineRow, MachinesAnswer } from '../../../node/api/answers.ts'
+import type { MachineRow } from '../../../node/api/answers.ts'
 import type { NodeClient } from '../node-client.ts'
 
 type Machine = Pick<MachineRow, 'name' | 'overlay'>
@@ -40,9 +40,7 @@ export function machineEncryptionText({ overlay }: Machine): string {
 
 /** The warning to print after a deployment. Never rejects, because the deployment has already succeeded. */
 export async function encryptionWarning(node: NodeClient): Promise<string | undefined> {
-  const { machines } = await node
-    .get<MachinesAnswer>('/v1/machines')
-    .catch(() => ({ machines: [] }))
+  const { machines } = await node.listMachines().catch(() => ({ machines: [] }))
   const plain = machines.length > 1 ? plainTrafficText(machines) : undefined
   if (plain === undefined) return undefined
   return `warning: the traffic of containers is not encrypted ${plain}. See "jangada docs networks"\n`

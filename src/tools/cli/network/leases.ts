@@ -1,7 +1,7 @@
-import type { LeaseRow, LeasesAnswer } from '../../../node/api/operation-answers.ts'
+import type { LeaseRow } from '../../../node/api/operation-answers.ts'
 import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, idText } from '../format.ts'
-import { encodeUrlPart, openNode } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 
@@ -32,7 +32,7 @@ const ls = defineCommand({
       ),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).get<LeasesAnswer>('/v1/leases')
+    const answer = await openNode(args).listDhcpLeases()
     if (json) printJson(environment, answer)
     else {
       const emptyMessage =
@@ -68,9 +68,8 @@ const reserve = defineCommand({
       ),
   handler: async (args) => {
     const { environment, json, lease, address } = args
-    const path = `/v1/leases/${encodeUrlPart(lease)}`
     const body = address === undefined ? {} : { address }
-    const answer = await openNode(args).call<LeasesAnswer>('PUT', path, body)
+    const answer = await openNode(args).reserveDhcpLease(lease, body)
     if (json) printJson(environment, answer)
     else {
       const lines = answer.leases.map((row) => `${row.address} is reserved for ${row.mac}`)
@@ -92,8 +91,7 @@ const free = defineCommand({
       .epilogue('A machine of the cluster that is ready keeps its address.'),
   handler: async (args) => {
     const { environment, json, lease } = args
-    const path = `/v1/leases/${encodeUrlPart(lease)}`
-    const answer = await openNode(args).call<{ freed: readonly string[] }>('DELETE', path)
+    const answer = await openNode(args).freeDhcpLease(lease)
     if (json) printJson(environment, answer)
     else environment.printLines(answer.freed.map((address) => `The lease of ${address} has ended`))
   },

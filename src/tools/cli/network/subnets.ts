@@ -50,7 +50,7 @@ const ls = defineCommand({
         'With --full, the column SET names the settings that an operator has set. All others are defaults: the router ' +
           'and the name servers are those of the node that serves DHCP, if machines can reach them.',
       ),
-  handler: async (args) => print(args, await openNode(args).get<SubnetsAnswer>('/v1/subnets')),
+  handler: async (args) => print(args, await openNode(args).listSubnets()),
 })
 
 const subnetPositional = {
@@ -63,8 +63,7 @@ const change = (
   args: GlobalArguments,
   subnet: string,
   settings: Readonly<Record<string, string>>,
-): Promise<SubnetsAnswer> =>
-  openNode(args).call<SubnetsAnswer>('PATCH', '/v1/subnets', { subnet, settings })
+): Promise<SubnetsAnswer> => openNode(args).changeSubnet({ subnet, settings })
 
 const set = defineCommand({
   command: 'set <subnet> <settings..>',

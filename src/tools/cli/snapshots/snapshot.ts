@@ -24,7 +24,7 @@ const save = defineCommand({
       ),
   handler: async (args) => {
     const { environment, file, replace = false, json } = args
-    const chunks = await openNode(args).stream('/v1/snapshot')
+    const chunks = await openNode(args).getSnapshot()
     const offline = await environment.offline()
     const report = await offline.save(file, chunks, { replace })
     if (json) printJson(environment, report)

@@ -1,10 +1,10 @@
 /** Requests changes of units, and prints their results. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import type { UnitRow, UnitsAnswer, UnitChangeAnswer } from '../../../node/api/answers.ts'
+import type { UnitRow, UnitChangeAnswer } from '../../../node/api/answers.ts'
 import { noMachineCode } from '../environment.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
-import { type NodeClient, encodeUrlPart } from '../node-client.ts'
+import type { NodeClient } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import type { WaitArguments } from './options.ts'
 import type { CheckOutcome } from './outcomes.ts'
@@ -47,8 +47,7 @@ export const requestState = (
   node: NodeClient,
   name: string,
   desired: UnitChangeAnswer['desired'],
-): Promise<UnitChangeAnswer> =>
-  node.call<UnitChangeAnswer>('POST', `/v1/units/${encodeUrlPart(name)}/state`, { desired })
+): Promise<UnitChangeAnswer> => node.setUnitState(name, { desired })
 
 /**
  * Submits unit files and requests `desired` for each unit. A template that is submitted together with its
@@ -72,7 +71,7 @@ export async function submitUnits(
       await requireReplaceable(node, name, file, desired === 'loaded' ? 'load' : 'submit')
     }
     try {
-      return await node.call<UnitChangeAnswer>('PUT', `/v1/units/${encodeUrlPart(name)}`, {
+      return await node.submitUnit(name, {
         ...(file === undefined ? {} : { file }),
         ...(desired === undefined || (isTemplate && !isOnlyUnit) ? {} : { desired }),
         ...(replace ? { replace } : {}),
@@ -150,7 +149,7 @@ export async function finishChange(
         })
       : 'succeeded'
   if (json) {
-    const { units } = await node.get<UnitsAnswer>('/v1/units')
+    const { units } = await node.listUnits()
     const changedNames = new Set(changed.done.map(({ name }) => name))
     printJson(environment, {
       units: units.filter(({ name }) => changedNames.has(name)),

@@ -1,6 +1,6 @@
 import type { UnitChangeAnswer } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
 import { changeEach, errorBodies, printErrors } from './change-units.ts'
@@ -30,7 +30,7 @@ export const destroy = defineCommand({
     const lostRows = await rowsOnLostMachines(node, names)
     const changed = await changeEach(
       names.map((name) => ({ name })),
-      ({ name }) => node.call<UnitChangeAnswer>('DELETE', `/v1/units/${encodeUrlPart(name)}`),
+      ({ name }) => node.destroyUnit(name),
     )
     const isAwaited = ({ isTemplate, isGlobal }: UnitChangeAnswer): boolean =>
       block && !isTemplate && !isGlobal

@@ -1,7 +1,7 @@
 /** Decides when a unit has reached the state that a command waits for. */
 import { isActivationMessage } from '../../../base/activation-messages.ts'
-import type { UnitAnswer, UnitRow, UnitsAnswer } from '../../../node/api/answers.ts'
-import { type NodeClient, encodeUrlPart } from '../node-client.ts'
+import type { UnitRow } from '../../../node/api/answers.ts'
+import type { NodeClient } from '../node-client.ts'
 import { hasEnded, machineOf } from '../units/unit-row.ts'
 
 /**
@@ -101,7 +101,7 @@ export async function rowsOnLostMachines(
   node: NodeClient,
   names: readonly string[],
 ): Promise<ReadonlyMap<string, readonly UnitRow[]>> {
-  const { units } = await node.get<UnitsAnswer>('/v1/units')
+  const { units } = await node.listUnits()
   const lostRows = units.filter((row) => names.includes(row.name) && isLost(row))
   const byName = new Map<string, readonly UnitRow[]>()
   for (const [name, rows] of Map.groupBy(lostRows, (row) => row.name)) {
@@ -111,7 +111,7 @@ export async function rowsOnLostMachines(
 }
 
 async function usesFencing(node: NodeClient, name: string): Promise<boolean> {
-  const { summary } = await node.get<UnitAnswer>(`/v1/units/${encodeUrlPart(name)}`)
+  const { summary } = await node.getUnit(name)
   return summary?.rules.fencing === 'stop'
 }
 

@@ -3,7 +3,7 @@ import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { parseOptions, unitHash } from '../../../core/units/options.ts'
 import type { UnitAnswer } from '../../../node/api/answers.ts'
-import { type NodeClient, encodeUrlPart } from '../node-client.ts'
+import type { NodeClient } from '../node-client.ts'
 
 const ranks: Readonly<Record<UnitAnswer['desired'], number>> = {
   inactive: 0,
@@ -42,7 +42,7 @@ export async function requireReplaceable(
 
 async function findUnit(node: NodeClient, name: string): Promise<UnitAnswer | undefined> {
   try {
-    return await node.get<UnitAnswer>(`/v1/units/${encodeUrlPart(name)}`)
+    return await node.getUnit(name)
   } catch (error) {
     if (isJangadaError(error, 'JGD_UNIT_UNKNOWN')) return undefined
     throw error

@@ -2,7 +2,7 @@
  * Restarts a running or ended unit: requests a stop, waits until the agent confirms it, and launches the unit again.
  */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import type { UnitRow, UnitsAnswer } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/answers.ts'
 import type { CliEnvironment } from '../environment.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import type { Line } from '../output-filter.ts'
@@ -34,7 +34,7 @@ export async function endedUnits(
   node: NodeClient,
   names: readonly string[],
 ): Promise<ReadonlySet<string>> {
-  const { units } = await node.get<UnitsAnswer>('/v1/units')
+  const { units } = await node.listUnits()
   const rows = Map.groupBy(units, ({ name }) => name)
   return new Set(names.filter((name) => rows.get(name)?.every(needsManualStart) === true))
 }

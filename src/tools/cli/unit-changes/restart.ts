@@ -1,8 +1,7 @@
 import { JangadaError } from '../../../base/errors.ts'
-import type { UnitAnswer, UnitsAnswer } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { noMachineCode } from '../environment.ts'
-import { type NodeClient, openNode, encodeUrlPart } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
 import { placementWaitOptions, type WaitArguments } from './options.ts'
@@ -50,7 +49,7 @@ export const restart = defineCommand({
       break
     }
     if (json && !environment.signal.aborted) {
-      const { units } = await node.get<UnitsAnswer>('/v1/units')
+      const { units } = await node.listUnits()
       const restarted = units.filter(({ name }) => names.includes(name))
       printJson(environment, { units: restarted, failed: [] })
     }
@@ -59,9 +58,7 @@ export const restart = defineCommand({
 
 /** Checks a unit. All units are checked before the first one restarts. Throws a `JangadaError`. */
 async function requireRestartable(node: NodeClient, name: string): Promise<void> {
-  const { desired, isGlobal, isTemplate } = await node.get<UnitAnswer>(
-    `/v1/units/${encodeUrlPart(name)}`,
-  )
+  const { desired, isGlobal, isTemplate } = await node.getUnit(name)
   if (isTemplate) {
     throw new JangadaError('JGD_UNIT_IS_TEMPLATE', `${name} is a template, which does not run`, {
       hint: `restart its instances: jangada restart '${name.replace('@.service', '@*')}'`,

@@ -1,7 +1,6 @@
 import { JangadaError } from '../../../base/errors.ts'
-import type { UnitAnswer } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
 import { changeEach, finishChange, requestState } from './change-units.ts'
 import { waitOptions } from './options.ts'
@@ -25,7 +24,7 @@ export const stop = defineCommand({
     const changed = await changeEach(
       names.map((name) => ({ name })),
       async ({ name }) => {
-        const { desired } = await node.get<UnitAnswer>(`/v1/units/${encodeUrlPart(name)}`)
+        const { desired } = await node.getUnit(name)
         if (desired !== 'inactive') return requestState(node, name, 'loaded')
         throw new JangadaError('JGD_CONFLICT', `${name} is already inactive`, {
           hint: 'jangada units lists the units that can be stopped',

@@ -4,9 +4,9 @@
  */
 import { isJangadaError } from '../../../base/errors.ts'
 import { reasonsByMachine } from '../../../base/reasons-text.ts'
-import type { UnitRow, WhyAnswer } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/answers.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
-import { type NodeClient, encodeUrlPart } from '../node-client.ts'
+import type { NodeClient } from '../node-client.ts'
 import { remedyLines } from '../units/remedies.ts'
 
 /** A unit that can be placed normally has a machine within this time. */
@@ -118,7 +118,7 @@ export class UnplacedUnits {
   /** Undefined when a machine may run the unit: it will be placed soon. */
   async #requestRefusal(name: string, unchangedMs: number): Promise<Refusal | undefined> {
     try {
-      const { machines } = await this.#node.get<WhyAnswer>(`/v1/units/${encodeUrlPart(name)}/why`)
+      const { machines } = await this.#node.explainUnit(name)
       if (machines.some(({ verdict }) => verdict !== 'refused')) return undefined
       const isNewCluster = machines.length === 0 && unchangedMs < registeredWithinMs
       return {

@@ -1,5 +1,5 @@
 /** Waits until units have reached a state, and prints what happens meanwhile. */
-import type { UnitRow, UnitsAnswer } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/answers.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'
 import { unitStateText } from '../units/unit-row.ts'
@@ -43,7 +43,7 @@ export async function waitForUnits(
   let hasSucceeded = true
   for (;;) {
     const nowMs = environment.monotonicMs()
-    const { units } = await node.get<UnitsAnswer>('/v1/units')
+    const { units } = await node.listUnits()
     for (const name of [...remaining]) {
       const rows = units.filter((row) => row.name === name)
       const unchangedMs = nowMs - states.update(name, rows, nowMs)

@@ -1,6 +1,6 @@
 import type { UnitAnswer } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { resolveUnits, unitsPositional } from './unit-names.ts'
 
@@ -16,7 +16,7 @@ export const cat = defineCommand({
     const node = openNode(args)
     const units: UnitAnswer[] = []
     for (const name of await resolveUnits(node, words, { templates: true })) {
-      units.push(await node.get<UnitAnswer>(`/v1/units/${encodeUrlPart(name)}`))
+      units.push(await node.getUnit(name))
     }
     if (json) {
       printJson(environment, units.length === 1 ? units[0] : { units })

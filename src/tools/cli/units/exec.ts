@@ -3,7 +3,7 @@ import { concat, fromUtf8 } from '../../../base/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type CliEnvironment, interruptedCode } from '../environment.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { text } from '../options.ts'
 import { printJson } from '../output.ts'
 import type { CommandOutput } from '../output-filter.ts'
@@ -84,11 +84,7 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
   const input = inputFrames(environment, request, accepted.promise, commandEnded.signal)
   let restoreTerminal = (): void => undefined
   try {
-    const query = machine === undefined ? '' : `?machine=${encodeUrlPart(machine)}`
-    const answer = await openNode(args).exchange(
-      `/v1/units/${encodeUrlPart(unit)}/exec${query}`,
-      input,
-    )
+    const answer = await openNode(args).execInUnit(unit, input, { machine })
     let hasStarted = false
     const output = json
       ? new CollectedOutput()

@@ -1,4 +1,4 @@
-import type { PlanAnswer, PlanRow } from '../../../node/api/answers.ts'
+import type { PlanRow } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -39,7 +39,7 @@ export const plan = defineCommand({
     const node = openNode(args)
     const words = await resolvePatterns(node, environment, args.units)
     const units = await readUnitArguments(environment, words)
-    const answer = await node.call<PlanAnswer>('POST', '/v1/plan', {
+    const answer = await node.planUnits({
       units: units.map(({ name, file }) => ({ name, ...(file === undefined ? {} : { file }) })),
       ...(replace && { replace }),
     })

@@ -1,4 +1,4 @@
-import type { UnitFileRow, UnitFilesAnswer } from '../../../node/api/answers.ts'
+import type { UnitFileRow } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -35,7 +35,7 @@ export const unitFiles = defineCommand({
         'DSTATE is the desired state of a unit, STATE is its current state, and TARGET is its machine.',
       ),
   handler: async (args) => {
-    const answer = await openNode(args).get<UnitFilesAnswer>('/v1/unit-files')
+    const answer = await openNode(args).listUnitFiles()
     if (args.json) printJson(args.environment, answer)
     else printTable(args, columns, answer.unitFiles, 'no unit files\nnext: jangada submit FILE')
   },

@@ -2,7 +2,6 @@
 import { globMatches } from '../../../base/glob.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { expandNames, parseUnitName, withServiceSuffix } from '../../../core/units/names.ts'
-import type { UnitFilesAnswer } from '../../../node/api/answers.ts'
 import { usageError } from '../command.ts'
 import type { CliEnvironment } from '../environment.ts'
 import type { NodeClient } from '../node-client.ts'
@@ -56,7 +55,7 @@ export async function resolveUnits(
 ): Promise<string[]> {
   const names = fullNames(words)
   if (!names.some(isPattern)) return names
-  const { unitFiles } = await node.get<UnitFilesAnswer>('/v1/unit-files')
+  const { unitFiles } = await node.listUnitFiles()
   const existing = unitFiles
     .map(({ name }) => name)
     .filter((name) => templates || !isTemplate(name))

@@ -7,7 +7,12 @@ import type { Colour } from '../colour.ts'
  * The unit ran and ended without a failure. Its container is kept until the next start, unless a user removes
  * it.
  */
-export const hasEnded = ({ active, sub, containerId, ended }: UnitRow): boolean =>
+export const hasEnded = ({
+  active,
+  sub,
+  containerId,
+  ended,
+}: Pick<UnitRow, 'active' | 'sub' | 'containerId' | 'ended'>): boolean =>
   active === 'inactive' && sub === 'dead' && (containerId !== undefined || ended === true)
 
 /** `activating (pulling) on n1 (10.77.0.1): busybox: 3 of 9 MB` */

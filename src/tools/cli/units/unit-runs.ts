@@ -1,8 +1,8 @@
 /** Follows the successive containers of one unit, for the commands that follow its output. */
 import { isJangadaError } from '../../../base/errors.ts'
-import type { UnitAnswer, UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/answers.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
-import { type NodeClient, encodeUrlPart } from '../node-client.ts'
+import type { NodeClient } from '../node-client.ts'
 
 const pollMs = 500
 /**
@@ -77,7 +77,7 @@ export class UnitRuns {
   /** The rows of the unit. Empty when the unit was destroyed. */
   async #rows(): Promise<readonly UnitRow[]> {
     try {
-      const { states } = await this.#node.get<UnitAnswer>(`/v1/units/${encodeUrlPart(this.#unit)}`)
+      const { states } = await this.#node.getUnit(this.#unit)
       const wanted = this.#machine
       return wanted === undefined
         ? states

@@ -19,7 +19,7 @@ export async function printUnitStatus(
   const node = openNode(args)
   const units: UnitAnswer[] = []
   for (const name of await resolveUnits(node, words, { templates: true })) {
-    units.push(await node.get<UnitAnswer>(`/v1/units/${encodeUrlPart(name)}`))
+    units.push(await node.getUnit(name))
   }
   if (json) {
     printJson(environment, { units })

@@ -1,5 +1,5 @@
 import { subStateText } from '../../../base/sub-state.ts'
-import type { UnitRow, UnitsAnswer } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -52,7 +52,7 @@ export const units = defineCommand({
           '"jangada unit-files" also lists the inactive units.',
       ),
   handler: async (args) => {
-    const answer = await openNode(args).get<UnitsAnswer>('/v1/units')
+    const answer = await openNode(args).listUnits()
     const listed = answer.units.filter(
       ({ desired, machine }) => desired !== 'inactive' || machine !== null,
     )

@@ -1,7 +1,7 @@
-import type { VolumeRow, VolumesAnswer } from '../../../node/api/answers.ts'
+import type { VolumeRow } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, idText } from '../format.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 
@@ -35,11 +35,7 @@ const forget = defineCommand({
       ),
   handler: async (args) => {
     const { environment, volume, machine, json } = args
-    const query = machine === undefined ? '' : `?machine=${encodeUrlPart(machine)}`
-    const answer = await openNode(args).call(
-      'DELETE',
-      `/v1/volumes/${encodeUrlPart(volume)}${query}`,
-    )
+    const answer = await openNode(args).forgetVolume(volume, { machine })
     if (json) printJson(environment, answer)
     else environment.printLines(`Volume ${volume} forgotten\n`)
   },
@@ -57,7 +53,7 @@ export const volumes = defineCommand({
           'lost, the unit waits. Network volumes (NFS) belong to no machine and are not listed.',
       ),
   handler: async (args) => {
-    const answer = await openNode(args).get<VolumesAnswer>('/v1/volumes')
+    const answer = await openNode(args).listVolumes()
     if (args.json) printJson(args.environment, answer)
     else printTable(args, columns(args.environment.wallMs()), answer.volumes, 'no named volumes')
   },

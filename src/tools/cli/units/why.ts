@@ -1,7 +1,7 @@
 import type { WhyAnswer } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { machineText } from '../format.ts'
-import { openNode, encodeUrlPart } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { remedyLines } from './remedies.ts'
@@ -33,7 +33,7 @@ export const why = defineCommand({
     const node = openNode(args)
     const names = await resolveUnits(node, args.units)
     const answers: WhyAnswer[] = []
-    for (const name of names) answers.push(await node.get(`/v1/units/${encodeUrlPart(name)}/why`))
+    for (const name of names) answers.push(await node.explainUnit(name))
     if (args.json) {
       printJson(environment, answers.length === 1 ? answers[0] : { units: answers })
       return

@@ -4,7 +4,7 @@ import { type ImageManifest, rootImageOf } from '../../../base/image-manifest.ts
 import type { ImagePlanAnswer, UpgradeAnswer } from '../../../node/api/operation-answers.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { countText, durationText } from '../format.ts'
-import { encodeUrlPart, type NodeClient, openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { duration, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 
@@ -85,12 +85,11 @@ const start = defineCommand({
       return
     }
     const { bytes, chunks } = await environment.openFile(file)
-    const query = `sha256=${sha256}${interval === undefined ? '' : `&interval=${interval}`}`
-    const path =
+    const answer =
       image === undefined
-        ? `/v1/upgrade?${query}&size=${bytes}`
-        : `/v1/upgrade/image?${query}&name=${encodeUrlPart(image.name)}`
-    await follow(args, node, await node.upload<UpgradeAnswer>(path, chunks), args.block)
+        ? await node.startUpgrade(chunks, { sha256, interval, size: bytes })
+        : await node.startImageUpgrade(chunks, { sha256, interval, name: image.name })
+    await follow(args, node, answer, args.block)
   },
 })
 
@@ -151,7 +150,7 @@ async function showBinaryPlan(
   sha256: string,
 ): Promise<void> {
   const { environment, json } = args
-  const { machines } = await node.get<UpgradeAnswer>('/v1/upgrade?plan=binary')
+  const { machines } = await node.getUpgrade({ plan: 'binary' })
   const version = await (await environment.openBinary(file)).readVersion()
   if (json) {
     printJson(environment, { version, sha256, machines })
@@ -191,9 +190,7 @@ async function showImagePlan(
   sha256: string,
 ): Promise<void> {
   const { environment, json } = args
-  const { machines } = await node.get<ImagePlanAnswer>(
-    `/v1/upgrade/image?name=${encodeUrlPart(name)}&root=${root}`,
-  )
+  const { machines } = await node.planImageUpgrade({ name, root })
   if (json) {
     printJson(environment, { image: name, version, sha256, machines })
     return
@@ -227,30 +224,28 @@ const status = defineCommand({
   describe: 'Show the progress of the upgrade',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const answer = await openNode(args).get<UpgradeAnswer>('/v1/upgrade')
+    const answer = await openNode(args).getUpgrade()
     printStatus(args, answer)
     if (answer.upgrade?.state === 'failed') args.setExitCode(1)
   },
 })
 
+const operationsByCommand = {
+  pause: 'pauseUpgrade',
+  resume: 'resumeUpgrade',
+  accept: 'acceptUpgrade',
+  back: 'revertUpgrade',
+} as const
+
 /** A command that changes the upgrade. */
-const defineChange = (
-  name: 'pause' | 'resume' | 'accept' | 'back',
-  describe: string,
-  epilogue: string,
-) =>
+const defineChange = (name: keyof typeof operationsByCommand, describe: string, epilogue: string) =>
   defineCommand({
     command: name,
     describe,
     builder: (yargs) => yargs.options(followOptions).epilogue(epilogue),
     handler: async (args) => {
       const node = openNode(args)
-      await follow(
-        args,
-        node,
-        await node.call<UpgradeAnswer>('POST', `/v1/upgrade/${name}`),
-        args.block,
-      )
+      await follow(args, node, await node[operationsByCommand[name]](), args.block)
     },
   })
 
@@ -321,7 +316,7 @@ async function follow(
     if (json !== true) print()
     await sleep(pollMs)
     try {
-      answer = await node.get<UpgradeAnswer>('/v1/upgrade')
+      answer = await node.getUpgrade()
       answeredMs = monotonicMs()
     } catch (error) {
       const isSilent = monotonicMs() - answeredMs >= silentMsMax

@@ -1,0 +1,3470 @@
+/** `npm run generate` writes this file from the API document. Do not edit it. */
+
+export type RolePreference = 'auto' | 'voter' | 'worker'
+
+/** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+export type MachineStatus = 'ready' | 'lost' | 'left'
+
+/** How a value is written in JSON: as text, or as standard base64 of its bytes. */
+export type KvEncoding = 'utf8' | 'base64'
+
+/** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+export type DesiredState = 'inactive' | 'loaded' | 'launched'
+
+export interface AddProjectSecretRequest {
+  /** @pattern ^[\w.-]{1,48}$ */
+  name: string
+  /**
+   * In base64.
+   * @maxLength 87384
+   */
+  value: string
+}
+
+export interface AddUserRequest {
+  name: string
+  scope?: 'monitor' | 'read' | 'deploy' | 'admin'
+  privileged?: boolean
+  hostUnits?: boolean
+  /**
+   * @maxItems 64
+   * @minItems 1
+   */
+  units?: readonly string[]
+  machines?: Record<string, readonly string[]>
+  /**
+   * The lifetime of the certificate. The default is 90 days.
+   * @min 1
+   */
+  ttlMs?: number
+  /** A certificate request (PKCS#10), as PEM. */
+  csrPem: string
+  /** Replace the user of this name, and so revoke the earlier certificate. */
+  replace?: boolean
+}
+
+/** An admitted machine. */
+export interface AdmissionAnswer {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** `joined`: it has its certificate. */
+  state: 'pending' | 'approved' | 'joined' | 'refused'
+  /** The approval stays valid when the machine reboots. */
+  sticky: boolean
+  /** The machine may become a voter. */
+  mayVote: boolean
+}
+
+export interface AdmitMachineRequest {
+  /**
+   * Admit the machine only if it has this key.
+   * @pattern ^[0-9a-f]{64}$
+   */
+  keyHash?: string
+  /** The highest role that the machine may have. */
+  roleCeiling?: 'worker' | 'voter'
+  /** The machine may keep its state on an empty disk, or on the disk whose id begins with `eraseId`. That disk is erased only if `isConfirmed` is set. Otherwise the request fails with an error that says whose data is on it. */
+  disk?: {
+    /** @pattern ^[0-9a-f]{8,32}$ */
+    eraseId?: string
+    isConfirmed?: boolean
+  }
+}
+
+/** Memory and processors. */
+export interface Amounts {
+  memoryBytes: number
+  /** In processors; may be a fraction. */
+  cpus: number
+}
+
+/** The audit logs of all machines. */
+export interface AuditAnswer {
+  /** The newest comes last. */
+  entries: readonly AuditRow[]
+  /** The names of the machines that did not answer. */
+  silentMachines: readonly string[]
+}
+
+/** An entry of the audit log. */
+export interface AuditRow {
+  /** When the request ended. In Unix milliseconds. */
+  atMs: number
+  /** `root`: over the socket of the machine. `anonymous`: the request proved no identity. */
+  caller: 'root' | 'token' | 'user' | 'machine' | 'anonymous'
+  /**
+   * The id of the token or machine, or the name of the user.
+   * @maxLength 64
+   */
+  id?: string
+  /**
+   * The client's address; empty for the Unix socket.
+   * @maxLength 64
+   */
+  address: string
+  /**
+   * The HTTP method.
+   * @maxLength 16
+   */
+  method: string
+  /**
+   * The path and the query string. Bodies are never recorded.
+   * @maxLength 512
+   */
+  url: string
+  /**
+   * The unit that the request changed.
+   * @maxLength 512
+   */
+  unit?: string
+  /**
+   * The revision of the store that the request wrote; absent if it wrote nothing.
+   * @min 0
+   */
+  revision?: number
+  /**
+   * `ok`, or the code of the error. `started`: a later entry has the result.
+   * @maxLength 64
+   */
+  result: string
+  /**
+   * The number of similar requests that were counted, not listed.
+   * @min 1
+   */
+  repeated?: number
+  /** The name of the machine that answered the request. */
+  node: string
+}
+
+/** Whether the cluster has a blob. */
+export interface BlobExists {
+  exists: boolean
+}
+
+/** The blob was stored. */
+export interface BlobStored {
+  /** Its SHA-256, in hex. */
+  digest: string
+}
+
+/** The latest network boot of one machine. */
+export interface BootRow {
+  /** The MAC address of the network card that boots. */
+  mac: string
+  /** The id of the machine; null until the machine has asked to join. */
+  machine: string | null
+  /** The name of the machine. */
+  name: string | null
+  /** The IPv4 address of the machine. */
+  address: string | null
+  /** The current stage, worded to follow the machine's name in a sentence. */
+  stage: string
+  /** The boot has ended with a ready machine. */
+  isReady: boolean
+  /** When the current stage began. In Unix milliseconds. */
+  sinceMs: number
+  /** Why the machine is stuck, and what to do; null while it makes progress. */
+  problem: {
+    cause: string
+    remedy: string
+  } | null
+  /** The number of earlier boots that did not end with a ready machine. */
+  failedBoots: number
+  /** The stages since the first DHCP packet. */
+  stages: readonly {
+    /** The stage, worded as `stage` is. */
+    text: string
+    state: 'running' | 'done' | 'failed'
+    /** When the stage began. In Unix milliseconds. */
+    beganMs: number
+    /** When the stage ended. In Unix milliseconds. */
+    endedMs: number | null
+  }[]
+}
+
+/** The network boots of machines. */
+export interface BootsAnswer {
+  /** The newest boot comes last. */
+  boots: readonly BootRow[]
+  /** The names of the boot nodes that did not answer. */
+  silentNodes: readonly string[]
+}
+
+export interface BuildImageRequest {
+  /**
+   * The blob with the files of the build, as a tar archive.
+   * @pattern ^[0-9a-f]{64}$
+   */
+  context: string
+  args: Record<string, string>
+  labels: Record<string, string>
+  /** @maxLength 1024 */
+  target: string
+  /** @maxItems 64 */
+  baseImages: readonly string[]
+  usesCache: boolean
+  pullsAlways: boolean
+}
+
+/** The last line of a build has `digest` or `error`. */
+export type BuildLine =
+  | {
+      /** A line of the builder's output. */
+      output: string
+    }
+  | {
+      /** The blob with the image. */
+      digest: string
+    }
+  | {
+      /** An error, with the next step. */
+      error: ErrorBody
+    }
+
+/** The CA of the cluster. */
+export interface CaAnswer {
+  /** The certificate of the CA. */
+  certificatePem: string
+  /** The hash of the CA's key. New tokens contain it as their pin. */
+  keyHash: string
+  /** When the CA was created. In Unix milliseconds. */
+  createdMs: number
+  /** The CAs that older tokens or certificates may use, newest first. */
+  earlierKeyHashes: readonly string[]
+  /** A ready machine lacks a certificate from the new CA, or a secret is not yet encrypted for it. */
+  isRotating: boolean
+  machines: readonly {
+    /** The id of the machine: 32 hex digits. */
+    id: string
+    /** The name of the machine. */
+    name: string
+    /** The machine sends heartbeats. */
+    isReady: boolean
+    /** This CA has signed the machine's certificate. */
+    hasNewCertificate: boolean
+  }[]
+}
+
+/** The CA after a request to rotate it. */
+export interface CaRotated {
+  /** The certificate of the CA. */
+  certificatePem: string
+  /** The hash of the CA's key. New tokens contain it as their pin. */
+  keyHash: string
+  /** When the CA was created. In Unix milliseconds. */
+  createdMs: number
+  /** The CAs that older tokens or certificates may use, newest first. */
+  earlierKeyHashes: readonly string[]
+  /** A ready machine lacks a certificate from the new CA, or a secret is not yet encrypted for it. */
+  isRotating: boolean
+  machines: readonly {
+    /** The id of the machine: 32 hex digits. */
+    id: string
+    /** The name of the machine. */
+    name: string
+    /** The machine sends heartbeats. */
+    isReady: boolean
+    /** This CA has signed the machine's certificate. */
+    hasNewCertificate: boolean
+  }[]
+  /** False when a previous rotation is still in progress. */
+  isStarted: boolean
+}
+
+export interface ChangeMachineLabelsRequest {
+  metadata: Partial<Record<string, string | null>>
+}
+
+export interface ChangeProfileRequest {
+  /** @maxLength 64 */
+  name: string
+  /** By setting name; an empty string removes the setting. */
+  settings: Record<string, string>
+  /**
+   * Stored encrypted, and never shown.
+   * @minLength 1
+   * @maxLength 32768
+   */
+  cloudConfig?: string
+}
+
+export interface ChangeQuorumRequest {
+  voters?: 1 | 3 | 5 | 7
+  /** Whether machines that keep their state in memory may vote. */
+  volatile?: boolean
+}
+
+export interface ChangeSettingsRequest {
+  /** By setting name; an empty text restores the default. */
+  settings: Record<string, string>
+}
+
+export interface ChangeSubnetRequest {
+  /**
+   * Any address of the subnet, with its prefix length.
+   * @maxLength 64
+   */
+  subnet: string
+  /** By setting name; an empty text restores the default. */
+  settings: Record<string, string>
+}
+
+export interface CompactHistoryRequest {
+  /**
+   * @min 1
+   * @max 9007199254740991
+   */
+  revision: number
+}
+
+export interface CompareAndSwapKeyRequest {
+  key: string
+  /** The value that the key must have; null if it must not exist. */
+  expected?: string | null
+  /** How values are written. The default is text where possible. */
+  expectedEncoding?: KvEncoding
+  /** Instead of `expected`: the revision of the last write; 0 for no key. */
+  modRevision?: 0 | number
+  value: string | null
+  /** How values are written. The default is text where possible. */
+  encoding?: KvEncoding
+  /** The id of a lease. The key is deleted when the lease ends. */
+  lease?: string
+}
+
+/** The machine that answered. */
+export interface ConnectAnswer {
+  /** The id of the machine: 32 hex digits. */
+  machine: string
+}
+
+export interface ConnectToMachineRequest {
+  /**
+   * The address of another machine of the cluster.
+   * @maxLength 256
+   */
+  address: string
+}
+
+export interface CreateTokenRequest {
+  /** The scope of the token. */
+  role: 'machine' | 'monitor' | 'read' | 'deploy' | 'admin'
+  privileged?: boolean
+  hostUnits?: boolean
+  /**
+   * @maxItems 64
+   * @minItems 1
+   */
+  units?: readonly string[]
+  machines?: Record<string, readonly string[]>
+  /** For the machines that join with the token. */
+  roleCeiling?: 'worker' | 'voter'
+  /**
+   * The number of machines that may join with the token. The default is 1.
+   * @min 1
+   */
+  uses?: number
+  /**
+   * The lifetime of the token. The default is one day.
+   * @min 1
+   */
+  ttlMs?: number
+}
+
+export interface DeployProjectRequest {
+  /** @maxItems 200 */
+  services: readonly Service[]
+  /**
+   * The services that must run afterwards.
+   * @maxItems 200
+   */
+  start: readonly string[]
+  /**
+   * The number of the revision that the client has read; 0 for a new project.
+   * @min 0
+   */
+  basedOn: number
+  /** Roll back if a unit of these services fails within `monitorMs`. */
+  rollsBack?: {
+    /** @maxItems 200 */
+    services: readonly string[]
+    /**
+     * @min 0
+     * @max 3600000
+     */
+    monitorMs: number
+  }
+}
+
+/** The change of a unit in a deployment. */
+export interface DeployedUnit {
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** The name of the service. */
+  service: string
+  /** The SHA-1 of the options of the unit file, as in fleet. */
+  hash: string
+  /** `started`: the unit was stopped or had failed, and its file is the same. */
+  change: 'created' | 'replaced' | 'started' | 'none' | 'removed'
+}
+
+/** A changed project. */
+export interface DeploymentAnswer {
+  /** The number of the current revision; 0 after the project was removed. */
+  number: number
+  units: readonly DeployedUnit[]
+}
+
+/** A disk of a machine that booted over the network. */
+export interface Disk {
+  /**
+   * The kernel's name, such as `sda`.
+   * @maxLength 1024
+   */
+  name: string
+  /**
+   * The size of the disk.
+   * @min 0
+   */
+  bytes: number
+  /** `labelled`: the disk holds data of Jangada that this machine does not use. */
+  status: 'used' | 'empty' | 'labelled' | 'unusable'
+  /**
+   * Why the disk is not used; empty for `used` and `empty`.
+   * @maxLength 1024
+   */
+  reason: string
+  /**
+   * Only for `labelled`: identifies what is on the disk.
+   * @maxLength 1024
+   */
+  diskId?: string
+  /** Only for `labelled`: the disk holds this machine's state. */
+  isOwn?: true
+}
+
+/** The units of a draining machine move to other machines. */
+export interface Drain {
+  /** When the drain began. In Unix milliseconds. */
+  sinceMs: number
+  /** Until then, units wait for their replacements. In Unix milliseconds. */
+  deadlineMs?: number
+  /** An upgrade has begun the drain, and will end it. */
+  byUpgrade?: true
+}
+
+/** A machine, and its drain. */
+export interface DrainAnswer {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** Null if the machine is not draining. */
+  drain: Drain | null
+}
+
+export interface DrainMachineRequest {
+  /**
+   * Counted from now. Without it, the drain takes as long as it needs.
+   * @min 0
+   * @max 604800000
+   */
+  deadlineMs?: number
+  /** The client will remove the machine from the cluster after the drain. If the machine may not leave, the drain is refused. */
+  leaves?: boolean
+}
+
+export interface EnrolMachineRequest {
+  proof:
+    | {
+        kind: 'token'
+        /** @pattern ^[0-9a-f]{16}$ */
+        id: string
+        /** @pattern ^[0-9a-f]{64}$ */
+        secret: string
+      }
+    | {
+        kind: 'nonce'
+        /**
+         * @maxLength 256
+         * @pattern ^[^\p{Cc}\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069]*$
+         */
+        nonce: string
+        isMember?: boolean
+      }
+  /** @maxLength 16384 */
+  csrPem: string
+  facts: {
+    /**
+     * @maxLength 256
+     * @pattern ^[^\p{Cc}\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069]*$
+     */
+    name: string
+    /**
+     * @maxLength 64
+     * @pattern ^[^\p{Cc}\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069]*$
+     */
+    uuid: string
+    /**
+     * @minLength 1
+     * @maxLength 64
+     * @pattern ^[^\p{Cc}\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069]*$
+     */
+    serial?: string
+    /** @maxItems 64 */
+    macs: readonly string[]
+    /**
+     * @maxLength 64
+     * @pattern ^[^\p{Cc}\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069]*$
+     */
+    address: string
+    /** @maxItems 16 */
+    disks?: readonly {
+      /** @maxLength 1024 */
+      name: string
+      /** @min 0 */
+      bytes: number
+      status: 'used' | 'empty' | 'labelled' | 'unusable'
+      /** @maxLength 1024 */
+      reason: string
+      /** @maxLength 1024 */
+      diskId?: string
+      isOwn?: true
+    }[]
+  }
+}
+
+/** The request has failed. */
+export interface ErrorAnswer {
+  /** An error, with the next step. */
+  error: ErrorBody
+}
+
+/** An error, with the next step. */
+export interface ErrorBody {
+  /**
+   * For example `JGD_NOT_FOUND`. The meaning of a code never changes.
+   * @pattern ^JGD_[A-Z_]+$
+   */
+  code: string
+  /** The cause, for people. */
+  message: string
+  /** The next step. */
+  hint?: string
+  /** More facts, depending on the code. */
+  details?: unknown
+}
+
+/** The latest events. */
+export interface EventsAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** The oldest comes first. */
+  events: readonly PublicEvent[]
+}
+
+/** @maxItems 1000 */
+export type FleetChangeMachineLabelsRequest = readonly {
+  op?: string
+  path?: string
+  value?:
+    | (
+        | string
+        | {
+            value: string
+          }
+      )
+    | null
+}[]
+
+/** The request has failed. */
+export interface FleetErrorAnswer {
+  error: {
+    /** The HTTP status. */
+    code: number
+    /** May be empty. */
+    message: string
+  }
+}
+
+/** A machine that is ready. */
+export interface FleetMachine {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The labels of the machine. */
+  metadata?: Record<string, string>
+  /** The IPv4 address of the machine. */
+  primaryIP?: string
+}
+
+/** A page of the machines. */
+export interface FleetMachinePage {
+  /** Send it to get the next page, which may be empty. */
+  nextPageToken?: string
+  machines?: readonly FleetMachine[]
+}
+
+export interface FleetSetUnitRequest {
+  name?: string | null
+  desiredState?: string | null
+  options?:
+    | readonly {
+        section?: string | null
+        name?: string | null
+        value?: string | null
+      }[]
+    | null
+}
+
+/** A unit with the options of its file. */
+export interface FleetUnit {
+  /** The state that it has reached. */
+  currentState?: DesiredState
+  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+  desiredState: DesiredState
+  /** The id of the machine: 32 hex digits. */
+  machineID?: string
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  options: readonly {
+    name: string
+    section: string
+    value?: string
+  }[]
+}
+
+/** A page of the units. */
+export interface FleetUnitPage {
+  /** Send it to get the next page, which may be empty. */
+  nextPageToken?: string
+  units?: readonly FleetUnit[]
+}
+
+/** The state of a unit on a machine. */
+export interface FleetUnitState {
+  /** The SHA-1 of the options of the unit file. */
+  hash: string
+  /** The id of the machine: 32 hex digits. */
+  machineID: string
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** For example `active`. */
+  systemdActiveState: string
+  /** For example `loaded`. */
+  systemdLoadState: string
+  /** For example `running`. */
+  systemdSubState: string
+}
+
+/** A page of the states. */
+export interface FleetUnitStatePage {
+  /** Send it to get the next page, which may be empty. */
+  nextPageToken?: string
+  states?: readonly FleetUnitState[]
+}
+
+export interface GrantKvLeaseRequest {
+  /**
+   * The lease ends this long after its last renewal.
+   * @min 1000
+   * @max 316224000000
+   */
+  ttlMs: number
+}
+
+/** Whether this node has a quorum. */
+export interface HealthAnswer {
+  /** The same as `hasQuorum`. */
+  ok: boolean
+  /** The role of this node in the Raft group, or `worker`. */
+  role: string
+  /** The member id of the leader; null when no leader is known. */
+  leader: number | null
+  /** This node is in contact with a majority of the voters. */
+  hasQuorum: boolean
+}
+
+/** A machine that stores a system image. */
+export interface ImageNodeRow {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  status: MachineStatus
+  /** How many bytes of the image the machine has. */
+  bytes: number
+}
+
+/** The plan of an image upgrade. */
+export interface ImagePlanAnswer {
+  /** The machines that boot the image, in the order in which they are upgraded. */
+  machines: readonly {
+    /** The id of the machine: 32 hex digits. */
+    id: string
+    /** The name of the machine. */
+    name: string
+    role: 'leader' | 'voter' | 'standby' | 'worker'
+    status: 'ready' | 'lost'
+    /** The version that the machine runs now. */
+    version: string
+    /** The machine runs the new release. */
+    isUpgraded: boolean
+    /** It is this machine's turn. */
+    isCurrent: boolean
+    /** Why the reboot of this machine is left to an operator. */
+    skipReason?: string
+    /** Units that no other machine may run. The reboot stops them. */
+    unmovableUnits: readonly string[]
+  }[]
+}
+
+/** A system image that machines can boot. */
+export interface ImageRow {
+  /** The name by which profiles refer to the image. */
+  name: string
+  /** The version of the image. */
+  version: string
+  /** The version of its kernel. */
+  kernel: string
+  /** The digest of the archive that it was imported from. */
+  sha256: string
+  /** The size of its files. */
+  bytes: number
+  /** The machines that have the image or copy it, sorted by name. */
+  nodes: readonly ImageNodeRow[]
+}
+
+/** All system images. */
+export interface ImagesAnswer {
+  images: readonly ImageRow[]
+}
+
+/** The result of a compare-and-swap. */
+export interface KvCasAnswer {
+  /** The key was as expected, and was written. */
+  succeeded: boolean
+  /** The revision of the store after the request. */
+  revision: number
+  /** After a failure: the key, if it exists. */
+  item: KvItem | null
+}
+
+/** All changes of one revision in a watch. */
+export interface KvChange {
+  revision: number
+  /** Ordered by key. */
+  events: readonly KvEvent[]
+}
+
+/** The history was deleted. */
+export interface KvCompactAnswer {
+  /** The oldest revision that the caller asked to keep. */
+  revision: number
+}
+
+/** The keys were deleted. */
+export interface KvDeleteAnswer {
+  /** The revision of the store after the request. */
+  revision: number
+  /** The number of keys that were deleted. */
+  deleted: number
+}
+
+/** The change of one key. */
+export type KvEvent =
+  | {
+      kind: 'put'
+      /** A key with its value. */
+      item: KvItem
+    }
+  | {
+      kind: 'delete'
+      key: string
+    }
+
+/** The answer for `key`. */
+export interface KvGetAnswer {
+  /** The revision at which the keys were read. */
+  revision: number
+  consistency: 'linearizable' | 'local'
+  /** The time since the node heard from its leader; 0 for a linearizable read. */
+  staleForMs: number
+  /** Null when the key does not exist. */
+  item: KvItem | null
+}
+
+/** A key with its value. */
+export interface KvItem {
+  key: string
+  /** Absent when the request asked for keys only. */
+  value?: string
+  /** How a value is written in JSON: as text, or as standard base64 of its bytes. */
+  encoding?: KvEncoding
+  /** The revision that created the key. */
+  createRevision: number
+  /** The revision that last wrote the key. */
+  modRevision: number
+  /** The number of writes since the key was created; 1 for a new key. */
+  version: number
+  /** The id of the lease with which the key ends. */
+  lease: string | null
+}
+
+/** A lease. Its keys are deleted when it ends. */
+export interface KvLease {
+  /** The id of the lease. */
+  id: string
+  /** The lease ends this long after its last renewal. */
+  ttlMs: number
+}
+
+/** The lease that the request named. */
+export interface KvLeaseId {
+  /** The id of the lease. */
+  id: string
+}
+
+/** A page of the leases. */
+export interface KvLeasesAnswer {
+  /** Sorted by id. */
+  leases: readonly {
+    /** The id of the lease. */
+    id: string
+    /** The lease ends this long after its last renewal. */
+    ttlMs: number
+    /** The number of its keys. */
+    keys: number
+  }[]
+  /** There are more leases: repeat the request with `after` set to the last id. */
+  more: boolean
+}
+
+/** The answer for a prefix or a range. */
+export interface KvListAnswer {
+  /** The revision at which the keys were read. */
+  revision: number
+  consistency: 'linearizable' | 'local'
+  /** The time since the node heard from its leader; 0 for a linearizable read. */
+  staleForMs: number
+  /** Ordered by key. */
+  items: readonly KvItem[]
+  /** Repeat the request with `after` set to the last key, and the same `revision`. */
+  more: boolean
+}
+
+/** The progress of a watch. */
+export interface KvProgress {
+  /** The watch has sent every change up to this revision. */
+  revision: number
+}
+
+/** The value was written. */
+export interface KvPutAnswer {
+  /** The revision of the store after the request. */
+  revision: number
+}
+
+/** The quota of the store. */
+export interface KvQuotaAnswer {
+  /** The size of live keys and values, plus about 256 bytes for each key. */
+  usedBytes: number
+  /** The limit for `usedBytes`. */
+  quotaBytes: number
+  /** The part of the quota that only the system's own keys may use. */
+  reserveBytes: number
+  /** When the quota alarm was raised; null when there is no alarm. In Unix milliseconds. */
+  fullSinceMs: number | null
+}
+
+/** The result of a transaction. */
+export interface KvTxnAnswer {
+  /** True when every compare held and `then` ran; false when `else` ran. */
+  succeeded: boolean
+  /** The revision of the store after the request. */
+  revision: number
+  /** A result for each operation that ran, in the same order. */
+  results: readonly KvTxnResult[]
+}
+
+/** The result of one operation of a transaction. */
+export type KvTxnResult =
+  | {
+      op: 'put'
+    }
+  | {
+      op: 'delete'
+      /** The number of keys that were deleted. */
+      deleted: number
+    }
+  | {
+      op: 'get'
+      items: readonly KvItem[]
+      more: boolean
+    }
+
+/** A machine with its new labels. */
+export interface LabelsAnswer {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** The labels of the machine. */
+  metadata: Record<string, string>
+}
+
+/** The new leader. */
+export interface LeaderAnswer {
+  /** The id of the machine: 32 hex digits. */
+  machine: string
+  /** The name of the machine. */
+  name: string
+  /** The member id. */
+  memberId: number
+}
+
+/** An address that DHCP has given out or reserved. */
+export interface LeaseRow {
+  /** The IPv4 address. */
+  address: string
+  /** The MAC address of the network card. */
+  mac: string
+  /** For example `10.77.0.0/24`. */
+  subnet: string
+  /** `expired`: another machine may get the address. `declined`: another host uses it. */
+  state: 'leased' | 'expired' | 'declined'
+  /** An operator has reserved the address for this card. */
+  isReserved: boolean
+  /** The card belongs to an admitted machine. */
+  isAdmitted: boolean
+  /** The machine that asked to join with this card; null for others. */
+  machineId: string | null
+  /** The name of the machine. */
+  machineName: string | null
+  /** When the card got the address. In Unix milliseconds. */
+  boundMs: number
+  /** The last recorded use; null if the address was never used. In Unix milliseconds. */
+  seenMs: number | null
+}
+
+/** DHCP leases, ordered by address. */
+export interface LeasesAnswer {
+  leases: readonly LeaseRow[]
+}
+
+/** The leases have ended. */
+export interface LeasesFreed {
+  /** Their addresses. */
+  freed: readonly string[]
+}
+
+/** The progress of a leaving machine. */
+export interface LeaveAnswer {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  status: MachineStatus
+  /** The number of units that are still placed there or known to its engine. */
+  units: number
+  /** The machine is still a member of the Raft group. */
+  isMember: boolean
+  /** The machine has left, and its key is revoked. */
+  isDone: boolean
+}
+
+/** The machine has joined. */
+export interface MachineAdmitted {
+  /** Tells the two answers apart. */
+  state: 'admitted'
+  /**
+   * The id of the machine.
+   * @pattern ^[0-9a-f]{32}$
+   */
+  machineId: string
+  /**
+   * The id of the cluster.
+   * @pattern ^[0-9a-f]{32}$
+   */
+  clusterId: string
+  /**
+   * The certificate of the machine.
+   * @maxLength 16384
+   */
+  certificatePem: string
+  /**
+   * The certificate of the CA.
+   * @maxLength 16384
+   */
+  caCertificatePem: string
+  /** The highest role that the machine may have. */
+  roleCeiling: 'worker' | 'voter'
+  /**
+   * The members, and the addresses of their peer ports.
+   * @maxItems 64
+   */
+  peers: readonly {
+    /** @pattern ^[0-9a-f]{32}$ */
+    machineId: string
+    /**
+     * @maxLength 256
+     * @pattern ^[^\p{Cc}\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069]*$
+     */
+    address: string
+  }[]
+  /** Absent when the machine may not use a disk. */
+  disk?: {
+    /** @maxLength 1024 */
+    eraseDiskId?: string
+    ownDiskOnly?: true
+  }
+  /** The cloud-config of a machine that booted over the network. */
+  cloudConfig?: string
+  /**
+   * The cluster's time, in Unix milliseconds.
+   * @min 0
+   */
+  wallMs: number
+}
+
+/** A problem of a machine. */
+export interface MachineConditionRow {
+  /** For example `EngineReady` or `DiskPressure`. */
+  type: string
+  /** False for `EngineReady` and `ClockInSync`, true for all other types. */
+  status: boolean
+  /** A machine-readable reason, such as `EngineSilent`. */
+  reason: string
+  /** When the condition began. In Unix milliseconds. */
+  sinceMs: number
+}
+
+/** A machine of the cluster. */
+export interface MachineDetails {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** The IPv4 address of the machine. */
+  address: string
+  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  status: MachineStatus
+  /** The labels of the machine. */
+  metadata: Record<string, string>
+  /** The number of units that are placed on the machine. */
+  units: number
+  /** Empty when nothing is wrong. */
+  conditions: readonly {
+    /** For example `EngineReady` or `DiskPressure`. */
+    type: string
+    /** False for `EngineReady` and `ClockInSync`, true for all other types. */
+    status: boolean
+    /** A machine-readable reason, such as `EngineSilent`. */
+    reason: string
+    /** When the condition began. In Unix milliseconds. */
+    sinceMs: number
+    /** The measured value, and the next step. */
+    message: string
+  }[]
+  /** Absent outside of the overlay. */
+  overlay?: OverlayRow
+  /** When the machine got its status. In Unix milliseconds. */
+  statusSinceMs: number
+  /** The release of Jangada. */
+  version: string
+  /** The number of processors. */
+  cpus: number
+  /** The size of the memory. */
+  memoryBytes: number
+  /** The machine's state survives a restart. */
+  durable: boolean
+  /** Empty unless the machine booted over the network. */
+  disks: readonly Disk[]
+  /** Containers keep running while the engine restarts. */
+  liveRestore: boolean
+  /** The highest role that the machine may have. */
+  roleCeiling: 'worker' | 'voter'
+  /** The current role of the machine. */
+  role: 'voter' | 'learner' | 'worker'
+  /** Units may reserve this much. `capacity.…` labels change it. */
+  capacity: Amounts
+  /** The units on the machine reserve this much. */
+  reserved: Amounts
+  /** Null if the machine is not draining. */
+  drain: Drain | null
+  /** The number of its units that may run elsewhere: all but global units. */
+  unitsToMove: number
+}
+
+/** An operator must admit the machine. Repeat the request. */
+export interface MachinePending {
+  /** Tells the two answers apart. */
+  state: 'pending'
+  /**
+   * The id of the machine.
+   * @pattern ^[0-9a-f]{32}$
+   */
+  machineId: string
+  /**
+   * The shortest time before the next request.
+   * @min 0
+   * @max 3600000
+   */
+  retryAfterMs: number
+  /**
+   * The cluster's time, in Unix milliseconds.
+   * @min 0
+   */
+  wallMs: number
+}
+
+/** The boot profile of a machine. */
+export interface MachineProfileAnswer {
+  /** The name of the machine. */
+  machine: string
+  /** The name of the profile that applies. */
+  profile: string
+  /** The selectors of the profile that match the machine; empty for `default`. */
+  matches: readonly string[]
+  /** Less specific profiles that match too. */
+  others: readonly string[]
+  /** The serial number is not known, and could select another profile. */
+  needsSerial: boolean
+  /** The settings in force. */
+  settings: readonly {
+    /** The name of the setting. */
+    name: string
+    /** Its value, as text. */
+    value: string
+    /** The profile that has the setting; null for a built-in default. */
+    from: string | null
+  }[]
+}
+
+/** The id and the name of a machine. */
+export interface MachineReference {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+}
+
+/** A machine, as the status shows it. */
+export interface MachineRow {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** The IPv4 address of the machine. */
+  address: string
+  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  status: MachineStatus
+  /** The labels of the machine. */
+  metadata: Record<string, string>
+  /** The number of units that are placed on the machine. */
+  units: number
+  /** Empty when nothing is wrong. */
+  conditions: readonly MachineConditionRow[]
+  /** Absent outside of the overlay. */
+  overlay?: OverlayRow
+}
+
+/** The machines of the cluster. */
+export interface MachinesAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  machines: readonly MachineDetails[]
+}
+
+/** A member, and its machine's status. */
+export interface MemberDetails {
+  /** The member id. */
+  id: number
+  /** The id of the machine: 32 hex digits. */
+  machineId: string
+  /** The name of the machine. */
+  name: string
+  /** The address at which the other members reach this one. */
+  address: string
+  /** A learner has the log, but does not vote. */
+  role: 'voter' | 'learner'
+  /** The member is the leader. */
+  isLeader: boolean
+  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  status: MachineStatus
+  /** The role that an operator prefers; `auto` leaves the choice to the cluster. */
+  preference: RolePreference
+}
+
+/** A member of the Raft group. */
+export interface MemberRow {
+  /** The member id. */
+  id: number
+  /** The id of the machine: 32 hex digits. */
+  machineId: string
+  /** The name of the machine. */
+  name: string
+  /** The address at which the other members reach this one. */
+  address: string
+  /** A learner has the log, but does not vote. */
+  role: 'voter' | 'learner'
+  /** The member is the leader. */
+  isLeader: boolean
+}
+
+/** The members of the Raft group. */
+export interface MembersAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  members: readonly MemberDetails[]
+}
+
+/** A move that has begun. */
+export interface MoveAnswer {
+  /** The name of the unit, such as `web@1.service`. */
+  unit: string
+  /** The id and the name of a machine. */
+  from: MachineReference
+  /** If no other machine is found by this time, the unit stays. In Unix milliseconds. */
+  untilMs: number
+  /** `untilMs` as a duration from now, for clients with clock skew. */
+  forMs: number
+}
+
+/** The resources that a unit reserves on its machine. */
+export interface Needs {
+  memoryBytes: number
+  /** Billionths of a processor. */
+  nanoCpus: number
+  /** Fixed ports of the host. */
+  ports: readonly {
+    /** For example `8080/tcp`. */
+    port: string
+    /** Empty: all addresses. */
+    ip: string
+  }[]
+  /** Named volumes. The unit is placed where they are. */
+  volumes?: readonly string[]
+}
+
+/** The node that received the request, even if it forwards other requests. */
+export interface NodeAnswer {
+  /** The id of the machine: 32 hex digits. */
+  machineId: string
+  /** The name of the machine. */
+  name: string
+  /** The release of Jangada. */
+  version: string
+}
+
+/** Traffic between two machines of the overlay is encrypted if both have WireGuard. */
+export type OverlayRow =
+  | {
+      isEncrypted: true
+    }
+  | {
+      isEncrypted: false
+      reason: 'no-kernel-support' | 'no-wg-program' | 'unknown'
+    }
+
+/** A machine that asks to join. */
+export interface PendingMachine {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** The IPv4 address of the machine. */
+  address: string
+  /** The MAC addresses of its network cards. */
+  macs: readonly string[]
+  /** The SMBIOS UUID; may be empty. */
+  uuid: string
+  /** The hash of the machine's key. The machine shows it on its console. */
+  keyHash: string
+  /** When the machine asked. In Unix milliseconds. */
+  requestedMs: number
+  disks: readonly Disk[]
+  /** The machine was previously admitted with a different key. */
+  isReplacement: boolean
+  /** Its boot profile. */
+  profile: string
+  /** Whether it may vote if it is admitted without options. */
+  mayVote: boolean
+}
+
+/** The machines that wait for admission. */
+export interface PendingMachinesAnswer {
+  machines: readonly PendingMachine[]
+}
+
+/** The `[X-Fleet]` section of a unit. */
+export interface PlacementRules {
+  /** The id of the only machine that may run the unit, or 8 digits. */
+  machineId?: string
+  /** The unit runs on every machine that may run it. */
+  global: boolean
+  /** The unit runs only on a machine where all of these units are placed. */
+  machineOf: readonly string[]
+  /** Patterns of units that never share a machine with this unit. */
+  conflicts: readonly string[]
+  /** Patterns of units that leave the machine on which this unit is placed. */
+  replaces: readonly string[]
+  /** For every key, the machine's label must have one of the values. */
+  metadata: Record<string, readonly string[]>
+  /** The unit never runs on these machines. */
+  excludedMachineIds: readonly string[]
+  /** The unit never runs on machines with these labels. */
+  excludedMetadata: readonly {
+    key: string
+    value: string
+  }[]
+  /** The instances of a template are spread over the values of these labels. */
+  spread: readonly string[]
+  /** Labels that the unit prefers on its machine. With a weight below 0, the unit avoids them. */
+  prefer: readonly {
+    key: string
+    value: string
+    /** From -100 to 100. */
+    weight: number
+  }[]
+  /** `spread` takes the emptiest machine, `pack` the fullest. */
+  strategy: 'spread' | 'pack'
+  /** 0 to 100. A unit may preempt units of lower priority. */
+  priority: number
+  /** `stop`: the unit is stopped when its machine is cut off. */
+  fencing: 'keep' | 'stop'
+  /** The time between the stop signal and SIGKILL in that case. */
+  fencingGraceMs: number
+  /** The instance is not stopped while fewer other instances are available. */
+  minAvailable: number
+  /** The limit for the template's instances on one machine. */
+  maxPerMachine?: number
+  /** The units of one group are placed on one machine. */
+  group?: string
+  /** The unit is a host unit. */
+  needsSystemd?: true
+}
+
+/** The changes that the files would cause. Nothing has changed yet. */
+export interface PlanAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  rows: readonly PlanRow[]
+}
+
+/** The planned change of one unit on one machine. */
+export interface PlanRow {
+  /** The name of the unit, such as `web@1.service`. */
+  unit: string
+  /** `replace`: the file has changed. `wait`: no machine may run the unit. `refused`: the file cannot be submitted. */
+  change: 'start' | 'move' | 'replace' | 'stop' | 'stay' | 'wait' | 'refused'
+  /** The id of the machine: 32 hex digits. */
+  machine: string | null
+  /** The name of the machine. */
+  machineName: string | null
+  /** The IPv4 address of the machine. */
+  machineAddress: string | null
+  /** For a move: the name of the machine that the unit leaves. */
+  from: string | null
+  /** The reason for the change; may be empty. */
+  reason: string
+}
+
+export interface PlanUnitsRequest {
+  /** @maxItems 1000 */
+  units: readonly {
+    /** @maxLength 256 */
+    name: string
+    /**
+     * Absent when the unit exists already, or when it is an instance and its template exists.
+     * @maxLength 262144
+     */
+    file?: string
+  }[]
+  replace?: boolean
+}
+
+/** The result of Wake-on-LAN. */
+export interface PowerOnAnswer {
+  /** The id of the machine; null if it has never asked to join. */
+  machine: string | null
+  /** The name of the machine. */
+  name: string
+  /** The machine is on already, so nothing was sent. */
+  isReady: boolean
+  /** The name of the node that sent the packets. */
+  sender: string | null
+  /** The links on which that node sent them. */
+  links: readonly string[]
+  /** A boot or a registration after this time shows that the machine is on. In Unix milliseconds. */
+  sentMs: number
+}
+
+/** The preferred role of a machine. The leader changes the current role later. */
+export interface PreferenceAnswer {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** The role that an operator prefers; `auto` leaves the choice to the cluster. */
+  preference: RolePreference
+  /** The current role of the machine. */
+  role: 'voter' | 'learner' | 'worker'
+}
+
+/** A boot profile with the settings that it has. */
+export interface ProfileRow {
+  /** The name of the profile. */
+  name: string
+  settings: readonly {
+    /** The name of the setting. */
+    name: string
+    /** Its value, as text. */
+    value: string
+    /** The setting selects machines. */
+    isMatch: boolean
+  }[]
+}
+
+/** Boot profiles. */
+export interface ProfilesAnswer {
+  profiles: readonly ProfileRow[]
+}
+
+/** A set of units that are deployed as one. */
+export interface ProjectRow {
+  /** The name of the project. */
+  name: string
+  /** The number of the current revision. */
+  number: number
+  /** The kept revisions, the current one last. */
+  history: readonly {
+    /** The number of the revision. The first one is 1. */
+    number: number
+    /** When the revision was deployed. In Unix milliseconds. */
+    createdMs: number
+    /** For an automatic rollback: the failure behind it. */
+    rollbackCause?: string
+  }[]
+  /** The leader rolls back if one of these units fails during the update. */
+  watchedUnits: readonly string[]
+  /** The networks of its units. */
+  networks: readonly {
+    name: string
+    /** The network is in the overlay, and not a bridge on one machine. */
+    isSpread: boolean
+  }[]
+  /** The rows of the current units, and of earlier units that have not stopped yet. */
+  units: readonly {
+    /** The name of the unit, such as `web@1.service`. */
+    name: string
+    /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+    desired: DesiredState
+    /** The id of the machine; null while the unit is not placed. */
+    machine: string | null
+    /** The name of the machine. */
+    machineName: string | null
+    /** The IPv4 address of the machine. */
+    machineAddress: string | null
+    /** The active state, as in systemd. */
+    active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
+    /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
+    sub: string
+    /** The image of the container. */
+    image?: string
+    /** The SHA-1 of the options of the unit file, as in fleet. */
+    hash: string
+    /** How often the machine has restarted the unit. */
+    restarts: number
+    /** The result of the container's health check; absent without a health check. */
+    health?: 'starting' | 'healthy' | 'unhealthy'
+    /** The unit ran out of memory in its last finished run. */
+    outOfMemory?: true
+    /** As in systemd; absent until the machine reports. */
+    load?: 'loaded' | 'not-found' | 'error'
+    /** The id of the image. A tag may differ between machines. */
+    imageDigest?: string
+    /** The systemd of the machine runs the unit. */
+    isHostUnit?: true
+    /** For a host unit, this is systemd's invocation id. */
+    containerId?: string
+    /** When the unit entered this state. In Unix milliseconds. */
+    sinceMs?: number
+    /** Why the unit does not run, or is not healthy. It may contain parts of a command line. */
+    message: string
+    /** The unit has ended. It runs again only when a user starts it. */
+    ended?: true
+    /** The name of the service. */
+    service: string
+  }[]
+}
+
+/** A stored secret of a project. */
+export interface ProjectSecret {
+  /** The name for unit files. Each value of the secret gets a name of its own. */
+  name: string
+}
+
+/** Projects with their units. */
+export interface ProjectsAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  projects: readonly ProjectRow[]
+}
+
+/** An event of the cluster. */
+export interface PublicEvent {
+  /** When it happened. In Unix milliseconds. */
+  atMs: number
+  /** For example `machine.lost`. */
+  kind: string
+  /** An alarm needs an operator. */
+  severity: 'info' | 'warning' | 'alarm'
+  /** A sentence for people. */
+  message: string
+  /** An error code; may be empty. */
+  code: string
+  /** The id of the machine that the event concerns; may be empty. */
+  machine: string
+  /** The unit that the event concerns; may be empty. */
+  unit: string
+}
+
+/** The status for the public and for the scope `monitor`. It has no messages of units. */
+export interface PublicStatusReport {
+  /** The id of the cluster. */
+  cluster: string
+  /** The node that answers. */
+  node: {
+    /** The id of the machine: 32 hex digits. */
+    machineId: string
+    /** The name of the machine. */
+    name: string
+    /** The release of Jangada. */
+    version: string
+    /** The role of this node in the Raft group, or `worker`. */
+    role: string
+  }
+  /** Null when this node knows no leader. */
+  leader: {
+    memberId: number
+    machineId: string | null
+    name: string | null
+  } | null
+  /** The term of the Raft group. */
+  term: number
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** How full the store is. */
+  store: StoreStatus
+  members: readonly MemberRow[]
+  machines: readonly MachineRow[]
+  units: readonly PublicUnitRow[]
+  /** The latest events, oldest first. */
+  events: readonly PublicEvent[]
+  /** The machines that are booting, or have booted, over the network. */
+  boots: readonly BootRow[]
+}
+
+/** The public fields of a UnitRow. */
+export interface PublicUnitRow {
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+  desired: DesiredState
+  /** The id of the machine; null while the unit is not placed. */
+  machine: string | null
+  /** The name of the machine. */
+  machineName: string | null
+  /** The IPv4 address of the machine. */
+  machineAddress: string | null
+  /** The active state, as in systemd. */
+  active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
+  /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
+  sub: string
+  /** The image of the container. */
+  image?: string
+  /** The SHA-1 of the options of the unit file, as in fleet. */
+  hash: string
+  /** How often the machine has restarted the unit. */
+  restarts: number
+  /** The result of the container's health check; absent without a health check. */
+  health?: 'starting' | 'healthy' | 'unhealthy'
+  /** The unit ran out of memory in its last finished run. */
+  outOfMemory?: true
+}
+
+export interface PutKeyRequest {
+  value: string
+  /** How values are written. The default is text where possible. */
+  encoding?: KvEncoding
+  /** The id of a lease. The key is deleted when the lease ends. */
+  lease?: string
+}
+
+/** The state of the quorum. */
+export interface QuorumAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** The state as one line of text. */
+  summary: string
+  /** The number of voters. */
+  voters: number
+  /** The number of voters that the settings ask for. */
+  targetVoters: number
+  /** The number of voters that must agree. */
+  majority: number
+  /** How many voters may still fail; negative while writes wait, null without a leader. */
+  canLose: number | null
+  /** The feature level of the cluster. */
+  featureLevel: number
+  /** The change that the leader cannot make yet; empty when nothing waits. */
+  pendingChange: string
+  members: readonly QuorumRow[]
+}
+
+/** A member as the leader sees it. The last four fields are null while no leader answers. */
+export interface QuorumRow {
+  /** The member id. */
+  id: number
+  /** The name of the machine. */
+  name: string
+  /** A learner has the log, but does not vote. */
+  role: 'voter' | 'learner'
+  /** The member is the leader. */
+  isLeader: boolean
+  /** Whether the member answers the leader. */
+  answers: boolean | null
+  /** How long the member has been silent; 0 while it answers. */
+  silentMs: number | null
+  /** The age of the oldest write that the member lacks; 0 for none. */
+  behindMs: number | null
+  /** The number of log entries that the member lacks. */
+  behindEntries: number | null
+}
+
+/** The units that would be placed better elsewhere. */
+export interface RebalanceAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  moves: readonly {
+    /** The name of the unit, such as `web@1.service`. */
+    unit: string
+    /** The id and the name of a machine. */
+    from: MachineReference
+    /** The id and the name of a machine. */
+    to: MachineReference
+    /** The reason, for people. */
+    why: string
+  }[]
+}
+
+/** The registries with credentials. */
+export interface RegistriesAnswer {
+  registries: readonly RegistryRow[]
+}
+
+/** The credentials were removed. */
+export interface RegistryRemoved {
+  /** The host of the registry, with its port if it has one. */
+  registry: string
+}
+
+/** The credentials of a registry. Only the machines that pull images receive the password. */
+export interface RegistryRow {
+  /** The host of the registry, with its port if it has one. */
+  registry: string
+  username: string
+  /** When the credentials were last set. In Unix milliseconds. */
+  changedMs: number
+}
+
+/** A `jangada` binary, or a system image. */
+export interface Release {
+  /**
+   * The digest of the binary, or of the root image in a system image.
+   * @pattern ^[0-9a-f]{64}$
+   */
+  sha256: string
+  /**
+   * In bytes.
+   * @min 0
+   */
+  size: number
+  /**
+   * The version of the binary or image.
+   * @maxLength 1024
+   */
+  version: string
+  /**
+   * The highest feature level that the binary knows. 0 for a system image.
+   * @min 0
+   */
+  featureLevel: number
+}
+
+export interface RemoveMachineRequest {
+  /** Leave even if some units have not moved yet, the machine is lost, or the cluster would tolerate fewer failures afterwards. */
+  force?: boolean
+}
+
+/** The resource was removed. */
+export interface Removed {
+  /** Its name. */
+  name: string
+}
+
+export interface RenewMachineCertificateRequest {
+  /** @maxLength 16384 */
+  csrPem: string
+  /** @maxItems 16 */
+  addresses: readonly string[]
+}
+
+/** A renewed certificate. */
+export interface RenewalAnswer {
+  /** The new certificate of the machine. */
+  certificatePem: string
+}
+
+export interface ReserveDhcpLeaseRequest {
+  /**
+   * Defaults to the client's current address.
+   * @maxLength 64
+   */
+  address?: string
+}
+
+/** A revision of a project. */
+export interface RevisionAnswer {
+  /** The number of the revision. The first one is 1. */
+  number: number
+  services: readonly Service[]
+}
+
+export interface RotateCaRequest {
+  /** Begin a new rotation even if the previous one is still in progress. */
+  force?: boolean
+}
+
+export interface RunTransactionRequest {
+  compare?: readonly {
+    key: string
+    target: 'value' | 'version' | 'createRevision' | 'modRevision'
+    is?: '=' | '!=' | '<' | '>'
+    /** A number; for `value` a text, or null for a key that does not exist. */
+    to: string | number | null
+    /** How values are written. The default is text where possible. */
+    encoding?: KvEncoding
+  }[]
+  then?: readonly {
+    op: 'put' | 'delete' | 'get'
+    key?: string
+    prefix?: string
+    from?: string
+    end?: string
+    value?: string
+    /** How values are written. The default is text where possible. */
+    encoding?: KvEncoding
+    lease?: string
+    /**
+     * @min 1
+     * @max 1000
+     */
+    limit?: number
+    /**
+     * @min 1
+     * @max 9007199254740991
+     */
+    revision?: number
+    keysOnly?: boolean
+  }[]
+  else?: readonly {
+    op: 'put' | 'delete' | 'get'
+    key?: string
+    prefix?: string
+    from?: string
+    end?: string
+    value?: string
+    /** How values are written. The default is text where possible. */
+    encoding?: KvEncoding
+    lease?: string
+    /**
+     * @min 1
+     * @max 1000
+     */
+    limit?: number
+    /**
+     * @min 1
+     * @max 9007199254740991
+     */
+    revision?: number
+    keysOnly?: boolean
+  }[]
+}
+
+/** A secret. The API never returns its value: only the machines that run its units receive it. */
+export interface SecretRow {
+  /** The name by which unit files refer to the secret. */
+  name: string
+  /** When the value was last set. In Unix milliseconds. */
+  changedMs: number
+  /** Patterns of the units that may use the secret; null: every unit. */
+  allowed: readonly string[] | null
+  /** The names of the units whose files name the secret. */
+  units: readonly string[]
+}
+
+/** All secrets. */
+export interface SecretsAnswer {
+  secrets: readonly SecretRow[]
+}
+
+/** A service of a project. */
+export interface Service {
+  /**
+   * The name of the service.
+   * @pattern ^[a-zA-Z0-9][a-zA-Z0-9._-]{0,127}$
+   */
+  name: string
+  /**
+   * The unit file of each instance.
+   * @maxLength 262144
+   */
+  file: string
+  /** The number of instances, or `global` for one unit that runs on every machine. */
+  replicas: number | 'global'
+  /** Only the first `replicas` instances have `file`. The others keep `otherFile`. */
+  canary?: {
+    /**
+     * @min 1
+     * @max 200
+     */
+    replicas: number
+    /** @maxLength 262144 */
+    otherFile: string
+  }
+  /**
+   * The published ports as the client shows them, such as `8080->80/tcp`.
+   * @maxItems 256
+   */
+  ports: readonly string[]
+  /** For a built image. The image is not rebuilt while `inputs` is unchanged. */
+  build?: {
+    /** @maxLength 1024 */
+    inputs: string
+    /** @maxLength 1024 */
+    image: string
+  }
+}
+
+export interface SetQuotaRequest {
+  /**
+   * @min 1048576
+   * @max 68719476736
+   */
+  quotaBytes: number
+}
+
+export interface SetRegistryRequest {
+  /**
+   * @minLength 1
+   * @maxLength 1024
+   * @pattern ^[^\p{Cc}\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069]*$
+   */
+  username: string
+  /**
+   * @minLength 1
+   * @maxLength 8192
+   */
+  password: string
+}
+
+export interface SetRolePreferenceRequest {
+  /** `as-is` makes the current role permanent. */
+  preference: 'auto' | 'voter' | 'worker' | 'as-is'
+  /** Accept that the cluster would tolerate fewer failures afterwards. */
+  force?: boolean
+}
+
+export interface SetSecretRequest {
+  /**
+   * If absent, only `allowed` changes.
+   * @maxLength 87384
+   */
+  value?: string
+  /** How `value` is written. The default is `utf8`. */
+  encoding?: 'utf8' | 'base64'
+  /**
+   * Patterns of the units that may use the secret, as for tokens. If absent, the patterns do not change, and every unit may use a new secret.
+   * @maxItems 64
+   * @minItems 1
+   */
+  allowed?: readonly string[]
+}
+
+export interface SetUnitStateRequest {
+  desired: 'inactive' | 'loaded' | 'launched'
+}
+
+/** The settings of the cluster. */
+export interface SettingsAnswer {
+  settings: readonly {
+    /** The name of the setting. */
+    name: string
+    /** Its value, as text. */
+    value: string
+    /** The setting has its default value. */
+    isDefault: boolean
+    /** The accepted values, as text. */
+    values: string
+    /** The purpose of the setting. */
+    description: string
+  }[]
+}
+
+/** False when the answer is current; otherwise its age. */
+export type Staleness =
+  | false
+  | {
+      /** The least age of the data. */
+      forMs: number
+    }
+
+/** The public status of a cluster with the setting `status=counts`. */
+export interface StatusCounts {
+  /** The id of the cluster. */
+  cluster: string
+  /** The node that answers. */
+  node: {
+    /** The id of the machine: 32 hex digits. */
+    machineId: string
+    /** The name of the machine. */
+    name: string
+    /** The release of Jangada. */
+    version: string
+    /** The role of this node in the Raft group, or `worker`. */
+    role: string
+  }
+  /** Null when this node knows no leader. */
+  leader: {
+    memberId: number
+    machineId: string | null
+    name: string | null
+  } | null
+  /** The term of the Raft group. */
+  term: number
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  counts: {
+    /** The number of members. */
+    members: number
+    machines: {
+      ready: number
+      lost: number
+      left: number
+    }
+    /** The number of rows for each active state that occurs. */
+    units: Record<string, number>
+  }
+}
+
+/** The status of the cluster. */
+export interface StatusReport {
+  /** The id of the cluster. */
+  cluster: string
+  /** The node that answers. */
+  node: {
+    /** The id of the machine: 32 hex digits. */
+    machineId: string
+    /** The name of the machine. */
+    name: string
+    /** The release of Jangada. */
+    version: string
+    /** The role of this node in the Raft group, or `worker`. */
+    role: string
+  }
+  /** Null when this node knows no leader. */
+  leader: {
+    memberId: number
+    machineId: string | null
+    name: string | null
+  } | null
+  /** The term of the Raft group. */
+  term: number
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** How full the store is. */
+  store: StoreStatus
+  members: readonly MemberRow[]
+  machines: readonly MachineRow[]
+  units: readonly UnitRow[]
+  /** The latest events, oldest first. */
+  events: readonly PublicEvent[]
+  /** The machines that are booting, or have booted, over the network. */
+  boots: readonly BootRow[]
+}
+
+/** How full the store is. */
+export interface StoreStatus {
+  /** Null when no member answers. */
+  usedBytes: number | null
+  /** The quota without the part that is reserved for the system. */
+  userQuotaBytes: number | null
+  /** When the store began to refuse writes; null while it accepts them. In Unix milliseconds. */
+  fullSinceMs: number | null
+}
+
+export interface SubmitUnitRequest {
+  /**
+   * Absent when the unit exists already, or when it is an instance and its template exists.
+   * @maxLength 262144
+   */
+  file?: string
+  /** If absent, the desired state does not change, and a new unit is `inactive`. */
+  desired?: 'inactive' | 'loaded' | 'launched'
+  /** Replaces a unit that has other content. For an instance without `file`, its template's file is used. */
+  replace?: boolean
+}
+
+/** A subnet with its DHCP settings. */
+export interface SubnetRow {
+  /** For example `10.77.0.0/24`. */
+  subnet: string
+  /** The names of the ready machines that serve DHCP on it. */
+  nodes: readonly string[]
+  /** The addresses to which its relays can forward; empty without relays. */
+  relayTargets: readonly string[]
+  /** The settings in force. An empty value means that machines do not get the setting. */
+  settings: readonly {
+    /** The name of the setting. */
+    name: string
+    /** Its value, as text. */
+    value: string
+    /** The setting has its default value. */
+    isDefault: boolean
+  }[]
+}
+
+/** Subnets, ordered by address. */
+export interface SubnetsAnswer {
+  subnets: readonly SubnetRow[]
+}
+
+/** A new token. */
+export interface TokenCreated {
+  /** The secret token. It is shown only once. */
+  token: string
+  /**
+   * The id of the token: 16 hex digits.
+   * @maxLength 1024
+   */
+  id: string
+  /** When it expires. In Unix milliseconds. */
+  expiresMs: number
+}
+
+/** The token was revoked. */
+export interface TokenRevoked {
+  /** The id of the token. */
+  id: string
+}
+
+/** A token, without its secret. */
+export interface TokenRow {
+  /**
+   * The id of the token: 16 hex digits.
+   * @maxLength 1024
+   */
+  id: string
+  /** `machine`: a join token. */
+  scope: 'machine' | 'monitor' | 'read' | 'deploy' | 'admin'
+  /** For a join token: the highest role of the machines that join with it. */
+  roleCeiling: 'worker' | 'voter'
+  /**
+   * For a join token: the number of machines that may still join with it.
+   * @min 0
+   */
+  usesLeft: number
+  /** With the scope `deploy`: units with privileged settings may be submitted. */
+  privileged?: true
+  /** With the scope `deploy`: host units may be submitted. */
+  hostUnits?: true
+  /**
+   * Patterns of unit names. If set, access is limited to matching units.
+   * @maxItems 64
+   * @minItems 1
+   */
+  units?: readonly string[]
+  /** The allowed values of each label. If set, access is limited to matching machines. */
+  machines?: Record<string, readonly string[]>
+  /** When it was created. In Unix milliseconds. */
+  createdMs: number
+  /** When it expires. In Unix milliseconds. */
+  expiresMs: number
+  /** Accurate to the minute; null if no answering machine saw a use. In Unix milliseconds. */
+  lastUsedMs: number | null
+  /** The token pins a CA that has since been replaced. The token still works. */
+  namesEarlierCa?: true
+}
+
+/** All tokens. */
+export interface TokensAnswer {
+  tokens: readonly TokenRow[]
+  /** The names of the machines that did not answer. */
+  silentMachines: readonly string[]
+}
+
+export interface TransferLeadershipRequest {
+  /**
+   * The name or id of a machine.
+   * @maxLength 256
+   */
+  machine: string
+}
+
+/** A unit with its file and its states. */
+export interface UnitAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** The unit file as it was submitted. */
+  file: string
+  /** The SHA-1 of the options of the unit file, as in fleet. */
+  hash: string
+  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+  desired: DesiredState
+  /** When the file was submitted. In Unix milliseconds. */
+  submittedMs: number
+  /** The unit is a template, such as `web@.service`. */
+  isTemplate: boolean
+  /** The unit runs on every machine that may run it. */
+  isGlobal: boolean
+  /** Null if this node cannot read the file. */
+  summary: UnitSummary | null
+  /** Why the file would be refused if it were submitted now. The unit keeps the rules of the release that accepted it. Older nodes omit this field. */
+  problems?: readonly {
+    line: number
+    reason: string
+  }[]
+  states: readonly UnitRow[]
+}
+
+/** A unit after a change. */
+export interface UnitChangeAnswer {
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+  desired: DesiredState
+  /** The SHA-1 of the options of the unit file, as in fleet. */
+  hash: string
+  /** The unit did not exist before. */
+  created: boolean
+  /** The unit existed, and its content has changed. */
+  replaced: boolean
+  /** The unit is a template, such as `web@.service`. */
+  isTemplate: boolean
+  /** The unit runs on every machine that may run it. */
+  isGlobal: boolean
+}
+
+/** A unit file, without its text. */
+export interface UnitFileRow {
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** The SHA-1 of the options of the unit file, as in fleet. */
+  hash: string
+  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+  desired: DesiredState
+  /** The state that the unit has reached. */
+  state: DesiredState
+  /** The unit is a template, such as `web@.service`. */
+  isTemplate: boolean
+  /** The unit runs on every machine that may run it. */
+  isGlobal: boolean
+  /** `Description=` of the file. */
+  description: string
+  /** The machines on which the unit is placed. */
+  targets: readonly {
+    /** The id of the machine: 32 hex digits. */
+    machine: string
+    /** The name of the machine. */
+    name: string | null
+    /** The IPv4 address of the machine. */
+    address: string | null
+  }[]
+}
+
+/** All unit files. */
+export interface UnitFilesAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  unitFiles: readonly UnitFileRow[]
+}
+
+/** The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a machine last reported counts only while the machine is alive, and only for the current placement. */
+export interface UnitRow {
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+  desired: DesiredState
+  /** The id of the machine; null while the unit is not placed. */
+  machine: string | null
+  /** The name of the machine. */
+  machineName: string | null
+  /** The IPv4 address of the machine. */
+  machineAddress: string | null
+  /** The active state, as in systemd. */
+  active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
+  /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
+  sub: string
+  /** The image of the container. */
+  image?: string
+  /** The SHA-1 of the options of the unit file, as in fleet. */
+  hash: string
+  /** How often the machine has restarted the unit. */
+  restarts: number
+  /** The result of the container's health check; absent without a health check. */
+  health?: 'starting' | 'healthy' | 'unhealthy'
+  /** The unit ran out of memory in its last finished run. */
+  outOfMemory?: true
+  /** As in systemd; absent until the machine reports. */
+  load?: 'loaded' | 'not-found' | 'error'
+  /** The id of the image. A tag may differ between machines. */
+  imageDigest?: string
+  /** The systemd of the machine runs the unit. */
+  isHostUnit?: true
+  /** For a host unit, this is systemd's invocation id. */
+  containerId?: string
+  /** When the unit entered this state. In Unix milliseconds. */
+  sinceMs?: number
+  /** Why the unit does not run, or is not healthy. It may contain parts of a command line. */
+  message: string
+  /** The unit has ended. It runs again only when a user starts it. */
+  ended?: true
+}
+
+/** The main facts of a unit file. */
+export interface UnitSummary {
+  /** `Description=` of the file. */
+  description: string
+  /** Older nodes know only containers. */
+  runsAs?: 'container' | 'host'
+  /** Empty for a host unit. */
+  image: string
+  /** `Restart=` of the file. */
+  restart: string
+  /** `After=` of the file. */
+  after: readonly string[]
+  /** `Requires=` and `BindsTo=` of the file. */
+  requires: readonly string[]
+  /** The resources that a unit reserves on its machine. */
+  needs: Needs
+  /** The `[X-Fleet]` section of a unit. */
+  rules: PlacementRules
+}
+
+/** The states of all units. */
+export interface UnitsAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  units: readonly UnitRow[]
+}
+
+/** The progress of an upgrade. */
+export interface UpgradeAnswer {
+  /** The last upgrade; null if there was none. */
+  upgrade: {
+    /** The release that all machines get. */
+    to: Release
+    /** The previous release. */
+    from: Release
+    /**
+     * The name of the system image. Absent when the upgrade replaces the binary.
+     * @maxLength 1024
+     */
+    image?: string
+    /** `failed`: no other machine is touched until an operator continues. */
+    state: 'running' | 'paused' | 'failed' | 'done'
+    /**
+     * Why the upgrade waits or has failed; empty while it makes progress.
+     * @maxLength 1024
+     */
+    reason: string
+    /**
+     * When the upgrade began. In Unix milliseconds.
+     * @min 0
+     */
+    startedMs: number
+    /**
+     * Until then, the machines can return to `from`. In Unix milliseconds.
+     * @min 0
+     */
+    backUntilMs?: number
+  } | null
+  /** In the order in which they are upgraded. */
+  machines: readonly UpgradeMachine[]
+}
+
+/** A machine in an upgrade. */
+export interface UpgradeMachine {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  role: 'leader' | 'voter' | 'standby' | 'worker'
+  status: 'ready' | 'lost'
+  /** The version that the machine runs now. */
+  version: string
+  /** The machine runs the new release. */
+  isUpgraded: boolean
+  /** It is this machine's turn. */
+  isCurrent: boolean
+  /** Why the reboot of this machine is left to an operator. */
+  skipReason?: string
+}
+
+/** The resources that units use. */
+export interface UsageAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  units: readonly UsageRow[]
+  /** The names of the machines that did not answer. */
+  silentMachines: readonly string[]
+}
+
+/** The resources of a unit on one machine. */
+export interface UsageRow {
+  /** The name of the unit, such as `web@1.service`. */
+  unit: string
+  /** The id of the machine: 32 hex digits. */
+  machine: string
+  /** The name of the machine. */
+  machineName: string
+  /** The unit uses this much now. */
+  used: Amounts
+  /** Its file reserves this much. */
+  reserved: Amounts
+}
+
+/** A new user. */
+export interface UserCreated {
+  /**
+   * The name of the user.
+   * @maxLength 1024
+   */
+  name: string
+  /** When it expires. In Unix milliseconds. */
+  expiresMs: number
+  /** The certificate of the user. */
+  certificatePem: string
+  /** The CA that signs the certificates of the nodes. */
+  caCertificatePem: string
+}
+
+/** A person or program with a certificate. */
+export interface UserRow {
+  /**
+   * The name of the user.
+   * @maxLength 1024
+   */
+  name: string
+  /** The scope. */
+  scope: 'monitor' | 'read' | 'deploy' | 'admin'
+  /** With the scope `deploy`: units with privileged settings may be submitted. */
+  privileged?: true
+  /** With the scope `deploy`: host units may be submitted. */
+  hostUnits?: true
+  /**
+   * Patterns of unit names. If set, access is limited to matching units.
+   * @maxItems 64
+   * @minItems 1
+   */
+  units?: readonly string[]
+  /** The allowed values of each label. If set, access is limited to matching machines. */
+  machines?: Record<string, readonly string[]>
+  /** When it was created. In Unix milliseconds. */
+  createdMs: number
+  /** When it expires. In Unix milliseconds. */
+  expiresMs: number
+  /** Accurate to the minute; null if no answering machine saw a use. In Unix milliseconds. */
+  lastUsedMs: number | null
+}
+
+/** All users. */
+export interface UsersAnswer {
+  users: readonly UserRow[]
+  /** The names of the machines that did not answer. */
+  silentMachines: readonly string[]
+}
+
+/** The release of this node. */
+export interface VersionAnswer {
+  /** The release of Jangada. */
+  version: string
+  /** The id of the cluster. */
+  cluster: string
+  settings: {
+    /** How machines that boot over the network are admitted. */
+    admission: 'sticky' | 'approve' | 'auto'
+    /** The part of `/status` that is shown without a credential. */
+    status: 'full' | 'counts' | 'off'
+    /** The desired number of voters. */
+    voters: 1 | 3 | 5 | 7
+  } | null
+}
+
+/** A named volume on one machine. */
+export interface VolumeRow {
+  /** The name of the volume. */
+  name: string
+  /** The id of the machine: 32 hex digits. */
+  machine: string
+  /** The name of the machine. */
+  machineName: string | null
+  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  status: MachineStatus
+  /** The volume driver of the engine. */
+  driver: string
+  /** The units that use the volume, wherever they are. */
+  units: readonly string[]
+  /** When the first unit with the volume was placed on the machine. In Unix milliseconds. */
+  sinceMs: number
+}
+
+/** All named volumes. */
+export interface VolumesAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  volumes: readonly VolumeRow[]
+}
+
+/** The records were removed. The data stays on its machine. */
+export interface VolumesForgotten {
+  volumes: readonly VolumeRow[]
+}
+
+/** Which machines may run a unit, and why. */
+export interface WhyAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** The name of the unit, such as `web@1.service`. */
+  unit: string
+  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+  desired: DesiredState
+  /** The unit is placed on a machine. */
+  isPlaced: boolean
+  machines: readonly {
+    /** The id of the machine: 32 hex digits. */
+    id: string
+    /** The name of the machine. */
+    name: string
+    /** The IPv4 address of the machine. */
+    address: string
+    verdict: 'placed' | 'possible' | 'refused'
+    /** The reason for the verdict, for people. */
+    reason: string
+    /** Only for `refused`: what an operator can do about it. */
+    remedy?: string
+    /** The machine refuses the unit only for a while. */
+    isTemporary?: true
+    /** The number of units that are placed on the machine. */
+    units: number
+  }[]
+}
+
+export type RequestQuery = Readonly<Record<string, Primitive | readonly Primitive[] | undefined>>
+type Primitive = string | number | boolean
+
+/** An optional field of a request may also be undefined. */
+type Loose<T> = {
+  readonly [Key in keyof T]: T[Key] | (undefined extends T[Key] ? undefined : never)
+}
+
+export interface OperationRequest {
+  readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
+  /** Percent-encoded, without the query. */
+  readonly path: string
+  readonly query?: RequestQuery | undefined
+  /** Bytes, or a value that is sent as JSON. */
+  readonly body?: object | undefined
+}
+
+/** A method for each operation. The arguments are the parameters of the path, the body, and the query. */
+export abstract class Operations {
+  protected abstract requestJson<Answer>(request: OperationRequest): Promise<Answer>
+  protected abstract requestStream(request: OperationRequest): Promise<AsyncIterable<Uint8Array>>
+
+  /** Reads one key, or a list. */
+  readKeys(
+    query?: Loose<{
+      /** Selects one key. Give either `key`, or `prefix`, or `from` and `end`. */
+      key?: string
+      /** Selects all keys that begin with this text. */
+      prefix?: string
+      /** Selects the keys from this key on. */
+      from?: string
+      /** Selects the keys before this key. */
+      end?: string
+      /** How values are written. The default is text where possible. */
+      encoding?: KvEncoding
+      /**
+       * A `local` read needs no quorum, and may be stale.
+       * @default "linearizable"
+       */
+      consistency?: 'linearizable' | 'local'
+      /**
+       * Leave out the values.
+       * @default false
+       */
+      keysOnly?: boolean
+      /**
+       * The largest number of keys in the answer.
+       * @min 1
+       * @max 1000
+       * @default 1000
+       */
+      limit?: number
+      /**
+       * Reads the keys as they were at this revision.
+       * @min 1
+       * @max 9007199254740991
+       */
+      revision?: number
+      /** The last key of the previous page. */
+      after?: string
+    }>,
+  ): Promise<KvGetAnswer | KvListAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/kv`, query })
+  }
+
+  /** Writes a value. */
+  putKey(
+    body: Loose<PutKeyRequest> | AsyncIterable<Uint8Array>,
+    query?: Loose<{
+      /** Selects one key. Give either `key`, or `prefix`, or `from` and `end`. */
+      key?: string
+      /** Selects all keys that begin with this text. */
+      prefix?: string
+      /** Selects the keys from this key on. */
+      from?: string
+      /** Selects the keys before this key. */
+      end?: string
+      /** The id of a lease. The key is deleted when the lease ends. */
+      lease?: string
+    }>,
+  ): Promise<KvPutAnswer> {
+    return this.requestJson({ method: 'PUT', path: `/v1/kv`, body, query })
+  }
+
+  /** Deletes a key, a prefix or a range. */
+  deleteKeys(
+    query?: Loose<{
+      /** Selects one key. Give either `key`, or `prefix`, or `from` and `end`. */
+      key?: string
+      /** Selects all keys that begin with this text. */
+      prefix?: string
+      /** Selects the keys from this key on. */
+      from?: string
+      /** Selects the keys before this key. */
+      end?: string
+    }>,
+  ): Promise<KvDeleteAnswer> {
+    return this.requestJson({ method: 'DELETE', path: `/v1/kv`, query })
+  }
+
+  /** Writes a value if the key is as expected. */
+  compareAndSwapKey(
+    body: Loose<CompareAndSwapKeyRequest>,
+    query?: Loose<{
+      /** How values are written. The default is text where possible. */
+      encoding?: KvEncoding
+    }>,
+  ): Promise<KvCasAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/kv/cas`,
+      body,
+      query,
+    })
+  }
+
+  /** Deletes the history below a revision. */
+  compactHistory(body: Loose<CompactHistoryRequest>): Promise<KvCompactAnswer> {
+    return this.requestJson({ method: 'POST', path: `/v1/kv/compact`, body })
+  }
+
+  /** Compares keys, then runs one of two lists of operations. */
+  runTransaction(
+    body?: Loose<RunTransactionRequest>,
+    query?: Loose<{
+      /** How values are written. The default is text where possible. */
+      encoding?: KvEncoding
+    }>,
+  ): Promise<KvTxnAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/kv/txn`,
+      body,
+      query,
+    })
+  }
+
+  /** Lists leases. */
+  listKvLeases(
+    query?: Loose<{
+      /**
+       * The last id of the previous page.
+       * @default ""
+       */
+      after?: string
+    }>,
+  ): Promise<KvLeasesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/kv/leases`, query })
+  }
+
+  /** Grants a lease. */
+  grantKvLease(body: Loose<GrantKvLeaseRequest>): Promise<KvLease> {
+    return this.requestJson({ method: 'POST', path: `/v1/kv/leases`, body })
+  }
+
+  /** Renews a lease for its full time. */
+  renewKvLease(id: string): Promise<KvLeaseId> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/kv/leases/${encodeURIComponent(id)}/keepalive`,
+    })
+  }
+
+  /** Revokes a lease and deletes its keys. */
+  revokeKvLease(id: string): Promise<KvLeaseId> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/kv/leases/${encodeURIComponent(id)}`,
+    })
+  }
+
+  /** Streams changes as they happen. */
+  watchKeys(
+    query?: Loose<{
+      /** Selects one key. Give either `key`, or `prefix`, or `from` and `end`. */
+      key?: string
+      /** Selects all keys that begin with this text. */
+      prefix?: string
+      /** Selects the keys from this key on. */
+      from?: string
+      /** Selects the keys before this key. */
+      end?: string
+      /** How values are written. The default is text where possible. */
+      encoding?: KvEncoding
+      /**
+       * The first revision to send. The default is the next one.
+       * @min 1
+       * @max 999999999999999
+       */
+      revision?: number
+    }>,
+  ): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({ method: 'GET', path: `/v1/kv/watch`, query })
+  }
+
+  /** Shows the quota and how much of it is used. */
+  getQuota(): Promise<KvQuotaAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/kv/quota` })
+  }
+
+  /** Sets the quota. */
+  setQuota(body: Loose<SetQuotaRequest>): Promise<KvQuotaAnswer> {
+    return this.requestJson({ method: 'PUT', path: `/v1/kv/quota`, body })
+  }
+
+  /** The status of the cluster. */
+  getStatus(): Promise<StatusReport | PublicStatusReport> {
+    return this.requestJson({ method: 'GET', path: `/v1/status` })
+  }
+
+  /** Lists machines. */
+  listMachines(): Promise<MachinesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/machines` })
+  }
+
+  /** Lists the machines that wait for admission. */
+  listPendingMachines(): Promise<PendingMachinesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/machines/pending` })
+  }
+
+  /** Admits a machine. */
+  admitMachine(id: string, body?: Loose<AdmitMachineRequest>): Promise<AdmissionAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/machines/${encodeURIComponent(id)}/admit`,
+      body,
+    })
+  }
+
+  /** Changes a machine's labels; null removes one. */
+  changeMachineLabels(id: string, body: Loose<ChangeMachineLabelsRequest>): Promise<LabelsAnswer> {
+    return this.requestJson({
+      method: 'PATCH',
+      path: `/v1/machines/${encodeURIComponent(id)}`,
+      body,
+    })
+  }
+
+  /** Connects this node to another machine by address. */
+  connectToMachine(body: Loose<ConnectToMachineRequest>): Promise<ConnectAnswer> {
+    return this.requestJson({ method: 'POST', path: `/v1/connect`, body })
+  }
+
+  /** The boots of machines over the network, with the reason if one is stuck. */
+  listBoots(
+    query?: Loose<{
+      /**
+       * Only this machine: its name, id or MAC address.
+       * @maxLength 256
+       */
+      machine?: string
+    }>,
+  ): Promise<BootsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/boots`, query })
+  }
+
+  /** Switches a machine on by Wake-on-LAN, from a node on its link. */
+  powerOnMachine(id: string): Promise<PowerOnAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/machines/${encodeURIComponent(id)}/power-on`,
+    })
+  }
+
+  /** Moves the units of a machine elsewhere. */
+  drainMachine(id: string, body?: Loose<DrainMachineRequest>): Promise<DrainAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/machines/${encodeURIComponent(id)}/drain`,
+      body,
+    })
+  }
+
+  /** Lets a machine take units again. */
+  undrainMachine(id: string): Promise<DrainAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/machines/${encodeURIComponent(id)}/undrain`,
+    })
+  }
+
+  /** Removes a machine; repeat the request until isDone is true. */
+  removeMachine(id: string, body?: Loose<RemoveMachineRequest>): Promise<LeaveAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/machines/${encodeURIComponent(id)}/leave`,
+      body,
+    })
+  }
+
+  /** Lists the units that would be placed better elsewhere. */
+  planRebalance(
+    query?: Loose<{
+      /**
+       * The largest number of moves in the answer.
+       * @min 1
+       * @max 1000
+       * @default 100
+       */
+      max?: number
+    }>,
+  ): Promise<RebalanceAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/rebalance`, query })
+  }
+
+  /** Moves a unit to another machine; its container stops once the replacement runs. */
+  moveUnit(name: string): Promise<MoveAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/units/${encodeURIComponent(name)}/move`,
+    })
+  }
+
+  /** The memory and processors that units use now. */
+  getUsage(
+    query?: Loose<{
+      /** Only this machine: its name or id. */
+      machine?: string
+    }>,
+  ): Promise<UsageAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/usage`, query })
+  }
+
+  /** Lists units with their machines and states. */
+  listUnits(): Promise<UnitsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/units` })
+  }
+
+  /** Lists unit files. */
+  listUnitFiles(): Promise<UnitFilesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/unit-files` })
+  }
+
+  /** A unit with its file. */
+  getUnit(name: string): Promise<UnitAnswer> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/units/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** Submits a unit file, or changes the desired state of the unit. */
+  submitUnit(name: string, body?: Loose<SubmitUnitRequest>): Promise<UnitChangeAnswer> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/units/${encodeURIComponent(name)}`,
+      body,
+    })
+  }
+
+  /** Destroys a unit. */
+  destroyUnit(name: string): Promise<UnitChangeAnswer> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/units/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** Why a unit may or may not run on each machine. */
+  explainUnit(name: string): Promise<WhyAnswer> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/units/${encodeURIComponent(name)}/why`,
+    })
+  }
+
+  /** Changes the desired state of a unit. */
+  setUnitState(name: string, body: Loose<SetUnitStateRequest>): Promise<UnitChangeAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/units/${encodeURIComponent(name)}/state`,
+      body,
+    })
+  }
+
+  /** What unit files would change; nothing is written. */
+  planUnits(body: Loose<PlanUnitsRequest>): Promise<PlanAnswer> {
+    return this.requestJson({ method: 'POST', path: `/v1/plan`, body })
+  }
+
+  /** Lists projects with the states of their units. */
+  listProjects(
+    query?: Loose<{
+      /** Only this project. */
+      name?: string
+    }>,
+  ): Promise<ProjectsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/projects`, query })
+  }
+
+  /** The services of a revision of a project, by default of the current one. */
+  getProjectRevision(
+    name: string,
+    query?: Loose<{
+      /**
+       * The number of the revision.
+       * @min 1
+       */
+      number?: number
+    }>,
+  ): Promise<RevisionAnswer> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/projects/${encodeURIComponent(name)}/revision`,
+      query,
+    })
+  }
+
+  /** Creates a project, or changes all its units at once. */
+  deployProject(name: string, body: Loose<DeployProjectRequest>): Promise<DeploymentAnswer> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/projects/${encodeURIComponent(name)}`,
+      body,
+    })
+  }
+
+  /** Destroys the units of a project, and deletes its revisions and secrets. */
+  deleteProject(name: string): Promise<DeploymentAnswer> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/projects/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** Stores a secret for the next revision of a project. */
+  addProjectSecret(name: string, body: Loose<AddProjectSecretRequest>): Promise<ProjectSecret> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/projects/${encodeURIComponent(name)}/secrets`,
+      body,
+    })
+  }
+
+  /** Whether the cluster has a blob. */
+  checkBlob(digest: string): Promise<BlobExists> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/blobs/${encodeURIComponent(digest)}`,
+    })
+  }
+
+  /** Stores a blob. It is removed after an hour, unless a project or a unit uses it. */
+  putBlob(digest: string, body: AsyncIterable<Uint8Array>): Promise<BlobStored> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/blobs/${encodeURIComponent(digest)}`,
+      body,
+    })
+  }
+
+  /** Builds an image and stores it as a blob; answers with lines of JSON. */
+  buildImage(body: Loose<BuildImageRequest>): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({ method: 'POST', path: `/v1/builds`, body })
+  }
+
+  /** The output of a unit. */
+  getUnitLogs(
+    name: string,
+    query?: Loose<{
+      machine?: string
+      /**
+       * @min 0
+       * @max 10000
+       * @default 10
+       */
+      tail?: number
+      /** @default false */
+      follow?: boolean
+      /** @default false */
+      previous?: boolean
+    }>,
+  ): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({
+      method: 'GET',
+      path: `/v1/units/${encodeURIComponent(name)}/logs`,
+      query,
+    })
+  }
+
+  /** Runs a command in a unit's container. */
+  execInUnit(
+    name: string,
+    body: AsyncIterable<Uint8Array>,
+    query?: Loose<{
+      /** For a unit on several machines: the name or id of one. */
+      machine?: string
+    }>,
+  ): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({
+      method: 'POST',
+      path: `/v1/units/${encodeURIComponent(name)}/exec`,
+      body,
+      query,
+    })
+  }
+
+  /** Creates a token. */
+  createToken(body: Loose<CreateTokenRequest>): Promise<TokenCreated> {
+    return this.requestJson({ method: 'POST', path: `/v1/tokens`, body })
+  }
+
+  /** Lists tokens, without their secrets. */
+  listTokens(): Promise<TokensAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/tokens` })
+  }
+
+  /** Revokes a token. */
+  revokeToken(id: string): Promise<TokenRevoked> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/tokens/${encodeURIComponent(id)}`,
+    })
+  }
+
+  /** Adds a user and issues the certificate. */
+  addUser(body: Loose<AddUserRequest>): Promise<UserCreated> {
+    return this.requestJson({ method: 'POST', path: `/v1/users`, body })
+  }
+
+  /** Lists users and their rights. */
+  listUsers(): Promise<UsersAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/users` })
+  }
+
+  /** Removes a user, whose certificate is then invalid. */
+  deleteUser(name: string): Promise<Removed> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/users/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** Lets a machine join. */
+  enrolMachine(body: Loose<EnrolMachineRequest>): Promise<MachineAdmitted> {
+    return this.requestJson({ method: 'POST', path: `/v1/enrol`, body })
+  }
+
+  /** Renews a machine's certificate. */
+  renewMachineCertificate(body: Loose<RenewMachineCertificateRequest>): Promise<RenewalAnswer> {
+    return this.requestJson({ method: 'POST', path: `/v1/renew`, body })
+  }
+
+  /** The node that answers. */
+  getNode(): Promise<NodeAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/node` })
+  }
+
+  /** The version of this node, and the main settings of its cluster. */
+  getVersion(): Promise<VersionAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/version` })
+  }
+
+  /** Lists the latest events, oldest first. */
+  listEvents(
+    query?: Loose<{
+      /**
+       * @min 1
+       * @max 1000
+       * @default 100
+       */
+      limit?: number
+    }>,
+  ): Promise<EventsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/events`, query })
+  }
+
+  /** Who changed what, and who was refused. */
+  readAuditLog(
+    query?: Loose<{
+      /**
+       * The earliest time, in Unix milliseconds.
+       * @min 0
+       */
+      since?: number
+      /**
+       * The latest time, in Unix milliseconds.
+       * @min 0
+       */
+      until?: number
+      /**
+       * Only the requests of this token (its id) or user.
+       * @maxLength 64
+       */
+      callerId?: string
+      /**
+       * Only the requests that changed this unit.
+       * @maxLength 512
+       */
+      unit?: string
+      /**
+       * The newest entries are returned.
+       * @min 1
+       * @max 1000
+       * @default 50
+       */
+      limit?: number
+    }>,
+  ): Promise<AuditAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/audit`, query })
+  }
+
+  /** Lists the system images, and the machines that have them. */
+  listImages(): Promise<ImagesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/images` })
+  }
+
+  /** Imports a system image. */
+  importImage(
+    body: AsyncIterable<Uint8Array>,
+    query?: Loose<{
+      /**
+       * The SHA-256 of the body, in lower-case hex. It is required.
+       * @default ""
+       */
+      sha256?: string
+      /**
+       * Overrides the name in the image's manifest.
+       * @maxLength 64
+       */
+      name?: string
+    }>,
+  ): Promise<ImageRow> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/images`,
+      body,
+      query,
+    })
+  }
+
+  /** Deletes a system image on all machines. */
+  deleteImage(name: string): Promise<Removed> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/images/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** A snapshot of the cluster's state. */
+  getSnapshot(): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({ method: 'GET', path: `/v1/snapshot` })
+  }
+
+  /** The last upgrade, and the machines in the order of their turns. */
+  getUpgrade(
+    query?: Loose<{
+      /** Lists the machines for the next binary upgrade, even if the last upgrade was an image upgrade. */
+      plan?: 'binary'
+    }>,
+  ): Promise<UpgradeAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/upgrade`, query })
+  }
+
+  /** Upgrades all machines to the jangada binary in the body. */
+  startUpgrade(
+    body: AsyncIterable<Uint8Array>,
+    query: Loose<{
+      /**
+       * The SHA-256 of the body, in lower-case hex. It is required.
+       * @default ""
+       */
+      sha256?: string
+      /**
+       * The size of the body, in bytes.
+       * @min 1
+       * @max 2147483648
+       */
+      size: number
+      /**
+       * The pause between upgrading one machine and the next, in milliseconds.
+       * @min 0
+       * @max 604800000
+       * @default 10000
+       */
+      interval?: number
+    }>,
+  ): Promise<UpgradeAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/upgrade`,
+      body,
+      query,
+    })
+  }
+
+  /** The machines that an upgrade of a system image would reboot. */
+  planImageUpgrade(
+    query: Loose<{
+      /**
+       * The name of the system image.
+       * @maxLength 64
+       */
+      name: string
+      /**
+       * The digest of the new root image.
+       * @pattern ^[0-9a-f]{64}$
+       */
+      root: string
+    }>,
+  ): Promise<ImagePlanAnswer> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/upgrade/image`,
+      query,
+    })
+  }
+
+  /** Reboots the machines of a system image with the image in the body. */
+  startImageUpgrade(
+    body: AsyncIterable<Uint8Array>,
+    query: Loose<{
+      /**
+       * The SHA-256 of the body, in lower-case hex. It is required.
+       * @default ""
+       */
+      sha256?: string
+      /**
+       * The name of the system image.
+       * @maxLength 64
+       */
+      name: string
+      /**
+       * The pause between upgrading one machine and the next, in milliseconds.
+       * @min 0
+       * @max 604800000
+       * @default 10000
+       */
+      interval?: number
+    }>,
+  ): Promise<UpgradeAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/upgrade/image`,
+      body,
+      query,
+    })
+  }
+
+  /** Pauses the upgrade after the current machine. */
+  pauseUpgrade(): Promise<UpgradeAnswer> {
+    return this.requestJson({ method: 'POST', path: `/v1/upgrade/pause` })
+  }
+
+  /** Continues an upgrade that was paused or has failed. */
+  resumeUpgrade(): Promise<UpgradeAnswer> {
+    return this.requestJson({ method: 'POST', path: `/v1/upgrade/resume` })
+  }
+
+  /** Lets the cluster use features that the earlier release does not know. */
+  acceptUpgrade(): Promise<UpgradeAnswer> {
+    return this.requestJson({ method: 'POST', path: `/v1/upgrade/accept` })
+  }
+
+  /** Returns all machines to the release from before the upgrade. */
+  revertUpgrade(): Promise<UpgradeAnswer> {
+    return this.requestJson({ method: 'POST', path: `/v1/upgrade/back` })
+  }
+
+  /** Lists the members of the Raft group. */
+  listMembers(): Promise<MembersAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/members` })
+  }
+
+  /** Sets whether a machine should vote. */
+  setRolePreference(
+    machine: string,
+    body: Loose<SetRolePreferenceRequest>,
+  ): Promise<PreferenceAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/members/${encodeURIComponent(machine)}/preference`,
+      body,
+    })
+  }
+
+  /** Transfers leadership to a voter. */
+  transferLeadership(body: Loose<TransferLeadershipRequest>): Promise<LeaderAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/leader/transfer`,
+      body,
+    })
+  }
+
+  /** The state of the quorum. */
+  getQuorum(): Promise<QuorumAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/quorum` })
+  }
+
+  /** Sets the number of voters, and which machines may vote. */
+  changeQuorum(body?: Loose<ChangeQuorumRequest>): Promise<QuorumAnswer> {
+    return this.requestJson({ method: 'PATCH', path: `/v1/quorum`, body })
+  }
+
+  /** Lists the settings of the cluster. */
+  listSettings(): Promise<SettingsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/settings` })
+  }
+
+  /** Changes settings of the cluster. */
+  changeSettings(body: Loose<ChangeSettingsRequest>): Promise<SettingsAnswer> {
+    return this.requestJson({ method: 'PATCH', path: `/v1/settings`, body })
+  }
+
+  /** Lists the subnets with their DHCP settings. */
+  listSubnets(): Promise<SubnetsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/subnets` })
+  }
+
+  /** Changes DHCP settings of a subnet. */
+  changeSubnet(body: Loose<ChangeSubnetRequest>): Promise<SubnetsAnswer> {
+    return this.requestJson({ method: 'PATCH', path: `/v1/subnets`, body })
+  }
+
+  /** Lists the boot profiles. */
+  listProfiles(): Promise<ProfilesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/profiles` })
+  }
+
+  /** Creates, changes or deletes a boot profile. */
+  changeProfile(body: Loose<ChangeProfileRequest>): Promise<ProfilesAnswer> {
+    return this.requestJson({ method: 'PATCH', path: `/v1/profiles`, body })
+  }
+
+  /** The boot profile of a machine, and why it applies. */
+  getMachineProfile(id: string): Promise<MachineProfileAnswer> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/machines/${encodeURIComponent(id)}/profile`,
+    })
+  }
+
+  /** Lists the addresses that DHCP has given to machines. */
+  listDhcpLeases(): Promise<LeasesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/leases` })
+  }
+
+  /** Reserves an address for a network card. */
+  reserveDhcpLease(lease: string, body?: Loose<ReserveDhcpLeaseRequest>): Promise<LeasesAnswer> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/leases/${encodeURIComponent(lease)}`,
+      body,
+    })
+  }
+
+  /** Frees the address of a network card, and ends its reservation. */
+  freeDhcpLease(lease: string): Promise<LeasesFreed> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/leases/${encodeURIComponent(lease)}`,
+    })
+  }
+
+  /** Lists named volumes. */
+  listVolumes(): Promise<VolumesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/volumes` })
+  }
+
+  /** Forgets a volume, so that it can be created on another machine. */
+  forgetVolume(
+    name: string,
+    query?: Loose<{
+      /** For a volume on several machines: the name or id of one. */
+      machine?: string
+    }>,
+  ): Promise<VolumesForgotten> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/volumes/${encodeURIComponent(name)}`,
+      query,
+    })
+  }
+
+  /** Lists the registries with credentials. */
+  listRegistries(): Promise<RegistriesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/registries` })
+  }
+
+  /** Stores the credentials of a registry. */
+  setRegistry(registry: string, body: Loose<SetRegistryRequest>): Promise<RegistryRow> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/registries/${encodeURIComponent(registry)}`,
+      body,
+    })
+  }
+
+  /** Removes the credentials of a registry. */
+  deleteRegistry(registry: string): Promise<RegistryRemoved> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/registries/${encodeURIComponent(registry)}`,
+    })
+  }
+
+  /** Lists secrets without their values, and the units that use them. */
+  listSecrets(): Promise<SecretsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/secrets` })
+  }
+
+  /** Stores a secret, or changes which units may use it. */
+  setSecret(name: string, body?: Loose<SetSecretRequest>): Promise<SecretRow> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/secrets/${encodeURIComponent(name)}`,
+      body,
+    })
+  }
+
+  /** Removes a secret that no unit uses. */
+  deleteSecret(
+    name: string,
+    query?: Loose<{
+      /**
+       * Remove the secret even if a unit uses it.
+       * @default false
+       */
+      force?: boolean
+    }>,
+  ): Promise<Removed> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/secrets/${encodeURIComponent(name)}`,
+      query,
+    })
+  }
+
+  /** The CA of the cluster, and the machines with its certificates. */
+  getCa(): Promise<CaAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/ca` })
+  }
+
+  /** Replaces the CA, unless its last rotation still goes on. */
+  rotateCa(body?: Loose<RotateCaRequest>): Promise<CaRotated> {
+    return this.requestJson({ method: 'POST', path: `/v1/ca/rotation`, body })
+  }
+
+  /** Whether this node has a quorum. */
+  getHealth(): Promise<HealthAnswer> {
+    return this.requestJson({ method: 'GET', path: `/health` })
+  }
+
+  /** Metrics in Prometheus' text format. */
+  getPrometheusMetrics(): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({ method: 'GET', path: `/metrics` })
+  }
+
+  /** The status of the cluster, for a browser as a page. */
+  getPublicStatus(): Promise<PublicStatusReport | StatusCounts> {
+    return this.requestJson({ method: 'GET', path: `/status` })
+  }
+
+  /** The OpenAPI document of this node. */
+  getOpenApiDocument(): Promise<Record<string, unknown>> {
+    return this.requestJson({ method: 'GET', path: `/openapi.json` })
+  }
+}

@@ -1,0 +1,189 @@
+/** A client that calls operations by their ids, and checks each request and each answer against the API document. */
+import { Ajv2020 } from 'ajv/dist/2020.js'
+import type { JsonSchema } from '../../src/node/api/openapi/components.ts'
+import type { OpenApiDocument, Operation } from '../../src/node/api/openapi/document.ts'
+
+export interface PlacedOperation extends Operation {
+  readonly method: string
+  /** For example `/v1/units/{name}`. */
+  readonly path: string
+}
+
+export const operationsOf = ({ paths }: OpenApiDocument): readonly PlacedOperation[] =>
+  Object.entries(paths).flatMap(([path, methods]) =>
+    Object.entries(methods).map(([method, each]) => ({
+      ...each,
+      path,
+      method: method.toUpperCase(),
+    })),
+  )
+
+export interface RawRequest {
+  readonly method: string
+  /** With the query. */
+  readonly url: string
+  readonly headers: Readonly<Record<string, string>>
+  readonly body: Uint8Array | string | undefined
+}
+
+export interface RawAnswer {
+  readonly status: number
+  readonly contentType: string
+  readonly chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>
+}
+
+export type Transport = (request: RawRequest) => Promise<RawAnswer>
+
+export interface Call {
+  /** The values of the parameters in the path, in their order. */
+  readonly path?: readonly string[]
+  readonly query?: Readonly<Record<string, string | number | boolean | readonly string[]>>
+  /** Bytes, or a value that is sent as JSON. */
+  readonly body?: object
+  readonly token?: string
+  /** The status that the answer must have. By default, any status of success. */
+  readonly status?: number
+  /** Ends an endless stream after the first complete line or event that matches. */
+  readonly until?: RegExp
+  readonly transport?: Transport
+}
+
+/** JSON of the shape that the document promises; the items of a stream; the text of anything else. */
+export type Value = any // oxlint-disable-line typescript/no-explicit-any
+
+export class CheckedApi {
+  readonly operations: readonly PlacedOperation[]
+  /** The operations that have answered with success. */
+  readonly #succeeded = new Set<string>()
+  readonly #transport: Transport
+  readonly #ajv = new Ajv2020({ allErrors: true, allowUnionTypes: true, validateFormats: false })
+
+  constructor(document: OpenApiDocument, transport: Transport) {
+    this.operations = operationsOf(document)
+    this.#transport = transport
+    for (const [name, schema] of Object.entries(document.components.schemas)) {
+      this.#ajv.addSchema(toStrict(schema), name)
+    }
+  }
+
+  /** The ids of the operations that have not answered with success yet. */
+  get withoutSuccess(): readonly string[] {
+    return this.operations.flatMap(({ operationId: id = '' }) =>
+      this.#succeeded.has(id) ? [] : id,
+    )
+  }
+
+  /** Rejects when the request or the answer differs from the document, or the status from `call.status`. */
+  async call(id: string, call: Call = {}): Promise<Value> {
+    const operation = this.operations.find(({ operationId }) => operationId === id)
+    if (operation === undefined) throw new Error(`the document has no operation ${id}`)
+    if ((call.status ?? 200) < 400) this.#checkRequest(operation, call)
+    const answer = await (call.transport ?? this.#transport)(requestOf(operation, call))
+    const [mediaType = ''] = answer.contentType.split(';')
+    const text = await readText(answer, mediaType, call.until)
+    const { status } = answer
+    const what = `the answer of ${id} (${status} ${mediaType})`
+    if (call.status === undefined ? status >= 300 : status !== call.status) {
+      throw new Error(`${what} has an unexpected status: ${text}`)
+    }
+    const response =
+      operation.responses[status] ?? (status >= 400 ? operation.responses['default'] : undefined)
+    const schema = response?.content?.[mediaType]?.schema
+    const isEmpty = response !== undefined && response.content === undefined && text === ''
+    if (schema === undefined && !isEmpty) throw new Error(`${what} is not in the document`)
+    const value = parse(mediaType, text)
+    this.#check(what, schema ?? {}, value)
+    if (status < 300) this.#succeeded.add(id)
+    return value
+  }
+
+  #checkRequest(
+    { operationId, parameters, requestBody }: Operation,
+    { query = {}, body }: Call,
+  ): void {
+    const inQuery = parameters.filter((parameter) => parameter.in === 'query')
+    const properties = Object.fromEntries(inQuery.map(({ name, schema }) => [name, schema]))
+    const required = inQuery.flatMap((parameter) => (parameter.required ? parameter.name : []))
+    this.#check(`the query of ${operationId}`, { type: 'object', properties, required }, query)
+    const what = `the body of ${operationId}`
+    if (body === undefined) {
+      if (requestBody?.required === true) throw new Error(`${what} is missing`)
+      return
+    }
+    const schema = requestBody?.content[mediaTypeOf(body)]?.schema
+    if (schema === undefined) throw new Error(`${what} is not in the document`)
+    if (!(body instanceof Uint8Array)) this.#check(what, schema, body)
+  }
+
+  #check(what: string, schema: JsonSchema, value: unknown): void {
+    const validate = this.#ajv.compile(toStrict(schema))
+    if (validate(value)) return
+    const faults = (validate.errors ?? []).map(
+      ({ instancePath, message, params }) => `${instancePath} ${message} ${JSON.stringify(params)}`,
+    )
+    throw new Error(`${what} differs from the document:\n${faults.slice(0, 20).join('\n')}`)
+  }
+}
+
+/** The same schema, but no object may have undeclared fields, and the data of events is parsed JSON. */
+const toStrict = (schema: JsonSchema): object =>
+  JSON.parse(JSON.stringify(schema), (key, value: Value) => {
+    if (key === '$ref') return value.replace('#/components/schemas/', '')
+    if (value?.contentSchema !== undefined) return value.contentSchema
+    return value?.type === 'object' ? { additionalProperties: false, ...value } : value
+  })
+
+const mediaTypeOf = (body: object): string =>
+  body instanceof Uint8Array ? 'application/octet-stream' : 'application/json'
+
+function requestOf({ method, path }: PlacedOperation, call: Call): RawRequest {
+  const { query = {}, body, token } = call
+  const values = [...(call.path ?? [])]
+  const filledPath = path.replaceAll(/\{\w+\}/g, () => encodeURIComponent(values.shift() ?? ''))
+  const search = new URLSearchParams()
+  for (const [name, value] of Object.entries(query)) {
+    for (const each of [value].flat()) search.append(name, String(each))
+  }
+  return {
+    method,
+    url: search.size === 0 ? filledPath : `${filledPath}?${search.toString()}`,
+    headers: {
+      ...(body && { 'content-type': mediaTypeOf(body) }),
+      ...(token !== undefined && { authorization: `Bearer ${token}` }),
+    },
+    body: body instanceof Uint8Array ? body : JSON.stringify(body),
+  }
+}
+
+async function readText({ chunks }: RawAnswer, mediaType: string, until?: RegExp): Promise<string> {
+  const decoder = new TextDecoder()
+  const itemEnd = mediaType === 'text/event-stream' ? '\n\n' : '\n'
+  let text = ''
+  for await (const chunk of chunks) {
+    text += decoder.decode(chunk, { stream: true })
+    const complete = text.slice(0, text.lastIndexOf(itemEnd) + 1)
+    if (until?.test(complete) === true) return complete
+  }
+  return text
+}
+
+function parse(mediaType: string, text: string): unknown {
+  switch (mediaType) {
+    case 'application/json':
+      return JSON.parse(text)
+    case 'application/x-ndjson':
+      return text.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]))
+    case 'text/event-stream':
+      return text.split('\n\n').flatMap(parseEvent)
+    default:
+      return text
+  }
+}
+
+/** Returns no event for a comment. */
+function parseEvent(text: string): readonly object[] {
+  const fields = Object.fromEntries(
+    [...text.matchAll(/^(\w+): (.*)$/gm)].map(([, name = '', value = '']) => [name, value]),
+  )
+  return fields['data'] === undefined ? [] : [{ ...fields, data: JSON.parse(fields['data']) }]
+}
