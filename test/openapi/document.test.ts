@@ -4,6 +4,9 @@ import { Validator } from '@seriousme/openapi-schema-validator'
 import t from 'tap'
 import * as Type from 'typebox'
 import { utf8 } from '../../src/base/bytes.ts'
+import type { MachinesAnswer, StatusReport } from '../../src/node/api/answers.ts'
+import type { UpgradeAnswer } from '../../src/node/api/operation-answers.ts'
+import type * as generated from '../../src/tools/cli/generated/api.ts'
 import { Components } from '../../src/node/api/openapi/components.ts'
 import { makeNode } from '../node/api/fixture.ts'
 import { CheckedApi, operationsOf } from './checked-api.ts'
@@ -86,6 +89,14 @@ t.test('the check of answers notices each difference from the document', async (
   const event = answering('event: progress\ndata: {"revision":1,"more":1}\n\n', 'text/event-stream')
   await t.rejects(event.call('watchKeys'), /must NOT have additional properties/)
   t.ok(event.withoutSuccess.includes('watchKeys'))
+})
+
+t.test('the generated types accept the answers of the handlers', async (t) => {
+  // The compiler makes this check. The generator has been seen to drop the null of a field without a warning.
+  const accepts = <Generated, _Answer extends Generated>(): boolean => true
+  t.ok(accepts<generated.StatusReport, StatusReport>())
+  t.ok(accepts<generated.MachinesAnswer, MachinesAnswer>())
+  t.ok(accepts<generated.UpgradeAnswer, UpgradeAnswer>())
 })
 
 t.test("the CLI's client is up to date", async (t) => {

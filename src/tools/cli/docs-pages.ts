@@ -33,6 +33,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
   Reference: [
     page('command-line', 'Command line', 'Several clusters, completion in the shell, colour'),
     page('units', 'Unit files', 'Unit files: all keys and flags of "docker run"'),
+    page('api', 'HTTP API', 'The HTTP API and its OpenAPI document'),
     page('kv', 'Keys and values', 'Keys and values for programs'),
     page('etcd', "etcd's APIs", "Use etcd's clients"),
     page('glossary', 'Glossary', 'Terms, and their names in other systems'),

@@ -80,7 +80,11 @@ const pathParameters: Readonly<Record<string, string>> = {
   secrets: 'The name of the secret.',
 }
 
-export function documentOf(groups: readonly RouteGroup[], version: string): OpenApiDocument {
+/** Yields after each operation, because the whole takes longer than the interval of heartbeats. */
+export function* documentInParts(
+  groups: readonly RouteGroup[],
+  version: string,
+): Generator<undefined, OpenApiDocument> {
   const components = new Components()
   const paths: Record<string, Record<string, Operation>> = {}
   for (const group of groups) {
@@ -88,6 +92,7 @@ export function documentOf(groups: readonly RouteGroup[], version: string): Open
       const path = group.prefix + route.url.replaceAll(/:(\w+)/g, '{$1}')
       const operation = operationOf(group, route, components)
       paths[path] = { ...paths[path], [route.method.toLowerCase()]: operation }
+      yield undefined
     }
   }
   return {

@@ -1,15 +1,20 @@
 /** `/openapi.json`: the API document, on every port and without authentication. */
 import * as Type from 'typebox'
 import { utf8 } from '../../../base/bytes.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route, type RouteGroup } from '../route.ts'
 
 /** The document is generated at the first request, because most nodes are never asked for it. */
-export function openApiRoute({ version }: ApiContext, groups: () => readonly RouteGroup[]): Route {
+export function openApiRoute(
+  { version, clock }: ApiContext,
+  groups: () => readonly RouteGroup[],
+): Route {
   let rendered: Promise<Uint8Array> | undefined
   const render = async (): Promise<Uint8Array> => {
-    const { documentOf } = await import('./document.ts')
-    return utf8(JSON.stringify(documentOf(groups(), version)))
+    const { documentInParts } = await import('./document.ts')
+    const document = await new TimeSlices(clock).runToEnd(documentInParts(groups(), version))
+    return utf8(JSON.stringify(document))
   }
   return route({
     method: 'GET',
