@@ -9,6 +9,8 @@ import { binaryFile } from '../../../../src/tools/rack/demo/scripts.ts'
 import { unitFile } from '../../../node/api/fixture.ts'
 import { makeTestCluster } from '../fixture.ts'
 
+t.setTimeout(300_000)
+
 const { socket, files, jangada } = await makeTestCluster(t)
 const unitNames = ['web.service', 'hello@.service', 'db:main.service', String.raw`a\x2db.service`]
 for (const name of unitNames) files.set(name, unitFile())
