@@ -65,6 +65,7 @@ const groups = [
       'test/platform/address-probe',
       'test/platform/datagrams',
       'test/platform/overlay-device',
+      'test/platform/syslog',
       'test/regressions/laptops-of-another-network',
       'test/regressions/port-in-use',
       'test/regressions/rack-switched-on-together',

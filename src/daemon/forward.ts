@@ -1,8 +1,8 @@
 /**
- * Forwards requests that this node cannot answer itself to another node: enrolment, unit output, transfer of
+ * Forwards requests that this node cannot answer itself to another node: enrolment, commands in units, transfer of
  * leadership and others.
  */
-import { toHex, utf8 } from '../base/bytes.ts'
+import { toHex } from '../base/bytes.ts'
 import { isJangadaError, JangadaError } from '../base/errors.ts'
 import { type MachineId, type MemberId, noMember } from '../base/ids.ts'
 import type { Boot } from '../core/netboot/boots/boot.ts'
@@ -48,7 +48,7 @@ import {
   type RenewRequest,
 } from '../node/enrol/messages.ts'
 import { checkUserCertificateRequest, issueUserCertificate } from '../node/enrol/users.ts'
-import type { ApiContext, UnitLogs } from '../node/api/context.ts'
+import type { ApiContext } from '../node/api/context.ts'
 import { noQuorumError } from '../node/replica/errors.ts'
 import { SnapshotSaver } from '../node/replica/snapshot-save.ts'
 import type { CallMethods } from '../node/wire/calls.ts'
@@ -74,8 +74,6 @@ export interface NodeForwarderOptions {
   readonly core: () => ClusterCore
   readonly clock: Clock
   readonly machineId: MachineId
-  /** The output of units on this machine. */
-  readonly localLogs: UnitLogs
   readonly localExec: ExecPeer
   readonly entropy: Entropy
   readonly localUsage: () => Promise<readonly UnitUsage[]>
@@ -314,12 +312,6 @@ export class NodeForwarder {
     return login
   }
 
-  /** The output of a unit's container on this or another machine. */
-  readonly unitLogs: UnitLogs = (location, options, signal) =>
-    location.machine === this.#options.machineId
-      ? this.#options.localLogs(location, options, signal)
-      : this.#remoteLogs(location, options, signal)
-
   /** Runs a command in a unit's container on this or another machine. */
   readonly unitExec: ApiContext['unitExec'] = (location, command, input, signal) =>
     this.#exec(location, command, input, signal)
@@ -472,27 +464,6 @@ export class NodeForwarder {
       }
     }
     throw lastError
-  }
-
-  async *#remoteLogs(
-    location: Parameters<UnitLogs>[0],
-    options: Parameters<UnitLogs>[1],
-    signal: AbortSignal,
-  ): AsyncGenerator<Uint8Array> {
-    const record = await this.#machineRecord(location.machine)
-    try {
-      const calls = await this.#options.core().connections.callStreamTo(location.machine)
-      const method = options.previous === true ? 'agent.previous-logs' : 'agent.logs'
-      for await (const item of calls.streamingCall(
-        method,
-        { unit: location.unit, ...options },
-        signal,
-      )) {
-        if (typeof item === 'string') yield utf8(item)
-      }
-    } catch (error) {
-      throw toMachineUnreachable(error, record, '"jangada units" shows where the unit runs now')
-    }
   }
 
   /** Rejects with JGD_NOT_FOUND. */

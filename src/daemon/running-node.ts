@@ -1,7 +1,6 @@
 /** Assembles everything that `jangada up` runs on one machine, with the real network, disk and engine. */
 import path from 'node:path'
 import { assertPresent } from '../base/assert.ts'
-import { utf8 } from '../base/bytes.ts'
 import { describeError, type ErrorCode, isJangadaError, JangadaError } from '../base/errors.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import { parseMac } from '../core/netboot/hardware.ts'
@@ -22,6 +21,7 @@ import { type IdentityFiles, readPeers } from '../node/enrol/identity-files.ts'
 import { storedImages } from '../node/disk-boot/slot-images.ts'
 import type { SlotUpdates } from '../node/disk-boot/slot-updates.ts'
 import { ownImageMethods, workerImages } from '../node/disk-boot/worker-images.ts'
+import { NodeLogs } from '../node/logs/node-logs.ts'
 import { MachineReboot } from '../node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
 import { upgradeSilenceMs } from '../node/upgrade/trial.ts'
@@ -50,6 +50,7 @@ import { watchLoopDelay } from '../platform/loop-delay.ts'
 import { openMetrics, type MetricsRegistry } from '../platform/metrics.ts'
 import { type TlsStreams, tlsStreams } from '../platform/streams.ts'
 import { embeddedStaticFiles } from '../platform/static-files.ts'
+import { systemSyslog } from '../platform/syslog.ts'
 import { version } from '../platform/version.ts'
 import type { KeyPair } from '../ports/crypto.ts'
 import { sleep } from '../ports/clock.ts'
@@ -104,8 +105,6 @@ export interface Logging {
   readonly flush: () => void
 }
 
-type StreamingCallHandler = NonNullable<ReturnType<CallMethods['streamingCalls']['get']>>
-
 export class RunningNode {
   readonly #config: UpConfig
   readonly #initialAddress: string
@@ -146,6 +145,7 @@ export class RunningNode {
   #audit: AuditLog | undefined
   #agent: Agent | undefined
   #images: ImageCopies | undefined
+  readonly #logs: NodeLogs
   #closeStreams: () => void = () => undefined
   /** This machine's default gateway on a link, and its name servers. */
   readonly #networkOf = followNodeNetwork({
@@ -182,6 +182,13 @@ export class RunningNode {
     this.#initialAddress = address
     this.#log = logging.log
     this.#flush = logging.flush
+    this.#logs = new NodeLogs({
+      machineId: files.machineId,
+      core: () => this.#startedCore(),
+      clock: this.#clock,
+      log: this.#log,
+      syslog: systemSyslog(),
+    })
   }
 
   async start(): Promise<void> {
@@ -313,7 +320,7 @@ export class RunningNode {
   }
 
   /**
-   * Creates the forwarder for requests that only another node can serve, such as reading the logs of a unit that runs
+   * Creates the forwarder for requests that only another node can serve, such as running a command in a unit that runs
    * there.
    */
   #createNodeForwarder(audit: AuditLog): NodeForwarder {
@@ -331,8 +338,6 @@ export class RunningNode {
           { datagrams: udpDatagrams(this.#config.stateDirectory), clock: this.#clock },
           request,
         ),
-      localLogs: (place, options, abort) =>
-        this.#localLogs({ unit: place.unit, ...options }, abort),
     })
   }
 
@@ -535,6 +540,8 @@ export class RunningNode {
     })
     this.#agent = agent
     agent.start()
+    const [{ metrics }, { signal }] = [metricsRegistry, this.#stopController]
+    this.#logs.start({ runs: agent.runs, machineName: this.#name, metrics, signal })
   }
 
   /** Copies the system images from other nodes, and stores the running image in this machine's boot slots. */
@@ -637,7 +644,7 @@ export class RunningNode {
       transferLeader: (to) => nodeForwarder.transferLeader(to),
       quorum: () => core.quorum(),
       secretMatches: (request) => core.secretMatches(request),
-      unitLogs: nodeForwarder.unitLogs,
+      logs: this.#logs,
       unitExec: nodeForwarder.unitExec,
       unitUsage: (machine) => nodeForwarder.unitUsage(machine),
       saveSnapshot: (signal) => nodeForwarder.saveSnapshot(signal),
@@ -759,6 +766,7 @@ export class RunningNode {
       this.#apiForwarder.methods(),
       this.#etcdPorts.methods(),
       this.#agentMethods(),
+      this.#logs.methods(),
       bootFileMethods(() => this.#images),
       ownImageMethods(
         () => this.#startedCore().store,
@@ -772,12 +780,6 @@ export class RunningNode {
   /** The agent always starts before the first call arrives. */
   #agentMethods(): CallMethods {
     const streamingCalls: CallMethods['streamingCalls'] = new Map([
-      // The request says whether it wants the output of the previous run, so one handler serves both calls.
-      ['agent.logs', (body, context, signal) => this.#logsHandler()(body, context, signal)],
-      [
-        'agent.previous-logs',
-        (body, context, signal) => this.#logsHandler()(body, context, signal),
-      ],
       [
         'agent.exec',
         (body, _context, signal) => this.#localExec().streamingCall('agent.exec', body, signal),
@@ -799,20 +801,6 @@ export class RunningNode {
 
   #startedAgent(): Agent {
     return assertPresent(this.#agent, 'the agent of a started machine')
-  }
-
-  #logsHandler(): StreamingCallHandler {
-    return assertPresent(
-      this.#startedAgent().methods().streamingCalls.get('agent.logs'),
-      'the call agent.logs',
-    )
-  }
-
-  async *#localLogs(body: unknown, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const context = { peer: this.#ownIdentity, callsToPeer: this.#localExec() }
-    for await (const text of this.#logsHandler()(body, context, signal)) {
-      if (typeof text === 'string') yield utf8(text)
-    }
   }
 
   #startedCore(): ClusterCore {

@@ -7,8 +7,8 @@ const lineLengthMax = 1024 * 1024
 /**
  * The header consists of the stream type, three zero bytes, and a big-endian length (Docker Engine API, "attach").
  */
-const headerBytes = 8
-const stderrStream = 2
+export const headerBytes = 8
+export const stderrStream = 2
 
 /** Yields one value for each line. Lines that are not JSON objects are skipped. */
 export async function* jsonLines(source: AsyncIterable<Uint8Array>): AsyncGenerator {
@@ -37,11 +37,6 @@ function parse(line: string): unknown {
   } catch {
     return undefined
   }
-}
-
-/** Standard output and standard error as one stream, in the order in which the engine sends them. */
-export async function* demultiplex(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  for await (const { bytes } of splitOutput(source)) yield bytes
 }
 
 /** Yields each piece of output together with its stream, `stdout` or `stderr`. */

@@ -25,7 +25,8 @@ import type { TerminalSize } from '../ports/terminal.ts'
 import { dockerAttach, dockerExec } from './docker-exec.ts'
 import { DockerImages } from './docker-images.ts'
 import { toUsage } from './docker-usage.ts'
-import { demultiplex, jsonLines } from './docker-streams.ts'
+import { dockerLogs, watchDockerLogs } from './docker-logs.ts'
+import { jsonLines } from './docker-streams.ts'
 import { engineError, isAbsent, statusOf } from './docker-errors.ts'
 
 export interface DockerOptions {
@@ -49,8 +50,6 @@ export const defaultDockerSocket = '/var/run/docker.sock'
 const parallelRequestsMax = 8
 /** The time limit from SIGKILL until the engine reports the container's exit. */
 const killTimeoutMs = 30_000
-/** The maximum number of past log lines that can be read. */
-const logTailMax = 10_000
 /** The characters to keep of a health check's output. The engine has the same limit. */
 const healthOutputMax = 4096
 
@@ -390,28 +389,12 @@ class DockerEngine implements Containers {
     return dockerAttach(this.#connection, id, terminal !== undefined, signal)
   }
 
-  async *logs(id: string, options: LogOptions, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const details = await this.#connection.read((docker, abortSignal) =>
-      docker.getContainer(id).inspect({ abortSignal }),
-    )
-    const tail = Math.min(logTailMax, options.tail)
-    const commonOptions = { stdout: true, stderr: true, tail, abortSignal: signal }
-    const source = await this.#connection.call(async (docker) => {
-      const container = docker.getContainer(id)
-      // The type of the answer depends on the literal type of `follow`.
-      return options.follow
-        ? container.logs({ ...commonOptions, follow: true })
-        : container.logs({ ...commonOptions, follow: false })
-    })
-    const raw: AsyncIterable<Uint8Array> = Buffer.isBuffer(source)
-      ? singleChunk(source)
-      : (source as unknown as AsyncIterable<Uint8Array>)
-    try {
-      // A container with a terminal has one stream, which the engine sends without headers.
-      yield* details.Config.Tty ? raw : demultiplex(raw)
-    } catch (error) {
-      if (!signal.aborted) throw engineError(error)
-    }
+  logs(id: string, options: LogOptions, signal: AbortSignal): ReturnType<Containers['logs']> {
+    return dockerLogs(this.#connection, id, options, signal)
+  }
+
+  watchLogs(id: string, listener: () => void, signal: AbortSignal): Promise<void> {
+    return watchDockerLogs(this.#connection, { id, root: this.#root }, listener, signal)
   }
 
   /** The result leaves out containers that have ended or were removed. */
@@ -552,10 +535,6 @@ class DockerEngine implements Containers {
 interface EngineEvent {
   readonly Actor?: { readonly ID?: string }
   readonly Action?: string
-}
-
-async function* singleChunk(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes
 }
 
 function eventKind(action: string): ContainerEvent['kind'] {

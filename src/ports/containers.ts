@@ -1,5 +1,6 @@
 /** A container engine: Docker on a machine, a simulated engine in the simulation. */
 import type { ContainerSpec } from '../base/container-spec.ts'
+import type { OutputLine } from '../base/output-lines.ts'
 import type { Images } from './images.ts'
 import type { TerminalSize } from './terminal.ts'
 
@@ -82,10 +83,16 @@ export interface Containers extends Images {
    */
   attach(id: string, terminal: TerminalSize | undefined, signal: AbortSignal): Promise<ExecProcess>
   /**
-   * Output, oldest first. With `follow`, it ends when the container exits. Otherwise it ends after the
-   * current output.
+   * The lines of the output, oldest first, in batches that are not empty. With `follow`, it ends when the container
+   * exits, perhaps without the last lines. Otherwise it ends after the current output. Rejects with `JGD_NOT_FOUND`
+   * when the container is absent, and with `JGD_BAD_REQUEST` when its log driver cannot be read.
    */
-  logs(id: string, options: LogOptions, signal: AbortSignal): AsyncIterable<Uint8Array>
+  logs(id: string, options: LogOptions, signal: AbortSignal): AsyncIterable<readonly OutputLine[]>
+  /**
+   * Calls `listener` once, as soon as the container may have printed a line since this call resolved, unless `signal`
+   * aborts first. Waiting costs the engine nothing. Rejects with `JGD_NOT_FOUND` when the container is absent.
+   */
+  watchLogs(id: string, listener: () => void, signal: AbortSignal): Promise<void>
 }
 
 export interface VolumeFacts {
@@ -135,9 +142,12 @@ export interface ExecOutput {
   readonly bytes: Uint8Array
 }
 
+/** At most one of `tail` and `sinceUs` may be given. Without both, all lines are read. */
 export interface LogOptions {
-  /** The number of lines from the end, at most 10,000. */
-  readonly tail: number
+  /** The number of lines from the end. */
+  readonly tail?: number
+  /** Leaves out the lines with an earlier `timeUs`. */
+  readonly sinceUs?: number
   readonly follow: boolean
 }
 

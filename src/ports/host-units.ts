@@ -1,5 +1,6 @@
 /** The systemd of this machine, which runs the host units. */
 import type { HostUnitOwner, HostUnitStart, InstalledHostUnit } from '../base/host-units.ts'
+import type { OutputLine } from '../base/output-lines.ts'
 import type { LogOptions } from './containers.ts'
 
 /** Unless a method says otherwise, it rejects with `JGD_COMMAND_FAILED` when systemd refuses or does not answer. */
@@ -32,5 +33,7 @@ export interface HostUnits {
   /** Deletes the file and the record of a stopped unit. Kills what is left in the slice of a fenced unit. */
   remove(name: string): Promise<void>
   /** The unit's journal, oldest first. With `follow`, it ends only when `signal` aborts. */
-  logs(name: string, options: LogOptions, signal: AbortSignal): AsyncIterable<Uint8Array>
+  logs(name: string, options: LogOptions, signal: AbortSignal): AsyncIterable<readonly OutputLine[]>
+  /** Calls `listener` once, as soon as the unit's journal may have a new line, unless `signal` aborts first. */
+  watchLogs(name: string, listener: () => void, signal: AbortSignal): void
 }

@@ -37,6 +37,7 @@ export const metricHelp = {
   jangada_heartbeat_failures_total: 'Heartbeats that a voter did not acknowledge.',
   jangada_images_removed_bytes_total: 'Disk space freed by the removal of images.',
   jangada_images_removed_total: 'Images removed because no unit needed them.',
+  jangada_log_copies_bytes: "Memory of this member's copies of the last lines of containers.",
   jangada_machine_condition: '1 while the condition reports a problem, otherwise 0.',
   jangada_metric_updates_dropped_total:
     'Updates dropped because their metric has too many label values.',
@@ -49,6 +50,9 @@ export const metricHelp = {
   jangada_store_reserve_bytes: "Part of the quota that only the system's own keys may use.",
   jangada_store_revision: 'Revision of the store on this member.',
   jangada_store_used_bytes: 'Size of the live data.',
+  jangada_syslog_dropped_lines_total:
+    'Lines of units that were dropped because the syslog server was down or too slow.',
+  jangada_syslog_sent_lines_total: 'Lines that were sent to the syslog server.',
   jangada_tftp_packets_dropped_total: 'TFTP packets that were ignored or refused, by reason.',
   jangada_tftp_packets_received_total: 'TFTP packets received on port 69.',
   jangada_tftp_transfers_total: 'TFTP transfers that ended, by outcome.',

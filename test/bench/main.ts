@@ -13,6 +13,7 @@ import { benchBoot } from './boot/boot.ts'
 import { benchCompose } from './compose.ts'
 import { benchConsensus, consensusLines } from './consensus/consensus.ts'
 import { benchStoreSize, storeSizeLines } from './consensus/store-size.ts'
+import { benchDashboard } from './dashboard/main.ts'
 import { benchEtcdApi } from './etcd-api/etcd-api.ts'
 import { benchFailover, benchFailoverAgainst } from './failover.ts'
 import { benchFootprint } from './footprint.ts'
@@ -29,6 +30,7 @@ import { benchSettled } from './settled/settled.ts'
 const repository = path.join(import.meta.dirname, '../..')
 const usage = `usage: npm run bench -- failover [--cuts N] [--swarm-cuts N | --baseline BINARY] [--json]
        npm run bench -- compose [--runs N] [--json]
+       npm run bench -- dashboard [--only logs] [--runs N] [--json]
        npm run bench -- ports [--runs N] [--json]
        npm run bench -- boot [--runs N] [--json]
        npm run bench -- footprint [--json]
@@ -57,6 +59,7 @@ const options = {
   clients: { type: 'string', default: '1,64,256,1000' },
   sizes: { type: 'string', default: '100000' },
   seed: { type: 'string', default: '1' },
+  only: { type: 'string' },
   out: { type: 'string' },
   picture: { type: 'string' },
 } as const
@@ -82,6 +85,8 @@ async function measure(
       return { json, ...ofFigures(await failover(values, printProgress)) }
     case 'compose':
       return { json, ...ofFigures(await benchCompose(count(values.runs), printProgress)) }
+    case 'dashboard':
+      return { json, ...ofFigures(await dashboard(values)) }
     case 'ports':
       return { json, ...ofFigures(await benchPorts(count(values.runs), printProgress)) }
     case 'leader-loss':
@@ -161,6 +166,9 @@ function failover(
   const swarm = values['swarm-cuts'] === '0' ? 0 : count(values['swarm-cuts'])
   return benchFailover({ cuts: count(values.cuts), swarm }, progress)
 }
+
+const dashboard = ({ runs, only }: { readonly runs: string; readonly only?: string | undefined }) =>
+  benchDashboard({ runs: count(runs), only: only?.split(',') }, printProgress)
 
 const ofFigures = (figures: readonly Figure[]): BenchResult => ({
   data: { figures },

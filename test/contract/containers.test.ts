@@ -1,6 +1,6 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { text } from 'node:stream/consumers'
+import { allLines } from '../support/fixed-logs.ts'
 import Docker from 'dockerode'
 import t, { type Test } from 'tap'
 import type { ContainerSpec } from '../../src/base/container-spec.ts'
@@ -48,7 +48,7 @@ async function linksSocket(t: Test, socketPath: string): Promise<void> {
   await server.linkInContainer(id, '/missing/directory/docker.sock', '/.jangada/docker.sock')
   await engine.start(id)
   const output = engine.logs(id, { tail: 1, follow: true }, new AbortController().signal)
-  t.equal(await text(output), '/.jangada/docker.sock\n')
+  t.match(await allLines(output), [{ text: '/.jangada/docker.sock', stream: 'stdout' }])
   t.same((await engine.list('linked', 'yes'))[0]?.exposedPorts, [443, 8000])
   await engine.remove(id)
 }

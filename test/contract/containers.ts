@@ -3,6 +3,7 @@
  */
 import type { Test } from 'tap'
 import type { ContainerSpec } from '../../src/base/container-spec.ts'
+import { allLines } from '../support/fixed-logs.ts'
 import { type Clock, sleep } from '../../src/ports/clock.ts'
 import type { ContainerEvent, ContainerFacts, Containers } from '../../src/ports/containers.ts'
 import { pullOptions } from '../support/pull-options.ts'
@@ -77,6 +78,7 @@ export function containersContract(t: Test, fixture: ContainersFixture): void {
   readsLogs(t, tester)
   reportsUsage(t, tester)
   stopsFollowingLogs(t, tester)
+  watchesLogs(t, tester)
   reportsVolumes(t, tester)
   reportsDiskSpace(t, tester)
   removesImages(t, tester)
@@ -258,10 +260,9 @@ function readsLogs(t: Test, tester: EngineTester): void {
       'echo one; echo two; sleep 0.5; echo three',
     ])
     const read = async (tail: number, follow: boolean): Promise<string> => {
-      const parts: Uint8Array[] = []
       const { signal } = new AbortController()
-      for await (const part of tester.engine.logs(id, { tail, follow }, signal)) parts.push(part)
-      return Buffer.concat(parts).toString()
+      const lines = await allLines(tester.engine.logs(id, { tail, follow }, signal))
+      return lines.map(({ text }) => `${text}\n`).join('')
     }
     t.equal(
       await tester.run(read(100, true)),
@@ -269,7 +270,34 @@ function readsLogs(t: Test, tester: EngineTester): void {
       'followed until the container ends',
     )
     t.equal(await tester.run(read(1, false)), 'three\n')
+    const readSince = async (sinceUs: number) => {
+      const output = tester.engine.logs(
+        id,
+        { sinceUs, follow: false },
+        new AbortController().signal,
+      )
+      return tester.run(allLines(output))
+    }
+    const [, , third] = await readSince(0)
+    t.same(await readSince((third?.timeUs ?? 0) - 1), [third], 'a line keeps its time and serial')
     await tester.run(tester.engine.remove(id))
+  })
+}
+
+function watchesLogs(t: Test, tester: EngineTester): void {
+  t.test('a watch reports that a container has printed', async (t) => {
+    const lines = Array.from({ length: 100 }, () => 'sleep 0.2; echo line').join('; ')
+    const id = await tester.startContainer('watched', ['sh', '-c', lines])
+    const printed = Promise.withResolvers<void>()
+    const watch = new AbortController()
+    await tester.run(tester.engine.watchLogs(id, printed.resolve, watch.signal))
+    // A watch alone does not keep a process alive.
+    const keepAlive = setInterval(() => undefined, 1000)
+    await t.resolves(tester.run(printed.promise))
+    clearInterval(keepAlive)
+    await tester.run(tester.engine.remove(id))
+    const late = tester.engine.watchLogs(id, printed.resolve, watch.signal)
+    await t.rejects(tester.run(late), { code: 'JGD_NOT_FOUND' })
   })
 }
 

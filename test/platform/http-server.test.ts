@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
+import { Readable } from 'node:stream'
 import t from 'tap'
 import type { Test } from 'tap'
 import { concat, fromUtf8, utf8 } from '../../src/base/bytes.ts'
@@ -13,6 +14,8 @@ import { encodeExec, encodeExecJson } from '../../src/base/exec-frames.ts'
 import { errorCodes, isJangadaError, JangadaError } from '../../src/base/errors.ts'
 import { formatBearer, parseToken } from '../../src/core/trust/token-text.ts'
 import type { ExecInput } from '../../src/node/agent/exec-relay.ts'
+import type { OutputLine } from '../../src/base/output-lines.ts'
+import { fixedLogs, linesOf } from '../support/fixed-logs.ts'
 import type { ApiContext } from '../../src/node/api/context.ts'
 import { ApiForwarder } from '../../src/node/api/forward.ts'
 import { openHttpClient } from '../../src/platform/http-client.ts'
@@ -356,24 +359,24 @@ t.test('a large response arrives completely, with its length', async (t) => {
 })
 
 /** Endless output of a unit. `ended` resolves when the output was stopped. */
-function endlessLogs(): { logs: ApiContext['unitLogs']; ended: Promise<void>; sent: () => number } {
+function endlessLogs(): { logs: ApiContext['logs']; ended: Promise<void>; sent: () => number } {
   let sent = 0
   let end: () => void = () => undefined
   const ended = new Promise<void>((resolve) => {
     end = resolve
   })
-  async function* logs(_: unknown, __: unknown, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async function* follow(signal: AbortSignal): AsyncGenerator<OutputLine[]> {
     try {
       while (!signal.aborted) {
         sent += 1
-        yield utf8(`${'line '.repeat(10_000)}\n`)
+        yield linesOf(['line '.repeat(10_000)])
         await new Promise((resolve) => setImmediate(resolve))
       }
     } finally {
       end()
     }
   }
-  return { logs, ended, sent: () => sent }
+  return { logs: fixedLogs({ follow }), ended, sent: () => sent }
 }
 
 const withUnit = async ({ ask, store }: Node): Promise<void> => {
@@ -389,17 +392,21 @@ t.test('a stream that fails late, but before its first byte, returns its error c
     fail = reject
   })
   failed.catch(() => undefined)
-  async function* unitLogs(): AsyncGenerator<Uint8Array> {
+  async function* unitExec(): ReturnType<ApiContext['unitExec']> {
     yield await failed
   }
-  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitLogs })
+  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitExec })
   await withUnit(node)
   const client = openHttpClient({ kind: 'socket', path: socketFile })
-  const answer = get(client, '/v1/units/a.service/logs?follow')
+  const body = {
+    kind: 'stream',
+    chunks: Readable.from(encodeExecJson('open', { command: ['ls'] })),
+  } as const
+  const answer = client.request({ method: 'POST', path: '/v1/units/a.service/exec', body })
   // The API waits for the first output for one second, then it passes the stream on to the server. The
   // server sends no status before the first byte, so it can still send the error's status.
   setTimeout(() => fail(new JangadaError('JGD_MACHINE_UNREACHABLE', 'n1 is off')), 1500)
-  const { status, text } = await answer
+  const { status, text } = await read(await answer)
   t.match(JSON.parse(text), { error: { code: 'JGD_MACHINE_UNREACHABLE', message: 'n1 is off' } })
   t.equal(status, errorCodes['JGD_MACHINE_UNREACHABLE'].status)
 })
@@ -407,23 +414,22 @@ t.test('a stream that fails late, but before its first byte, returns its error c
 t.test('a stream ends when its reader disconnects', async (t) => {
   const socketFile = socketPath(t)
   const { logs, ended } = endlessLogs()
-  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitLogs: logs })
+  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { logs })
   await withUnit(node)
   const client = openHttpClient({ kind: 'socket', path: socketFile })
   const { chunks } = await client.request({
     method: 'GET',
-    path: '/v1/units/a.service/logs?follow',
+    path: '/v1/logs?unit=a.service&follow',
   })
   for await (const chunk of chunks) {
-    t.match(fromUtf8(chunk), /^line /)
-    break
+    if (fromUtf8(chunk).includes('"text":"line ')) break
   }
   await ended
 })
 
 t.test('a HEAD request for a stream leaves nothing open', async (t) => {
   const socketFile = socketPath(t)
-  const { logs, ended } = endlessLogs()
+  const { logs, sent } = endlessLogs()
   let hasEnded = false
   async function* copy(): AsyncGenerator<Uint8Array> {
     try {
@@ -432,7 +438,7 @@ t.test('a HEAD request for a stream leaves nothing open', async (t) => {
       hasEnded = true
     }
   }
-  const changes = { unitLogs: logs, saveSnapshot: copy }
+  const changes = { logs, saveSnapshot: copy }
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), changes)
   await withUnit(node)
   const ask = (what: string) =>
@@ -441,21 +447,21 @@ t.test('a HEAD request for a stream leaves nothing open', async (t) => {
       { path: socketFile },
       `HEAD ${what} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n`,
     )
-  t.match(await ask('/v1/units/a.service/logs?follow'), /^HTTP\/1\.1 200 [^]*\r\n\r\n$/)
-  await ended
+  t.match(await ask('/v1/logs?unit=a.service&follow'), /^HTTP\/1\.1 200 [^]*\r\n\r\n$/)
   t.match(await ask('/v1/snapshot'), /^HTTP\/1\.1 200 [^]*\r\n\r\n$/)
   t.ok(hasEnded)
+  t.equal(sent(), 0, 'the output was not read')
 })
 
 t.test('a client that stops reading applies backpressure to the source', async (t) => {
   const socketFile = socketPath(t)
   const { logs, ended, sent } = endlessLogs()
-  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitLogs: logs })
+  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { logs })
   await withUnit(node)
   const socket = connect({ path: socketFile })
   t.teardown(() => socket.destroy())
   socket.pause()
-  socket.write('GET /v1/units/a.service/logs?follow HTTP/1.1\r\nhost: x\r\n\r\n')
+  socket.write('GET /v1/logs?unit=a.service&follow HTTP/1.1\r\nhost: x\r\n\r\n')
   let before = -1
   // Counts turns of the event loop, not time: the source stops once every buffer is full.
   for (
@@ -476,7 +482,7 @@ function requestLogsAndStall(t: Test, socketFile: string): void {
   const socket = connect({ path: socketFile })
   t.teardown(() => socket.destroy())
   socket.pause()
-  socket.write('GET /v1/units/a.service/logs?follow HTTP/1.1\r\nhost: x\r\n\r\n')
+  socket.write('GET /v1/logs?unit=a.service&follow HTTP/1.1\r\nhost: x\r\n\r\n')
 }
 
 t.test('a client that does not read its response for too long is disconnected', async (t) => {
@@ -521,7 +527,7 @@ t.test('unread large responses block further large responses, but not small ones
 t.test('all responses buffered for slow clients share one memory limit', async (t) => {
   const socketFile = socketPath(t)
   const { logs, ended, sent } = endlessLogs()
-  const changes = { unitLogs: logs }
+  const changes = { logs }
   const limits = { unreadBytesMax: 100_000, slowAfterMs: 0, checkEveryMs: 10 }
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), changes, limits)
   await withUnit(node)
@@ -536,7 +542,7 @@ t.test('all responses buffered for slow clients share one memory limit', async (
 t.test('a client that has just read a piece does not count as slow', async (t) => {
   const socketFile = socketPath(t)
   const { logs, ended, sent } = endlessLogs()
-  const changes = { unitLogs: logs }
+  const changes = { logs }
   const limits = { unreadBytesMax: 100_000, slowAfterMs: 60_000, checkEveryMs: 1 }
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), changes, limits)
   await withUnit(node)
@@ -553,9 +559,9 @@ t.test('a client that has just read a piece does not count as slow', async (t) =
 
 t.test('closing the listener ends streams and does not wait for idle connections', async (t) => {
   const socketFile = socketPath(t)
-  const { logs, ended } = endlessLogs()
+  const { logs, ended, sent } = endlessLogs()
   const { node, listener } = await serve(t, () => ({ kind: 'socket', path: socketFile }), {
-    unitLogs: logs,
+    logs,
   })
   await withUnit(node)
   const idle = connect({ path: socketFile })
@@ -565,8 +571,9 @@ t.test('closing the listener ends streams and does not wait for idle connections
   idle.on('error', () => undefined).resume()
   idle.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n')
   const client = openHttpClient({ kind: 'socket', path: socketFile })
-  const stream = await client.request({ method: 'GET', path: '/v1/units/a.service/logs?follow' })
+  const stream = await client.request({ method: 'GET', path: '/v1/logs?unit=a.service&follow' })
   const reading = read(stream).catch((error: unknown) => error)
+  while (sent() === 0) await new Promise((resolve) => setImmediate(resolve))
   await listener.close()
   await Promise.all([closed, ended, reading])
   t.pass('all have ended')

@@ -70,7 +70,10 @@ await t.test('units', async (t) => {
   await api.call('explainUnit', web)
   await api.call('explainUnit', { path: ['nowhere.service'] })
   t.equal((await api.call('getUsage')).units.length, 1)
-  t.match(await api.call('getUnitLogs', web), 'hello')
+  t.match(await api.call('readLogs', { query: { unit: web.path } }), [
+    { kind: 'start' },
+    { text: /hello/ },
+  ])
   const frames = [
     ...encodeExecJson('open', { command: ['echo', 'hi'] }),
     ...encodeExec('end', utf8('')),

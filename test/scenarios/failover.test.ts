@@ -1,6 +1,7 @@
 /** Power cuts, and failures of the agent, the engine and the disk, on three hosts with real engines. */
 import t, { type Test } from 'tap'
 import type { StatusReport } from '../../src/node/api/answers.ts'
+import { sleep } from '../../src/ports/clock.ts'
 import { waitForNode, clusterStateDir } from '../../src/tools/rack/cluster.ts'
 import { waitForSameStatus, containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
 import { cutPowerAndWait, canMove } from '../../src/tools/rack/demo/failover.ts'
@@ -36,6 +37,23 @@ await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).len
 const expected = await startExamples(rack)
 t.pass('the examples run only where their rules allow it')
 
+/** Makes the unit's container print, and resolves with its last 100 lines as soon as they must have been copied. */
+async function printLastWords(host: string, unit: string): Promise<string> {
+  const containers = await containersOn(rack, [host])
+  const { id = '' } = containers.find((each) => each.unit === unit && isRunning(each)) ?? {}
+  await rack.sh(host, [
+    'docker',
+    'exec',
+    id,
+    'sh',
+    '-c',
+    `seq 150 | sed 's/^/${id} /' >/proc/1/fd/1`,
+  ])
+  // The delay is the promise that is tested: lines from 5 s before a power cut survive it.
+  await sleep(rack.clock, 5000)
+  return Array.from({ length: 100 }, (_, at) => `${id} ${at + 51}\n`).join('')
+}
+
 /** Cuts the power of `victim`, waits until its units run elsewhere, and brings the machine back. */
 async function cutAndRestorePower(t: Test, victim: string): Promise<void> {
   const others = hosts.filter((name) => name !== victim)
@@ -46,6 +64,8 @@ async function cutAndRestorePower(t: Test, victim: string): Promise<void> {
   })
   t.ok(lost.length > 0, `${victim} has units that can move: ${lost.join(', ')}`)
   const containersBefore = await containerStarts(rack, others)
+  const [speaker = ''] = lost
+  const lastWords = await printLastWords(victim, speaker)
 
   const { replacements } = await cutPowerAndWait(rack, victim, others, lost)
   const seconds = ((replacements.at(-1)?.afterMs ?? 0) / 1000).toFixed(2)
@@ -58,6 +78,11 @@ async function cutAndRestorePower(t: Test, victim: string): Promise<void> {
   t.notOk(readyMachines(status).includes(victim), `${victim} does not count as ready`)
   const events = await jangada(rack, observer, 'events')
   t.match(events, new RegExp(`${victim} .*is lost: .*its operating system does not answer`))
+  for (const host of others) {
+    const { stdout, stderr } = await rack.exec(host, ['jangada', 'logs', speaker, '-n', '500'])
+    t.match(stdout, lastWords, `${host} shows the last 100 lines from ${victim}`)
+    t.match(stderr, `${victim} is lost: only a copy of the last lines of ${speaker}`)
+  }
   await waitForUnits(expected, others)
   t.pass('every rule holds on the two other hosts')
 

@@ -71,5 +71,7 @@ export function connectEngine({ engine, untilRunning, onStop }: ConnectionOption
     attach: () => call(engine.attach()),
     exec: () => call(engine.exec()),
     logs: (id, options, signal) => stream(engine.logs(id, options, signal)),
+    watchLogs: (id, listener, signal) =>
+      call(engine.watchLogs(id, () => void untilRunning().then(listener), signal)),
   }
 }

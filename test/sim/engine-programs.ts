@@ -24,7 +24,7 @@ function readStep([program, ...rest]: readonly string[]): ProgramStep | undefine
     case 'sleep':
       return { kind: 'sleep', ms: Number(rest[0]) * 1000 }
     case 'echo':
-      return { kind: 'echo', text: `${rest.join(' ')}\n` }
+      return { kind: 'echo', text: rest.join(' ') }
     case 'exit':
       return { kind: 'exit', code: Number(rest[0]) }
     case 'true':

@@ -4,6 +4,7 @@
  */
 import type { ContainerSpec } from '../../src/base/container-spec.ts'
 import { isJangadaError, JangadaError } from '../../src/base/errors.ts'
+import type { OutputLine } from '../../src/base/output-lines.ts'
 import type { SeededRandom } from '../../src/base/random.ts'
 import type {
   ContainerEvent,
@@ -21,6 +22,7 @@ import { localVolumesOf } from '../../src/core/units/docker-volumes.ts'
 import type { Timer } from '../../src/ports/clock.ts'
 import type { SimulatedTime } from './clock.ts'
 import { SimulatedImages } from './engine-images.ts'
+import { SimulatedOutput } from './output.ts'
 import { requirePorts } from './published-ports.ts'
 import { readProgram, type ProgramStep } from './engine-programs.ts'
 
@@ -40,7 +42,7 @@ interface SimulatedContainer {
   name: string
   readonly spec: ContainerSpec
   readonly image: string
-  readonly lines: string[]
+  readonly output: SimulatedOutput
   state: ContainerFacts['state']
   exitCode: number | undefined
   startedAtMs: number | undefined
@@ -96,6 +98,8 @@ export class SimulatedEngine implements Containers {
   #volumesDisk = 'first'
   /** The number of container starts so far, for tests. */
   starts = 0
+  /** By how much the clock of the machine was set forward. It applies to the times of lines. */
+  wallStepMs = 0
 
   constructor(options: SimulatedEngineOptions) {
     this.#time = options.time
@@ -338,7 +342,7 @@ export class SimulatedEngine implements Containers {
         name,
         spec,
         image,
-        lines: [],
+        output: new SimulatedOutput(),
         state: 'created',
         exitCode: undefined,
         startedAtMs: undefined,
@@ -515,25 +519,40 @@ export class SimulatedEngine implements Containers {
     return this.exec()
   }
 
-  async *logs(id: string, options: LogOptions, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *logs(
+    id: string,
+    options: LogOptions,
+    signal: AbortSignal,
+  ): ReturnType<Containers['logs']> {
     const container = await this.#execute(1, 3, () => this.#find(id))
-    let at = Math.max(0, container.lines.length - options.tail)
-    let wake = (): void => undefined
-    const onChange = (): void => wake()
-    this.#waiters.add(onChange)
-    signal.addEventListener('abort', onChange, { once: true })
+    const epoch = this.#epoch
+    const wake = (): void => {
+      if (!mayContinue()) container.output.wakeReaders()
+    }
+    const mayContinue = (): boolean => epoch === this.#epoch && container.state === 'running'
+    this.#waiters.add(wake)
     try {
-      while (!signal.aborted && this.#isUp) {
-        const text = container.lines.slice(at).join('')
-        at = container.lines.length
-        if (text !== '') yield new TextEncoder().encode(text)
-        else if (!options.follow || container.state !== 'running') return
-        else await new Promise<void>((resolve) => (wake = resolve))
+      for await (const lines of container.output.read(options, signal, mayContinue)) {
+        if (epoch === this.#epoch) yield lines
       }
     } finally {
-      signal.removeEventListener('abort', onChange)
-      this.#waiters.delete(onChange)
+      this.#waiters.delete(wake)
     }
+    if (epoch !== this.#epoch) throw new JangadaError('JGD_ENGINE_DOWN', 'the connection broke')
+  }
+
+  async watchLogs(id: string, listener: () => void, signal: AbortSignal): Promise<void> {
+    const { output } = await this.#execute(1, 3, () => this.#find(id))
+    output.watch(listener, signal)
+  }
+
+  /** The container prints a line. */
+  print(id: string, text: string, stream?: OutputLine['stream']): void {
+    this.outputOf(id).print(text, wallMsAtZero + this.#time.nowMs + this.wallStepMs, stream)
+  }
+
+  outputOf(id: string): SimulatedOutput {
+    return this.#find(id).output
   }
 
   // Internals
@@ -607,8 +626,7 @@ export class SimulatedEngine implements Containers {
     if (step === undefined) this.#end(container, 0, this.#reportsEvents)
     else if (step.kind === 'exit') this.#end(container, step.code, this.#reportsEvents)
     else if (step.kind === 'echo') {
-      container.lines.push(step.text)
-      for (const wake of this.#waiters) wake()
+      this.print(container.id, step.text)
       this.#run(container, rest)
     } else {
       container.timer = this.#time.after(step.ms, () => this.#run(container, rest))

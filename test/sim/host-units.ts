@@ -8,6 +8,7 @@ import type { HostUnitOwner, HostUnitStatus } from '../../src/base/host-units.ts
 import type { UnitName } from '../../src/base/ids.ts'
 import type { HostUnits } from '../../src/ports/host-units.ts'
 import type { SimulatedTime } from './clock.ts'
+import { SimulatedOutput } from './output.ts'
 
 const stepMs = 20
 /** systemd's default `StartLimitBurst=`. */
@@ -43,6 +44,7 @@ export class SimulatedSystemd {
   isAnswering = true
   readonly #time: Pick<SimulatedTime, 'after'>
   readonly #units = new Map<string, Unit>()
+  readonly #journals = new Map<string, SimulatedOutput>()
   readonly #permits = new Set<string>()
   readonly #listeners = new Set<() => void>()
 
@@ -52,6 +54,12 @@ export class SimulatedSystemd {
 
   isActive(name: string): boolean {
     return this.#units.get(name)?.status.active === 'active'
+  }
+
+  journalOf(name: string): SimulatedOutput {
+    const journal = this.#journals.get(name) ?? new SimulatedOutput()
+    this.#journals.set(name, journal)
+    return journal
   }
 
   /** Undefined for a unit that is not installed. */
@@ -88,6 +96,7 @@ export class SimulatedSystemd {
   powerOff(): void {
     for (const name of this.#units.keys()) this.stop(name)
     this.#units.clear()
+    this.#journals.clear()
     this.#permits.clear()
   }
 
@@ -137,9 +146,8 @@ export class SimulatedSystemd {
           this.stop(name)
           this.#units.delete(name)
         }),
-      async *logs(name) {
-        yield Buffer.from(`the journal of ${name}\n`)
-      },
+      logs: (name, options, signal) => this.journalOf(name).read(options, signal, () => true),
+      watchLogs: (name, listener, signal) => this.journalOf(name).watch(listener, signal),
     }
   }
 

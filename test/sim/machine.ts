@@ -382,6 +382,7 @@ export class SimulatedMachine {
 
   stepWall(byMs: number): void {
     this.#wallStepMs += byMs
+    this.engine.wallStepMs = this.#wallStepMs
     this.#process?.clock.stepWall(byMs)
   }
 

@@ -16,6 +16,7 @@ import { AuditLog } from '../../src/node/audit/audit-log.ts'
 import { ClusterCore } from '../../src/node/cluster-core.ts'
 import { ownImageMethods } from '../../src/node/disk-boot/worker-images.ts'
 import { type IdentityFiles, readPeers } from '../../src/node/enrol/identity-files.ts'
+import { NodeLogs } from '../../src/node/logs/node-logs.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
 import { newSha256 } from '../../src/platform/digest.ts'
 import { MachineReboot } from '../../src/node/upgrade/machine-reboot.ts'
@@ -107,6 +108,7 @@ export class SimulatedProcess {
   readonly #log: Log
   readonly #audit: AuditLog
   readonly #peerImages: PeerImages
+  readonly #logs: NodeLogs
   #isAlive = true
   /** This machine's certificate, followed by those of its issuers. */
   #certificatePem = ''
@@ -133,6 +135,13 @@ export class SimulatedProcess {
       core: () => this.#core!,
       images: options.containers,
       log: this.#log,
+    })
+    this.#logs = new NodeLogs({
+      machineId: options.machine.id,
+      core: () => this.#core!,
+      clock: this.clock,
+      log: this.#log,
+      syslog: { connect: () => Promise.reject(new Error('the simulation has no syslog server')) },
     })
     this.#upgrade = options.program && this.#createUpgrade(options.program)
     const { system, bootId, clock } = options
@@ -231,6 +240,12 @@ export class SimulatedProcess {
     this.#updateLoopDelay(core)
     this.#agent = this.#makeAgent(core, files, key)
     this.#agent.start()
+    this.#logs.start({
+      runs: this.#agent.runs,
+      machineName: this.#options.machine.name,
+      metrics: noMetrics,
+      signal: new AbortController().signal,
+    })
     await this.#startImageCopies(core, files)
     const api = this.#makeApi(core, files, nodeForwarder)
     this.#server = {
@@ -326,6 +341,7 @@ export class SimulatedProcess {
         nodeForwarder.methods(),
         this.#apiForwarder.methods(),
         this.#peerImages.methods(),
+        this.#logs.methods(),
         bootFileMethods(() => this.#images),
         ownImageMethods(
           () => this.#core!.store,
@@ -348,7 +364,6 @@ export class SimulatedProcess {
       },
       clock: this.clock,
       machineId: files.machineId,
-      localLogs: noLogs,
       entropy: this.#options.entropy,
       localExec: {
         call: () => Promise.reject(new Error('the simulation runs no commands')),
@@ -443,7 +458,7 @@ export class SimulatedProcess {
       connect: (host) => core.connect(host),
       transferLeader: (to) => nodeForwarder.transferLeader(to),
       quorum: () => core.quorum(),
-      unitLogs: noLogs,
+      logs: this.#logs,
       unitExec: () => {
         throw new Error('the simulation runs no commands')
       },
@@ -500,8 +515,4 @@ export class SimulatedProcess {
       },
     }
   }
-}
-
-async function* noLogs(): AsyncGenerator<Uint8Array> {
-  // Simulated units have no output.
 }

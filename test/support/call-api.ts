@@ -36,7 +36,12 @@ export async function callApi(api: Api, call: ApiCall): Promise<RouteAnswer> {
     return reply.toAnswer(group.toErrorBody(group.notFound(request, []), request, reply))
   }
   const params = paramsOf(route.url, pathname)
-  const query = Object.fromEntries(searchParams)
+  const query = Object.fromEntries(
+    searchParams.keys().map((name) => {
+      const values = searchParams.getAll(name)
+      return [name, values.length > 1 ? values : values[0]]
+    }),
+  )
   const answer = await callRoute(api, { group, route, url, headers, body, params, query, client })
   return readForwardedJson(answer)
 }

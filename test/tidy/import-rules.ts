@@ -20,10 +20,17 @@ export const importRules: Readonly<Record<string, Rule>> = {
   'core/records': { folders: ['base', 'core/store'], packages: ['typebox', 'yaml'] },
   'core/compose': { folders: ['base', 'core/units'], packages: ['yaml'] },
   'core/*': { folders: ['base'], packages: ['typebox', 'yaml'], types: ['core/records'] },
-  // node:zlib is for `crc32`, and node:async_hooks for `AsyncLocalStorage`.
+  // node:zlib is for `crc32` and for copies of output, and node:async_hooks for `AsyncLocalStorage`.
   'node/*': {
     folders: ['base', 'ports', 'core', 'node'],
-    packages: ['msgpackr', 'typebox', '@bufbuild/protobuf', 'node:zlib', 'node:async_hooks'],
+    packages: [
+      'msgpackr',
+      'typebox',
+      '@bufbuild/protobuf',
+      're2js',
+      'node:zlib',
+      'node:async_hooks',
+    ],
   },
   'tools/cli': {
     folders: ['base', 'core/units', 'core/trust', 'core/compose'],

@@ -824,6 +824,8 @@ export const clusterSettingsSchema = Type.Object({
   bootNodes: Type.Optional(Type.Union([Type.Literal('all'), Type.Literal('linked')])),
   /** How every node serves etcd's APIs: see docs/etcd.md. Absent: not at all. */
   etcd: Type.Optional(Type.Union([Type.Literal('local'), Type.Literal('tls')])),
+  /** The server to which every machine sends the output of its units: see `base/syslog.ts`. */
+  syslog: Type.Optional(text),
   /** Host units may be submitted and started. */
   hostUnits: Type.Optional(Type.Literal(true)),
   /** All machines that boot over the network may use an empty disk. Absent: only those that an operator chose. */

@@ -2,6 +2,7 @@
  * The cluster settings that an operator may change while the cluster runs. They are read and written as text.
  */
 import { formatSubnet, isIn, parseSubnet, type Subnet } from '../../base/ipv4.ts'
+import { parseSyslogServer } from '../../base/syslog.ts'
 import type { ClusterSettingsRecord } from './schemas.ts'
 
 /** The values of settings that no operator has set. */
@@ -216,6 +217,17 @@ export const settingsList: readonly Setting[] = [
     withValue: (settings, text) => {
       const status = oneOf(statuses, text === '' ? 'full' : text)
       return status === undefined ? undefined : { ...settings, status }
+    },
+  },
+  {
+    name: 'syslog',
+    values: 'off, udp://HOST[:PORT], tcp://HOST[:PORT], tls://HOST[:PORT][?sha256=FINGERPRINT]',
+    description: 'syslog server to which every machine sends the output of its units',
+    read: ({ syslog = 'off' }) => syslog,
+    withValue: (settings, text) => {
+      const { syslog: _before, ...others } = settings
+      if (text === '' || text === 'off') return others
+      return parseSyslogServer(text) === undefined ? undefined : { ...others, syslog: text }
     },
   },
 ]

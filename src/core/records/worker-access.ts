@@ -244,6 +244,7 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'registry.open',
   'secret.open',
   'blob.read',
+  'logs.keep',
   'image.locate',
   'image.read',
   'upgrade.read',

@@ -24,7 +24,6 @@ import type { ContainerFacts, EngineInfo } from '../../ports/containers.ts'
 import type { HostFacts } from '../../ports/host.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { silentForMsMax } from '../replica/heartbeat-messages.ts'
-import type { CallMethods } from '../wire/calls.ts'
 import { countEngineCalls, countReconcile, type ReconcileCause } from './agent-metrics.ts'
 import type { AgentOptions } from './agent-options.ts'
 import { EngineWatch, noLiveRestoreEvent } from './engine-watch.ts'
@@ -36,7 +35,7 @@ import { HostUnitRunner } from './host-unit-runner.ts'
 import { ImageGc } from './image-gc.ts'
 import { LastOutputLines } from './last-output-lines.ts'
 import { UnlistedContainers } from './unlisted-containers.ts'
-import { type LogsRequest, logMethods, readLogs } from './logs.ts'
+import { UnitRuns } from './unit-runs.ts'
 import { unitsWithOldNameServers } from './name-servers.ts'
 import { ClusterSocket } from './overlay/cluster-socket.ts'
 import { UnitAddresses } from './overlay/unit-addresses.ts'
@@ -88,7 +87,8 @@ export class Agent {
   readonly #options: AgentOptions
   readonly usage: Usage
   readonly exec: ExecSessions
-  readonly previousRuns: PreviousRuns
+  readonly runs: UnitRuns
+  readonly #previousRuns: PreviousRuns
   readonly #stop = new AbortController()
   readonly #reports = new Reports()
   readonly #placedUnits: PlacedUnits
@@ -164,10 +164,11 @@ export class Agent {
     this.#volumeGuard = this.#createVolumeGuard()
     this.#unlistedContainers = this.#createUnlistedContainers()
     this.#stuckContainers = this.#createStuckContainers()
-    this.previousRuns = new PreviousRuns({ ...options, containers })
-    this.usage = new Usage(this.#logsContext)
+    this.#previousRuns = new PreviousRuns(this.#options)
+    this.runs = new UnitRuns({ ...this.#options, previousRuns: this.#previousRuns })
+    this.usage = new Usage(this.#engineContext)
     this.#attachments = new Attachments(containers)
-    this.exec = new ExecSessions(this.#logsContext, this.#attachments)
+    this.exec = new ExecSessions(this.#engineContext, this.#attachments)
     this.#fence = this.#createFence()
     this.#hostUnits = this.#createHostUnitRunner()
     this.#registerTask = new CoalescedTask(() => this.#registerUntilDone())
@@ -266,31 +267,12 @@ export class Agent {
     return this.#heartbeatLoop.acknowledgedMs
   }
 
-  /** Streams the output of a unit's container on this machine; see `logs.ts`. */
-  logs(
-    unit: string,
-    options: Omit<LogsRequest, 'unit'>,
-    signal: AbortSignal,
-  ): AsyncIterable<Uint8Array> {
-    return readLogs(this.#logsContext, { unit, ...options }, signal)
-  }
-
-  /** Methods that other machines can call on this agent. */
-  methods(): CallMethods {
-    return { ...logMethods(this.#logsContext), calls: this.usage.methods }
-  }
-
-  get #logsContext(): UsageContext {
+  get #engineContext(): UsageContext {
     const { clusterId, containers, clock } = this.#options
     const { signal } = this.#stop
-    const { previousRuns } = this
     const listedContainers = (): ReturnType<UsageContext['listedContainers']> =>
       this.#engineWatch.containers
-    const journals: UsageContext['journals'] = {
-      has: (unit) => this.#hostUnits.has(unit),
-      logs: (...args) => this.#options.hostUnits.logs(...args),
-    }
-    return { clusterId, containers, clock, signal, previousRuns, listedContainers, journals }
+    return { clusterId, containers, clock, signal, listedContainers }
   }
 
   #createPlacedUnits(): PlacedUnits {
@@ -492,7 +474,7 @@ export class Agent {
       fence: this.#fence,
       specOf: (unit, hash) => this.#placedUnits.specOf(unit, hash),
       prepare: (...args) => this.#prepare(...args),
-      beforeRemoval: (unit, id) => this.previousRuns.save(unit, id),
+      beforeRemoval: (unit, id) => this.#savePreviousRun(unit, id),
       requireStartAllowed: async (unit, container) => {
         await this.#unlistedContainers.requireStopped(unit)
         await this.#volumeGuard.requireVolumes(unit, container)
@@ -515,6 +497,11 @@ export class Agent {
       onStuck: (unit, id, error) => this.#stuckContainers.add(unit, id, error),
       onChange: () => this.#reconcile('work'),
     })
+  }
+
+  #savePreviousRun(unit: UnitName, id: string): Promise<void> {
+    const container = this.#engineWatch.containers?.find((each) => each.id === id)
+    return this.#previousRuns.save(unit, id, (container && ownerOf(container)?.generation) ?? 0)
   }
 
   /**
@@ -545,6 +532,7 @@ export class Agent {
 
   /** Compares the placed units with the containers, and starts the actions that are needed. */
   #reconcile(cause: ReconcileCause): void {
+    this.runs.update(this.#engineWatch.containers, this.#hostUnits.installedUnits)
     const actionRunner = this.#actionRunner
     // Wait for the first answer of the engine, or its failure to answer. Otherwise the agent would report its
     // units as unknown after each restart.

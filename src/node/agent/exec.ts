@@ -11,7 +11,7 @@ import type { ExecProcess } from '../../ports/containers.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { Attachments } from './attachments.ts'
-import { engineDownError, type LogsContext, newestContainer } from './logs.ts'
+import { engineDownError, type EngineContext, newestContainer } from './listed-containers.ts'
 
 /** At most this many input bytes are sent before the command has read them. */
 export const execInputWindow = 262_144
@@ -89,13 +89,13 @@ interface Session {
 }
 
 export class ExecSessions {
-  readonly #context: LogsContext
+  readonly #context: EngineContext
   readonly #attachments: Pick<Attachments, 'attach'>
   readonly #sessions = new Map<string, Session>()
   /** The number of sessions, including those that are being started. Invariant: at most `sessionsMax`. */
   #count = 0
 
-  constructor(context: LogsContext, attachments: Pick<Attachments, 'attach'>) {
+  constructor(context: EngineContext, attachments: Pick<Attachments, 'attach'>) {
     this.#context = context
     this.#attachments = attachments
   }

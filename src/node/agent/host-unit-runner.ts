@@ -98,8 +98,8 @@ export class HostUnitRunner {
     return [...started.map(({ name }) => name), ...this.#work.keys()]
   }
 
-  has(unit: string): boolean {
-    return this.#installed?.has(unit) === true
+  get installedUnits(): readonly string[] {
+    return [...(this.#installed?.keys() ?? [])]
   }
 
   /**

@@ -2,9 +2,9 @@
  * Keeps the last line that a container printed before it failed. The line explains the failure, even after
  * the container is removed.
  */
-import { concat, fromUtf8 } from '../../base/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
+import { LastLines } from '../../base/output-lines.ts'
 import { describeRunResult, isFailedRun } from '../../core/reconcile/restart.ts'
 import type { UnitHistory } from '../../core/reconcile/types.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -13,7 +13,6 @@ import type { Log } from '../../ports/log.ts'
 
 /** Several lines are read, because the last lines may be blank. */
 const linesToRead = 5
-const bytesMax = 64 * 1024
 const charactersMax = 200
 /** How long to wait for the engine to send the lines. They are not requested again, and nothing waits for them. */
 const logsTimeoutMs = 10_000
@@ -76,26 +75,21 @@ export class LastOutputLines {
     const { containers, clock, log, hide, onChange } = this.#options
     const timeout = new AbortController()
     const timer = clock.after(logsTimeoutMs, () => timeout.abort())
-    const parts: Uint8Array[] = []
-    let bytes = 0
+    const last = new LastLines(linesToRead, Infinity)
     try {
       const output = containers.logs(
         line.containerId,
         { tail: linesToRead, follow: false },
         timeout.signal,
       )
-      for await (const part of output) {
-        parts.push(part)
-        bytes += part.length
-        if (bytes > bytesMax) break
-      }
+      for await (const lines of output) last.add(lines)
     } catch (error) {
       log.debug('cannot read the last output line of a container', { cause: describeError(error) })
     } finally {
       timer.cancel()
     }
     // Hide secrets before truncating the line, because a truncated secret would not be recognised.
-    const text = lastLineOf(hide(unit, fromUtf8(concat(parts))))
+    const text = lastLineOf(hide(unit, last.lines.map((each) => each.text).join('\n')))
     if (text === line.text) return
     line.text = text
     onChange()

@@ -3,24 +3,43 @@
  * container, which is removed when the next container starts. At that moment, an operator may want to know why the
  * previous run crashed.
  */
-import { concat, toHex, utf8 } from '../../base/bytes.ts'
+import * as Type from 'typebox'
+import { fromUtf8, toHex, utf8 } from '../../base/bytes.ts'
 import { describeError } from '../../base/errors.ts'
+import { LastLines } from '../../base/output-lines.ts'
+import { setNewest } from '../../base/set-newest.ts'
 import { sha1 } from '../../base/sha1.ts'
+import { cutText } from '../../base/text.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/containers.ts'
 import type { Disk } from '../../ports/disk.ts'
 import type { Log } from '../../ports/log.ts'
+import { linesSchema } from '../logs/messages.ts'
+import { checker } from '../replica/wire-schemas.ts'
 
 /**
- * Maximum bytes kept per run. All runs together take at most 16 MiB, because a machine without a disk has its state
- * directory in memory.
+ * The size of a run's lines, as `sizeOfLines` counts it. All runs together take about 16 MiB, because a machine without
+ * a disk has its state directory in memory.
  */
-const bytesMax = 131_072
+const sizeMax = 131_072
+/** A longer line is truncated, so that it does not displace all other lines. */
+const lineLengthMax = sizeMax / 2
 const runsMax = 128
 const linesMax = 1000
 /** How long a start waits for the output of the previous run. */
 const outputTimeoutMs = 2000
 const directory = 'previous-runs'
+
+const savedRunSchema = Type.Object({
+  v: Type.Literal(1),
+  containerId: Type.String(),
+  generation: Type.Integer(),
+  /** The container has printed more lines before these. */
+  isTruncated: Type.Boolean(),
+  lines: linesSchema,
+})
+export type SavedRun = Readonly<Type.Static<typeof savedRunSchema>>
+const checkSavedRun = checker(savedRunSchema)
 
 export interface PreviousRunsOptions {
   readonly containers: Pick<Containers, 'logs'>
@@ -33,6 +52,8 @@ export class PreviousRuns {
   readonly #options: PreviousRunsOptions
   /** File names, the oldest first; undefined until the directory has been read. */
   #files: Set<string> | undefined
+  /** The ids of the last containers that were not saved, because they had printed nothing. */
+  readonly #silent = new Map<string, true>()
 
   constructor(options: PreviousRunsOptions) {
     this.#options = options
@@ -42,12 +63,12 @@ export class PreviousRuns {
    * Saves the last output of a container. Must be called before the container is removed. Never rejects: the
    * removal matters more.
    */
-  async save(unit: string, containerId: string): Promise<void> {
+  async save(unit: string, containerId: string, generation: number): Promise<void> {
     const { disk, log } = this.#options
     try {
-      const output = await this.#lastOutput(containerId)
+      const { lines, hasDropped: isTruncated } = await this.#lastLines(containerId)
       // A container that was created and never ran must not replace the output of an earlier run.
-      if (output.length === 0) return
+      if (lines.length === 0) return setNewest(this.#silent, containerId, true, runsMax)
       const files = await this.#list()
       const name = fileOf(unit)
       files.delete(name)
@@ -57,20 +78,32 @@ export class PreviousRuns {
         files.delete(oldest)
         await disk.remove(`${directory}/${oldest}`)
       }
-      await disk.remove(`${directory}/${name}`)
-      const file = await disk.open(`${directory}/${name}`, { create: true })
-      await file.write(0, output)
+      const run: SavedRun = { v: 1, containerId, generation, isTruncated, lines }
+      // A reader must never find a part of the file. A sync would delay the unit's next start.
+      const draft = `${directory}/${name}.new`
+      await disk.remove(draft)
+      const file = await disk.open(draft, { create: true })
+      await file.write(0, utf8(JSON.stringify(run)))
       await file.close()
+      await disk.rename(draft, `${directory}/${name}`)
     } catch (error) {
       log.debug('cannot keep the output of a run', { unit, cause: describeError(error) })
     }
   }
 
-  /** Undefined when no earlier run of the unit is known here. */
-  async read(unit: string): Promise<Uint8Array | undefined> {
-    const { disk } = this.#options
-    const path = `${directory}/${fileOf(unit)}`
-    return (await disk.exists(path)) ? disk.readFile(path) : undefined
+  /** Undefined when no earlier run of the unit is known here, or its file cannot be read. */
+  async read(unit: string): Promise<SavedRun | undefined> {
+    try {
+      const bytes = await this.#options.disk.readFile(`${directory}/${fileOf(unit)}`)
+      return checkSavedRun(JSON.parse(fromUtf8(bytes)))
+    } catch {
+      return undefined
+    }
+  }
+
+  /** Whether this container was removed lately, and had printed nothing. */
+  wasSilent(containerId: string): boolean {
+    return this.#silent.has(containerId)
   }
 
   async #list(): Promise<Set<string>> {
@@ -82,45 +115,22 @@ export class PreviousRuns {
     return this.#files
   }
 
-  async #lastOutput(containerId: string): Promise<Uint8Array> {
+  async #lastLines(containerId: string): Promise<LastLines> {
     const { containers, clock } = this.#options
     const timeout = new AbortController()
     const timer = clock.after(outputTimeoutMs, () => timeout.abort())
-    let lastBytes: Uint8Array = new Uint8Array(0)
-    let parts: Uint8Array[] = []
-    let bytes = 0
-    const shorten = (): void => {
-      lastBytes = concat([lastBytes, ...parts]).slice(-bytesMax)
-      parts = []
-      bytes = 0
-    }
+    const last = new LastLines(linesMax, sizeMax)
     try {
-      const options = { tail: linesMax, follow: false }
-      for await (const part of containers.logs(containerId, options, timeout.signal)) {
-        parts.push(part)
-        bytes += part.length
-        if (bytes > bytesMax) shorten()
+      // One more line shows whether there are more.
+      const options = { tail: linesMax + 1, follow: false }
+      for await (const lines of containers.logs(containerId, options, timeout.signal)) {
+        last.add(lines.map((line) => ({ ...line, text: cutText(line.text, lineLengthMax) })))
       }
     } finally {
       timer.cancel()
     }
-    shorten()
-    return lastBytes
+    return last
   }
 }
 
 const fileOf = (unit: string): string => toHex(sha1(utf8(unit)))
-
-/** The last `count` lines. */
-export function lastLines(output: Uint8Array, count: number): Uint8Array {
-  const newline = 10
-  let at = output.at(-1) === newline ? output.length - 1 : output.length
-  if (count === 0) return new Uint8Array(0)
-  for (let line = 0; line < count; line += 1) {
-    // With -1, `lastIndexOf` would search from the end.
-    const previousNewline = at === 0 ? -1 : output.lastIndexOf(newline, at - 1)
-    if (previousNewline < 0) return output
-    at = previousNewline
-  }
-  return output.subarray(at + 1)
-}

@@ -5,7 +5,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { ContainerUsage } from '../../ports/containers.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
-import { engineDownError, type LogsContext } from './logs.ts'
+import { engineDownError, type EngineContext } from './listed-containers.ts'
 
 /** Time between the two measurements from which a rate is calculated. */
 const measureIntervalMs = 1000
@@ -26,7 +26,7 @@ const usageSchema = Type.Array(
 export type UnitUsage = Type.Static<typeof usageSchema>[number]
 export const checkUsage = checker(usageSchema)
 
-export interface UsageContext extends LogsContext {
+export interface UsageContext extends EngineContext {
   readonly clock: Clock
   /** Aborts when the agent stops. */
   readonly signal: AbortSignal

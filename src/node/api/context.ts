@@ -12,7 +12,6 @@ import type { StaticFiles } from '../../ports/static-files.ts'
 import type { PeerIdentity } from '../../ports/streams.ts'
 import type { ExecCommand } from '../agent/exec.ts'
 import type { ExecInput, ExecRequest, relayExec } from '../agent/exec-relay.ts'
-import type { LogsRequest } from '../agent/logs.ts'
 import type { UnitUsage } from '../agent/usage.ts'
 import type { StoredImage } from '../assets/assets.ts'
 import type { AuditEntry, AuditQuery } from '../audit/audit-entry.ts'
@@ -26,6 +25,7 @@ import type { WakeRequest } from '../boot/wake.ts'
 import type { RotationOutcome } from '../enrol/rotate-ca.ts'
 import type { EnrolAnswer, EnrolRequest, RenewRequest } from '../enrol/messages.ts'
 import type { UserCertificateRequest } from '../enrol/users.ts'
+import type { LogAccess } from '../logs/messages.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { SecretComparison } from '../secrets/secrets.ts'
 import type { Forwarding } from './route.ts'
@@ -84,10 +84,12 @@ export interface ApiContext {
    * The members as the leader sees them. Rejects with JGD_NO_QUORUM, or when the leader does not answer.
    */
   readonly quorum: () => Promise<QuorumReport>
-  readonly unitLogs: UnitLogs
+  /** The output of units on any machine. */
+  readonly logs: LogAccess
   /**
    * Runs a command in the unit's container on `machine`. The first item is empty and means that the command
-   * runs. Rejects as `unitLogs` does, and with JGD_CONFLICT when the container does not run.
+   * runs. Rejects with JGD_MACHINE_UNREACHABLE, JGD_ENGINE_DOWN, JGD_NOT_FOUND (no container), or JGD_CONFLICT when
+   * the container does not run.
    */
   readonly unitExec: (
     target: Pick<ExecRequest, 'unit' | 'hash'> & { readonly machine: MachineId },
@@ -128,16 +130,6 @@ export interface ApiContext {
     checkManifest?: (manifest: StoredImage['manifest']) => void,
   ) => Promise<StoredImage>
 }
-
-/**
- * The output of the unit's container on `machine`, which need not be this machine. Rejects with
- * JGD_MACHINE_UNREACHABLE, JGD_ENGINE_DOWN or JGD_NOT_FOUND (no container).
- */
-export type UnitLogs = (
-  target: { readonly unit: string; readonly machine: MachineId },
-  options: Omit<LogsRequest, 'unit'>,
-  signal: AbortSignal,
-) => AsyncIterable<Uint8Array>
 
 /** The part of the context that decisions about records need. The leader's controllers have it too. */
 export type StoreContext = Pick<ApiContext, 'store' | 'clock' | 'entropy'>

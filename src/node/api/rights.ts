@@ -3,7 +3,7 @@
  * submit privileged settings, and to which units and machines it is limited.
  */
 import { JangadaError } from '../../base/errors.ts'
-import type { UnitRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
 import {
   coversMachine,
   coversName,
@@ -66,12 +66,18 @@ const forbiddenError = ({ message, hint }: LimitProblem, details?: unknown): Jan
  * Throws JGD_FORBIDDEN when the sender has no access to the unit. `record` is the unit's current record, if
  * it exists.
  */
-export function requireAccess({ limits }: Rights, name: string, record?: UnitRecord): void {
-  if (limits === undefined) return
-  if (!coversName(limits, name) || (record !== undefined && !coversUnit(limits, record))) {
-    throw forbiddenError(noAccessProblem(limits, name))
-  }
+export function requireAccess(rights: Rights, name: string, record?: UnitRecord): void {
+  if (rights.limits === undefined || hasAccess(rights, name, record)) return
+  throw forbiddenError(noAccessProblem(rights.limits, name))
 }
+
+/** Without `record`, only the name is checked. */
+export const hasAccess = ({ limits }: Rights, name: string, record?: UnitRecord): boolean =>
+  limits === undefined ||
+  (coversName(limits, name) && (record === undefined || coversUnit(limits, record)))
+
+export const hasMachineAccess = ({ limits }: Rights, { metadata }: MachineRecord): boolean =>
+  limits === undefined || coversMachine(limits, metadata)
 
 /**
  * A unit whose file this node cannot read might run on any machine, so a limit to some machines excludes it.

@@ -83,7 +83,7 @@ const propertiesOf = (schema: TSchema): readonly (readonly [string, Property])[]
 
 /**
  * Converts query string values into numbers and booleans, and adds the defaults. `?follow`, `?follow=1` and
- * `?follow=true` mean yes.
+ * `?follow=true` mean yes. A parameter that may be repeated becomes an array, even if it is given once.
  */
 function readQuery(
   properties: readonly (readonly [string, Property])[],
@@ -95,6 +95,7 @@ function readQuery(
     if (text === undefined) {
       if (defaultValue !== undefined) query[name] = defaultValue
     } else if (typeof text !== 'string') continue
+    else if (type === 'array') query[name] = [text]
     else if (type === 'boolean') query[name] = ['', '1', 'true'].includes(text)
     else if (type === 'integer' && /^\d{1,16}$/.test(text)) query[name] = Number(text)
   }

@@ -138,9 +138,14 @@ export class CallStream {
 
   /**
    * Ends without an error when `signal` aborts, or when the other side has sent all items. Fails with the same
-   * errors as `call`, but has no time limit.
+   * errors as `call`, but has no time limit. A smaller `window` saves memory when the items are large.
    */
-  async *streamingCall(method: string, body: unknown, signal: AbortSignal): AsyncGenerator {
+  async *streamingCall(
+    method: string,
+    body: unknown,
+    signal: AbortSignal,
+    window = streamingWindow,
+  ): AsyncGenerator {
     if (this.#closed) throw unreachableError()
     if (this.#outgoing.size >= maxInFlight) throw overloadedError()
     const id = this.#nextId
@@ -158,7 +163,7 @@ export class CallStream {
     }
     signal.addEventListener('abort', stop, { once: true })
     try {
-      this.#send(frameKind.request, [id, method, body, 1])
+      this.#send(frameKind.request, [id, method, body, 1, window])
       while (!signal.aborted) {
         if (streamingCall.items.length > 0) {
           const items = streamingCall.items.splice(0)
@@ -281,14 +286,15 @@ export class CallStream {
   }
 
   #request(fields: readonly unknown[]): boolean {
-    const [id, method, body, isStreaming] = fields
+    // An earlier release sends no window, and ignores the one that it receives.
+    const [id, method, body, isStreaming, window = streamingWindow] = fields
     if (typeof id !== 'number' || typeof method !== 'string') return false
-    if (this.#incoming.has(id)) return false
+    if (this.#incoming.has(id) || !Number.isSafeInteger(window) || Number(window) < 1) return false
     if (this.#incoming.size >= maxInFlight) {
       this.#fail(id, overloadedError())
       return true
     }
-    if (isStreaming === 1) void this.#serveStreamingCall(id, method, body)
+    if (isStreaming === 1) void this.#serveStreamingCall(id, method, body, Number(window))
     else void this.#serveCall(id, method, body)
     return true
   }
@@ -321,10 +327,15 @@ export class CallStream {
     }
   }
 
-  async #serveStreamingCall(id: number, method: string, body: unknown): Promise<void> {
+  async #serveStreamingCall(
+    id: number,
+    method: string,
+    body: unknown,
+    window: number,
+  ): Promise<void> {
     const streamingCall: IncomingStreamingCall = {
       abort: new AbortController(),
-      credit: streamingWindow,
+      credit: Math.min(streamingWindow, window),
       wake: undefined,
     }
     this.#incoming.set(id, streamingCall)

@@ -139,6 +139,11 @@ export class PeerConnections {
     return this.#storeCallStream(machine, this.#connect(machine, 'calls', 0))
   }
 
+  /** Whether `callStreamTo` would need no new connection. */
+  hasCallStreamTo(machine: string): boolean {
+    return this.#callStreams.has(machine)
+  }
+
   /**
    * Opens a call stream for one long transfer, so that no other call waits behind its data. The caller closes
    * it. Rejects with JGD_UNREACHABLE.

@@ -1,10 +1,9 @@
 /** Implements `ports/HostUnits` with files in `/run/systemd/system`, D-Bus and `journalctl`. */
-import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { chmod, chown, rm, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { describeError, JangadaError } from '../../base/errors.ts'
+import { JangadaError } from '../../base/errors.ts'
 import {
   fenceSliceOf,
   type HostUnitOwner,
@@ -13,8 +12,8 @@ import {
   type InstalledHostUnit,
 } from '../../base/host-units.ts'
 import type { UnitName } from '../../base/ids.ts'
-import type { LogOptions } from '../../ports/containers.ts'
 import type { HostUnits } from '../../ports/host-units.ts'
+import { readJournal, watchJournal } from './journal.ts'
 import { SystemdManager } from './manager.ts'
 import type { HostUnitRecords } from './records.ts'
 
@@ -181,30 +180,8 @@ export class SystemdHostUnits implements HostUnits {
     this.#manager.unwatch(name)
   }
 
-  async *logs(
-    name: string,
-    { tail, follow }: LogOptions,
-    signal: AbortSignal,
-  ): AsyncIterable<Uint8Array> {
-    const options = [`--unit=${name}`, `--lines=${tail}`, '--output=cat', '--quiet', '--no-pager']
-    const child = spawn('journalctl', [...options, ...(follow ? ['--follow'] : [])], {
-      stdio: ['ignore', 'pipe', 'ignore'],
-      signal,
-    })
-    let failure: unknown
-    child.on('error', (error) => (failure = error))
-    try {
-      yield* child.stdout
-    } finally {
-      child.kill()
-    }
-    if (failure !== undefined && !signal.aborted) {
-      throw new JangadaError(
-        'JGD_COMMAND_FAILED',
-        `cannot run journalctl: ${describeError(failure)}`,
-      )
-    }
-  }
+  readonly logs = readJournal
+  readonly watchLogs = watchJournal
 
   async #readOwners(): Promise<Map<string, HostUnitOwner>> {
     if (this.#owners !== undefined) return this.#owners

@@ -130,6 +130,3 @@ function parseJson(text: string): unknown {
 export const openNode = (
   args: ConnectionArguments & Pick<GlobalArguments, 'json' | 'shared'>,
 ): NodeClient => new NodeClient(() => (args.shared.client ??= connect(args)), args.environment)
-
-/** Encodes a segment of a URL path. */
-export const encodeUrlPart = (text: string): string => encodeURIComponent(text)

@@ -1,15 +1,16 @@
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
 import { type UnitName, unitName } from '../../../src/base/ids.ts'
+import type { OutputLine } from '../../../src/base/output-lines.ts'
 import type { RunResult, UnitHistory } from '../../../src/core/reconcile/types.ts'
 import { LastOutputLines } from '../../../src/node/agent/last-output-lines.ts'
 import type { LogOptions } from '../../../src/ports/containers.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
+import { linesOf } from '../../support/fixed-logs.ts'
 import { silentLog } from '../api/fixture.ts'
 
 const web = unitName('web.service')
 
-function createFixture(output: (id: string, signal: AbortSignal) => AsyncIterable<Uint8Array>) {
+function createFixture(output: (id: string, signal: AbortSignal) => AsyncIterable<OutputLine[]>) {
   const readIds: string[] = []
   let changes = 0
   const containers = {
@@ -43,13 +44,13 @@ function createFixture(output: (id: string, signal: AbortSignal) => AsyncIterabl
   return { lastOutput, readIds, explain, settle, changes: () => changes }
 }
 
-async function* outputOf(...texts: readonly string[]): AsyncGenerator<Uint8Array> {
-  for (const text of texts) yield utf8(text)
+async function* outputOf(...texts: readonly string[]): AsyncGenerator<OutputLine[]> {
+  for (const text of texts) yield linesOf([text])
 }
 
 t.test('a failure is reported with the last line of output, once that is known', async (t) => {
   const { readIds, explain, settle, changes } = createFixture(() =>
-    outputOf('starting\n\u001B[31mcannot open ', '/data:\tno such file\u001B[0m\n', '\n'),
+    outputOf('starting', '\u001B[31mcannot open /data:\tno such file\u001B[0m', ''),
   )
   t.equal(explain('c1', 'exit code 3'), 'exit code 3')
   await settle()
@@ -73,7 +74,7 @@ t.test('a failure is reported with the last line of output, once that is known',
 })
 
 t.test('messages that report no failure stay as they are', async (t) => {
-  const { readIds, explain, settle } = createFixture(() => outputOf('bye\n'))
+  const { readIds, explain, settle } = createFixture(() => outputOf('bye'))
   t.equal(explain('c1', 'exit code 0', { exitCode: 0 }), 'exit code 0')
   t.equal(explain('c1', 'waits for db.service'), 'waits for db.service')
   t.equal(explain('c1', 'gone', { kind: 'vanished' }), 'gone')
@@ -84,9 +85,7 @@ t.test('messages that report no failure stay as they are', async (t) => {
 t.test(
   'long output is truncated, and output before an engine failure is still shown',
   async (t) => {
-    const fixtureWithLongOutput = createFixture(() =>
-      outputOf('x'.repeat(100_000), 'y'.repeat(100_000)),
-    )
+    const fixtureWithLongOutput = createFixture(() => outputOf('x'.repeat(200_000)))
     fixtureWithLongOutput.explain('c1', 'exit code 3')
     await fixtureWithLongOutput.settle()
     t.equal(
@@ -94,7 +93,7 @@ t.test(
       `exit code 3: "${'x'.repeat(200)}…"`,
     )
     const broken = createFixture(async function* () {
-      yield utf8('half a li')
+      yield linesOf(['half a li'])
       throw new Error('the engine is gone')
     })
     broken.explain('c1', 'exit code 3')

@@ -1,19 +1,20 @@
 /** `jangada logs --previous`: the output of a unit before its last restart. */
 import t from 'tap'
-import { fromUtf8, utf8 } from '../../../src/base/bytes.ts'
-import { lastLines, PreviousRuns } from '../../../src/node/agent/previous-runs.ts'
+import { utf8 } from '../../../src/base/bytes.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
+import { PreviousRuns } from '../../../src/node/agent/previous-runs.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
-import { silentLog } from '../api/fixture.ts'
+import { replaceFile } from '../../../src/ports/disk.ts'
 import { SimulatedDisk } from '../../sim/disk.ts'
+import { allLines, linesOf } from '../../support/fixed-logs.ts'
+import { silentLog } from '../api/fixture.ts'
 import { AgentFixture } from './fixture.ts'
 
-const make = (disk: SimulatedDisk, output: (id: string) => string): PreviousRuns =>
+const make = (disk: SimulatedDisk, output: (id: string) => readonly string[]): PreviousRuns =>
   new PreviousRuns({
     containers: {
       async *logs(id) {
-        const bytes = utf8(output(id))
-        for (let at = 0; at < bytes.length; at += 10_000) yield bytes.subarray(at, at + 10_000)
+        for (const text of output(id)) yield linesOf([text])
       },
     },
     disk: disk.mount(),
@@ -21,10 +22,8 @@ const make = (disk: SimulatedDisk, output: (id: string) => string): PreviousRuns
     log: silentLog,
   })
 
-const textOf = async (runs: PreviousRuns, unit: string): Promise<string | undefined> => {
-  const output = await runs.read(unit)
-  return output && fromUtf8(output)
-}
+const textsOf = async (runs: PreviousRuns, unit: string): Promise<string[] | undefined> =>
+  (await runs.read(unit))?.lines.map(({ text }) => text)
 
 t.test('the output of a crashed run is kept when its container is replaced', async (t) => {
   const fixture = new AgentFixture()
@@ -36,46 +35,40 @@ t.test('the output of a crashed run is kept when its container is replaced', asy
     'it was started again',
     () => (fixture.state('web.service')?.restarts ?? 0) > 0,
   )
-  const read = async (): Promise<string> => {
-    const parts: Uint8Array[] = []
-    const options = { tail: 10, follow: false, previous: true }
-    const output = fixture.agent.logs('web.service', options, new AbortController().signal)
-    for await (const part of output) parts.push(part)
-    return Buffer.concat(parts).toString()
+  const read = async () => {
+    const run = await fixture.agent.runs.previousRunOf('web.service')
+    return run && allLines(run.read({ follow: false }, new AbortController().signal))
   }
-  t.equal(await fixture.time.runUntilSettled(read(), 1000), 'the disk is gone\n')
+  const expected = [{ text: 'the disk is gone' }]
+  t.match(await fixture.time.runUntilSettled(read(), 1000), expected)
   fixture.unplace('web.service')
   await fixture.until('it is gone', () => fixture.state('web.service') === undefined)
-  t.equal(
-    await fixture.time.runUntilSettled(read(), 1000),
-    'the disk is gone\n',
-    'kept after the unit moved',
-  )
+  t.match(await fixture.time.runUntilSettled(read(), 1000), expected, 'kept after the unit moved')
 })
 
 t.test('saved outputs are limited in size and number, and the newest are kept', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
-  const runs = make(disk, (id) => `${id}\n${'x'.repeat(300_000)}\nlast words of ${id}\n`)
-  for (let unit = 0; unit < 140; unit += 1) await runs.save(`u${unit}.service`, `c${unit}`)
-  t.equal(await textOf(runs, 'u0.service'), undefined)
-  const output = (await textOf(runs, 'u139.service')) ?? ''
-  t.equal(output.length, 131_072)
-  t.match(output, /\nlast words of c139\n$/)
+  const long = 'x'.repeat(200_000)
+  const runs = make(disk, (id) => [id, long, long, `last words of ${id}`])
+  for (let unit = 0; unit < 140; unit += 1) await runs.save(`u${unit}.service`, `c${unit}`, 1)
+  t.equal(await textsOf(runs, 'u0.service'), undefined)
+  const texts = await textsOf(runs, 'u139.service')
+  t.same(texts, [`${'x'.repeat(65_535)}…`, 'last words of c139'])
+  t.match(await runs.read('u139.service'), { containerId: 'c139', isTruncated: true })
   t.equal((await disk.mount().list('previous-runs')).length, 128)
 
-  const next = make(disk, (id) => (id === 'silent' ? '' : 'next\n'))
-  await next.save('u139.service', 'silent')
-  t.equal(await textOf(next, 'u139.service'), output, 'a run without output replaces nothing')
-  await next.save('u139.service', 'c')
-  t.equal(await textOf(next, 'u139.service'), 'next\n')
+  const next = make(disk, (id) => (id === 'silent' ? [] : ['next']))
+  await next.save('u139.service', 'silent', 1)
+  t.same(await textsOf(next, 'u139.service'), texts, 'a run without output replaces nothing')
+  t.ok(next.wasSilent('silent'))
+  await next.save('u139.service', 'c', 1)
+  t.same(await textsOf(next, 'u139.service'), ['next'])
 })
 
-t.test('the last lines of an output are returned', async (t) => {
-  const last = (text: string, count: number): string => fromUtf8(lastLines(utf8(text), count))
-  t.equal(last('a\nb\nc\n', 2), 'b\nc\n')
-  t.equal(last('a\nb\nc', 2), 'b\nc')
-  t.equal(last('a\nb\n', 5), 'a\nb\n')
-  t.equal(last('\na\n', 2), '\na\n')
-  t.equal(last('a\n', 0), '')
-  t.equal(last('', 3), '')
+t.test('a file that is damaged or has another format counts as no run', async (t) => {
+  const disk = new SimulatedDisk(new SeededRandom(1))
+  await make(disk, () => ['one']).save('web.service', 'c', 1)
+  const [name] = await disk.mount().list('previous-runs')
+  await replaceFile(disk.mount(), `previous-runs/${name}`, utf8('one\n'))
+  t.equal(await make(disk, () => []).read('web.service'), undefined)
 })

@@ -19,6 +19,7 @@ import { directorySecretFiles } from '../../../src/platform/secret-files.ts'
 import { engineSocket } from '../../../src/tools/rack/engine.ts'
 import { rackDown, rackUp } from '../../../src/tools/rack/lifecycle.ts'
 import { until } from '../../../src/tools/rack/until.ts'
+import { allLines } from '../../support/fixed-logs.ts'
 import { noMetrics } from '../../sim/logs-and-metrics.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { SimulatedDisk } from '../../sim/disk.ts'
@@ -137,16 +138,9 @@ await t.test('a container knows its unit, and its output can be read', async (t)
   place('say.service', "busybox:jangada sh -c 'env; echo printed; sleep 1000'")
   await untilSubState('say.service', 'active/running')
   const { generation } = agent.unitStates().find(({ unit }) => unit === 'say.service') ?? {}
-  const read = async (): Promise<string> => {
-    const parts: Uint8Array[] = []
-    const options = { tail: 100, follow: false }
-    const output = agent.logs('say.service', options, new AbortController().signal)
-    for await (const part of output) parts.push(part)
-    return Buffer.concat(parts).toString()
-  }
   const wait = { what: 'the container has printed its variables', timeoutMs }
   const text = await until(deps.clock, wait, async () => {
-    const output = await read()
+    const output = await outputOf('say.service')
     return output.endsWith('printed\n') ? output : undefined
   })
   t.match(text, /JANGADA_UNIT=say.service\n/)
@@ -391,6 +385,12 @@ await t.test(
 // The next four tests mostly wait, so they run at the same time.
 t.jobs = 4
 
+async function outputOf(unit: string): Promise<string> {
+  const run = agent.runs.currentRunsOf(unit).at(-1)
+  const lines = run ? await allLines(run.read({ follow: false }, new AbortController().signal)) : []
+  return lines.map(({ text }) => `${text}\n`).join('')
+}
+
 t.test('the VOLUME of an image survives a crash and an update, but not a destroy', async (t) => {
   const unit = 'store.service'
   const docker = async (...words: string[]) => (await rack.sh('n1', ['docker', ...words])).trim()
@@ -546,14 +546,6 @@ t.test('containers of units that are no longer placed here are removed', async (
 
 t.test('a container has its secrets before its first process starts', async (t) => {
   secrets.set('password', 'hunter2')
-  const output = async (unit: string): Promise<string> => {
-    const parts: Uint8Array[] = []
-    const options = { tail: 100, follow: false }
-    for await (const part of agent.logs(unit, options, new AbortController().signal)) {
-      parts.push(part)
-    }
-    return Buffer.concat(parts).toString()
-  }
   const uses = [
     'password',
     'password,target=/etc/own/key,uid=1001,mode=0400',
@@ -577,9 +569,9 @@ t.test('a container has its secrets before its first process starts', async (t) 
   ])
   for (const unit of ['secret.service', 'secret-keys.service']) {
     await untilSubState(unit, 'active/running')
-    const wait = { what: 'it has read them', timeoutMs, errorDetails: () => output(unit) }
+    const wait = { what: 'it has read them', timeoutMs, errorDetails: () => outputOf(unit) }
     const read = (times: number) => async (): Promise<string | undefined> => {
-      const text = await output(unit)
+      const text = await outputOf(unit)
       return text.split('variable').length > times ? text : undefined
     }
     const text = await until(deps.clock, wait, read(1))

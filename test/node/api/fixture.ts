@@ -4,7 +4,6 @@
  */
 import { Readable } from 'node:stream'
 import type { FastifyInstance } from 'fastify'
-import { utf8 } from '../../../src/base/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId, type MachineId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
@@ -28,6 +27,7 @@ import { kernelEntropy } from '../../../src/platform/entropy.ts'
 import { createApp, registerApi } from '../../../src/platform/http-app.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import type { Log } from '../../../src/ports/log.ts'
+import { fixedLogs } from '../../support/fixed-logs.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { SimulatedDisk } from '../../sim/disk.ts'
 
@@ -128,7 +128,7 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
     quorum: async () => {
       throw new JangadaError('JGD_NO_QUORUM', 'there is no leader')
     },
-    unitLogs: noLogs,
+    logs: fixedLogs(),
     unitExec: () => {
       throw new Error('this test runs no command')
     },
@@ -161,10 +161,6 @@ async function issueForUser(
   const clusterKeys = new ClusterKeys({ machineId: ids.n1, key, store, crypto })
   const answer = await issueUserCertificate({ clusterId, crypto, clock, clusterKeys }, request)
   return answer.certificatePem
-}
-
-async function* noLogs(): AsyncGenerator<Uint8Array> {
-  yield utf8('')
 }
 
 /** Each listener has its own app, which is created when a test first uses it. */

@@ -1,11 +1,12 @@
 /** A streaming response ends when its client loses access. */
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8, utf8 } from '../../../src/base/bytes.ts'
 import { encodeExecJson } from '../../../src/base/exec-frames.ts'
 import { tokens } from '../../../src/core/records/keyspace.ts'
 import type { ApiClient } from '../../../src/node/api/route.ts'
 import { createToken, deleteToken } from '../../../src/node/enrol/tokens.ts'
 import { callApi } from '../../support/call-api.ts'
+import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { crypto, ids, machine, makeNode, type Node, placement, unitFile } from './fixture.ts'
 
 /** Output that never ends, like that of `jangada logs --follow`. */
@@ -16,7 +17,11 @@ async function* untilStopped(signal: AbortSignal): AsyncGenerator<Uint8Array> {
 
 async function startNode(): Promise<Node> {
   const node = await makeNode({
-    unitLogs: (_place, _options, signal) => untilStopped(signal),
+    logs: fixedLogs({
+      async *follow(signal) {
+        for await (const bytes of untilStopped(signal)) yield linesOf([fromUtf8(bytes)])
+      },
+    }),
     async *unitExec(_place, _command, _input, signal) {
       for await (const bytes of untilStopped(signal)) yield { kind: 'stdout', bytes }
     },
@@ -65,7 +70,7 @@ async function follow({ api }: Node, url: string, client: Partial<ApiClient>): P
 
 const streamingPaths = [
   '/v1/kv/watch?prefix=a',
-  '/v1/units/web.service/logs?follow',
+  '/v1/logs?unit=web.service&follow',
   '/v1/units/web.service/exec',
 ]
 
@@ -77,7 +82,7 @@ t.test('revoking a token ends its streams, but not the streams of other tokens',
   )
   const stop = new AbortController()
   const client = { bearer: other.text, disconnectSignal: stop.signal }
-  const { end: continued } = await follow(node, '/v1/units/web.service/logs?follow', client)
+  const { end: continued } = await follow(node, '/v1/logs?unit=web.service&follow', client)
   await deleteToken(node.context, revoked.record.id)
   for (const { end } of opened) t.equal(await end, 'JGD_TOKEN_INVALID')
   t.equal(await Promise.race([continued, Promise.resolve('it continues')]), 'it continues')
@@ -103,7 +108,7 @@ t.test('streams end when their user is removed or gets a new certificate', async
   }
   const clients = [await add('alice'), await add('bob')]
   const opened = await Promise.all(
-    clients.map((client) => follow(node, '/v1/units/web.service/logs?follow', client)),
+    clients.map((client) => follow(node, '/v1/logs?unit=web.service&follow', client)),
   )
   await node.ask('DELETE', '/v1/users/alice')
   await add('bob')
@@ -135,7 +140,7 @@ t.test('a request whose token is revoked before its last byte arrives does nothi
 t.test('streams end when the rights of their client change', async (t) => {
   const node = await startNode()
   const { text: bearer, record } = await newToken(node)
-  const { end } = await follow(node, '/v1/units/web.service/logs?follow', { bearer })
+  const { end } = await follow(node, '/v1/logs?unit=web.service&follow', { bearer })
   node.store.put(tokens.put({ ...record, units: ['web*'] }, record.id))
   t.equal(await end, 'JGD_FORBIDDEN')
 })

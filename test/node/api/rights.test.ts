@@ -271,7 +271,7 @@ for (const limits of allLimits) {
       const label = `${method} ${path}`
       const answer = await client(
         method,
-        path.replace(/:\w+/, foreignUnit),
+        path === '/v1/logs' ? `${path}?unit=*` : path.replace(/:\w+/, foreignUnit),
         method === 'GET' ? undefined : body,
       )
       if (limitedTokens === undefined) {

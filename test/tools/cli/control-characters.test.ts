@@ -1,6 +1,6 @@
 /** Names, messages and output from other machines cannot manipulate an operator's terminal. */
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { admissions, events } from '../../../src/core/records/keyspace.ts'
 import { eventRecord } from '../../../src/core/records/schemas.ts'
 import { isEnrolRequest } from '../../../src/node/enrol/messages.ts'
@@ -61,17 +61,14 @@ t.test('events, errors and JSON contain no control characters', async (t) => {
 })
 
 t.test('unit output on a terminal keeps colours, but no other control characters', async (t) => {
-  const chunks = [`a${escape}`, `[32mgreen${escape}[0m\r`, `\nb\rc\t${escape}]0;title\u0007\n`]
-  const { node, files, jangada } = await makeTestCluster(t, {
-    unitLogs: async function* () {
-      for (const chunk of chunks) yield utf8(chunk)
-    },
-  })
+  const texts = [`a${escape}[32mgreen${escape}[0m\r`, `b\rc\t${escape}]0;title\u0007`]
+  const logs = fixedLogs({ past: () => linesOf(texts) })
+  const { node, files, jangada } = await makeTestCluster(t, { logs })
   simulateAgents(t, node)
   files.set('web.service', unitFile())
   t.equal((await jangada('start web.service')).code, 0)
   const piped = await jangada('logs web')
-  t.equal(piped.out, chunks.join(''), 'byte for byte in a pipe')
+  t.equal(piped.out, `${texts.join('\n')}\n`, 'unchanged in a pipe')
   const shown = await jangada('logs web', { isOutputTty: true })
   const second = String.raw`b\u000dc` + '\t' + String.raw`\u001b]0;title\u0007`
   t.equal(shown.out, `a${escape}[32mgreen${escape}[0m\r\n${second}\n`)

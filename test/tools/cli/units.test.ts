@@ -1,6 +1,5 @@
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
-import { JangadaError } from '../../../src/base/errors.ts'
+import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { units } from '../../../src/core/records/keyspace.ts'
 import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
@@ -201,92 +200,6 @@ t.test('start launches a global unit without waiting for it', async (t) => {
   })
 })
 
-t.test('output is printed as it arrives', async (t) => {
-  let broken = false
-  const { node, files, jangada } = await makeTestCluster(t, {
-    unitLogs: async function* (_place, { follow }) {
-      yield utf8('one\n')
-      if (broken) throw new JangadaError('JGD_MACHINE_UNREACHABLE', 'n1 went away')
-      yield utf8('two\n')
-      const ended = { active: 'inactive', sub: 'dead', message: 'exit code 0' } as const
-      if (follow) node.store.put(state(node, 'web.service', ids.n1, ended))
-    },
-  })
-  simulateAgents(t, node)
-  files.set('web.service', unitFile())
-  await jangada('start web.service')
-  t.match(await jangada('logs web'), { code: 0, out: 'one\ntwo\n' })
-  const followed = await jangada('journal -f -n 5 web')
-  t.match(followed, { code: 0, out: 'one\ntwo\n', err: /web\.service has ended: exit code 0/ })
-  t.same(JSON.parse((await jangada('logs web --json')).out), {
-    unit: 'web.service',
-    output: 'one\ntwo\n',
-  })
-  t.equal(
-    (await jangada('logs web -f --json')).out,
-    '{"unit":"web.service","line":"one"}\n{"unit":"web.service","line":"two"}\n',
-    'when followed, each line becomes an object as soon as it is complete',
-  )
-  broken = true
-  const cut = await jangada('logs -f web')
-  t.match(cut, { code: 1, out: 'one\n', err: /JGD_UNREACHABLE/ })
-  t.match(await jangada('logs web -n many'), { code: 2 })
-})
-
-t.test('logs -f shows the next run of a unit too', async (t) => {
-  const runs = ['first', 'second', 'third']
-  const requestedLines: number[] = []
-  const { node, files, jangada } = await makeTestCluster(t, {
-    unitLogs: async function* (_place, { tail }) {
-      const run = requestedLines.push(tail) - 1
-      yield utf8(`${runs[run]}\n`)
-      const isLast = run === runs.length - 1
-      const now = isLast
-        ? ({ active: 'failed', sub: 'failed', message: 'exit code 3' } as const)
-        : ({ active: 'active', sub: 'running', containerId: `run-${run}` } as const)
-      node.store.put(state(node, 'web.service', ids.n1, now))
-    },
-  })
-  simulateAgents(t, node)
-  files.set('web.service', unitFile())
-  await jangada('start web.service')
-  const { code, out, err } = await jangada('logs -f web')
-  t.match({ code, out }, { code: 0, out: 'first\nsecond\nthird\n' })
-  t.match(err, /started again on n1\n.*started again on n1\n.*has ended: exit code 3\n$/s)
-  t.same(requestedLines, [10, 10_000, 10_000], 'later runs are shown in full')
-  t.match(await jangada('logs -f --previous web'), { code: 2 })
-})
-
-t.test('logs -f continues across a restart, and ends after a stop', async (t) => {
-  let run = 0
-  const { node, files, jangada } = await makeTestCluster(t, {
-    unitLogs: async function* () {
-      run += 1
-      yield utf8(`run ${run}\n`)
-      await node.ask('POST', '/v1/units/web.service/state', { desired: 'loaded' })
-    },
-  })
-  files.set('web.service', unitFile())
-  await jangada('start web.service --no-block')
-  node.store.put(placement('web.service', ids.n1), state(node, 'web.service', ids.n1))
-  let polls = 0
-  const sleep = async (): Promise<void> => {
-    polls += 1
-    const idle = { active: 'inactive', sub: 'dead', containerId: '' } as const
-    if (polls === 1) node.store.put(state(node, 'web.service', ids.n1, idle))
-    if (polls === 3) {
-      await node.ask('POST', '/v1/units/web.service/state', { desired: 'launched' })
-      node.store.put(state(node, 'web.service', ids.n1, { containerId: 'second' }))
-    }
-    if (polls === 4) node.store.put(state(node, 'web.service', ids.n1, idle))
-  }
-  t.match(await jangada('logs -f web', { sleep }), {
-    code: 0,
-    out: 'run 1\nrun 2\n',
-    err: /started again on n1\n.*web\.service has ended\n$/s,
-  })
-})
-
 t.test('unit files are checked without a node', async (t) => {
   const { files, jangada } = await makeTestCluster(t)
   files.set('web.service', unitFile())
@@ -324,9 +237,7 @@ t.test('unit files are checked without a node', async (t) => {
 
 t.test('status shows one unit, with the end of its output', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t, {
-    unitLogs: async function* () {
-      yield utf8('one\ntwo\n')
-    },
+    logs: fixedLogs({ past: () => linesOf(['one', 'two']) }),
   })
   simulateAgents(t, node)
   files.set('web.service', unitFile())

@@ -7,7 +7,10 @@ import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 const idDigitsMin = 4
 
 /** Ignores machines that have left. Throws JGD_NOT_FOUND or JGD_CONFLICT. */
-export function findMachine(records: ClusterRecords, text: string): MachineRecord {
+export function findMachine(
+  records: Pick<ClusterRecords, 'machines'>,
+  text: string,
+): MachineRecord {
   return findByIdOrName(
     [...records.machines.values()].filter(({ status }) => status !== 'left'),
     text,

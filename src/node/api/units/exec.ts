@@ -12,16 +12,21 @@ import type { MachineRecord } from '../../../core/records/schemas.ts'
 import { checkExecCommand, checkExecSize, type ExecCommand } from '../../agent/exec.ts'
 import type { ExecInput } from '../../agent/exec-relay.ts'
 import { machineId } from '../../../base/ids.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'
 import { ExecEvents } from './exec-events.ts'
-import { machineOf, awaitFirstChunk } from './logs.ts'
+import { findMachine } from '../machines/find-machine.ts'
+import { resumeStream } from './resume-stream.ts'
 import { requireAccess, requireMayExec, rightsOf, visibleTo } from '../rights.ts'
 import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, uploadOf } from '../route.ts'
 import { bytes } from '../responses.ts'
+
+/** An error within this time becomes an error response instead of a broken stream. */
+const firstChunkMs = 1000
 
 const execQuery = Type.Object({
   machine: Type.Optional(
@@ -128,4 +133,51 @@ async function* framesOf(output: ReturnType<ApiContext['unitExec']>): AsyncGener
     if (item.kind === 'exit') yield* encodeExecJson('exit', { code: item.code })
     else yield* encodeExec(item.kind, item.bytes)
   }
+}
+
+/** The machine of the unit; `requestedMachine` selects one of several machines. */
+function machineOf(
+  records: ClusterRecords,
+  unit: string,
+  requestedMachine: string | undefined,
+): string {
+  const machines = records.placements.flatMap(({ value }) =>
+    value.unit === unit ? value.machine : [],
+  )
+  if (requestedMachine !== undefined) {
+    const { id, name } = findMachine(records, requestedMachine)
+    if (machines.includes(id)) return id
+    throw new JangadaError('JGD_NOT_FOUND', `${unit} is not on ${name}`, { hint: 'jangada units' })
+  }
+  const [first, second] = machines
+  if (first === undefined) {
+    throw new JangadaError('JGD_NOT_FOUND', `${unit} is on no machine`, {
+      hint: `jangada why ${unit}`,
+    })
+  }
+  if (second !== undefined) {
+    const names = machines.map((id) => records.machines.get(id)?.name ?? id)
+    throw new JangadaError('JGD_CONFLICT', `${unit} is on ${names.length} machines`, {
+      hint: `name one of them with --machine: ${names.join(', ')}`,
+    })
+  }
+  return first
+}
+
+/** Returns the same chunks, after the first chunk has arrived or `firstChunkMs` has passed. */
+async function awaitFirstChunk(
+  chunks: AsyncIterable<Uint8Array>,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<AsyncIterable<Uint8Array>> {
+  const iterator = chunks[Symbol.asyncIterator]()
+  const first = iterator.next()
+  const stopTimeout = new AbortController()
+  const timeout = sleep(clock, firstChunkMs, AbortSignal.any([signal, stopTimeout.signal]))
+  try {
+    await Promise.race([first, timeout])
+  } finally {
+    stopTimeout.abort()
+  }
+  return resumeStream(iterator, first)
 }

@@ -1,126 +1,130 @@
-/** The output of a unit, streamed from the machine that runs it. */
-import { JangadaError } from '../../../base/errors.ts'
-import { machineId } from '../../../base/ids.ts'
-import { type Clock, sleep } from '../../../ports/clock.ts'
-import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
-import { resumeStream } from './resume-stream.ts'
-import type { ApiContext } from '../context.ts'
-import { findMachine } from '../machines/find-machine.ts'
-import { requireAccess, rightsOf, visibleTo } from '../rights.ts'
-import { requireUnit } from './units.ts'
+/** The output of units, from all machines that have it. `node/logs` reads and merges it. */
 import * as Type from 'typebox'
-import { type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
-import { plainText } from '../responses.ts'
+import { utf8 } from '../../../base/bytes.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { machines } from '../../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../../core/records/schemas.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { type LogQuery, openLogs } from '../../logs/log-reader.ts'
+import { type LogRecord, logRecordSchema } from '../../logs/log-records.ts'
+import { grepLengthMax, tailMax } from '../../logs/messages.ts'
+import { isPattern } from '../../logs/unit-selection.ts'
+import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
+import { findMachine } from '../machines/find-machine.ts'
+import { jsonLines } from '../responses.ts'
+import { hasAccess, hasMachineAccess, requireAccess, type Rights, rightsOf } from '../rights.ts'
+import { type Route, route } from '../route.ts'
 
-const linesDefault = 10
-const linesMax = 10_000
-/** An error within this time becomes an error response instead of a broken stream. */
-const firstChunkMs = 1000
+export type { LogLine, LogRecord } from '../../logs/log-records.ts'
+
+const tailDefault = 10
+/** The requests that a node answers at the same time. Each may hold `backlogSizeMax` for a client that does not read. */
+const requestsMax = 128
+
+/** Times in µs must stay safe integers. */
+const time = (description: string) =>
+  Type.Optional(Type.Integer({ minimum: 0, maximum: 9e12, description }))
 
 const logsQuery = Type.Object({
-  machine: Type.Optional(Type.String()),
-  tail: Type.Integer({ minimum: 0, maximum: linesMax, default: linesDefault }),
-  follow: Type.Boolean({ default: false }),
-  previous: Type.Boolean({ default: false }),
-})
-const logsUrl = '/v1/units/:name/logs'
-
-export const logRoutes = (context: ApiContext): Route[] => [
-  route({
-    method: 'GET',
-    url: logsUrl,
-    access: 'read',
-    limitedTokens: 'filtered',
-    schema: {
-      operationId: 'getUnitLogs',
-      summary: 'The output of a unit',
-      querystring: logsQuery,
-      responses: { 200: plainText('The output of the container.') },
-    },
-    handler: (request, reply) => streamLogs(context, request, reply),
+  unit: Type.Array(Type.String({ minLength: 1, maxLength: 256 }), {
+    minItems: 1,
+    maxItems: 256,
+    description: 'The full name of a unit, or a shell pattern such as `web-*`. It may be repeated.',
   }),
-]
+  machine: Type.Optional(
+    Type.String({ description: 'The id or name of the only machine to read.' }),
+  ),
+  tail: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: tailMax,
+      description: `The number of past lines of each unit; of a global unit, on each machine. The default is ${tailDefault}, or with \`since\` the maximum.`,
+    }),
+  ),
+  since: time('Leaves out earlier lines. In ms since 1970.'),
+  until: time('Leaves out later lines. In ms since 1970.'),
+  grep: Type.Optional(
+    Type.String({
+      maxLength: grepLengthMax,
+      description: "Only the lines that match this regular expression, in RE2's syntax.",
+    }),
+  ),
+  follow: Type.Boolean({
+    default: false,
+    description:
+      'Goes on with new lines, also of later runs and of later units that match a pattern.',
+  }),
+  previous: Type.Boolean({ default: false, description: 'Only the run before the current one.' }),
+})
 
-async function streamLogs(
-  context: ApiContext,
-  { params, query, client, caller }: ApiRequest<typeof logsUrl, typeof logsQuery>,
-  reply: ApiReply,
-): Promise<unknown> {
-  const { tail, follow, machine: requestedMachine } = query
-  const rights = rightsOf(caller)
-  requireAccess(rights, params.name)
-  const { visible: records } = visibleTo(rights, await readCluster(context.store))
-  const unit = requireUnit(records, params.name).name
-  const isPlaced = records.placements.some(({ value }) => value.unit === unit)
-  const lastMachine = isPlaced ? undefined : lastMachineOf(records, unit)
-  // Without a placement the container is gone, but the machine where it ran keeps its last output.
-  const previous = query.previous || lastMachine !== undefined
-  // For an earlier run, the unit need not be on the requested machine any more.
-  const machineText =
-    previous && requestedMachine !== undefined
-      ? findMachine(records, requestedMachine).id
-      : (lastMachine ?? machineOf(records, unit, requestedMachine))
-  const machine = machineId(machineText)
-  const options = { tail, follow, ...(previous && { previous }) }
-  const output = context.unitLogs({ unit, machine }, options, client.disconnectSignal)
-  const chunks = await awaitFirstChunk(output, context.clock, client.disconnectSignal)
-  return reply.type('text/plain; charset=utf-8').stream(chunks)
+export function logRoutes(context: ApiContext): Route[] {
+  let openRequests = 0
+  async function* encode(batches: AsyncIterable<readonly LogRecord[]>): AsyncGenerator<Uint8Array> {
+    if (openRequests >= requestsMax) {
+      const message = `this node already answers ${requestsMax} requests for output`
+      throw new JangadaError('JGD_OVERLOADED', message, { hint: 'ask another node' })
+    }
+    openRequests += 1
+    try {
+      for await (const records of batches) {
+        yield utf8(records.map((record) => `${JSON.stringify(record)}\n`).join(''))
+      }
+    } finally {
+      openRequests -= 1
+    }
+  }
+  return [
+    route({
+      method: 'GET',
+      url: '/v1/logs',
+      access: 'read',
+      limitedTokens: 'filtered',
+      schema: {
+        operationId: 'readLogs',
+        summary: 'Reads the output of units, merged by time',
+        description:
+          'A machine that is down does not fail the request. The response then has a copy of the last lines from ' +
+          'that machine, and a notice about the rest.',
+        querystring: logsQuery,
+        responses: { 200: jsonLines(logRecordSchema, 'One `start`, then lines and notices.') },
+      },
+      handler: async ({ query, caller, client }, reply) => {
+        const logQuery = await toLogQuery(context, rightsOf(caller), query)
+        const batches = await openLogs(context, logQuery, client.disconnectSignal)
+        return reply.type('application/x-ndjson').stream(encode(batches))
+      },
+    }),
+  ]
 }
 
-/**
- * The machine where the unit last failed or ended; undefined when that is not recorded or the machine has
- * left.
- */
-function lastMachineOf(records: ClusterRecords, unit: string): string | undefined {
-  const failure = records.crashes.get(unit)?.failures.at(-1)
-  const id = failure?.machine ?? records.units.get(unit)?.ended?.machine
-  const status = id === undefined ? undefined : records.machines.get(id)?.status
-  return status === undefined || status === 'left' ? undefined : id
-}
-
-/** The machine of the unit; `requestedMachine` selects one of several machines. */
-export function machineOf(
-  records: ClusterRecords,
-  unit: string,
-  requestedMachine: string | undefined,
-): string {
-  const machines = records.placements.flatMap(({ value }) =>
-    value.unit === unit ? value.machine : [],
-  )
-  if (requestedMachine !== undefined) {
-    const { id, name } = findMachine(records, requestedMachine)
-    if (machines.includes(id)) return id
-    throw new JangadaError('JGD_NOT_FOUND', `${unit} is not on ${name}`, { hint: 'jangada units' })
+async function toLogQuery(
+  { store }: ApiContext,
+  rights: Rights,
+  { unit, machine, tail, since, until, grep, follow, previous }: Type.Static<typeof logsQuery>,
+): Promise<LogQuery> {
+  if (follow && (previous || until !== undefined)) {
+    throw badRequest(`follow and ${previous ? 'previous' : 'until'} exclude each other`)
   }
-  const [first, second] = machines
-  if (first === undefined) {
-    throw new JangadaError('JGD_NOT_FOUND', `${unit} is on no machine`, {
-      hint: `jangada why ${unit}`,
-    })
+  for (const word of unit) if (!isPattern(word)) requireAccess(rights, word)
+  const mayReadMachine = (record: MachineRecord): boolean => hasMachineAccess(rights, record)
+  const findId = async (text: string): Promise<string> => {
+    const all = (await listRecords(store, machines, 'local')).map(({ value }) => value)
+    const visible = new Map(all.filter(mayReadMachine).map((each) => [each.id, each]))
+    return findMachine({ machines: visible }, text).id
   }
-  if (second !== undefined) {
-    const names = machines.map((id) => records.machines.get(id)?.name ?? id)
-    throw new JangadaError('JGD_CONFLICT', `${unit} is on ${names.length} machines`, {
-      hint: `name one of them with --machine: ${names.join(', ')}`,
-    })
+  return {
+    words: unit,
+    machine: machine === undefined ? undefined : await findId(machine),
+    filter: {
+      ...(since !== undefined && { sinceUs: since * 1000 }),
+      ...(until !== undefined && { untilUs: until * 1000 + 999 }),
+      ...(grep !== undefined && { grep }),
+    },
+    tail: tail ?? (since === undefined ? tailDefault : tailMax),
+    follow,
+    previous,
+    mayRead: (name, record) => hasAccess(rights, name, record),
+    mayReadMachine,
   }
-  return first
-}
-
-/** Returns the same chunks, after the first chunk has arrived or `firstChunkMs` has passed. */
-export async function awaitFirstChunk(
-  chunks: AsyncIterable<Uint8Array>,
-  clock: Clock,
-  signal: AbortSignal,
-): Promise<AsyncIterable<Uint8Array>> {
-  const iterator = chunks[Symbol.asyncIterator]()
-  const first = iterator.next()
-  const stopTimeout = new AbortController()
-  const timeout = sleep(clock, firstChunkMs, AbortSignal.any([signal, stopTimeout.signal]))
-  try {
-    await Promise.race([first, timeout])
-  } finally {
-    stopTimeout.abort()
-  }
-  return resumeStream(iterator, first)
 }

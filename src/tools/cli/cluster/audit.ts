@@ -2,7 +2,8 @@ import type { AuditRow } from '../../../node/api/operation-answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { agoText, idText } from '../format.ts'
 import { type NodeClient, openNode, type QueryOf } from '../node-client.ts'
-import { durationMs, tableOptions, text, wholeNumber } from '../options.ts'
+import { tableOptions, text, wholeNumber } from '../options.ts'
+import { timeOf } from '../time-argument.ts'
 import { type Column, formatColumns, printJson, printTable } from '../output.ts'
 import { resolveUnit } from '../units/unit-names.ts'
 
@@ -102,15 +103,6 @@ export const audit = defineCommand({
     setExitCode(1)
   },
 })
-
-/** Parses a time, or a duration before now. Throws JGD_USAGE. */
-function timeOf(option: string, value: string | undefined, nowMs: number): number | undefined {
-  if (value === undefined) return undefined
-  const agoMs = /^\d+[smhd]$/.test(value) ? durationMs(value) : undefined
-  const atMs = agoMs === undefined ? Date.parse(value) : nowMs - agoMs
-  if (Number.isFinite(atMs)) return Math.max(0, Math.floor(atMs))
-  throw usageError(`${option} ${value} is neither a time nor a duration`, 'use 2h, or 2026-05-01')
-}
 
 type AuditArguments = Parameters<typeof printTable>[0] & { readonly json?: boolean | undefined }
 

@@ -1,12 +1,13 @@
 /** The commands that reach into the containers of a project: `logs` and `exec`. */
-import { utf8 } from '../../../base/bytes.ts'
-import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { JangadaError } from '../../../base/errors.ts'
 import { execUserPattern } from '../../../base/exec-frames.ts'
+import type { LogRecord } from '../../../node/api/units/logs.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { text, texts, wholeNumber } from '../options.ts'
 import { type ExecSettings, runInContainer } from '../units/exec.ts'
-import { linesMax, outputLines } from '../units/logs.ts'
+import { namesMax } from '../units/logs.ts'
+import { linesMax, type Origin, printLogs } from '../units/print-logs.ts'
 import {
   chooseServices,
   projectNameOf,
@@ -45,41 +46,21 @@ export const logs = defineCommand({
     const [node, project] = [openNode(args), await projectNameOf(args)]
     const services = chooseServices(await readRevision(node, project), args.services)
     const { units } = await readState(node, project)
-    const rows = units.filter(
-      ({ service, machine }) => machine !== null && services.some(({ name }) => name === service),
-    )
-    const labelOf = ({ name, machineName }: (typeof rows)[number]): string =>
-      `${containerName(project, name)}${name.includes('@') ? '' : `@${machineName}`}`
-    const width = Math.max(0, ...rows.map((row) => labelOf(row).length))
-    const print = async (row: (typeof rows)[number]): Promise<void> => {
-      // Only a global service has several containers with the same unit.
-      const machine = row.name.includes('@') ? undefined : (row.machine ?? undefined)
-      // The agent has removed the container of a stopped service, and has kept its output.
-      const previous = row.desired !== 'launched'
-      const request = {
-        environment,
-        node,
-        follow: follow && !previous,
-        previous,
-        lines: args.tail,
-        machine,
-      }
-      const prefix = args['log-prefix'] ? `${labelOf(row).padEnd(width)} | ` : ''
-      try {
-        for await (const line of outputLines(request, row.name)) {
-          const printed = json
-            ? JSON.stringify({ unit: row.name, service: row.service, line })
-            : `${prefix}${line}`
-          await environment.stdoutBytes(utf8(`${printed}\n`))
-        }
-      } catch (error) {
-        if (!isJangadaError(error)) throw error
-        if (environment.signal.aborted) return
-        environment.stderr(`${labelOf(row)}: ${error.message}\n`)
-      }
-    }
-    if (follow) await Promise.all(rows.map(print))
-    else for (const row of rows) await print(row)
+    const rows = units.filter(({ service }) => services.some(({ name }) => name === service))
+    const serviceOf = new Map(rows.map(({ name, service }) => [name, service]))
+    if (serviceOf.size === 0) return
+    const names = [...serviceOf.keys()]
+    const patterns = new Set(names.map((name) => name.replace(/@\d+\./, '@*.')))
+    const query = { unit: names.length > namesMax ? [...patterns] : names, tail: args.tail, follow }
+    // Only a global service has several containers with the same unit.
+    const labelOf = ({ unit, machineName }: Origin): string =>
+      `${containerName(project, unit)}${unit.includes('@') ? '' : `@${machineName}`}`
+    const toJson = (record: LogRecord): unknown =>
+      record.kind === 'line' ? { ...record, service: serviceOf.get(record.unit) } : record
+    await printLogs(environment, node, query, {
+      labelOf: args['log-prefix'] ? labelOf : () => undefined,
+      toJson: json ? toJson : undefined,
+    })
   },
 })
 

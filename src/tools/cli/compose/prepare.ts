@@ -15,7 +15,7 @@ import type { BuildLine, ServiceRecord } from '../../../node/api/projects/answer
 import type { PackedBlob, ProjectFiles } from '../../../ports/blobs.ts'
 import { sizeText } from '../format.ts'
 import type { NodeClient } from '../node-client.ts'
-import { splitLines } from '../units/logs.ts'
+import { jsonLines } from '../json-lines.ts'
 import { problemText } from './project.ts'
 
 /** A larger directory is usually the data of a database that once ran on this computer. */
@@ -164,8 +164,7 @@ async function build(project: string, plan: BuildPlan, options: PrepareOptions):
     return earlier
   await upload(blob, context, `the build context of ${service}`, options)
   progress(`Building ${service}`)
-  for await (const text of splitLines(await node.buildImage({ ...settings, context }))) {
-    const line = JSON.parse(text) as BuildLine
+  for await (const line of jsonLines<BuildLine>(await node.buildImage({ ...settings, context }))) {
     if ('output' in line) progress(`  ${line.output}`)
     else if ('error' in line)
       throw JangadaError.fromBody({

@@ -978,6 +978,44 @@ export interface LeaveAnswer {
   isDone: boolean
 }
 
+export interface LogLine {
+  kind: 'line'
+  /** When the line was printed: ms since 1970 on its machine, with a fraction. */
+  atMs: number
+  /** The name of the unit. */
+  unit: string
+  /** The id of the machine. */
+  machine: string
+  /** The name of the machine. */
+  machineName: string
+  stream: 'stdout' | 'stderr'
+  /** Without the newline. It may contain control characters. */
+  text: string
+}
+
+export interface LogNotice {
+  kind: 'notice'
+  code: 'missing' | 'resumed' | 'started' | 'ended' | 'waiting'
+  /** A sentence for people. */
+  message: string
+  /** The name of the unit. */
+  unit?: string
+}
+
+export type LogRecord = LogStart | LogLine | LogNotice
+
+/** The first item. */
+export interface LogStart {
+  kind: 'start'
+  /** Where the units are placed now. Lines may also come from other machines. */
+  placements: readonly {
+    /** The name of the unit. */
+    unit: string
+    /** The name of the machine. */
+    machineName: string
+  }[]
+}
+
 /** The machine has joined. */
 export interface MachineAdmitted {
   /** Tells the two answers apart. */
@@ -2965,28 +3003,53 @@ export abstract class Operations {
     return this.requestStream({ method: 'POST', path: `/v1/builds`, body })
   }
 
-  /** The output of a unit. */
-  getUnitLogs(
-    name: string,
-    query?: Loose<{
+  /** Reads the output of units, merged by time. */
+  readLogs(
+    query: Loose<{
+      /**
+       * The full name of a unit, or a shell pattern such as `web-*`. It may be repeated.
+       * @maxItems 256
+       * @minItems 1
+       */
+      unit: readonly string[]
+      /** The id or name of the only machine to read. */
       machine?: string
       /**
+       * The number of past lines of each unit; of a global unit, on each machine. The default is 10, or with `since` the maximum.
        * @min 0
        * @max 10000
-       * @default 10
        */
       tail?: number
-      /** @default false */
+      /**
+       * Leaves out earlier lines. In ms since 1970.
+       * @min 0
+       * @max 9000000000000
+       */
+      since?: number
+      /**
+       * Leaves out later lines. In ms since 1970.
+       * @min 0
+       * @max 9000000000000
+       */
+      until?: number
+      /**
+       * Only the lines that match this regular expression, in RE2's syntax.
+       * @maxLength 200
+       */
+      grep?: string
+      /**
+       * Goes on with new lines, also of later runs and of later units that match a pattern.
+       * @default false
+       */
       follow?: boolean
-      /** @default false */
+      /**
+       * Only the run before the current one.
+       * @default false
+       */
       previous?: boolean
     }>,
   ): Promise<AsyncIterable<Uint8Array>> {
-    return this.requestStream({
-      method: 'GET',
-      path: `/v1/units/${encodeURIComponent(name)}/logs`,
-      query,
-    })
+    return this.requestStream({ method: 'GET', path: `/v1/logs`, query })
   }
 
   /** Runs a command in a unit's container. */

@@ -1,14 +1,12 @@
-import { utf8 } from '../../../base/bytes.ts'
-import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
-import { type NodeClient, openNode, encodeUrlPart } from '../node-client.ts'
+import { defineCommand, usageError } from '../command.ts'
+import { openNode } from '../node-client.ts'
 import { text, wholeNumber } from '../options.ts'
-import { printJson } from '../output.ts'
-import { resolveUnits, unitsPositional } from './unit-names.ts'
-import { UnitRuns } from './unit-runs.ts'
+import { timeOf } from '../time-argument.ts'
+import { linesMax, type LogFormat, printLogs } from './print-logs.ts'
+import { fullNames, isPattern, unitsPositional } from './unit-names.ts'
 
-export const linesMax = 10_000
-/** The maximum length of a buffered partial line, in UTF-16 code units. A longer line is printed in pieces. */
-const lineLengthMax = 1024 * 1024
+/** More names would not fit into the URL of a request. */
+export const namesMax = 200
 
 export const logs = defineCommand({
   command: 'logs <units..>',
@@ -19,155 +17,62 @@ export const logs = defineCommand({
       .positional('units', unitsPositional)
       .options({
         follow: { alias: 'f', type: 'boolean', describe: 'Keep printing new output' },
-        previous: {
-          alias: 'p',
-          type: 'boolean',
-          describe: 'Print the output of the previous run, for example after a crash',
-        },
         lines: {
           alias: 'n',
-          default: 10,
           ...wholeNumber(
-            `Lines to print from the end (default 10, at most ${linesMax})`,
+            `Lines of each unit to print from the end (default 10; with --since, the maximum of ${linesMax})`,
             0,
             linesMax,
           ),
         },
-        machine: text('Id or name of the machine, if the unit runs on several'),
+        since: text('Oldest line: a time such as 2026-05-01T12:00Z, or a duration such as 2h'),
+        until: text('Newest line, in the same form'),
+        grep: text("Only lines that match this regular expression; '(?i)error' ignores case"),
+        timestamps: { alias: 't', type: 'boolean', describe: 'Print the time of each line' },
+        previous: {
+          alias: 'p',
+          type: 'boolean',
+          describe: 'Print only the output of the previous run, for example after a crash',
+        },
+        machine: text('Id or name of the only machine to read'),
       })
       .example([
-        ['$0 logs -f hello@1', ''],
+        ["$0 logs -f 'hello@*'", 'All instances, also later ones'],
+        ['$0 logs web db --since 1h --grep error', ''],
         ['$0 logs --previous web', 'Why did it restart?'],
       ])
       .epilogue(
-        'Works from every machine of the cluster. --follow continues when the unit restarts or moves, until ' +
-          'the unit ends or you press Ctrl-C. With --json, --follow prints one object per line.',
+        'Works from every machine of the cluster. Lines are merged by time. If a machine is down, a copy of its ' +
+          'last lines is printed, and standard error says what is missing. --follow continues when a unit restarts ' +
+          'or moves. --json prints one object per line. More: jangada docs logs',
       ),
   handler: async (args) => {
-    const { environment, follow = false, previous = false, json } = args
-    if (follow && previous) throw usageError('--follow and --previous exclude each other')
-    const node = openNode(args)
-    const names = await resolveUnits(node, args.units)
-    const request: LogsRequest = {
-      ...args,
-      node,
-      follow,
-      previous,
-      isOneOfSeveral: names.length > 1,
+    const { environment, follow, previous, machine, grep } = args
+    if (follow === true && (previous === true || args.until !== undefined)) {
+      throw usageError(`--follow and --${previous ? 'previous' : 'until'} exclude each other`)
     }
-    if (!follow) {
-      const outputs = await printOutputs(request, names)
-      if (json) printJson(environment, names.length > 1 ? { units: outputs } : outputs[0])
-      return
+    const unit = fullNames(args.units)
+    if (unit.length > namesMax) {
+      throw usageError(`at most ${namesMax} units may be named`, "use a pattern such as 'web@*'")
     }
-    try {
-      await Promise.all(names.map((name) => followUnit(request, name)))
-    } catch (error) {
-      // Ctrl-C is the normal end of --follow.
-      if (!environment.signal.aborted) throw error
-    }
+    const nowMs = environment.wallMs()
+    const [since, until] = [
+      timeOf('--since', args.since, nowMs),
+      timeOf('--until', args.until, nowMs),
+    ]
+    const query = { unit, machine, tail: args.lines, since, until, grep, follow, previous }
+    await printLogs(environment, openNode(args), query, {
+      labelOf: labels(unit),
+      hasTimestamps: args.timestamps,
+      toJson: args.json ? (record) => record : undefined,
+    })
   },
 })
 
-interface LogsRequest extends Pick<GlobalArguments, 'environment' | 'json'> {
-  readonly node: NodeClient
-  readonly lines: number
-  readonly follow: boolean
-  readonly previous: boolean
-  readonly machine: string | undefined
-  readonly isOneOfSeveral: boolean
-}
-
-type OutputRequest = Omit<LogsRequest, 'json' | 'isOneOfSeveral'>
-
-function openOutput(
-  { node, follow, previous, machine }: OutputRequest,
-  unit: string,
-  lines: number,
-): Promise<AsyncIterable<Uint8Array>> {
-  const query = [
-    `tail=${lines}`,
-    ...(follow ? ['follow=1'] : []),
-    ...(previous ? ['previous=1'] : []),
-    ...(machine === undefined ? [] : [`machine=${encodeUrlPart(machine)}`]),
-  ]
-  return node.stream(`/v1/units/${encodeUrlPart(unit)}/logs?${query.join('&')}`)
-}
-
-/**
- * Prints the output of one unit after the other. With several units, each output has a heading, as in `tail`.
- * With `--json`, prints nothing and resolves with the outputs.
- */
-async function printOutputs(
-  request: LogsRequest,
-  units: readonly string[],
-): Promise<{ readonly unit: string; readonly output: string }[]> {
-  const { environment, json, lines, isOneOfSeveral } = request
-  const outputs: { readonly unit: string; readonly output: string }[] = []
-  for (const [at, unit] of units.entries()) {
-    const chunks = await openOutput(request, unit, lines)
-    if (json) {
-      let output = ''
-      for await (const part of decode(chunks)) output += part
-      outputs.push({ unit, output })
-      continue
-    }
-    if (isOneOfSeveral) environment.printLines([...(at === 0 ? [] : ['']), `==> ${unit} <==`])
-    for await (const chunk of chunks) await environment.stdoutBytes(chunk)
-  }
-  return outputs
-}
-
-/** Follows a unit's output across restarts. With several units, each line begins with the name of its unit. */
-async function followUnit(request: LogsRequest, unit: string): Promise<void> {
-  const { environment, json, isOneOfSeveral } = request
-  if (json || isOneOfSeveral) {
-    for await (const line of outputLines(request, unit)) {
-      const printed = json ? JSON.stringify({ unit, line }) : `${unit}: ${line}`
-      await environment.stdoutBytes(utf8(`${printed}\n`))
-    }
-    return
-  }
-  for await (const chunks of outputOfRuns(request, unit)) {
-    for await (const chunk of chunks) await environment.stdoutBytes(chunk)
-  }
-}
-
-/** Yields the output of the unit's current run, and, with `follow`, the output of each later run. */
-async function* outputOfRuns(
-  request: OutputRequest,
-  unit: string,
-): AsyncGenerator<AsyncIterable<Uint8Array>> {
-  const { node, environment, machine, follow } = request
-  const runs = follow ? new UnitRuns(node, environment, unit, machine) : undefined
-  await runs?.rememberContainer()
-  for (let lines: number | undefined = request.lines; lines !== undefined;) {
-    yield await openOutput(request, unit, lines)
-    lines = await runs?.next(linesMax)
-  }
-}
-
-export async function* outputLines(request: OutputRequest, unit: string): AsyncGenerator<string> {
-  for await (const chunks of outputOfRuns(request, unit)) yield* splitLines(chunks)
-}
-
-async function* decode(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
-  const decoder = new TextDecoder()
-  for await (const chunk of chunks) yield decoder.decode(chunk, { stream: true })
-  yield decoder.decode()
-}
-
-/** Yields each line without its line end, as soon as the line is complete. */
-export async function* splitLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
-  let rest = ''
-  for await (const part of decode(chunks)) {
-    const lines = (rest + part).split('\n')
-    rest = lines.pop() ?? ''
-    yield* lines
-    if (rest.length > lineLengthMax) {
-      yield rest
-      rest = ''
-    }
-  }
-  if (rest !== '') yield rest
-}
+/** The lines of a single unit on a single machine have no label, so that a program can read them. */
+const labels =
+  (words: readonly string[]): LogFormat['labelOf'] =>
+  ({ unit, machineName }, placed) =>
+    words.length === 1 && !words.some(isPattern) && placed.length <= 1
+      ? undefined
+      : `${unit.replace(/\.service$/, '')} ${machineName}`

@@ -15,7 +15,7 @@ export const unitsPositional = {
 } as const
 
 /** Expands `hello@{1..3}` to three full names. Throws JGD_USAGE. */
-function fullNames(words: readonly string[]): string[] {
+export function fullNames(words: readonly string[]): string[] {
   const names = words.flatMap((word) => {
     const expanded = expandNames(word)
     if (!expanded.ok) throw usageError(expanded.reason)
@@ -41,7 +41,7 @@ const isTemplate = (name: string): boolean => {
   return parsed.ok && parsed.name.kind === 'template'
 }
 
-const isPattern = (word: string): boolean => /[*?[]/.test(word)
+export const isPattern = (word: string): boolean => /[*?[]/.test(word)
 
 /**
  * The units that `words` name, in this order. Every command resolves its unit names here: `web` is

@@ -5,8 +5,9 @@ import { subStateText } from '../../../base/sub-state.ts'
 import type { UnitAnswer, UnitRow } from '../../../node/api/answers.ts'
 import type { GlobalArguments } from '../command.ts'
 import { agoText, countText, machineText, sizeText } from '../format.ts'
-import { type NodeClient, openNode, encodeUrlPart } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
+import { readLogs } from './print-logs.ts'
 import { resolveUnits } from './unit-names.ts'
 
 /** Prints the status of the units that `words` name, each with the last `lines` lines of its output. */
@@ -110,12 +111,13 @@ async function lastOutput(
   machine: string,
   lines: number,
 ): Promise<string> {
-  const path = `/v1/units/${encodeUrlPart(name)}/logs?tail=${lines}&machine=${encodeUrlPart(machine)}`
-  const decoder = new TextDecoder()
   let output = ''
   try {
-    for await (const chunk of await node.stream(path)) {
-      output += decoder.decode(chunk, { stream: true })
+    for await (const records of readLogs(node, { unit: [name], machine, tail: lines })) {
+      for (const record of records) {
+        if (record.kind === 'line') output += `${record.text}\n`
+        else if (record.kind === 'notice') output += `jangada: ${record.message}\n`
+      }
     }
   } catch (error) {
     if (!isJangadaError(error)) throw error

@@ -6,7 +6,6 @@ import {
   placements,
   units as unitRecords,
 } from '../../../../src/core/records/keyspace.ts'
-import { utf8 } from '../../../../src/base/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { machineId, revision, type Revision } from '../../../../src/base/ids.ts'
 import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
@@ -312,67 +311,6 @@ t.test('the last states of a lost machine are not shown as current', async (t) =
       ['n1', 'active'],
     ],
   )
-})
-
-t.test('output is read on the machine of the unit', async (t) => {
-  const requests: unknown[] = []
-  const node = await makeNode({
-    unitLogs: async function* (place, options) {
-      requests.push({ ...place, ...options })
-      if (place.machine === ids.n3) {
-        throw new JangadaError('JGD_MACHINE_UNREACHABLE', 'n3 does not answer')
-      }
-      yield utf8('one\n')
-      yield utf8('two\n')
-    },
-  })
-  const { ask } = node
-  node.store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2'), machine(ids.n3, 'n3'))
-  await ask('PUT', '/v1/units/a.service', { file: unitFile(), desired: 'launched' })
-  const none = await ask('GET', '/v1/units/a.service/logs')
-  t.match(none.value.error, { code: 'JGD_NOT_FOUND', hint: 'jangada why a.service' })
-  node.store.put(placement('a.service', ids.n2))
-  t.equal((await ask('GET', '/v1/units/a.service/logs?tail=5&follow')).text, 'one\ntwo\n')
-  t.same(requests, [{ unit: 'a.service', machine: ids.n2, tail: 5, follow: true }])
-  const bad = await ask('GET', '/v1/units/a.service/logs?tail=-1')
-  t.match(bad.value.error, { code: 'JGD_BAD_REQUEST' })
-
-  node.store.put(placement('a.service', ids.n3))
-  const withoutMachine = await ask('GET', '/v1/units/a.service/logs')
-  t.match(withoutMachine.value.error, { code: 'JGD_CONFLICT', hint: /--machine: n2, n3/ })
-  const onSilentMachine = await ask('GET', '/v1/units/a.service/logs?machine=n3')
-  t.match(onSilentMachine, { status: 502, value: { error: { code: 'JGD_MACHINE_UNREACHABLE' } } })
-})
-
-t.test('an unplaced unit shows the output of its last failed run', async (t) => {
-  const requests: unknown[] = []
-  const node = await makeNode({
-    unitLogs: async function* (place, { previous }) {
-      requests.push([place.machine, previous])
-      yield utf8('the disk is gone\n')
-    },
-  })
-  const { ask, store } = node
-  store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2'))
-  await ask('PUT', '/v1/units/a.service', { file: unitFile(), desired: 'launched' })
-  const failures = [ids.n1, ids.n2].map((id, atMs) => ({ machine: id, atMs }))
-  const crash = {
-    v: 1,
-    unit: 'a.service',
-    hash: '',
-    failures,
-    untilMs: 9,
-    startLimitHit: false,
-  } as const
-  store.put(crashes.put({ ...crash, message: 'exit code 3' }, 'a.service'))
-  for (const query of ['', '?previous', '?follow', '?machine=n1']) {
-    t.equal((await ask('GET', `/v1/units/a.service/logs${query}`)).text, 'the disk is gone\n')
-  }
-  const last = [ids.n2, true]
-  t.same(requests, [last, last, last, [ids.n1, true]])
-  store.put(placement('a.service', ids.n1))
-  await ask('GET', '/v1/units/a.service/logs')
-  t.same(requests.at(-1), [ids.n1, undefined], 'once placed again, it is the current run')
 })
 
 t.test(

@@ -1,0 +1,32 @@
+/** The address of a syslog server, as the setting `syslog` writes it. */
+
+export interface SyslogServer {
+  readonly protocol: 'udp' | 'tcp' | 'tls'
+  readonly host: string
+  readonly port: number
+  /**
+   * Only with `tls`: the SHA-256 of the server's certificate, in lower-case hex (RFC 5425, section 5.1). Without it,
+   * a trusted CA must have issued the certificate for `host`.
+   */
+  readonly fingerprint?: string
+}
+
+const defaultPorts = { udp: 514, tcp: 514, tls: 6514 } as const
+
+const urlPattern =
+  /^(udp|tcp|tls):\/\/(?:([A-Za-z0-9][A-Za-z0-9.-]*)|\[([0-9A-Fa-f:]+)\])(?::(\d{1,5}))?(?:\?sha256=([0-9A-Fa-f:]+))?$/
+
+/** Parses `udp://HOST[:PORT]`, `tcp://HOST[:PORT]` or `tls://HOST[:PORT][?sha256=HEX]`. Undefined for other texts. */
+export function parseSyslogServer(url: string): SyslogServer | undefined {
+  const [, scheme, name, ipv6, portText, sha256] = urlPattern.exec(url) ?? []
+  const host = name ?? ipv6
+  if (host === undefined) return undefined
+  const protocol = scheme as SyslogServer['protocol']
+  const port = portText === undefined ? defaultPorts[protocol] : Number(portText)
+  if (port < 1 || port > 65_535) return undefined
+  if (sha256 === undefined) return { protocol, host, port }
+  // `openssl x509 -fingerprint` prints colons.
+  const fingerprint = sha256.replaceAll(':', '').toLowerCase()
+  const isValid = protocol === 'tls' && fingerprint.length === 64
+  return isValid ? { protocol, host, port, fingerprint } : undefined
+}

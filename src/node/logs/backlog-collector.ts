@@ -1,0 +1,76 @@
+/** Collects the past lines from the sources of one request, so that they can be merged by time. */
+import { lastItems } from '../../base/output-lines.ts'
+import type { Clock, Timer } from '../../ports/clock.ts'
+import type { Backlog, Emit } from './log-source.ts'
+
+/** When no source has sent anything for this long, the lines that have arrived are not held back any longer. */
+const quietMs = 400
+
+export interface SourceBacklog extends Backlog {
+  readonly unit: string
+  /**
+   * The lines are from a machine where the unit is placed now. Other lines are older, and are shown only while the
+   * unit has fewer lines than the request asks for.
+   */
+  readonly isCurrent: boolean
+  readonly emit: Emit
+}
+
+export class BacklogCollector {
+  readonly #clock: Clock
+  readonly #tail: number
+  /** By unit: the number of lines that were passed on. */
+  readonly #counts = new Map<string, number>()
+  /** Undefined after `release`. */
+  #held: SourceBacklog[] | undefined = []
+  readonly #released = Promise.withResolvers<void>()
+  #timer: Timer | undefined
+
+  constructor(clock: Clock, tail: number) {
+    this.#clock = clock
+    this.#tail = tail
+  }
+
+  /** Resolves when the lines that are held now have been passed on. */
+  get released(): Promise<void> {
+    return this.#released.promise
+  }
+
+  /** Holds the lines back, or passes them on if they come late. */
+  add(backlog: SourceBacklog): void {
+    if (this.#held === undefined) return this.#passOn(backlog)
+    this.#held.push(backlog)
+    this.#restartTimer()
+  }
+
+  /** A source that is still reading is worth waiting for. */
+  onProgress(): void {
+    if (this.#timer !== undefined) this.#restartTimer()
+  }
+
+  release(): void {
+    const lastMs = ({ lines }: Backlog): number => lines.at(-1)?.atMs ?? 0
+    const held = this.#held?.toSorted(
+      (a, b) => Number(b.isCurrent) - Number(a.isCurrent) || lastMs(b) - lastMs(a),
+    )
+    this.#held = undefined
+    this.#timer?.cancel()
+    this.#timer = undefined
+    for (const backlog of held ?? []) this.#passOn(backlog)
+    this.#released.resolve()
+  }
+
+  #restartTimer(): void {
+    this.#timer?.cancel()
+    this.#timer = this.#clock.after(quietMs, () => this.release())
+  }
+
+  #passOn({ unit, isCurrent, lines, notices, emit }: SourceBacklog): void {
+    const count = this.#counts.get(unit) ?? 0
+    if (!isCurrent && count >= this.#tail) return
+    const shown = isCurrent ? lines : lastItems(lines, this.#tail - count)
+    this.#counts.set(unit, count + shown.length)
+    // The lines are in memory already, so waiting for room would save nothing.
+    void emit([...shown, ...notices])
+  }
+}

@@ -1,0 +1,80 @@
+/** Asks the members which copies of last lines they hold, and reads these copies. */
+import { isJangadaError } from '../../base/errors.ts'
+import type { OutputLine } from '../../base/output-lines.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { CopyEntry, LogAccess } from './messages.ts'
+
+/** After one member has listed a copy, the other members get this long to list a newer one. */
+const otherHoldersMs = 100
+
+export interface CopiedRun {
+  readonly run: string
+  readonly lines: readonly OutputLine[]
+}
+
+interface HeldCopy extends CopyEntry {
+  readonly holder: string
+}
+
+export class CopyFinder {
+  /** Resolves when each member has answered or failed. */
+  readonly done: Promise<void>
+  readonly #logs: LogAccess
+  readonly #clock: Clock
+  /** By `machine/unit`: the copies that are listed so far, and a promise for the first of them. */
+  readonly #found = new Map<string, { copies: HeldCopy[]; first: PromiseWithResolvers<void> }>()
+
+  /** Begins to ask. `onListed` gets the answer of each member. */
+  constructor(
+    { logs, clock }: { readonly logs: LogAccess; readonly clock: Clock },
+    units: readonly string[],
+    onListed: (entries: readonly CopyEntry[]) => void = () => undefined,
+  ) {
+    this.#logs = logs
+    this.#clock = clock
+    const ask = async (holder: string): Promise<void> => {
+      const entries = (await logs.listCopies(holder, units).catch(unlessCoded)) ?? []
+      for (const entry of entries) {
+        const { copies, first } = this.#foundFor(entry.machine, entry.unit)
+        copies.push({ ...entry, holder })
+        first.resolve()
+      }
+      onListed(entries)
+    }
+    this.done = Promise.all(logs.holders().map(ask)).then(() => undefined)
+  }
+
+  /** The newest copy of each wanted run of the unit on the machine, the oldest run first. */
+  async read(
+    machine: string,
+    unit: string,
+    isWanted: (entry: CopyEntry) => boolean,
+  ): Promise<readonly CopiedRun[]> {
+    const { copies, first } = this.#foundFor(machine, unit)
+    await Promise.race([this.done, first.promise])
+    const waiting = new AbortController()
+    await Promise.race([this.done, sleep(this.#clock, otherHoldersMs, waiting.signal)])
+    waiting.abort()
+    const runs = new Map<string, CopiedRun>()
+    for (const { holder, run } of copies.filter(isWanted).toSorted((a, b) => b.lastUs - a.lastUs)) {
+      if (runs.has(run)) continue
+      const lines = await this.#logs.readCopy(holder, { machine, unit, run }).catch(unlessCoded)
+      if (lines !== undefined) runs.set(run, { run, lines })
+    }
+    // The holders list the runs in their order.
+    return [...new Set(copies.map(({ run }) => run))].flatMap((run) => runs.get(run) ?? [])
+  }
+
+  #foundFor(machine: string, unit: string) {
+    const key = `${machine}/${unit}`
+    const found = this.#found.get(key) ?? { copies: [], first: Promise.withResolvers<void>() }
+    this.#found.set(key, found)
+    return found
+  }
+}
+
+/** A member that fails is treated like one without copies. An error without a code is a bug. */
+function unlessCoded(error: unknown): undefined {
+  if (!isJangadaError(error)) throw error
+  return undefined
+}

@@ -1,0 +1,196 @@
+/**
+ * Copies the last lines of this machine's containers to two members on other machines, so that the lines survive the
+ * loss of this machine. Each round reads the runs that have printed since the last one. So an idle container causes
+ * no work, and a container that prints without pause causes one short read in each round.
+ */
+import { inBatches } from '../../base/batches.ts'
+import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { describeError, isJangadaError } from '../../base/errors.ts'
+import { lastItems, type OutputLine } from '../../base/output-lines.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { Log } from '../../ports/log.ts'
+import type { CallStream } from '../wire/calls.ts'
+import { encodeCopy, sizeOfCopy } from './copy-store.ts'
+import { checkNames, copiedLinesMax, type RunCopy } from './messages.ts'
+import type { LocalRuns, Run } from './runs.ts'
+
+/** A line must have left the machine after 5 s. Half of this is left for reading and sending it. */
+const roundMs = 2500
+const holdersWanted = 2
+const parallelReadsMax = 4
+const readTimeoutMs = 5000
+const sendTimeoutMs = 2000
+/** A call ends with the copy that reaches this size. Heartbeats use the same connection. */
+const callBytesMax = 262_144
+/** A removed run is forgotten after this many rounds, whether or not a member has taken its last lines. */
+const roundsAfterRemovalMax = 4
+
+export type HolderConnection = Pick<CallStream, 'call' | 'closed'>
+
+export interface CopySenderOptions {
+  readonly runs: LocalRuns
+  readonly clock: Clock
+  readonly log: Log
+  /** The members on other machines that are not lost, the preferred ones first. */
+  readonly candidates: () => readonly string[]
+  readonly connect: (machine: string) => Promise<HolderConnection>
+}
+
+interface TrackedRun {
+  readonly run: Run
+  /** The run may have lines that `copy` lacks. */
+  isStale: boolean
+  /** Ends the watch for the next line. */
+  watch: AbortController | undefined
+  copy: RunCopy
+  roundsAfterRemoval: number
+}
+
+interface Holder {
+  readonly machine: string
+  /** A holder that restarts loses its copies, so they count as sent only while this connection lasts. */
+  readonly connection: HolderConnection
+  readonly sent: WeakSet<RunCopy>
+}
+
+/** All journals have the same id. */
+const keyOf = ({ unit, id }: Run): string => `${unit}/${id}`
+
+export class CopySender {
+  readonly #options: CopySenderOptions
+  readonly #tracked = new Map<string, TrackedRun>()
+  /** Each task serves one holder, so that a holder that hangs does not delay the other one. */
+  readonly #sendTasks = Array.from({ length: holdersWanted }, () => this.#createSendTask())
+  /** The machines that a task uses or tries. */
+  readonly #chosen = new Set<string>()
+
+  constructor(options: CopySenderOptions) {
+    this.#options = options
+  }
+
+  /** Runs until `signal` aborts. Never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    const { runs, clock, candidates } = this.#options
+    // A container may start and be removed between two rounds.
+    runs.watch(() => this.#trackNewRuns(), signal)
+    this.#trackNewRuns()
+    while (!signal.aborted) {
+      const nextRound = sleep(clock, roundMs, signal)
+      if (this.#tracked.size > 0 && candidates().length > 0) await this.#copyNewLines()
+      this.#forgetRemovedRuns()
+      await nextRound
+    }
+    for (const { watch } of this.#tracked.values()) watch?.abort()
+  }
+
+  /**
+   * An empty copy is sent immediately. It tells readers where the unit has run, and a holder accepts the first copy
+   * only while the unit is placed here.
+   */
+  #trackNewRuns(): void {
+    const newRuns = this.#options.runs.list().filter((run) => !this.#tracked.has(keyOf(run)))
+    for (const run of newRuns) {
+      const state = { isStale: true, watch: undefined, roundsAfterRemoval: 0 }
+      this.#tracked.set(keyOf(run), { ...state, run, copy: copyOf(run, []) })
+    }
+    if (newRuns.length > 0) this.#send()
+  }
+
+  readonly #send = (): void => this.#sendTasks.forEach((task) => task.request())
+
+  #forgetRemovedRuns(): void {
+    const listed = new Set(this.#options.runs.list().map(keyOf))
+    for (const [key, tracked] of this.#tracked) {
+      tracked.roundsAfterRemoval = listed.has(key) ? 0 : tracked.roundsAfterRemoval + 1
+      if (tracked.roundsAfterRemoval <= roundsAfterRemovalMax) continue
+      tracked.watch?.abort()
+      this.#tracked.delete(key)
+    }
+  }
+
+  async #copyNewLines(): Promise<void> {
+    const stale = [...this.#tracked.values()].filter(({ isStale }) => isStale).values()
+    const readNext = async (): Promise<void> => {
+      for (const tracked of stale) await this.#read(tracked)
+    }
+    // A read that hangs must not hold back the lines of the other runs.
+    const timer = this.#options.clock.after(roundMs / 2, this.#send)
+    await Promise.all(Array.from({ length: parallelReadsMax }, readNext))
+    timer.cancel()
+    this.#send()
+  }
+
+  async #read(tracked: TrackedRun): Promise<void> {
+    const { clock, log } = this.#options
+    const { run } = tracked
+    const timeout = new AbortController()
+    const timer = clock.after(readTimeoutMs, () => timeout.abort())
+    try {
+      tracked.isStale = false
+      tracked.watch?.abort()
+      tracked.watch = new AbortController()
+      // The watch begins first, so that it misses no line.
+      await run.watch(() => (tracked.isStale = true), tracked.watch.signal)
+      let lines: readonly OutputLine[] = []
+      for await (const more of run.read({ tail: copiedLinesMax, follow: false }, timeout.signal)) {
+        lines = lastItems([...lines, ...more], copiedLinesMax)
+      }
+      timeout.signal.throwIfAborted()
+      const copy = copyOf(run, lines)
+      // A copy that has not changed is not sent again.
+      const { lastUs, bytes } = tracked.copy
+      if (copy.lastUs !== lastUs || copy.bytes.length !== bytes.length) tracked.copy = copy
+    } catch (error) {
+      // The engine refuses to read some log drivers. Asking again would not help.
+      tracked.isStale = !isJangadaError(error, 'JGD_BAD_REQUEST')
+      log.debug('cannot read the last lines', { unit: run.unit, cause: describeError(error) })
+    } finally {
+      timer.cancel()
+    }
+  }
+
+  #createSendTask(): CoalescedTask {
+    let holder: Holder | undefined
+    return new CoalescedTask(async () => {
+      const { candidates, connect, log } = this.#options
+      const current = holder
+      const machines = candidates()
+      if (current !== undefined) this.#chosen.delete(current.machine)
+      holder = undefined
+      const isUsable = current?.connection.closed === false && machines.includes(current.machine)
+      for (const machine of new Set(isUsable ? [current.machine, ...machines] : machines)) {
+        if (this.#chosen.has(machine)) continue
+        this.#chosen.add(machine)
+        try {
+          const next =
+            isUsable && machine === current.machine
+              ? current
+              : { machine, connection: await connect(machine), sent: new WeakSet<RunCopy>() }
+          await this.#sendTo(next)
+          holder = next
+          return
+        } catch (error) {
+          this.#chosen.delete(machine)
+          log.debug('cannot copy the last lines', { machine, cause: describeError(error) })
+        }
+      }
+    })
+  }
+
+  /** A holder refuses a unit whose placement it does not know yet. The next round sends that copy again. */
+  async #sendTo({ connection, sent }: Holder): Promise<void> {
+    const unsent = [...this.#tracked.values()].flatMap(({ copy }) => (sent.has(copy) ? [] : copy))
+    for (const copies of inBatches(unsent, sizeOfCopy, callBytesMax)) {
+      const refused = checkNames(await connection.call('logs.keep', copies, sendTimeoutMs))
+      for (const copy of copies) if (!refused.includes(copy.unit)) sent.add(copy)
+    }
+  }
+}
+
+const copyOf = ({ unit, id, generation }: Run, lines: readonly OutputLine[]): RunCopy => ({
+  unit,
+  run: id,
+  ...(generation !== undefined && { generation }),
+  lastUs: lines.at(-1)?.timeUs ?? 0,
+  bytes: encodeCopy(lines),
+})

@@ -1,0 +1,131 @@
+/**
+ * The copies of the last lines of other machines' containers, on a member. They stay in memory and compressed, and
+ * never enter the Raft log: `docs/decisions/last-lines-are-copied-to-members.md`.
+ */
+import { deflateRawSync, inflateRawSync } from 'node:zlib'
+import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { JangadaError } from '../../base/errors.ts'
+import type { OutputLine } from '../../base/output-lines.ts'
+import { cutText } from '../../base/text.ts'
+import { checkLines, copyBytesMax, type CopyEntry, type CopyKey, type RunCopy } from './messages.ts'
+
+/** A copy has only the beginning of a longer line. */
+const copiedLineLengthMax = 2000
+/** The current run, and the one before it, which may tell why the unit was restarted. */
+const runsMax = 2
+/** The memory of a copy besides its bytes. */
+const overheadBytes = 600
+const storeLimits = { totalBytes: 192 * 1024 * 1024, bytesPerMachine: 16 * 1024 * 1024 }
+/** The most copies in one answer. */
+const listedMax = 4000
+
+export function encodeCopy(lines: readonly OutputLine[]): Uint8Array {
+  const cut = lines.map((line) => ({ ...line, text: cutText(line.text, copiedLineLengthMax) }))
+  // zlib returns a part of a buffer of 16 KiB, which would stay in memory.
+  return new Uint8Array(deflateRawSync(utf8(JSON.stringify(cut))))
+}
+
+/** The bytes may come from a worker. Throws JGD_BAD_REQUEST. */
+export function decodeCopy(bytes: unknown): readonly OutputLine[] {
+  try {
+    const json = inflateRawSync(bytes as Uint8Array, { maxOutputLength: copyBytesMax })
+    return checkLines(JSON.parse(fromUtf8(json)))
+  } catch (cause) {
+    throw new JangadaError('JGD_BAD_REQUEST', 'the copy of the output is damaged', { cause })
+  }
+}
+
+interface StoredCopy extends RunCopy {
+  readonly machine: string
+}
+
+interface MachineCopies {
+  /** The copy that was stored longest ago comes first. */
+  readonly copies: Set<StoredCopy>
+  /** Invariant: the total size of `copies`, and above 0. */
+  bytes: number
+}
+
+export const sizeOfCopy = ({ bytes }: RunCopy): number => bytes.length + overheadBytes
+
+export class CopyStore {
+  readonly #limits: typeof storeLimits
+  /** By unit, then by machine, the oldest run first. Invariant: has the same copies as `#byMachine`, and no empty map or list. */
+  readonly #byUnit = new Map<string, Map<string, StoredCopy[]>>()
+  readonly #byMachine = new Map<string, MachineCopies>()
+  #bytes = 0
+
+  constructor(limits = storeLimits) {
+    this.#limits = limits
+  }
+
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  has(machine: string, unit: string): boolean {
+    return this.#runsOf(machine, unit).length > 0
+  }
+
+  /** Replaces the copy of the same run. To make room, the machine with the most bytes loses its oldest copies. */
+  put(machine: string, { unit, run, generation, lastUs, bytes }: RunCopy): void {
+    const before = this.#runsOf(machine, unit)
+    const same = before.find((each) => each.run === run)
+    // An agent that restarts sends empty copies before it has read its containers.
+    if (same !== undefined && lastUs === 0) return
+    if (same !== undefined) this.#remove(same)
+    // `bytes` is a part of a whole message, which would stay in memory.
+    const fields = { machine, unit, run, lastUs, bytes: new Uint8Array(bytes) }
+    const copy = { ...fields, ...(generation !== undefined && { generation }) }
+    const runs = same ? before.with(before.indexOf(same), copy) : [...before, copy]
+    this.#byUnit.set(unit, (this.#byUnit.get(unit) ?? new Map()).set(machine, runs))
+    const own = this.#byMachine.get(machine) ?? { copies: new Set(), bytes: 0 }
+    this.#byMachine.set(machine, own)
+    own.copies.add(copy)
+    own.bytes += sizeOfCopy(copy)
+    this.#bytes += sizeOfCopy(copy)
+    if (runs.length > runsMax) this.#remove(runs[0] as StoredCopy)
+    while (own.bytes > this.#limits.bytesPerMachine) this.#removeOldest(own)
+    while (this.#bytes > this.#limits.totalBytes) {
+      this.#removeOldest(this.#byMachine.values().reduce((a, b) => (b.bytes > a.bytes ? b : a)))
+    }
+  }
+
+  list(units: readonly string[]): CopyEntry[] {
+    return units
+      .values()
+      .flatMap((unit) => this.#byUnit.get(unit)?.values() ?? [])
+      .flatMap((runs) => runs.map(({ bytes: _bytes, ...entry }) => entry))
+      .take(listedMax)
+      .toArray()
+  }
+
+  /** Throws JGD_NOT_FOUND. */
+  read({ machine, unit, run }: CopyKey): Uint8Array {
+    const copy = this.#runsOf(machine, unit).find((each) => each.run === run)
+    if (copy !== undefined) return copy.bytes
+    throw new JangadaError('JGD_NOT_FOUND', `this member has no copy of that run of ${unit}`)
+  }
+
+  #runsOf(machine: string, unit: string): readonly StoredCopy[] {
+    return this.#byUnit.get(unit)?.get(machine) ?? []
+  }
+
+  #removeOldest({ copies: [oldest] }: MachineCopies): void {
+    this.#remove(oldest as StoredCopy)
+  }
+
+  #remove(copy: StoredCopy): void {
+    const { machine, unit } = copy
+    const others = this.#runsOf(machine, unit).filter((each) => each !== copy)
+    const machines = this.#byUnit.get(unit)
+    if (others.length > 0) machines?.set(machine, others)
+    else machines?.delete(machine)
+    if (machines?.size === 0) this.#byUnit.delete(unit)
+    const own = this.#byMachine.get(machine) as MachineCopies
+    own.copies.delete(copy)
+    own.bytes -= sizeOfCopy(copy)
+    if (own.bytes === 0) this.#byMachine.delete(machine)
+    this.#bytes -= sizeOfCopy(copy)
+  }
+}

@@ -1,0 +1,65 @@
+/**
+ * Selects lines by time and by text. Anyone who may read output chooses the regular expression, and the thread that
+ * matches it also runs Raft. JavaScript's own engine can take years for one line, so RE2 is used: its time is at
+ * most proportional to the size of the expression times the length of the line.
+ */
+import { describeError, JangadaError } from '../../base/errors.ts'
+import type { OutputLine } from '../../base/output-lines.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import type { LineFilter } from './messages.ts'
+
+/** In RE2's instructions. Each character of an expression takes about one, and `x{50}` takes 50. */
+const programSizeMax = 200
+/** The instructions times the characters that are searched in one line. The worst expressions take 30 ms for it. */
+const stepsPerLineMax = 400_000
+/** With `(?i)`, each range of characters that ends beyond ASCII can take 4 ms to compile. */
+const wideRangesMax = 4
+
+export type SelectLines = (lines: readonly OutputLine[]) => Promise<readonly OutputLine[]>
+
+/** The returned function works in time slices. Rejects with JGD_BAD_REQUEST if `grep` is not accepted. */
+export async function compileFilter(filter: LineFilter, clock: Clock): Promise<SelectLines> {
+  const { sinceUs = 0, untilUs = Infinity, grep } = filter
+  const isInTime = ({ timeUs }: OutputLine): boolean => timeUs >= sinceUs && timeUs <= untilUs
+  if (grep === undefined) return async (lines) => lines.filter(isInTime)
+  const matches = await compileGrep(grep)
+  return async (lines) => {
+    const slices = new TimeSlices(clock)
+    const selected: OutputLine[] = []
+    // Many readers may have lines in the same turn of the event loop.
+    await slices.yieldToEventLoop()
+    for (const line of lines) {
+      if (isInTime(line) && matches(line.text)) selected.push(line)
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    return selected
+  }
+}
+
+/** A request compiles the same expression for each of its units. */
+let lastCompiled: { readonly grep: string; readonly matches: (text: string) => boolean } | undefined
+
+async function compileGrep(grep: string): Promise<(text: string) => boolean> {
+  if (!/[\\.+*?()|[\]{}^$]/.test(grep)) return (text) => text.includes(grep)
+  const { RE2JS } = await import('re2js')
+  if (lastCompiled?.grep === grep) return lastCompiled.matches
+  if ((grep.match(/-(?:\\x\{|\P{ASCII})/gu)?.length ?? 0) > wideRangesMax) throw tooComplexError()
+  let expression: ReturnType<typeof RE2JS.compile>
+  try {
+    expression = RE2JS.compile(grep)
+  } catch (error) {
+    throw new JangadaError('JGD_BAD_REQUEST', `grep: ${describeError(error)}`, {
+      hint: "use RE2's syntax, which has no backreferences and no lookaround",
+    })
+  }
+  if (expression.programSize() > programSizeMax) throw tooComplexError()
+  const searchedLength = Math.floor(stepsPerLineMax / expression.programSize())
+  lastCompiled = { grep, matches: (text) => expression.test(text.slice(0, searchedLength)) }
+  return lastCompiled.matches
+}
+
+const tooComplexError = (): JangadaError =>
+  new JangadaError('JGD_BAD_REQUEST', 'grep: the regular expression is too complex', {
+    hint: 'use a simpler one, and pipe the output to grep',
+  })

@@ -1,0 +1,296 @@
+/**
+ * Reads the output of a unit on this machine, for a reader on any machine. Each reader has its own stream from the
+ * engine, so a slow reader costs no memory here and delays nobody else. The reader remembers its position in each
+ * run, and can continue from there after any interruption.
+ */
+import { inBatches } from '../../base/batches.ts'
+import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import {
+  isSameLine,
+  LastLines,
+  type LinePosition,
+  type OutputLine,
+  sizeOfLine,
+  sizeOfLines,
+} from '../../base/output-lines.ts'
+import { setNewest } from '../../base/set-newest.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { BoundedQueue } from './bounded-queue.ts'
+import { compileFilter, type SelectLines } from './line-filter.ts'
+import { type FollowRequest, type LogBatch, positionsMax, type ReadRequest } from './messages.ts'
+import type { LocalRuns, Run } from './runs.ts'
+
+/** A batch ends with the line that reaches this size. */
+const batchSizeMax = 65_536
+/** The engine sends each line by itself. After a small batch, lines are collected for this long. */
+const collectMs = 20
+/** A long search shows this often that it goes on. */
+const progressMs = 200
+/** A reader's position is first searched among the last lines, because the engine reads all lines to find a time. */
+const recentLines = 1000
+/** The engine takes the time of stdout and of stderr separately, so times may be out of order by this much. */
+const disorderUs = 1_000_000
+/** `startedAgoMs` is this much older at most when the request arrives. */
+const transitMs = 1000
+
+export interface LocalLogsContext {
+  readonly runs: LocalRuns
+  readonly clock: Clock
+}
+
+/** Yields the last lines of the unit, oldest first, and at least one batch for each run. Rejects with JGD_ENGINE_DOWN. */
+export async function* readLocalLogs(
+  context: LocalLogsContext,
+  request: ReadRequest,
+  signal: AbortSignal,
+): AsyncGenerator<LogBatch> {
+  const { clock } = context
+  const { filter, tail, sizeMax } = request
+  const select = await compileFilter(filter, clock)
+  const slices = new TimeSlices(clock)
+  // One more line shows whether there are more, and gives a position even if no line is wanted.
+  const isSearch = filter.grep !== undefined || filter.untilUs !== undefined
+  const options = { follow: false, ...(!isSearch && { tail: tail + 1 }) }
+  const found = new LastLines(tail, sizeMax)
+  let lastRun = ''
+  let reportedMs = clock.monotonicMs()
+  for (const run of await runsToRead(context.runs, request)) {
+    let last: LinePosition | undefined
+    for await (const lines of readUnlessGone(run, options, signal)) {
+      found.add(await select(lines))
+      last = positionAfter(lines)
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+      if (clock.monotonicMs() - reportedMs < progressMs) continue
+      yield { run: run.id, lines: [] }
+      reportedMs = clock.monotonicMs()
+    }
+    yield { run: run.id, lines: [], ...(last && { last }) }
+    lastRun = run.id
+  }
+  if (found.hasDropped) yield { run: lastRun, lines: [], isAfterGap: true }
+  for (const lines of inBatches(found.lines, sizeOfLine, batchSizeMax))
+    yield { run: lastRun, lines }
+}
+
+async function runsToRead(runs: LocalRuns, request: ReadRequest): Promise<readonly Run[]> {
+  const { unit, previous, generationMin } = request
+  if (!previous) {
+    const current = runs.currentRunsOf(unit)
+    const all = withPrevious(await runs.previousRunOf(unit), current)
+    return all.filter((run) => current.includes(run) || (run.generation ?? 0) >= generationMin)
+  }
+  if (runs.list().some((run) => run.unit === unit && run.generation === undefined)) {
+    const message = `${unit} is a host unit, whose journal has all its runs: omit --previous`
+    throw new JangadaError('JGD_NOT_FOUND', message)
+  }
+  const run = await runs.previousRunOf(unit)
+  return run !== undefined && (run.generation ?? 0) >= generationMin ? [run] : []
+}
+
+/** The output of a container is saved a moment before the container is removed. */
+const withPrevious = (previous: Run | undefined, current: readonly Run[]): readonly Run[] =>
+  previous === undefined || current.some(({ id }) => id === previous.id)
+    ? current
+    : [previous, ...current]
+
+async function* readUnlessGone(
+  run: Run,
+  ...args: Parameters<Run['read']>
+): AsyncGenerator<readonly OutputLine[]> {
+  try {
+    yield* run.read(...args)
+  } catch (error) {
+    if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
+  }
+}
+
+function positionAfter(lines: readonly OutputLine[]): LinePosition | undefined {
+  const line = lines.at(-1)
+  return line && { timeUs: line.timeUs, serial: line.serial }
+}
+
+/**
+ * Yields the lines after the reader's positions, and then each new line, also of runs that start later. A run begins
+ * after all lines of the runs that have ended. Rejects with JGD_ENGINE_DOWN.
+ */
+export async function* followLocalLogs(
+  context: LocalLogsContext,
+  request: FollowRequest,
+  signal: AbortSignal,
+): AsyncGenerator<LogBatch> {
+  const select = await compileFilter(request.filter, context.clock)
+  const follower = new UnitFollower(context, request, select, signal)
+  try {
+    yield* follower.batches()
+  } finally {
+    follower.stop()
+  }
+}
+
+interface FollowedRun {
+  readonly run: Run
+  /** Resolves when all lines of the run are queued. Never rejects. */
+  readonly done: Promise<void>
+  isDone: boolean
+}
+
+class UnitFollower {
+  readonly #context: LocalLogsContext
+  readonly #request: FollowRequest
+  readonly #select: SelectLines
+  readonly #stop = new AbortController()
+  readonly #signal: AbortSignal
+  readonly #queue: BoundedQueue<LogBatch>
+  /** A run without a position is read from this time on. */
+  readonly #sinceUs: number
+  /** By run: the last line that was queued, or that the reader had before. */
+  readonly #positions: Map<string, LinePosition>
+  /** By id: the runs that exist or are being read. */
+  readonly #followed = new Map<string, FollowedRun>()
+  readonly #updateTask = new CoalescedTask(() => this.#update().catch((error) => this.#fail(error)))
+  #failure: { readonly error: unknown } | undefined
+
+  constructor(
+    context: LocalLogsContext,
+    request: FollowRequest,
+    select: SelectLines,
+    signal: AbortSignal,
+  ) {
+    this.#context = context
+    this.#request = request
+    this.#select = select
+    this.#signal = AbortSignal.any([signal, this.#stop.signal])
+    this.#queue = new BoundedQueue(1, this.#signal)
+    const sinceMs = context.clock.wallMs() - request.startedAgoMs - transitMs
+    this.#sinceUs = Math.max(0, Math.floor(sinceMs * 1000))
+    this.#positions = new Map(request.positions.map(({ run, ...position }) => [run, position]))
+  }
+
+  async *batches(): AsyncGenerator<LogBatch> {
+    this.#context.runs.watch(() => this.#updateTask.request(), this.#signal)
+    this.#updateTask.request()
+    while (!this.#signal.aborted) {
+      await this.#queue.waitForItems()
+      yield* this.#queue.takeAll()
+    }
+    yield* this.#queue.takeAll()
+    if (this.#failure !== undefined) throw this.#failure.error
+  }
+
+  stop(): void {
+    this.#stop.abort()
+  }
+
+  #fail(error: unknown): void {
+    if (!this.#signal.aborted) this.#failure = { error }
+    this.stop()
+  }
+
+  /** Begins to read the runs that are new. */
+  async #update(): Promise<void> {
+    if (this.#signal.aborted) return
+    const { unit, endsWhenStopped } = this.#request
+    // In this order, a container that is removed in between is in at least one of the two.
+    const current = this.#context.runs.currentRunsOf(unit)
+    const runs = withPrevious(await this.#context.runs.previousRunOf(unit), current)
+    for (const [id, { run, isDone }] of this.#followed) {
+      // An operator may start a container again, and a host unit may be installed again.
+      const isGone = !runs.some((each) => each.id === id)
+      if (isDone && (isGone || run.isRunning())) this.#followed.delete(id)
+    }
+    for (const run of runs) if (!this.#followed.has(run.id)) this.#begin(run)
+    if (endsWhenStopped && this.#followed.values().every(({ isDone }) => isDone)) this.stop()
+  }
+
+  #begin(run: Run): void {
+    const ended = [...this.#followed.values()].filter((earlier) => !earlier.run.isRunning())
+    const read = async (): Promise<void> => {
+      await Promise.all(ended.map(({ done }) => done))
+      await this.#readRun(run)
+      followed.isDone = true
+      this.#updateTask.request()
+    }
+    const followed = { run, isDone: false, done: read().catch((error) => this.#fail(error)) }
+    this.#followed.set(run.id, followed)
+  }
+
+  async #readRun(run: Run): Promise<void> {
+    const gap = { run: run.id, lines: [], isAfterGap: true } as const
+    if (!this.#positions.has(run.id) && (run.savedSinceUs ?? 0) > this.#sinceUs)
+      await this.#queue.put(gap, 1)
+    if (run.isRunning()) await this.#queue.put({ run: run.id, lines: [] }, 1)
+    try {
+      // When a container exits, Docker 20.10 may end its stream before the last lines. So an ended run is read again.
+      while (run.isRunning() && !this.#signal.aborted) {
+        await this.#queueNewLines(run, true)
+        await sleep(this.#context.clock, 5 * collectMs, this.#signal)
+      }
+      if (!this.#signal.aborted) await this.#queueNewLines(run, false)
+    } catch (error) {
+      if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
+      await this.#queue.put(gap, 1)
+    }
+  }
+
+  async #queueNewLines(run: Run, follow: boolean): Promise<void> {
+    const { clock } = this.#context
+    const position = this.#positions.get(run.id)
+    const newLines =
+      position === undefined
+        ? run.read({ sinceUs: this.#sinceUs, follow }, this.#signal)
+        : readAfter(run, position, follow, this.#signal)
+    for await (const lines of newLines) {
+      if (lines === 'gap') {
+        await this.#queue.put({ run: run.id, lines: [], isAfterGap: true }, 1)
+        continue
+      }
+      for (const part of inBatches(lines, sizeOfLine, batchSizeMax)) {
+        const last = positionAfter(part) as LinePosition
+        setNewest(this.#positions, run.id, last, positionsMax)
+        await this.#queue.put({ run: run.id, lines: await this.#select(part), last }, 1)
+      }
+      if (follow && sizeOfLines(lines) < batchSizeMax / 4)
+        await sleep(clock, collectMs, this.#signal)
+      else await new TimeSlices(clock).yieldToEventLoop()
+    }
+  }
+}
+
+/** Yields the lines of a run that follow `last`, after `gap` if the first of them no longer exist. */
+async function* readAfter(
+  run: Run,
+  last: LinePosition,
+  follow: boolean,
+  signal: AbortSignal,
+): AsyncGenerator<readonly OutputLine[] | 'gap'> {
+  const isLast = (line: OutputLine): boolean => isSameLine(line, last)
+  const sinceUs = Math.max(0, last.timeUs - disorderUs)
+  attempts: for (const range of [{ tail: recentLines }, { sinceUs }]) {
+    let [isFirst, isFound] = [true, false]
+    for await (const lines of run.read({ ...range, follow }, signal)) {
+      // A batch that begins after `last` shows that the range is too short, or that `last` is deleted.
+      const firstUs = isFirst && !lines.some(isLast) ? (lines[0]?.timeUs ?? 0) : 0
+      isFirst = false
+      if ('tail' in range && firstUs >= last.timeUs) continue attempts
+      if (firstUs > last.timeUs) yield 'gap'
+      const rest: readonly OutputLine[] | undefined =
+        isFound || firstUs > last.timeUs ? lines : linesAfter(lines, last)
+      isFound = rest !== undefined
+      if (rest !== undefined) yield rest
+    }
+    return
+  }
+}
+
+/** Undefined if `last` is still to come. A power cut may have lost that line, so a much later line ends the search. */
+function linesAfter(
+  lines: readonly OutputLine[],
+  last: LinePosition,
+): readonly OutputLine[] | undefined {
+  const at = lines.findIndex((line) => isSameLine(line, last))
+  if (at >= 0) return lines.slice(at + 1)
+  const later = lines.findIndex(({ timeUs }) => timeUs > last.timeUs + disorderUs)
+  return later < 0 ? undefined : lines.slice(later)
+}

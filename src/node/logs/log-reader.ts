@@ -1,0 +1,323 @@
+/**
+ * Answers one request for the output of units: finds the machines that have it, reads them at the same time, and
+ * merges their lines by time. A machine that fails becomes a notice, and never an error of the request.
+ */
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { sizeOfLine } from '../../base/output-lines.ts'
+import { mergeByTime } from '../../core/logs/merge.ts'
+import { crashes, machines } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
+import { sleep } from '../../ports/clock.ts'
+import type { Log } from '../../ports/log.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { readLocalRecord } from '../cluster-state/record-access.ts'
+import { BacklogCollector } from './backlog-collector.ts'
+import { BoundedQueue } from './bounded-queue.ts'
+import { CopyFinder } from './copy-finder.ts'
+import { compileFilter } from './line-filter.ts'
+import { type LogLine, type LogNotice, type LogRecord, notice } from './log-records.ts'
+import { type Emit, LogSource, type LogsContext, type SourceContext } from './log-source.ts'
+import { backlogSizeMax, type LineFilter, sourcesMax } from './messages.ts'
+import { isPattern, type SelectionOptions, UnitSelection } from './unit-selection.ts'
+
+/** New lines wait this long for earlier lines from other machines. */
+const mergeWindowMs = 50
+/** The lines that wait, as `sizeOfLines` counts them. Each source may add one batch to this. */
+const queueSizeMax = 1024 * 1024
+/** The size of the records that are yielded together. */
+const batchSizeMax = 65_536
+/** The interval at which a request that follows output checks whether its units have ended. */
+const checkEveryMs = 1000
+
+export interface LogQuery extends SelectionOptions {
+  readonly filter: LineFilter
+  /** The number of past lines of each unit; of a global unit, on each machine. */
+  readonly tail: number
+  readonly follow: boolean
+  readonly previous: boolean
+  /** Whether the client may read output from the machine. */
+  readonly mayReadMachine: (machine: MachineRecord) => boolean
+}
+
+type Records = readonly (LogLine | LogNotice)[]
+
+export interface ReaderContext extends LogsContext {
+  readonly log: Log
+}
+
+/**
+ * Checks the request, and resolves with its records, in batches. Rejects with JGD_UNIT_UNKNOWN, JGD_TOO_LARGE or
+ * JGD_BAD_REQUEST. The records end when `signal` aborts.
+ */
+export async function openLogs(
+  context: ReaderContext,
+  query: LogQuery,
+  signal: AbortSignal,
+): Promise<AsyncIterable<readonly LogRecord[]>> {
+  const { filter, tail, previous, follow } = query
+  const startedMs = context.clock.monotonicMs()
+  const select = await compileFilter(filter, context.clock)
+  const selection = new UnitSelection(context, query)
+  const units = await selection.list()
+  const unmatched = selection.unmatched(units.map(({ value }) => value.name))
+  const unknown = unmatched.find((word) => !follow || !isPattern(word))
+  if (unknown !== undefined) {
+    const message = isPattern(unknown)
+      ? `no unit matches ${unknown}`
+      : `unit ${unknown} does not exist`
+    throw new JangadaError('JGD_UNIT_UNKNOWN', message, {
+      hint: 'to list the units: jangada unit-files',
+    })
+  }
+  const shared = { ...context, filter, select, tail, previous, startedMs, signal }
+  const waiting = unmatched.map((word) => notice('waiting', `no unit matches ${word} yet`))
+  return new LogReader(shared, query, selection).records(units, waiting)
+}
+
+class LogReader {
+  readonly #context: SourceContext & ReaderContext
+  readonly #query: LogQuery
+  readonly #selection: UnitSelection
+  readonly #stop = new AbortController()
+  /** Records with the same `sequence` keep their order. */
+  readonly #queue: BoundedQueue<{ readonly sequence: object; readonly records: Records }>
+  readonly #collector: BacklogCollector
+  /** By `machine/unit`. Sources stay after their unit has left, so that its return repeats no line. */
+  readonly #sources = new Map<string, LogSource>()
+  /** The sources that read past lines or follow new ones. Invariant: at most `sourcesMax`. */
+  readonly #active = new Set<LogSource>()
+  /** The named units that will not run again, each with a message. */
+  readonly #ended = new Map<string, string>()
+  #hasSkipped = false
+  #failure: { readonly error: unknown } | undefined
+
+  constructor(context: SourceContext & ReaderContext, query: LogQuery, selection: UnitSelection) {
+    this.#context = { ...context, signal: AbortSignal.any([context.signal, this.#stop.signal]) }
+    this.#query = query
+    this.#selection = selection
+    this.#queue = new BoundedQueue(queueSizeMax, this.#context.signal)
+    this.#collector = new BacklogCollector(context.clock, query.tail)
+  }
+
+  async *records(
+    units: readonly Stored<UnitRecord>[],
+    notices: readonly LogNotice[],
+  ): AsyncGenerator<readonly LogRecord[]> {
+    const { clock, signal } = this.#context
+    try {
+      const placed = await this.#addPlacedSources(units)
+      const placements = placed.map(({ unit, machine }) => ({ unit, machineName: machine.name }))
+      yield [{ kind: 'start', placements }, ...notices, ...this.#unplacedNotices(units, placed)]
+      this.#inBackground(this.#readAll(units, placed).then(() => this.#stop.abort()))
+      while (!signal.aborted) {
+        await this.#queue.waitForItems()
+        await this.#queue.waitUntilFull(clock, mergeWindowMs)
+        yield* this.#mergeQueued()
+      }
+      yield* this.#mergeQueued()
+      if (this.#failure !== undefined) throw this.#failure.error
+    } finally {
+      this.#stop.abort()
+      this.#collector.release()
+    }
+  }
+
+  async *#mergeQueued(): AsyncGenerator<Records> {
+    const slices = new TimeSlices(this.#context.clock)
+    const bySequence = Map.groupBy(this.#queue.takeAll(), ({ sequence }) => sequence)
+    const sequences = bySequence.values().map((parts) => parts.flatMap(({ records }) => records))
+    let batch: Records[number][] = []
+    let size = 0
+    // A notice comes directly after the line before it.
+    for (const record of mergeByTime(sequences, (each) => (each.kind === 'line' ? each.atMs : 0))) {
+      batch.push(record)
+      size += sizeOfRecord(record)
+      if (size < batchSizeMax) continue
+      yield batch
+      batch = []
+      size = 0
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    if (batch.length > 0) yield batch
+  }
+
+  #emitter(sequence: object): Emit {
+    return async (records) => {
+      const size = records.reduce((sum, record) => sum + sizeOfRecord(record), 0)
+      if (size > 0) await this.#queue.put({ sequence, records }, size)
+    }
+  }
+
+  #inBackground(work: Promise<void>): void {
+    work.catch((error: unknown) => {
+      if (!this.#context.signal.aborted) this.#failure = { error }
+      this.#stop.abort()
+    })
+  }
+
+  #unplacedNotices(
+    units: readonly Stored<UnitRecord>[],
+    placed: readonly LogSource[],
+  ): LogNotice[] {
+    return units.flatMap(({ value: { name } }) => {
+      if (!this.#selection.names.has(name) || placed.some(({ unit }) => unit === name)) return []
+      const where = this.#query.machine === undefined ? 'on no machine' : 'not on that machine'
+      return notice('waiting', `${name} is ${where} now; see "jangada why ${name}"`, name)
+    })
+  }
+
+  async #addPlacedSources(units: readonly Stored<UnitRecord>[]): Promise<readonly LogSource[]> {
+    const byName = new Map(units.map((unit) => [unit.value.name, unit]))
+    for (const { unit, machine } of this.#selection.placements) {
+      const source = await this.#addSource(byName.get(unit), machine)
+      if (source !== undefined) source.isExpected = true
+    }
+    return [...this.#sources.values()]
+  }
+
+  /** Returns a new, active source. Undefined if it exists already, or the client may not read it. */
+  async #addSource(
+    unit: Stored<UnitRecord> | undefined,
+    id: string,
+  ): Promise<LogSource | undefined> {
+    const { machine: only = id, mayReadMachine } = this.#query
+    if (unit === undefined || id !== only) return undefined
+    const machine = (await readLocalRecord(this.#context.store, machines, id))?.value
+    const key = `${id}/${unit.value.name}`
+    if (machine === undefined || !mayReadMachine(machine) || this.#sources.has(key))
+      return undefined
+    const source = new LogSource(this.#context, unit.value.name, machine, unit.createRevision)
+    if (!this.#activate(source)) return undefined
+    this.#sources.set(key, source)
+    const oldest = this.#sources.entries().find(([, each]) => !this.#active.has(each))
+    if (oldest !== undefined && this.#sources.size > 2 * sourcesMax) this.#sources.delete(oldest[0])
+    return source
+  }
+
+  #activate(source: LogSource): boolean {
+    if (this.#active.size < sourcesMax) return Boolean(this.#active.add(source))
+    const message = `one request reads at most ${sourcesMax} containers; further ones are left out`
+    if (!this.#hasSkipped) void this.#emitter(this)([notice('missing', message)])
+    this.#hasSkipped = true
+    return false
+  }
+
+  /** Resolves when the request has all its lines. */
+  async #readAll(
+    units: readonly Stored<UnitRecord>[],
+    placed: readonly LogSource[],
+  ): Promise<void> {
+    const byName = new Map(units.map((unit) => [unit.value.name, unit]))
+    const readings: Promise<void>[] = []
+    const read = (reading: Promise<void>): void => {
+      readings.push(reading)
+      this.#inBackground(reading)
+    }
+    const readEarlier = async (unit: string, machine: string): Promise<void> => {
+      const source = await this.#addSource(byName.get(unit), machine)
+      if (source !== undefined) await this.#readBacklog(source, finder)
+    }
+    const finder = new CopyFinder(this.#context, [...byName.keys()], (entries) => {
+      for (const { unit, machine } of entries) read(readEarlier(unit, machine))
+    })
+    for (const source of placed) read(this.#readBacklog(source, finder))
+    for (const { value } of units) {
+      for (const machine of await this.#earlierMachines(value))
+        read(readEarlier(value.name, machine))
+    }
+    const allRead = finder.done.then(() => Promise.all(readings))
+    this.#inBackground(allRead.then(() => this.#collector.release()))
+    if (!this.#query.follow) return allRead.then(() => this.#collector.release())
+    await this.#collector.released
+    await this.#followPlacements()
+  }
+
+  /** The machines where the unit has ended or failed, which may have no copies, and the machine of the query. */
+  async #earlierMachines({ name, ended }: UnitRecord): Promise<readonly string[]> {
+    const crash = await readLocalRecord(this.#context.store, crashes, name)
+    const failed = crash?.value.failures.at(-1)?.machine
+    return [ended?.machine, failed, this.#query.machine].filter((machine) => machine !== undefined)
+  }
+
+  /** Resolves when the collector has the past lines. The source then goes on to follow, if the query wants that. */
+  async #readBacklog(source: LogSource, finder: CopyFinder): Promise<void> {
+    const { unit, isExpected: isPlaced } = source
+    const sizeMax = Math.floor(backlogSizeMax / this.#sources.size)
+    const emit = this.#emitter(source)
+    const follow = (): void => {
+      if (this.#query.follow) this.#inBackground(this.#follow(source))
+    }
+    const own = await source.readBacklog(sizeMax, () => this.#collector.onProgress())
+    if (source.isFailing) {
+      const copies = await source.readCopies(finder, sizeMax)
+      this.#collector.add({ ...copies, unit, isCurrent: isPlaced, emit })
+      if (isPlaced) follow()
+      else this.#active.delete(source)
+      return
+    }
+    this.#collector.add({ ...own, unit, isCurrent: isPlaced, emit })
+    follow()
+    if (own.lines.length >= this.#query.tail) return
+    const copies = await source.readCopies(finder, sizeMax)
+    this.#collector.add({ ...copies, unit, isCurrent: false, emit: this.#emitter(copies) })
+  }
+
+  async #follow(source: LogSource): Promise<void> {
+    await this.#collector.released
+    await source.follow(this.#emitter(source))
+    this.#active.delete(source)
+  }
+
+  /** Follows each unit to its machines. Resolves when no unit can print any more, which never happens with a pattern. */
+  async #followPlacements(): Promise<void> {
+    const { clock, log, signal } = this.#context
+    const { names, hasPatterns } = this.#selection
+    let changed = new AbortController()
+    this.#selection.follow(() => changed.abort(), log, signal)
+    signal.addEventListener('abort', () => changed.abort(), { once: true })
+    const reported = new Set<string>()
+    while (!signal.aborted) {
+      changed = new AbortController()
+      await this.#updateSources().catch((error: unknown) => {
+        if (!isJangadaError(error)) throw error
+        log.debug('cannot read the units whose output is followed', { cause: describeError(error) })
+      })
+      const printing = new Set(
+        [...this.#active].flatMap((each) => (each.isFailing ? [] : each.unit)),
+      )
+      for (const name of reported) if (!this.#ended.has(name)) reported.delete(name)
+      for (const [name, message] of this.#ended) {
+        if (printing.has(name) || reported.has(name)) continue
+        reported.add(name)
+        await this.#emitter(this)([notice('ended', message, name)])
+      }
+      if (!hasPatterns && reported.size === names.size) return
+      await sleep(clock, checkEveryMs, changed.signal)
+    }
+  }
+
+  async #updateSources(): Promise<void> {
+    const selection = this.#selection
+    for (const name of selection.names) {
+      const message = await selection.readEnd(name)
+      if (message === undefined) this.#ended.delete(name)
+      else this.#ended.set(name, message)
+    }
+    const expected = new Set<LogSource>()
+    for (const { unit, machine } of selection.placements) {
+      if (this.#ended.has(unit)) continue
+      const known = this.#sources.get(`${machine}/${unit}`)
+      const source = known ?? (await this.#addSource(await selection.readUnit(unit), machine))
+      if (source === undefined) continue
+      expected.add(source)
+      source.isExpected = true
+      const isNew = known === undefined || (!this.#active.has(source) && this.#activate(source))
+      if (isNew) this.#inBackground(this.#follow(source))
+    }
+    for (const source of this.#active) source.isExpected = expected.has(source)
+  }
+}
+
+const sizeOfRecord = (record: LogLine | LogNotice): number =>
+  sizeOfLine(record.kind === 'line' ? record : { text: record.message })

@@ -1,0 +1,60 @@
+/** The items of the response to `GET /v1/logs`. */
+import * as Type from 'typebox'
+
+const unit = Type.String({ description: 'The name of the unit.' })
+const machineName = Type.String({ description: 'The name of the machine.' })
+
+const startSchema = Type.Object(
+  {
+    kind: Type.Literal('start'),
+    placements: Type.Array(Type.Object({ unit, machineName }), {
+      description: 'Where the units are placed now. Lines may also come from other machines.',
+    }),
+  },
+  { title: 'LogStart', description: 'The first item.' },
+)
+
+const lineSchema = Type.Object(
+  {
+    kind: Type.Literal('line'),
+    atMs: Type.Number({
+      description: 'When the line was printed: ms since 1970 on its machine, with a fraction.',
+    }),
+    unit,
+    machine: Type.String({ description: 'The id of the machine.' }),
+    machineName,
+    stream: Type.Union([Type.Literal('stdout'), Type.Literal('stderr')]),
+    text: Type.String({ description: 'Without the newline. It may contain control characters.' }),
+  },
+  { title: 'LogLine' },
+)
+
+const noticeSchema = Type.Object(
+  {
+    kind: Type.Literal('notice'),
+    code: Type.Union([
+      Type.Literal('missing', { description: 'Some output cannot be shown.' }),
+      Type.Literal('resumed', { description: 'The output that was missing follows.' }),
+      Type.Literal('started', { description: 'A new run of the unit has begun.' }),
+      Type.Literal('ended', { description: 'The unit will print nothing more.' }),
+      Type.Literal('waiting', { description: 'A unit has no machine, or a pattern no unit.' }),
+    ]),
+    message: Type.String({ description: 'A sentence for people.' }),
+    unit: Type.Optional(unit),
+  },
+  { title: 'LogNotice' },
+)
+
+export const logRecordSchema = Type.Union([startSchema, lineSchema, noticeSchema], {
+  title: 'LogRecord',
+})
+export type LogRecord = Readonly<Type.Static<typeof logRecordSchema>>
+export type LogLine = Extract<LogRecord, { kind: 'line' }>
+export type LogNotice = Extract<LogRecord, { kind: 'notice' }>
+
+export const notice = (code: LogNotice['code'], message: string, about?: string): LogNotice => ({
+  kind: 'notice',
+  code,
+  message,
+  ...(about !== undefined && { unit: about }),
+})

@@ -1,0 +1,298 @@
+/**
+ * The output of one unit on one machine, for one request. The source remembers the last line that it has passed on
+ * from each run. So it loses and repeats no line when a connection breaks, or when the agent or the engine restarts.
+ */
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import {
+  isSameLine,
+  LastLines,
+  type LinePosition,
+  type OutputLine,
+} from '../../base/output-lines.ts'
+import { setNewest } from '../../base/set-newest.ts'
+import { cutText } from '../../base/text.ts'
+import { machines } from '../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import { readLocalRecord } from '../cluster-state/record-access.ts'
+import type { StoreAccess } from '../replica/store-access.ts'
+import { CopyFinder } from './copy-finder.ts'
+import type { SelectLines } from './line-filter.ts'
+import { type LogLine, type LogNotice, notice } from './log-records.ts'
+import {
+  copiedLinesMax,
+  type LineFilter,
+  type LogAccess,
+  type LogBatch,
+  positionsMax,
+  tailMax,
+} from './messages.ts'
+
+/** A machine that sends nothing for this long while it reads past lines counts as hanging. */
+const silenceMsMax = 3000
+const retryMs = 1000
+/** The reason of a failure may come from a worker. */
+const reasonLengthMax = 300
+
+export interface LogsContext {
+  /** This node's machine. */
+  readonly machineId: string
+  readonly logs: LogAccess
+  readonly store: Pick<StoreAccess, 'range' | 'watch'>
+  readonly clock: Clock
+}
+
+/** The parts of a request that all its sources share. */
+export interface SourceContext extends LogsContext {
+  readonly filter: LineFilter
+  /** Applies `filter` to copies. Machines apply it to their own lines. */
+  readonly select: SelectLines
+  readonly tail: number
+  readonly previous: boolean
+  /** When the request began, on the monotonic clock. */
+  readonly startedMs: number
+  readonly signal: AbortSignal
+}
+
+/** Past lines, and the notices that belong after them. */
+export interface Backlog {
+  readonly lines: readonly LogLine[]
+  readonly notices: readonly LogNotice[]
+}
+
+const noBacklog: Backlog = { lines: [], notices: [] }
+
+/** Passes records on. Resolves when the reader can take more. */
+export type Emit = (records: readonly (LogLine | LogNotice)[]) => Promise<void>
+
+export class LogSource {
+  readonly unit: string
+  readonly machine: MachineRecord
+  readonly #context: SourceContext
+  /** See `ReadRequest`. */
+  readonly #generationMin: number
+  /** The runs that were read, each with the last line that was passed on or filtered out. */
+  readonly #runs = new Map<string, LinePosition | undefined>()
+  /** Why the machine does not provide the output; undefined while it does. */
+  #failure: string | undefined
+  #hasLeft = false
+  /** The unit is placed on the machine and may run again. */
+  #isExpected = false
+  /** Ends the current call of `logs.follow`. */
+  #call = new AbortController()
+
+  constructor(context: SourceContext, unit: string, machine: MachineRecord, generationMin: number) {
+    this.#context = context
+    this.unit = unit
+    this.machine = machine
+    this.#generationMin = generationMin
+  }
+
+  get isFailing(): boolean {
+    return this.#failure !== undefined
+  }
+
+  get isExpected(): boolean {
+    return this.#isExpected
+  }
+
+  /** While a run is expected, `follow` waits for it. */
+  set isExpected(isExpected: boolean) {
+    if (isExpected !== this.#isExpected) this.#call.abort()
+    this.#isExpected = isExpected
+  }
+
+  /** Asks the machine for the past lines. If it fails, the result is empty, and `readCopies` says why. */
+  async readBacklog(sizeMax: number, onProgress: () => void): Promise<Backlog> {
+    const { logs, clock, filter, tail, previous, signal } = this.#context
+    const { unit } = this
+    const request = { unit, filter, tail, sizeMax, previous, generationMin: this.#generationMin }
+    const hanging = new AbortController()
+    let timer = clock.after(silenceMsMax, () => hanging.abort())
+    const found = new LastLines(tail, sizeMax)
+    let hasMore = false
+    try {
+      this.#failure = await this.#readWhyDown()
+      if (this.isFailing) return noBacklog
+      for await (const batch of logs.read(
+        this.machine.id,
+        request,
+        AbortSignal.any([signal, hanging.signal]),
+      )) {
+        timer.cancel()
+        timer = clock.after(silenceMsMax, () => hanging.abort())
+        this.#advance(batch)
+        found.add(batch.lines)
+        hasMore ||= batch.isAfterGap === true
+        onProgress()
+      }
+      if (hanging.signal.aborted) throw new JangadaError('JGD_UNREACHABLE', 'no answer in time')
+    } catch (error) {
+      this.#failure = this.#reasonOf(error)
+      this.#runs.clear()
+      return noBacklog
+    } finally {
+      timer.cancel()
+    }
+    const { length } = found.lines
+    const message = `only the last ${length} lines of ${this.#name} fit into one request`
+    const isCut = hasMore && (length < tail || tail === tailMax)
+    const notices = isCut ? [notice('missing', message, unit)] : []
+    return { lines: this.#toRecords(found.lines), notices }
+  }
+
+  /**
+   * Reads the copies of the runs that `readBacklog` did not get: all runs if the machine has failed, and otherwise
+   * those that it has lost, for example in a restart without a disk.
+   */
+  async readCopies(finder: CopyFinder, sizeMax: number): Promise<Backlog> {
+    const { tail, previous, select } = this.#context
+    const { unit } = this
+    const failure = this.#failure
+    const isWanted = !previous || failure !== undefined
+    const runs = await finder.read(this.machine.id, unit, ({ run, generation = Infinity }) => {
+      return isWanted && !this.#runs.has(run) && generation >= this.#generationMin
+    })
+    const found = new LastLines(tail, sizeMax)
+    // The last run of a unit that is still placed is its current run.
+    const shown = previous ? runs.slice(0, this.#isExpected ? -1 : undefined).slice(-1) : runs
+    for (const { run, lines } of shown) {
+      this.#advance({ run, lines, ...lastOf(lines) })
+      found.add(await select(lines))
+    }
+    const lines = this.#toRecords(found.lines)
+    if (failure === undefined) return { lines, notices: [] }
+    const last = shown.flatMap((copy) => copy.lines).at(-1)
+    const missing =
+      last === undefined
+        ? `the output of ${this.#name} is missing`
+        : `only a copy of the last lines of ${this.#name} is known, up to ${timeText(last)}`
+    return { lines, notices: [notice('missing', `${failure}: ${missing}`, unit)] }
+  }
+
+  /**
+   * Passes on new lines until the unit has stopped on the machine and is not expected there. It waits for a lost
+   * machine, which may only be partitioned. Rejects only after a bug.
+   */
+  async follow(emit: Emit): Promise<void> {
+    const { clock, signal } = this.#context
+    while (!signal.aborted) {
+      const call = (this.#call = new AbortController())
+      const endsWhenStopped = !this.#isExpected
+      const failure = await this.#followOnce(endsWhenStopped, call.signal, emit).catch(
+        (error: unknown) => this.#reasonOf(error),
+      )
+      if (failure !== undefined) await this.#reportFailure(failure, emit)
+      else if (call.signal.aborted) continue
+      else if (endsWhenStopped) return
+      if (this.#hasLeft) return
+      await sleep(clock, retryMs, signal)
+    }
+  }
+
+  /** Resolves with the reason if the machine is known to be down. */
+  async #followOnce(
+    endsWhenStopped: boolean,
+    abort: AbortSignal,
+    emit: Emit,
+  ): Promise<string | undefined> {
+    const { logs, clock, filter, startedMs } = this.#context
+    const whyDown = await this.#readWhyDown()
+    if (whyDown !== undefined) return whyDown
+    const positions = [...this.#runs].flatMap(([run, last]) => (last ? { run, ...last } : []))
+    const startedAgoMs = clock.monotonicMs() - startedMs
+    const request = { unit: this.unit, filter, positions, startedAgoMs, endsWhenStopped }
+    const signal = AbortSignal.any([this.#context.signal, abort])
+    for await (const batch of logs.follow(this.machine.id, request, signal)) {
+      const notices = this.#noticesBefore(batch)
+      this.#advance(batch)
+      await emit([...notices, ...this.#toRecords(batch.lines)])
+    }
+    return undefined
+  }
+
+  #noticesBefore({ run, last, isAfterGap }: LogBatch): LogNotice[] {
+    const { unit, machine } = this
+    const notices: LogNotice[] = []
+    if (this.#failure !== undefined && last !== undefined) {
+      this.#failure = undefined
+      notices.push(notice('resumed', `the output of ${this.#name} continues`, unit))
+    }
+    if (!this.#runs.has(run) && this.#failure === undefined) {
+      notices.push(notice('started', `${unit} started on ${machine.name}`, unit))
+    }
+    if (isAfterGap === true) {
+      const message = `some lines of ${this.#name} were deleted before they could be read`
+      notices.push(notice('missing', message, unit))
+    }
+    return notices
+  }
+
+  /**
+   * Passes on the rest of each copy that continues a run without a gap. Skipping ahead to another copy would lose the
+   * lines in between, which the machine may still deliver.
+   */
+  async #reportFailure(reason: string, emit: Emit): Promise<void> {
+    const isReported = this.isFailing
+    this.#failure = reason
+    if (isReported) return
+    const { unit, machine } = this
+    const finder = new CopyFinder(this.#context, [unit])
+    for (const { run, lines } of await finder.read(machine.id, unit, (copy) =>
+      this.#runs.has(copy.run),
+    )) {
+      const last = this.#runs.get(run)
+      const at = lines.findIndex((line) => last !== undefined && isSameLine(line, last))
+      if (at < 0 && (last !== undefined || lines.length >= copiedLinesMax)) continue
+      this.#advance({ run, lines, ...lastOf(lines) })
+      await emit(this.#toRecords(await this.#context.select(lines.slice(at + 1))))
+    }
+    await emit([notice('missing', `${reason}: later output of ${this.#name} is missing`, unit)])
+  }
+
+  #advance({ run, last }: LogBatch): void {
+    setNewest(this.#runs, run, last ?? this.#runs.get(run), positionsMax)
+  }
+
+  /** A machine that is recorded as lost is not asked, because its silence would take time. */
+  async #readWhyDown(): Promise<string | undefined> {
+    const { store, machineId } = this.#context
+    const { id, name } = this.machine
+    if (id === machineId) return undefined
+    const status = (await readLocalRecord(store, machines, id))?.value.status ?? 'left'
+    this.#hasLeft = status === 'left'
+    return { ready: undefined, lost: `${name} is lost`, left: `${name} has left the cluster` }[
+      status
+    ]
+  }
+
+  #reasonOf(error: unknown): string {
+    if (!isJangadaError(error)) throw error
+    const { name } = this.machine
+    if (error.code === 'JGD_ENGINE_DOWN') return `the container engine of ${name} does not answer`
+    const isSilent = error.code === 'JGD_UNREACHABLE' || error.code === 'JGD_OUTCOME_UNKNOWN'
+    return isSilent
+      ? `${name} does not answer`
+      : `${name} answers "${cutText(error.message, reasonLengthMax)}"`
+  }
+
+  get #name(): string {
+    return `${this.unit} on ${this.machine.name}`
+  }
+
+  #toRecords(lines: readonly OutputLine[]): LogLine[] {
+    const { unit } = this
+    const { id: machine, name: machineName } = this.machine
+    return lines.map(({ timeUs, stream, text }) => {
+      return { kind: 'line', atMs: timeUs / 1000, unit, machine, machineName, stream, text }
+    })
+  }
+}
+
+function lastOf(lines: readonly OutputLine[]): Pick<LogBatch, 'last'> {
+  const line = lines.at(-1)
+  return line === undefined ? {} : { last: { timeUs: line.timeUs, serial: line.serial } }
+}
+
+const timeText = ({ timeUs }: LinePosition): string =>
+  new Date(timeUs / 1000).toISOString().replace(/\.\d+Z$/, 'Z')

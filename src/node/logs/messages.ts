@@ -1,0 +1,116 @@
+/** The calls between machines about the output of units. Each side checks what it receives. */
+import * as Type from 'typebox'
+import type { OutputLine } from '../../base/output-lines.ts'
+import { checker } from '../replica/wire-schemas.ts'
+
+/** The most lines that a request gets from the past of one unit on one machine. */
+export const tailMax = 10_000
+/** The most pairs of a unit and a machine that one request reads. */
+export const sourcesMax = 1000
+/** The memory for the past lines of one request, as `sizeOfLines` counts it. Its sources get equal shares. */
+export const backlogSizeMax = 16 * 1024 * 1024
+export const grepLengthMax = 200
+/** A reader remembers its position in this many runs of a unit on one machine. */
+export const positionsMax = 16
+/** The lines in the copy of a run. */
+export const copiedLinesMax = 100
+/** Enough for `copiedLinesMax` truncated lines of any characters, before compression. */
+export const copyBytesMax = 1_500_000
+
+const natural = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
+const name = Type.String({ maxLength: 256 })
+const position = { timeUs: natural, serial: natural }
+
+const lineSchema = Type.Object({
+  ...position,
+  stream: Type.Union([Type.Literal('stdout'), Type.Literal('stderr')]),
+  text: Type.String(),
+})
+export const linesSchema = Type.Unsafe<readonly OutputLine[]>(Type.Array(lineSchema))
+export const checkLines = checker(linesSchema)
+
+const filterSchema = Type.Object({
+  sinceUs: Type.Optional(natural),
+  untilUs: Type.Optional(natural),
+  grep: Type.Optional(Type.String({ maxLength: grepLengthMax })),
+})
+export type LineFilter = Readonly<Type.Static<typeof filterSchema>>
+
+/** The streaming call `logs.read`: the last lines of a unit on a machine. */
+const readSchema = Type.Object({
+  unit: name,
+  filter: filterSchema,
+  /** The number of lines that pass the filter. */
+  tail: Type.Integer({ minimum: 0, maximum: tailMax }),
+  sizeMax: Type.Integer({ minimum: 0, maximum: backlogSizeMax }),
+  /** Only the run whose container was removed last. */
+  previous: Type.Boolean(),
+  /** The create revision of the unit. A removed run of a lower generation belongs to a destroyed unit of that name. */
+  generationMin: natural,
+})
+export type ReadRequest = Readonly<Type.Static<typeof readSchema>>
+export const checkReadRequest = checker(readSchema)
+
+/** The streaming call `logs.follow`: the lines of a unit on a machine that the reader does not have yet. */
+const followSchema = Type.Object({
+  unit: name,
+  filter: filterSchema,
+  /** The last line that the reader has of each run. */
+  positions: Type.Array(Type.Object({ run: name, ...position }), { maxItems: positionsMax }),
+  /** How long ago the reader began. Other runs are read from then on. A duration needs no synchronised clocks. */
+  startedAgoMs: Type.Number({ minimum: 0 }),
+  /** The call ends when the unit does not run on the machine. Otherwise it waits for the next run. */
+  endsWhenStopped: Type.Boolean(),
+})
+export type FollowRequest = Readonly<Type.Static<typeof followSchema>>
+export const checkFollowRequest = checker(followSchema)
+
+/** An item of `logs.read` and `logs.follow`. Without lines, it shows that the run exists or that a search goes on. */
+const batchSchema = Type.Object({
+  run: name,
+  lines: linesSchema,
+  /** The last line that was read, even if the filter has left it out. */
+  last: Type.Optional(Type.Object(position)),
+  /** Lines before these are missing: they are deleted (`logs.follow`), or exceed a limit (`logs.read`). */
+  isAfterGap: Type.Optional(Type.Literal(true)),
+})
+export type LogBatch = Readonly<Type.Static<typeof batchSchema>>
+export const checkBatch = checker(batchSchema)
+
+const copyFields = {
+  unit: name,
+  run: name,
+  /** Absent for a journal. */
+  generation: Type.Optional(natural),
+  /** The time of the last line, or 0 without lines. The greater time tells the newer of two copies of a run. */
+  lastUs: natural,
+}
+
+/** The call `logs.keep` stores copies of the caller's own runs, and returns the units that were refused. */
+const keepSchema = Type.Array(
+  Type.Object({ ...copyFields, bytes: Type.Unsafe<Uint8Array>(Type.Object({})) }),
+  { maxItems: 1000 },
+)
+export type RunCopy = Readonly<Type.Static<typeof keepSchema>[number]>
+export const checkCopies = checker(keepSchema)
+
+/** The call `logs.list-copies` takes names of units. */
+export const checkNames = checker(Type.Array(name, { maxItems: sourcesMax }))
+const entriesSchema = Type.Array(Type.Object({ ...copyFields, machine: name }))
+export type CopyEntry = Readonly<Type.Static<typeof entriesSchema>[number]>
+export const checkCopyEntries = checker(entriesSchema)
+
+/** The call `logs.read-copy` returns the `bytes` of a copy. */
+const copyKeySchema = Type.Object({ machine: name, unit: name, run: name })
+export type CopyKey = Readonly<Type.Static<typeof copyKeySchema>>
+export const checkCopyKey = checker(copyKeySchema)
+
+/** The output of units on any machine, including this one. All methods reject with a `JangadaError`. */
+export interface LogAccess {
+  read(machine: string, request: ReadRequest, signal: AbortSignal): AsyncIterable<LogBatch>
+  follow(machine: string, request: FollowRequest, signal: AbortSignal): AsyncIterable<LogBatch>
+  /** The machines that may hold copies: the members that are not lost. */
+  holders(): readonly string[]
+  listCopies(holder: string, units: readonly string[]): Promise<readonly CopyEntry[]>
+  readCopy(holder: string, key: CopyKey): Promise<readonly OutputLine[]>
+}

@@ -1,0 +1,219 @@
+/**
+ * Connects the parts of this folder on one node: it answers the calls of other machines, makes such calls for the
+ * API, copies the last lines to members, and forwards output to syslog.
+ */
+import { JangadaError } from '../../base/errors.ts'
+import type { OutputLine } from '../../base/output-lines.ts'
+import { parseSyslogServer } from '../../base/syslog.ts'
+import { clusterSettings, placements } from '../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { Log } from '../../ports/log.ts'
+import type { Metrics } from '../../ports/metrics.ts'
+import type { Syslog } from '../../ports/syslog.ts'
+import { follow } from '../cluster-state/follow.ts'
+import { RecordView } from '../cluster-state/record-view.ts'
+import type { StoreAccess } from '../replica/store-access.ts'
+import type { CallContext, CallMethods } from '../wire/calls.ts'
+import type { PeerConnections } from '../wire/peer-connections.ts'
+import { CopySender } from './copy-sender.ts'
+import { CopyStore, decodeCopy } from './copy-store.ts'
+import { followLocalLogs, type LocalLogsContext, readLocalLogs } from './local-logs.ts'
+import {
+  checkBatch,
+  checkCopies,
+  checkCopyEntries,
+  checkCopyKey,
+  checkFollowRequest,
+  checkNames,
+  checkReadRequest,
+  copyBytesMax,
+  type CopyEntry,
+  type CopyKey,
+  type FollowRequest,
+  type LogAccess,
+  type LogBatch,
+  type ReadRequest,
+} from './messages.ts'
+import type { LocalRuns } from './runs.ts'
+import { SyslogForwarder } from './syslog-forwarder.ts'
+
+/** The batches that a machine may send ahead of the reader. A request may read a thousand such streams. */
+const batchesAheadMax = 2
+const holderTimeoutMs = 2000
+
+/** The part of `ClusterCore` that this folder uses. */
+export interface LogsCluster {
+  readonly store: StoreAccess
+  readonly connections: Pick<PeerConnections, 'callStreamTo' | 'hasCallStreamTo'>
+  knownMembers(): readonly { readonly machineId: string }[]
+  machine(id: string): MachineRecord | undefined
+}
+
+export interface NodeLogsOptions {
+  readonly machineId: string
+  /** It is called only after the node has begun to accept calls. */
+  readonly core: () => LogsCluster
+  readonly clock: Clock
+  readonly log: Log
+  readonly syslog: Syslog
+}
+
+/** The parts that exist once the agent has started. */
+export interface StartedNode {
+  readonly runs: LocalRuns
+  readonly machineName: string
+  readonly metrics: Metrics
+  /** Aborts when the node stops. */
+  readonly signal: AbortSignal
+}
+
+export class NodeLogs implements LogAccess {
+  readonly #options: NodeLogsOptions
+  readonly #copies = new CopyStore()
+  /** Undefined until `start`. */
+  #node: StartedNode | undefined
+
+  constructor(options: NodeLogsOptions) {
+    this.#options = options
+  }
+
+  /** Begins to copy and to forward the output of this machine. */
+  start(node: StartedNode): void {
+    this.#node = node
+    const { runs, signal } = node
+    const { connections } = this.#options.core()
+    const sender = new CopySender({
+      ...this.#options,
+      runs,
+      candidates: () => this.#candidates(),
+      connect: (machine) => connections.callStreamTo(machine),
+    })
+    void sender.run(signal)
+    this.#forwardToSyslog(node)
+  }
+
+  /** A restricted worker may call only `logs.keep` (`core/records/worker-access.ts`). */
+  methods(): CallMethods {
+    type Handler = (body: unknown, context: CallContext) => Promise<unknown>
+    return {
+      calls: new Map<string, Handler>([
+        ['logs.keep', (body, { peer }) => this.#keep(peer.machineId, body)],
+        ['logs.list-copies', async (body) => this.#copies.list(checkNames(body))],
+        ['logs.read-copy', async (body) => this.#copies.read(checkCopyKey(body))],
+      ]),
+      streamingCalls: new Map([
+        [
+          'logs.read',
+          (body, _, signal) => readLocalLogs(this.#local(), checkReadRequest(body), signal),
+        ],
+        [
+          'logs.follow',
+          (body, _, signal) => followLocalLogs(this.#local(), checkFollowRequest(body), signal),
+        ],
+      ]),
+    }
+  }
+
+  read(machine: string, request: ReadRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
+    return machine === this.#options.machineId
+      ? readLocalLogs(this.#local(), request, signal)
+      : this.#stream(machine, 'logs.read', request, signal)
+  }
+
+  follow(machine: string, request: FollowRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
+    return machine === this.#options.machineId
+      ? followLocalLogs(this.#local(), request, signal)
+      : this.#stream(machine, 'logs.follow', request, signal)
+  }
+
+  holders(): readonly string[] {
+    const core = this.#options.core()
+    const members = new Set(core.knownMembers().map(({ machineId }) => machineId))
+    return [...members].filter((machine) => core.machine(machine)?.status === 'ready')
+  }
+
+  async listCopies(holder: string, units: readonly string[]): Promise<readonly CopyEntry[]> {
+    if (holder === this.#options.machineId) return this.#copies.list(units)
+    return checkCopyEntries(await this.#call(holder, 'logs.list-copies', units))
+  }
+
+  async readCopy(holder: string, key: CopyKey): Promise<readonly OutputLine[]> {
+    const isHere = holder === this.#options.machineId
+    return decodeCopy(
+      isHere ? this.#copies.read(key) : await this.#call(holder, 'logs.read-copy', key),
+    )
+  }
+
+  #local(): LocalLogsContext {
+    if (this.#node !== undefined) return { runs: this.#node.runs, clock: this.#options.clock }
+    throw new JangadaError('JGD_UNREACHABLE', 'the agent is starting')
+  }
+
+  async #call(machine: string, method: string, body: unknown): Promise<unknown> {
+    const calls = await this.#options.core().connections.callStreamTo(machine)
+    return calls.call(method, body, holderTimeoutMs)
+  }
+
+  async *#stream(
+    machine: string,
+    method: string,
+    body: unknown,
+    signal: AbortSignal,
+  ): AsyncGenerator<LogBatch> {
+    const calls = await this.#options.core().connections.callStreamTo(machine)
+    for await (const item of calls.streamingCall(method, body, signal, batchesAheadMax)) {
+      yield checkBatch(item)
+    }
+  }
+
+  /**
+   * Members that this machine is connected to come first, because each further connection costs the member pings.
+   * Apart from that, different machines begin with different members.
+   */
+  #candidates(): readonly string[] {
+    const { machineId, core } = this.#options
+    const others = this.holders().filter((machine) => machine !== machineId)
+    const first = Number.parseInt(machineId.slice(-6), 16) % others.length
+    const rotated = [...others.slice(first), ...others.slice(0, first)]
+    const connected = rotated.filter((machine) => core().connections.hasCallStreamTo(machine))
+    return [...new Set([...connected, ...rotated])]
+  }
+
+  /**
+   * The connection proves which machine has sent the copies, and they are stored under that machine. A unit must be
+   * placed there, or must have been when its first copy arrived. Resolves with the units that were refused.
+   */
+  async #keep(machine: string, body: unknown): Promise<readonly string[]> {
+    const { core } = this.#options
+    const refused: string[] = []
+    for (const copy of checkCopies(body)) {
+      const { unit, bytes } = copy
+      const key = `${placements.prefix}${machine}/${unit}`
+      const isValid = bytes instanceof Uint8Array && bytes.length <= copyBytesMax
+      const isOwn =
+        this.#copies.has(machine, unit) ||
+        (await core().store.range({ key, keysOnly: true }, 'local')).items.length > 0
+      if (isValid && isOwn) this.#copies.put(machine, copy)
+      else refused.push(unit)
+    }
+    this.#node?.metrics.gauge('jangada_log_copies_bytes', this.#copies.bytes)
+    return refused
+  }
+
+  #forwardToSyslog({ signal, ...node }: StartedNode): void {
+    let current = { url: '', stop: new AbortController() }
+    const settings = new RecordView(clusterSettings, () => {
+      const url = settings.get('cluster')?.value.syslog ?? ''
+      if (url === current.url) return
+      current.stop.abort()
+      current = { url, stop: new AbortController() }
+      const server = parseSyslogServer(url)
+      if (server === undefined) return
+      const options = { ...node, server, signal: AbortSignal.any([signal, current.stop.signal]) }
+      void new SyslogForwarder({ ...this.#options, ...options }).run()
+    })
+    const { store } = this.#options.core()
+    void follow({ ...this.#options, store, range: clusterSettings.range, copy: settings, signal })
+  }
+}

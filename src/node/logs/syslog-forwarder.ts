@@ -1,0 +1,178 @@
+/**
+ * Sends the output of this machine's units to the server in the setting `syslog`. A server that is slow or down never
+ * delays a unit: when the queue is full, new lines are dropped and counted.
+ */
+import { inBatches } from '../../base/batches.ts'
+import { describeError, isJangadaError } from '../../base/errors.ts'
+import {
+  type LinePosition,
+  type OutputLine,
+  sizeOfLine,
+  sizeOfLines,
+} from '../../base/output-lines.ts'
+import { setNewest } from '../../base/set-newest.ts'
+import type { SyslogServer } from '../../base/syslog.ts'
+import { TokenBucket } from '../../base/token-bucket.ts'
+import { formatSyslogMessage, type SyslogMessage } from '../../core/logs/syslog-message.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { Log } from '../../ports/log.ts'
+import type { Metrics } from '../../ports/metrics.ts'
+import type { Syslog, SyslogConnection } from '../../ports/syslog.ts'
+import { BoundedQueue } from './bounded-queue.ts'
+import { followLocalLogs } from './local-logs.ts'
+import { positionsMax } from './messages.ts'
+import { journalId, type LocalRuns } from './runs.ts'
+
+/** As `sizeOfLines` counts: about 25,000 ordinary lines. As many again may be on their way to the server. */
+const queueSizeMax = 4 * 1024 * 1024
+/** The size of the lines in one write. */
+const writeSizeMax = 32_768
+const retryMs = 1000
+/** The pause after the engine has refused to read a container, for example because of its log driver. */
+const refusedMs = 60_000
+/** More than a machine has previous runs and ended containers. */
+const stoppedUnitsMax = 4096
+/** `docker ps` shows a container's id with this length. */
+const shortIdLength = 12
+
+export interface SyslogForwarderOptions {
+  readonly server: SyslogServer
+  readonly syslog: Syslog
+  readonly runs: LocalRuns
+  readonly machineName: string
+  readonly clock: Clock
+  readonly log: Log
+  readonly metrics: Metrics
+  /** Ends the forwarding. */
+  readonly signal: AbortSignal
+}
+
+type Message = Omit<SyslogMessage, 'hostname'>
+
+export class SyslogForwarder {
+  readonly #options: SyslogForwarderOptions
+  readonly #startedMs: number
+  readonly #queue: BoundedQueue<readonly Message[]>
+  readonly #followedUnits = new Set<string>()
+  /** The ids of the existing runs whose lines are queued, or are being followed. */
+  #followedRuns = new Set<string>()
+  /** By unit, then by run: the last line that was queued. A unit that starts again must not repeat its previous run. */
+  readonly #positions = new Map<string, Map<string, LinePosition>>()
+  /** The lines that were dropped since the server was last told of such lines. */
+  #dropped = 0
+  #connection: SyslogConnection | undefined
+  /** Closes `#connection`. */
+  #close = new AbortController()
+  readonly #warnings: TokenBucket
+
+  constructor(options: SyslogForwarderOptions) {
+    this.#options = options
+    this.#startedMs = options.clock.monotonicMs()
+    this.#queue = new BoundedQueue(queueSizeMax, options.signal)
+    this.#warnings = new TokenBucket(1 / 60, 1, this.#startedMs)
+  }
+
+  /** Forwards the lines that are printed from now on. Never rejects. */
+  async run(): Promise<void> {
+    const { runs, signal } = this.#options
+    runs.watch(() => this.#followNewUnits(), signal)
+    this.#followNewUnits()
+    while (!signal.aborted) {
+      await this.#queue.waitForItems()
+      const messages = [...this.#queue.takeAll().flat(), ...this.#takeDropNotice()]
+      for (const part of inBatches(messages, sizeOfLine, writeSizeMax)) {
+        await this.#sendUntilDone(part)
+      }
+    }
+  }
+
+  /** Follows each unit that is running, or that has a run which began and ended since the last call. */
+  #followNewUnits(): void {
+    if (this.#options.signal.aborted) return
+    const runs = this.#options.runs.list()
+    this.#followedRuns = this.#followedRuns.intersection(new Set(runs.map(({ id }) => id)))
+    for (const run of runs) {
+      if (this.#followedUnits.has(run.unit)) continue
+      if (this.#followedRuns.has(run.id) && !run.isRunning()) continue
+      for (const { id, unit } of runs) if (unit === run.unit) this.#followedRuns.add(id)
+      void this.#follow(run.unit)
+    }
+  }
+
+  /** Queues the lines of the unit until it stops. */
+  async #follow(unit: string): Promise<void> {
+    const { clock, log, signal } = this.#options
+    const positions = this.#positions.get(unit) ?? new Map<string, LinePosition>()
+    this.#followedUnits.add(unit)
+    try {
+      const request = {
+        unit,
+        filter: {},
+        positions: [...positions].map(([run, position]) => ({ run, ...position })),
+        startedAgoMs: clock.monotonicMs() - this.#startedMs,
+        endsWhenStopped: true,
+      }
+      for await (const { run, lines, last } of followLocalLogs(this.#options, request, signal)) {
+        if (last !== undefined) setNewest(positions, run, last, positionsMax)
+        this.#add(unit, run, lines)
+      }
+    } catch (error) {
+      log.debug('cannot read output for syslog', { unit, cause: describeError(error) })
+      for (const run of this.#options.runs.list()) {
+        if (run.unit === unit) this.#followedRuns.delete(run.id)
+      }
+      await sleep(clock, isJangadaError(error, 'JGD_ENGINE_DOWN') ? retryMs : refusedMs, signal)
+    }
+    setNewest(this.#positions, unit, positions, stoppedUnitsMax)
+    this.#followedUnits.delete(unit)
+    this.#followNewUnits()
+  }
+
+  #add(appName: string, run: string, lines: readonly OutputLine[]): void {
+    if (lines.length === 0) return
+    if (this.#queue.isFull) {
+      this.#dropped += lines.length
+      this.#options.metrics.count('jangada_syslog_dropped_lines_total', {}, lines.length)
+      return
+    }
+    const processId = run === journalId ? '' : run.slice(0, shortIdLength)
+    const messages = lines.map(({ timeUs, stream, text }): Message => {
+      return { severity: stream === 'stderr' ? 'error' : 'info', timeUs, appName, processId, text }
+    })
+    void this.#queue.put(messages, sizeOfLines(lines))
+  }
+
+  /** Lines are dropped only while the queue is full, so the notice belongs after the lines that are queued. */
+  #takeDropNotice(): readonly Message[] {
+    if (this.#dropped === 0) return []
+    const text = `${this.#dropped} lines were dropped, because this server was down or too slow`
+    const timeUs = Math.floor(this.#options.clock.wallMs()) * 1000
+    this.#dropped = 0
+    return [{ severity: 'warning', timeUs, appName: 'jangada', processId: '', text }]
+  }
+
+  /** A connection may break after it has delivered some of the messages. The server then gets these twice. */
+  async #sendUntilDone(messages: readonly Message[]): Promise<void> {
+    const { syslog, server, machineName: hostname, clock, log, metrics, signal } = this.#options
+    const texts = messages.map((message) => formatSyslogMessage({ ...message, hostname }))
+    while (!signal.aborted) {
+      try {
+        this.#connection ??= await syslog.connect(
+          server,
+          AbortSignal.any([signal, this.#close.signal]),
+        )
+        await this.#connection.send(texts)
+        metrics.count('jangada_syslog_sent_lines_total', {}, texts.length)
+        return
+      } catch (error) {
+        this.#close.abort()
+        this.#close = new AbortController()
+        this.#connection = undefined
+        if (!signal.aborted && this.#warnings.take(clock.monotonicMs())) {
+          log.warn('cannot send to the syslog server', { ...server, cause: describeError(error) })
+        }
+        await sleep(clock, retryMs, signal)
+      }
+    }
+  }
+}

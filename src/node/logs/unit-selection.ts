@@ -1,0 +1,173 @@
+/** The units that a request for output names, their placements, and whether they will run again. */
+import { JangadaError } from '../../base/errors.ts'
+import { globMatcher } from '../../base/glob.ts'
+import type { Revision } from '../../base/ids.ts'
+import { filterInParts } from '../../base/parts.ts'
+import { placements, units } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import type { PlacementRecord, UnitRecord } from '../../core/records/schemas.ts'
+import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
+import type { Log } from '../../ports/log.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { follow, listAll } from '../cluster-state/follow.ts'
+import { readLocalRecord } from '../cluster-state/record-access.ts'
+import { RecordView } from '../cluster-state/record-view.ts'
+import type { LogsContext } from './log-source.ts'
+import { sourcesMax } from './messages.ts'
+
+/** Each pattern is matched with the name of each unit. */
+const patternsMax = 16
+/** `restart` stops a unit and then launches it. A unit that stays stopped for this long is not being restarted. */
+const stoppedMs = 10_000
+
+export const isPattern = (word: string): boolean => /[*?[]/.test(word)
+
+export interface SelectionOptions {
+  /** Full names of units, and shell patterns for them. */
+  readonly words: readonly string[]
+  /** The id of the only machine to read. */
+  readonly machine: string | undefined
+  /** Whether the client may read the unit. Without the record, only the name is checked. */
+  readonly mayRead: (name: string, record?: UnitRecord) => boolean
+}
+
+export const tooManySourcesError = (): JangadaError =>
+  new JangadaError('JGD_TOO_LARGE', `one request reads at most ${sourcesMax} units or containers`, {
+    hint: 'name fewer units, or one machine with --machine',
+  })
+
+export class UnitSelection {
+  /** The words that are not patterns. */
+  readonly names: ReadonlySet<string>
+  readonly #context: LogsContext
+  readonly #options: SelectionOptions
+  /** By pattern. */
+  readonly #matchers: ReadonlyMap<string, (name: string) => boolean>
+  readonly #placements: SelectedPlacements
+  #onChange: () => void = () => undefined
+  /** By name: since when the unit is stopped, on the monotonic clock. */
+  readonly #stoppedSinceMs = new Map<string, number>()
+
+  /** Throws JGD_BAD_REQUEST. */
+  constructor(context: LogsContext, options: SelectionOptions) {
+    this.#context = context
+    this.#options = options
+    const patterns = options.words.filter(isPattern)
+    if (patterns.length > patternsMax) {
+      throw new JangadaError('JGD_BAD_REQUEST', `a request has at most ${patternsMax} patterns`)
+    }
+    this.names = new Set(options.words).difference(new Set(patterns))
+    this.#matchers = new Map(patterns.map((pattern) => [pattern, requireMatcher(pattern)]))
+    const isWanted = (key: string): boolean => {
+      const [machine, unit] = placements.partsOf(key)
+      return machine === (options.machine ?? machine) && this.#matches(unit)
+    }
+    this.#placements = new SelectedPlacements(isWanted, () => this.#onChange())
+  }
+
+  get hasPatterns(): boolean {
+    return this.#matchers.size > 0
+  }
+
+  /** Empty before `list`. It may include units that `readUnit` hides. */
+  get placements(): readonly PlacementRecord[] {
+    return this.#placements.values
+  }
+
+  /** Reads the placements, and resolves with the units that exist now. Rejects with JGD_TOO_LARGE. */
+  async list(): Promise<readonly Stored<UnitRecord>[]> {
+    const store = slicedReader(this.#context)
+    const slices = new TimeSlices(this.#context.clock)
+    const { items, revision } = await listAll(store, placements.range, 'local')
+    await slices.runToEnd(this.#placements.resetInParts(items, revision))
+    const placed = new Set(this.placements.map(({ unit }) => unit))
+    const isWanted = ({ key }: KeyValue): boolean => {
+      const [name] = units.partsOf(key)
+      if (this.names.has(name)) return true
+      const isTemplate = /@\.\w+$/.test(name)
+      return this.#options.machine === undefined
+        ? !isTemplate && this.#matches(name)
+        : placed.has(name)
+    }
+    const all = await listAll(store, units.range, 'local', { keysOnly: true })
+    const wanted = await slices.runToEnd(filterInParts(all.items, isWanted))
+    if (Math.max(wanted.length, this.placements.length) > sourcesMax) throw tooManySourcesError()
+    const found: Stored<UnitRecord>[] = []
+    for (const { key } of wanted) {
+      const unit = await this.readUnit(units.partsOf(key)[0])
+      if (unit !== undefined) found.push(unit)
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    return found
+  }
+
+  /** The words that match none of these units. */
+  unmatched(names: readonly string[]): readonly string[] {
+    return this.#options.words.filter(
+      (word) => !names.some(this.#matchers.get(word) ?? ((name) => name === word)),
+    )
+  }
+
+  /** Undefined for a unit that does not exist, or that the client may not read. */
+  async readUnit(name: string): Promise<Stored<UnitRecord> | undefined> {
+    const unit = await readLocalRecord(this.#context.store, units, name)
+    return unit !== undefined && this.#options.mayRead(name, unit.value) ? unit : undefined
+  }
+
+  /** Keeps `placements` up to date until `signal` aborts. */
+  follow(onChange: () => void, log: Log, signal: AbortSignal): void {
+    this.#onChange = onChange
+    void follow({ ...this.#context, log, signal, range: placements.range, copy: this.#placements })
+  }
+
+  /** Says why a unit will not run again by itself. Undefined if it may. It must be called regularly. */
+  async readEnd(name: string): Promise<string | undefined> {
+    const unit = (await this.readUnit(name))?.value
+    if (unit === undefined) return `${name} was destroyed`
+    // A global unit ends on each machine separately.
+    const own = this.placements.filter((placement) => placement.unit === name)
+    const ended = unit.ended ?? (own.every((each) => each.ended) ? own[0]?.ended : undefined)
+    if (ended !== undefined) return `${name} has ended: ${ended.message}`
+    const nowMs = this.#context.clock.monotonicMs()
+    const sinceMs = this.#stoppedSinceMs.get(name) ?? nowMs
+    if (unit.desired === 'launched') this.#stoppedSinceMs.delete(name)
+    else this.#stoppedSinceMs.set(name, sinceMs)
+    return unit.desired !== 'launched' && nowMs - sinceMs >= stoppedMs
+      ? `${name} is stopped`
+      : undefined
+  }
+
+  #matches(name: string): boolean {
+    const isNamed = this.names.has(name) || this.#matchers.values().some((matches) => matches(name))
+    return isNamed && this.#options.mayRead(name)
+  }
+}
+
+function requireMatcher(pattern: string): (name: string) => boolean {
+  const matcher = globMatcher(pattern)
+  if (matcher !== undefined) return matcher
+  throw new JangadaError('JGD_BAD_REQUEST', `${pattern} is not a valid pattern`)
+}
+
+/** The placements with some keys. The other records are not even parsed. */
+class SelectedPlacements extends RecordView<PlacementRecord, [string, string]> {
+  readonly #isWanted: (key: string) => boolean
+
+  constructor(isWanted: (key: string) => boolean, onChange: () => void) {
+    super(placements, onChange)
+    this.#isWanted = isWanted
+  }
+
+  override *resetInParts(items: readonly KeyValue[], at: Revision): Generator<undefined> {
+    const wanted = yield* filterInParts(items, ({ key }) => this.#isWanted(key))
+    yield* super.resetInParts(wanted, at)
+  }
+
+  override change(events: readonly StoreEvent[], at: Revision): void {
+    const wanted = events.filter((each) =>
+      this.#isWanted(each.kind === 'put' ? each.item.key : each.key),
+    )
+    if (wanted.length > 0) super.change(wanted, at)
+  }
+}

@@ -1,0 +1,82 @@
+/** Reads the output of host units with `journalctl`. */
+import { spawn } from 'node:child_process'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import { lineLengthMax, type OutputLine } from '../../base/output-lines.ts'
+import type { LogOptions } from '../../ports/containers.ts'
+
+/** An entry with more characters of JSON is skipped. journald divides the output of a unit at 48 KiB. */
+const entryLengthMax = 4 * 1024 * 1024
+/** A program that calls journald directly may write a message of several lines. Further lines are left out. */
+const linesPerEntryMax = 1024
+
+const startJournalctl = (unit: string, options: readonly string[], signal: AbortSignal) =>
+  spawn('journalctl', [`--unit=${unit}`, '--quiet', '--no-pager', ...options], {
+    stdio: ['ignore', 'pipe', 'ignore'],
+    signal,
+  })
+
+const sinceOption = (timeUs: number): string => `--since=@${(timeUs / 1e6).toFixed(6)}`
+
+/** See `HostUnits.logs`. */
+export async function* readJournal(
+  unit: string,
+  { tail, sinceUs, follow }: LogOptions,
+  signal: AbortSignal,
+): AsyncGenerator<readonly OutputLine[]> {
+  const options = [
+    '--output=json',
+    '--output-fields=MESSAGE',
+    '--all',
+    `--lines=${tail ?? 'all'}`,
+    ...(sinceUs === undefined ? [] : [sinceOption(sinceUs)]),
+    ...(follow ? ['--follow'] : []),
+  ]
+  const child = startJournalctl(unit, options, signal)
+  let failure: unknown
+  child.on('error', (error) => (failure = error))
+  try {
+    let rest = ''
+    for await (const chunk of child.stdout.setEncoding('utf8')) {
+      const entries = (rest + String(chunk)).split('\n')
+      rest = (entries.pop() ?? '').slice(0, entryLengthMax)
+      const lines = entries.flatMap(linesOfEntry)
+      if (lines.length > 0) yield lines
+    }
+  } finally {
+    child.kill()
+  }
+  if (failure !== undefined && !signal.aborted) {
+    throw new JangadaError('JGD_COMMAND_FAILED', `cannot run journalctl: ${describeError(failure)}`)
+  }
+}
+
+/** See `HostUnits.watchLogs`. */
+export function watchJournal(unit: string, listener: () => void, signal: AbortSignal): void {
+  // `--since` includes the lines that arrive while journalctl starts.
+  const options = ['--output=cat', '--follow', '--lines=all', sinceOption(Date.now() * 1000)]
+  const child = startJournalctl(unit, options, signal)
+  child.stdout.once('data', () => child.kill())
+  child.on('error', () => undefined)
+  child.once('close', () => signal.aborted || listener())
+}
+
+/** Source: systemd's "Journal JSON Format". A message that is not printable UTF-8 is an array of bytes. */
+export function linesOfEntry(json: string): OutputLine[] {
+  let entry: Readonly<Record<string, unknown>>
+  try {
+    entry = JSON.parse(json) as typeof entry
+  } catch {
+    return []
+  }
+  const { MESSAGE: message, __REALTIME_TIMESTAMP: time, __CURSOR: cursor } = entry
+  const text = Array.isArray(message) ? Buffer.from(message as number[]).toString() : message
+  if (typeof text !== 'string') return []
+  // journald gives the same time to all lines that it reads at once, but each has its own sequence number.
+  const sequence = Number.parseInt(/;i=([0-9a-f]+)/.exec(String(cursor))?.[1]?.slice(-8) ?? '0', 16)
+  return text.split('\n', linesPerEntryMax).map((line, at) => ({
+    timeUs: Number(time),
+    serial: sequence * linesPerEntryMax + at,
+    stream: 'stdout',
+    text: line.slice(0, lineLengthMax),
+  }))
+}

@@ -1,0 +1,26 @@
+/** Reads responses that have one JSON value in each line. */
+import { JangadaError } from '../../base/errors.ts'
+
+/** In UTF-16 code units. The longest line of a unit has less than half of this as JSON. */
+const lineLengthMax = 4 * 1024 * 1024
+
+/** Yields each value. Rejects with JGD_TOO_LARGE. */
+export async function* jsonLines<T>(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<T> {
+  for await (const values of jsonLineBatches<T>(chunks)) yield* values
+}
+
+/** Yields the values that each chunk completes, which is much faster for many values. */
+export async function* jsonLineBatches<T>(
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncGenerator<readonly T[]> {
+  const decoder = new TextDecoder()
+  let rest = ''
+  for await (const chunk of chunks) {
+    const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n')
+    rest = lines.pop() ?? ''
+    if (rest.length > lineLengthMax) {
+      throw new JangadaError('JGD_TOO_LARGE', 'the node sent a line that is too long')
+    }
+    yield lines.map((line) => JSON.parse(line) as T)
+  }
+}

@@ -1,0 +1,108 @@
+/** Requests and prints the output of units, for `logs`, `compose logs` and `status`. */
+import { utf8 } from '../../../base/bytes.ts'
+import type { LogLine, LogRecord } from '../../../node/api/units/logs.ts'
+import { labelColour } from '../colour.ts'
+import { jsonLineBatches } from '../json-lines.ts'
+import type { NodeClient, QueryOf } from '../node-client.ts'
+import type { CommandEnvironment } from '../output-filter.ts'
+
+export const linesMax = 10_000
+
+type LogsQuery = QueryOf<'readLogs'>
+
+export async function* readLogs(
+  node: NodeClient,
+  query: LogsQuery,
+): AsyncGenerator<readonly LogRecord[]> {
+  yield* jsonLineBatches<LogRecord>(await node.readLogs(query))
+}
+
+/** A unit on a machine. */
+export type Origin = Pick<LogLine, 'unit' | 'machineName'>
+
+export interface LogFormat {
+  /** Returns the text before the lines of an origin, or undefined for none. `placed`: where the units are now. */
+  readonly labelOf: (origin: Origin, placed: readonly Origin[]) => string | undefined
+  readonly hasTimestamps?: boolean | undefined
+  /** With this, each record is printed as the JSON of the returned value, and nothing else is printed. */
+  readonly toJson?: ((record: LogRecord) => unknown) | undefined
+}
+
+/** Prints lines to standard output, and notices to standard error. Ctrl-C ends `follow` without an error. */
+export async function printLogs(
+  environment: CommandEnvironment,
+  node: NodeClient,
+  query: LogsQuery,
+  format: LogFormat,
+): Promise<void> {
+  const printer = new LogPrinter(environment, format)
+  try {
+    for await (const records of readLogs(node, query)) await printer.print(records)
+  } catch (error) {
+    if (query.follow !== true || !environment.signal.aborted) throw error
+  }
+}
+
+class LogPrinter {
+  readonly #environment: CommandEnvironment
+  readonly #format: LogFormat
+  #placed: readonly Origin[] = []
+  /** By `unit machine`, in the order in which they got their colours. */
+  readonly #labels = new Map<
+    string,
+    { readonly text: string; readonly index: number } | undefined
+  >()
+  /** The length of the longest label. */
+  #width = 0
+
+  constructor(environment: CommandEnvironment, format: LogFormat) {
+    this.#environment = environment
+    this.#format = format
+  }
+
+  /** Writes as many lines at once as it can. */
+  async print(records: readonly LogRecord[]): Promise<void> {
+    const { stdoutBytes, stderr } = this.#environment
+    const { toJson } = this.#format
+    let text = ''
+    for (const record of records) {
+      if (toJson !== undefined) text += `${JSON.stringify(toJson(record))}\n`
+      else if (record.kind === 'line') text += this.#formatLine(record)
+      else if (record.kind === 'start') {
+        this.#placed = record.placements
+        for (const origin of record.placements) this.#labelOf(origin)
+      } else {
+        if (text !== '') await stdoutBytes(utf8(text))
+        text = ''
+        const colour = record.code === 'missing' ? 'yellow' : 'dim'
+        stderr([[{ text: `jangada: ${record.message}`, colour }]])
+      }
+    }
+    if (text !== '') await stdoutBytes(utf8(text))
+  }
+
+  #formatLine(line: LogLine): string {
+    const { paint, isOutputTty } = this.#environment
+    const time =
+      this.#format.hasTimestamps === true
+        ? `${paint('dim', new Date(line.atMs).toISOString())} `
+        : ''
+    const label = this.#labelOf(line)
+    if (label === undefined) return `${time}${line.text}\n`
+    const prefix = paint(labelColour(label.index), `${label.text.padEnd(this.#width)} |`)
+    // A colour that one unit leaves on must not hide the lines of the others. An empty text ends each colour.
+    const reset = isOutputTty && line.text.includes('\u001b') ? paint('dim', '') : ''
+    // Only a machine that lies sends a newline, with which it could forge the lines of other units.
+    return `${prefix} ${time}${line.text.replaceAll('\n', ' ').replace(/\r$/, '')}${reset}\n`
+  }
+
+  #labelOf(origin: Origin) {
+    const key = `${origin.unit} ${origin.machineName}`
+    if (!this.#labels.has(key)) {
+      const text = this.#format.labelOf(origin, this.#placed)
+      this.#labels.set(key, text === undefined ? undefined : { text, index: this.#labels.size })
+      this.#width = Math.max(this.#width, text?.length ?? 0)
+    }
+    return this.#labels.get(key)
+  }
+}

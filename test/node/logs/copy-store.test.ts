@@ -1,0 +1,50 @@
+import { deflateRawSync } from 'node:zlib'
+import t from 'tap'
+import { CopyStore, decodeCopy, encodeCopy } from '../../../src/node/logs/copy-store.ts'
+import { copiedLinesMax, copyBytesMax } from '../../../src/node/logs/messages.ts'
+import { linesOf } from '../../support/fixed-logs.ts'
+
+/** A copy that counts as 1,000 bytes. */
+const copy = (unit: string, run = 'c', lastUs = 1) => ({
+  unit,
+  run,
+  lastUs,
+  bytes: new Uint8Array(400),
+})
+
+t.test('a unit keeps its last two runs on each machine', async (t) => {
+  const store = new CopyStore()
+  for (const run of ['first', 'second', 'first', 'third']) store.put('n1', copy('web', run))
+  store.put('n2', copy('web'))
+  store.put('n2', copy('web', 'c', 0))
+  t.same(store.list(['web', 'db']), [
+    { machine: 'n1', unit: 'web', run: 'second', lastUs: 1 },
+    { machine: 'n1', unit: 'web', run: 'third', lastUs: 1 },
+    { machine: 'n2', unit: 'web', run: 'c', lastUs: 1 },
+  ])
+  t.equal(store.bytes, 3000)
+  t.throws(() => store.read({ machine: 'n1', unit: 'web', run: 'first' }), {
+    code: 'JGD_NOT_FOUND',
+  })
+})
+
+t.test('a machine that sends too much displaces only its own copies', async (t) => {
+  const store = new CopyStore({ totalBytes: 8000, bytesPerMachine: 5000 })
+  store.put('quiet', copy('db'))
+  for (const machine of ['loud', 'louder']) {
+    for (let at = 0; at < 100; at += 1) store.put(machine, copy(`web${at}`))
+    t.ok(store.has(machine, 'web99'))
+    t.notOk(store.has(machine, 'web94'))
+  }
+  t.ok(store.has('quiet', 'db'))
+  t.equal(store.bytes, 8000)
+})
+
+t.test('the longest lines fit into a copy, and other bytes are refused', async (t) => {
+  const worst = linesOf(Array.from({ length: copiedLinesMax }, () => '\u0001'.repeat(300_000)))
+  t.equal(decodeCopy(encodeCopy(worst))[99]?.text, `${'\u0001'.repeat(1999)}…`)
+  const bomb = deflateRawSync(`[${' '.repeat(copyBytesMax)}]`)
+  for (const bytes of [bomb, deflateRawSync('[{"text":1}]'), new Uint8Array(9), undefined]) {
+    t.throws(() => decodeCopy(bytes), { code: 'JGD_BAD_REQUEST' })
+  }
+})

@@ -1,0 +1,32 @@
+/** Output of units for tests of the API and the commands, in which no agent runs. */
+import type { OutputLine } from '../../src/base/output-lines.ts'
+import type { LogAccess, LogBatch } from '../../src/node/logs/messages.ts'
+
+/** Returns a line for each text. `first` is the time of the first one in µs, and each further one is 1 µs later. */
+export const linesOf = (texts: readonly string[], firstUs = 1): OutputLine[] =>
+  texts.map((text, at) => ({ timeUs: firstUs + at, serial: 0, stream: 'stdout', text }))
+
+export async function allLines<T>(batches: AsyncIterable<readonly T[]>): Promise<T[]> {
+  const lines: T[] = []
+  for await (const batch of batches) lines.push(...batch)
+  return lines
+}
+
+export interface FixedLogs {
+  /** The past lines of a unit on a machine. */
+  readonly past?: (unit: string, machine: string) => readonly OutputLine[]
+  /** The lines that each unit prints while it is followed. */
+  readonly follow?: (signal: AbortSignal) => AsyncIterable<readonly OutputLine[]>
+}
+
+export const fixedLogs = ({ past = () => [], follow }: FixedLogs = {}): LogAccess => ({
+  async *read(machine, { unit }): AsyncGenerator<LogBatch> {
+    yield { run: 'c', lines: past(unit, machine) }
+  },
+  async *follow(_machine, _request, signal): AsyncGenerator<LogBatch> {
+    for await (const lines of follow?.(signal) ?? []) yield { run: 'c', lines }
+  },
+  holders: () => [],
+  listCopies: async () => [],
+  readCopy: async () => [],
+})
