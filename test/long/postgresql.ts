@@ -5,62 +5,24 @@
  *     npm run test:long -- postgresql [RUNS] [etcd3|etcd]     (as root; the results are in docs/bench/postgresql.md)
  */
 import { randomUUID } from 'node:crypto'
-import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import t, { type Test } from 'tap'
-import { systemClock } from '../../src/platform/clock.ts'
-import { machineSources } from '../../src/tools/image/build.ts'
-import { StepCache } from '../../src/tools/image/cache.ts'
-import { installDebian } from '../../src/tools/image/mmdebstrap.ts'
-import { sourceLines } from '../../src/tools/image/packages.ts'
 import { examplesDirectory, jangada } from '../../src/tools/rack/demo/expected-state.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { buildBinary } from '../bench/rack.ts'
 import { startRack, waitForLeader } from '../scenarios/rack-fixture.ts'
+import { debianWithPackages } from './machines/postgresql-debian.ts'
 
 const [runs = '1', api = 'etcd3'] = process.argv.slice(2)
 const example = path.join(examplesDirectory, 'postgresql')
-const cacheDirectory = path.join(import.meta.dirname, '../../.cache/debian')
 const servers = ['n1', 'n2']
 const clientHost = 'n3'
 const password = randomUUID()
 const long = { timeoutMs: 300_000 }
 /** Each server commits at least this many rows as the primary. */
 const rowsMin = 1000
-
-/**
- * Returns a directory that stands in for the image `debian:12`. It already has the Dockerfile's packages, because a rack
- * reaches neither a registry nor a mirror. Nothing is installed on this computer.
- */
-async function debianWithPackages(): Promise<string> {
-  const dockerfile = await readFile(path.join(example, 'Dockerfile'), 'utf8')
-  const packages = /--no-install-recommends (.*) \\/.exec(dockerfile)![1]!.split(' ')
-  const { codename, sources } = await machineSources()
-  const clock = systemClock()
-  await mkdir(cacheDirectory, { recursive: true })
-  const cache = new StepCache(cacheDirectory, clock, () => undefined)
-  const { directory } = await cache.step('postgresql', '', [codename, packages], async (into) => {
-    const sourcesList = path.join(into, 'sources.list')
-    await writeFile(sourcesList, `${sourceLines(sources).join('\n')}\n`)
-    const args = [
-      '--variant=apt',
-      '--dpkgopt=force-unsafe-io',
-      `--include=${packages.join(',')}`,
-      '--customize-hook=: >"$1/etc/apt/sources.list"; rm -f "$1"/etc/apt/sources.list.d/*',
-    ]
-    const root = path.join(into, 'root')
-    await installDebian({
-      codename,
-      root,
-      sourcesList,
-      args,
-      clock,
-      onStage: (what) => t.comment(what),
-    })
-  })
-  return path.join(directory, 'root')
-}
 
 /** Follows the section "Set up" of the guide. */
 async function setUp(rack: Rack, debian: string): Promise<void> {
@@ -188,7 +150,7 @@ async function failOver(t: Test, debian: string, cutsLeader: boolean): Promise<v
 }
 
 t.setTimeout(900_000 * (Number(runs) + 1))
-const debian = await debianWithPackages()
+const debian = await debianWithPackages((what) => t.comment(what))
 await buildBinary()
 for (let run = 1; run <= Number(runs); run += 1) {
   const cutsLeader = run % 2 === 1

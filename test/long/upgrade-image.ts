@@ -5,7 +5,7 @@
  *     npm run test:long -- upgrade-image [--disk]      (as root)
  */
 import { existsSync } from 'node:fs'
-import { appendFile, readFile, writeFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import t from 'tap'
@@ -15,10 +15,6 @@ import { machines as machineRecords } from '../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../src/core/records/schemas.ts'
 import type { PendingMachine } from '../../src/node/api/answers.ts'
 import type { UpgradeAnswer } from '../../src/node/api/operation-answers.ts'
-import { readTarZstd } from '../../src/platform/archive.ts'
-import { digestOfFile } from '../../src/platform/digest.ts'
-import { openFile } from '../../src/platform/file-tree.ts'
-import { writeArchive, writeChecksum } from '../../src/tools/image/build.ts'
 import { readImageManifest } from '../../src/tools/image/read-manifest.ts'
 import { serialLog } from '../../src/tools/rack/blank.ts'
 import { bringUpCluster } from '../../src/tools/rack/cluster.ts'
@@ -30,6 +26,7 @@ import { statusOf } from '../../src/tools/rack/demo/view.ts'
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { startRack } from '../scenarios/rack-fixture.ts'
+import { deriveImage } from './machines/derived-image.ts'
 
 const { values: options } = parseArgs({ options: { disk: { type: 'boolean', default: false } } })
 t.setTimeout(1_800_000)
@@ -38,23 +35,6 @@ const wait = { timeoutMs: 600_000, pollMs: 1000 }
 const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
 if (!existsSync(image)) await runScript('build-image.mjs')
 const manifest = assertPresent(await readImageManifest(image), 'the manifest of the image')
-
-/** Writes a copy of the system image with zeros appended to its root image. Resolves with the new root digest. */
-async function deriveImage(output: string): Promise<string> {
-  const pathOf = (name: string): string => `${output}.${name}`
-  for await (const { name, content } of readTarZstd((await openFile(image)).chunks)) {
-    await writeFile(pathOf(name), content)
-  }
-  await appendFile(pathOf('root.squashfs'), new Uint8Array(4096))
-  const root = await digestOfFile(pathOf('root.squashfs'))
-  const files = manifest.files.map((file) =>
-    file.name === 'root.squashfs' ? { ...file, ...root } : file,
-  )
-  const paths = new Map(files.map(({ name }) => [name, pathOf(name)]))
-  await writeArchive(output, { ...manifest, version: 'second', files }, paths)
-  await writeChecksum(output, (await digestOfFile(output)).sha256)
-  return root.sha256
-}
 
 const blanks = [{ memoryMb: 2048, ...(options.disk && { diskBytes: 8 * 2 ** 30 }) }]
 const rack = await startRack(t, { hosts: 1, blanks })
@@ -98,7 +78,7 @@ function followUpgrade(): Promise<string> {
 
 await rack.blankUp(blank.name)
 const secondImage = path.join(rack.spec.stateDir, 'second.tar.zst')
-const secondRoot = await deriveImage(secondImage)
+const secondRoot = await deriveImage(image, secondImage)
 
 await t.test('a blank machine joins, and runs a unit that cannot move', async (t) => {
   const file = path.join(rack.spec.stateDir, 'pinned.service')

@@ -35,7 +35,7 @@ const yargsTexts = {
 /** The first line of yargs's own help for the program, which `overview` replaces. */
 const programUsage = 'jangada COMMAND'
 
-const createParser = ({ version }: CliEnvironment): Argv =>
+export const createParser = ({ version }: Pick<CliEnvironment, 'version'>): Argv =>
   (yargs() as WithUsageConfiguration)
     .usageConfiguration({ 'hide-types': true })
     .scriptName('jangada')

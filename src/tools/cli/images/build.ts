@@ -16,12 +16,12 @@ export const build = defineCommand({
           default: defaultFile,
           ...text(`File to write (default ${defaultFile})`),
         },
-        firmware: texts('Debian packages with firmware for network cards and disks'),
+        firmware: texts('Debian package with firmware for network cards or disks; repeatable'),
         cache: { ...text('Directory for the results of build steps'), ...completes('directories') },
         refresh: { type: 'boolean', describe: 'Download the Debian packages again' },
       })
       .example('$0 image build -o /srv/image.tar.zst', '')
-      .example('$0 image build --firmware firmware-bnx2x firmware-realtek', '')
+      .example('$0 image build --firmware firmware-bnx2x --firmware firmware-realtek', '')
       .epilogue('Needs root. A later build reuses the steps that have not changed.'),
   handler: async ({ environment, output, firmware = [], cache, refresh = false, json }) => {
     const image = await environment.imageBuild({

@@ -1,0 +1,70 @@
+/**
+ * Runs the `jangada` commands within sentences and tables, each text once, on a cluster of four hosts. They do not form
+ * a story as a page's blocks do, so the steps create what a command expects to find.
+ */
+import { type Command, readPage, userPages } from './pages.ts'
+import { parseJangada } from './parse.ts'
+import type { Story } from './story.ts'
+
+/** These need a machine outside of a cluster, or one that has failed, boots or is being upgraded. Scenarios run them. */
+const needsAnotherSituation = new RegExp(
+  '^dist/|wal\\.aside|^jangada (init|up|join|leave|recover|accept-hardware|admit|power|upgrade|' +
+    'image (build|import)|snapshot restore|volumes forget)\\b',
+)
+
+/** All distinct commands that are more than the name of a command. */
+export async function completeInlineCommands(): Promise<Command[]> {
+  const all = userPages.flatMap((name) => readPage(name).inlineCommands)
+  const complete: Command[] = []
+  for (const [text, [first]] of Map.groupBy(all, (command) => command.text)) {
+    if (first !== undefined && (await parseJangada(text)).isComplete) complete.push(first)
+  }
+  return complete
+}
+
+const inProject = { before: 'export COMPOSE_FILE=examples/compose/compose.yaml' }
+const runs = (unit: string) => ({
+  before: `cp worker@.service ${unit.replace(/@.*/, '@')}.service; jangada start ./${unit}.service`,
+})
+
+export const inlineStory = (commands: readonly Command[]): Story => ({
+  page: 'docs/README.md',
+  commands: commands.filter(({ text }) => !needsAnotherSituation.test(text)),
+  prepare: `cp examples/web.service .; cp examples/hello@.service worker@.service; cp worker@.service web@.service
+    jangada submit web@.service; jangada user add alice`,
+  fill: {
+    'FILE…': 'web.service',
+    FILE: 'web.service',
+    UNIT: 'web',
+    MACHINE: 'n2',
+    SUBNET: '10.77.0.0/24',
+    'FIRST-LAST': '10.77.0.20-10.77.0.99',
+    POLICY: 'sticky',
+    REGISTRY: 'ghcr.io',
+    SIZE: '2GiB',
+    COMMAND: 'start',
+    PAGE: 'units',
+    NAME: 'alice',
+    '10.9.0.12': '10.77.0.2',
+  },
+  steps: {
+    'jangada compose': inProject,
+    'jangada compose rollback': { before: 'jangada compose scale store=2' },
+    'jangada registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
+    'jangada secret set': { answers: { alice: 'secret' } },
+    'jangada secret allow db-password': { before: 'echo secret | jangada secret set db-password' },
+    'jangada snapshot': { fill: { FILE: 'cluster.snapshot' } },
+    'jangada user add': { before: 'rm -f alice.pem' },
+    'jangada members demote NAME': { fill: { NAME: 'n2' }, isRepeated: true },
+    'jangada members promote': { before: 'jangada quorum --voters 3' },
+    'jangada leader transfer': { before: 'jangada members promote n2', isRepeated: true },
+    'jangada logs -f': { followsWhile: 'true' },
+    'jangada logs --previous': {
+      before: `jangada exec web -- kill 1`,
+      isRepeated: true,
+    },
+    'jangada why d': runs('d'),
+    'jangada logs postgres@1': runs('postgres@1'),
+    'jangada drain': { before: 'jangada destroy fast-disk db-a db-b; jangada compose down' },
+  },
+})

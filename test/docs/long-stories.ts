@@ -1,0 +1,190 @@
+/** The stories that `npm run test:long -- docs` tells. `test/long/docs.ts` gives each part its rack. */
+import type { Command } from './pages.ts'
+import { inSections, type Story } from './story.ts'
+
+const beginsWith =
+  (pattern: RegExp) =>
+  ({ text }: Command): boolean =>
+    pattern.test(text)
+
+/** These pages start the rack themselves. */
+const demo: readonly Story[] = [
+  {
+    page: 'docs/getting-started.md',
+    steps: {
+      'dist/jangada rack exec': { answers: { 'root@n1': 'hostname; exit' } },
+      'jangada logs': { prints: /greeter 1 runs on n\d/, isRepeated: true },
+      'jangada units': { prints: /(greeter@\d.* running +n\d\n){6}/, isRepeated: true },
+      'jangada events': { prints: /n2.* lost/, isRepeated: true },
+    },
+  },
+  {
+    page: 'README.md',
+    selects: inSections('Compose files'),
+    steps: {
+      'dist/jangada rack exec n1 -- jangada compose -f': { before: 'dist/jangada rack up' },
+    },
+  },
+  { page: 'README.md', selects: beginsWith(/^dist\/jangada rack (power|down)/) },
+]
+
+const start: readonly Story[] = [{ page: 'README.md', selects: inSections('Two commands') }]
+
+const release: readonly Story[] = [
+  {
+    page: 'docs/releases.md',
+    // The key must not replace one of the user's.
+    steps: {
+      'ssh-keygen -t': {
+        on: 'computer',
+        fill: { '~/.ssh': '$PWD' },
+        answers: { 'Enter passphrase': '', 'same passphrase': '' },
+      },
+      'npm run release': { fill: { '~/.ssh': '$PWD' } },
+      echo: {
+        on: 'computer',
+        before: 'cp -rL dist/release .; cd release',
+        fill: { 'AAAA…': `'$(cut -d ' ' -f 2 ../release_ed25519.pub)'` },
+      },
+      'ssh-keygen -Y': { on: 'computer', prints: /^Good "jangada-release" signature/ },
+      sha256sum: { on: 'computer', prints: /^jangada: OK/m },
+    },
+  },
+]
+
+/** The blank machine that the pages name. */
+export const blank = { mac: '52:54:00:12:34:56', uuid: '4c4c4544-0000-4000-8000-000000000001' }
+const blankId = blank.uuid.replaceAll('-', '')
+const isAdmission = beginsWith(/^jangada (machines --pending|admit)/)
+const nodeAnswers = 'eventually jangada quorum'
+const install =
+  'install dist/jangada /usr/local/bin/; cp systemd/jangada.service /etc/systemd/system/'
+
+/** Three hosts with nothing of Jangada become a cluster, which is then upgraded. */
+const installation: readonly Story[] = [
+  {
+    page: 'README.md',
+    selects: (command) =>
+      command.section === 'On real machines' &&
+      !isAdmission(command) &&
+      !/new machine/.test(command.text),
+    steps: {
+      systemctl: { after: nodeAnswers },
+      'jangada token': { saves: 'token' },
+    },
+  },
+  ...['n2', 'n3'].map((on) => ({
+    page: 'README.md',
+    selects: beginsWith(/# on each new machine/),
+    steps: {
+      'jangada join': {
+        on,
+        before: install,
+        answers: { oken: '$(grep -om1 J1[.][^[:space:]]* token)' },
+      },
+      systemctl: { on, after: nodeAnswers },
+    },
+  })),
+  {
+    page: 'docs/operations.md',
+    selects: inSections('Upgrades'),
+    // Appended bytes make another build with the same behaviour.
+    prepare: `eventually sh -c 'jangada quorum | grep "3 voters"'
+      mkdir -p release; cp dist/jangada release; echo next >>release/jangada
+      (cd release; sha256sum jangada >SHA256SUMS)`,
+    steps: { 'jangada upgrade status': { after: 'cmp release/jangada /usr/local/bin/jangada' } },
+  },
+  {
+    page: 'docs/fleet.md',
+    selects: beginsWith(/^ssh /),
+    prepare: `ssh-keygen -q -N '' -t ed25519 -f key; cp key.pub authorized_keys
+      id sshd || useradd --system sshd; mkdir -p /run/sshd; usermod -p '*' root
+      LD_LIBRARY_PATH=$(echo openssh/usr/lib/*-linux-gnu) $PWD/openssh/usr/sbin/sshd -r -f /dev/null -h $PWD/key \\
+        -o StrictModes=no -o AuthorizedKeysFile=$PWD/authorized_keys`,
+    steps: {
+      ssh: {
+        on: 'n2',
+        before: `eval $(ssh-agent); ssh-add key; ssh-keyscan 10.77.0.1 >/etc/ssh/ssh_known_hosts`,
+        after: 'eventually curl -sf --unix-socket /tmp/jangada.sock http://node/fleet/v1/state',
+      },
+    },
+  },
+]
+
+const loopDisk = (commands: string): string =>
+  `truncate -s 1G /run/disk.img; disk=$(losetup --find --show /run/disk.img); ${commands}`
+
+/** A virtual machine boots from that cluster. */
+const blankMachine: readonly Story[] = [
+  {
+    page: 'docs/boot.md',
+    selects: inSections('From power-on to work', 'Admitting machines', 'Disks'),
+    prepare: `until jangada machines --pending | grep 4c4c4544; do sleep 2; done
+      key=$(jangada machines --pending --json | jq -r .machines[0].keyHash)`,
+    steps: {
+      'jangada boots': { prints: /52:54:00:12:34:56|jangada-123456/ },
+      'jangada boots --follow': { followsWhile: 'true' },
+      // These are alternatives to the first `admit`. Only the whole id names a machine that no longer waits.
+      'jangada admit 4c4c4544 --': { fill: { '4c4c4544': blankId, HASH: '$key' } },
+      e2fsck: {
+        before: loopDisk(`mkfs.ext4 -q -L JANGADA $disk
+          mkdir -p /dev/disk/by-label; ln -s $disk /dev/disk/by-label/JANGADA; ln -s $disk /dev/DISK`),
+        answers: {},
+      },
+      blkdiscard: { after: '[ -z "$(wipefs $disk)" ]; losetup --detach $disk' },
+    },
+  },
+  {
+    page: 'README.md',
+    selects: isAdmission,
+    steps: { 'jangada admit': { fill: { ID: blankId } } },
+    cleanUp: `until jangada machines | grep '4c4c4544.* ready'; do sleep 2; done`,
+  },
+  { page: 'docs/operations.md', selects: inSections('Upgrading the system image') },
+]
+
+const hashOf = (file: string) => ({ HASH: `$(sha256sum ${file} | cut -c 1-64)` })
+
+const images: readonly Story[] = [
+  {
+    page: 'docs/boot.md',
+    selects: inSections('Images'),
+    steps: {
+      // Hosts do not reach Debian's packages.
+      'jangada image build': { on: 'computer', before: 'PATH=$PWD/dist:$PATH' },
+      'jangada image import image': { fill: hashOf('image.tar.zst') },
+      'jangada image import debian': { fill: hashOf('debian.tar.zst') },
+      // A file system with the kernel and the root of our own image stands in for Debian's live system.
+      mount: {
+        before: `mkdir -p iso/live; tar -x -C iso/live -f image.tar.zst
+          mv iso/live/{root,filesystem}.squashfs
+          mkfs.ext4 -q -d iso debian-live-12-amd64-standard.iso 256M`,
+      },
+    },
+    cleanUp: 'umount /mnt',
+  },
+]
+
+const postgresql: readonly Story[] = [
+  {
+    page: 'docs/postgresql.md',
+    prepare: 'cd examples/postgresql',
+    steps: {
+      'jangada exec postgres@1 -- patronictl -c /etc/patroni.yml list': {
+        prints: /^(?=[^]*Leader)(?=[^]*Sync Standby)/,
+        isRepeated: true,
+      },
+      psql: {
+        before: `source passwords; PGPASSWORD=$PATRONI_SUPERUSER_PASSWORD
+          psql() { docker run --rm -it --network host -e PGPASSWORD patroni:15 /usr/lib/postgresql/15/bin/psql "$@"; }`,
+        answers: { 'postgres=#': 'SELECT 6 * 7; \\q' },
+        prints: /42/,
+      },
+      'jangada exec postgres@1 -- patronictl -c /etc/patroni.yml switchover': {
+        prints: /Successfully switched over/,
+      },
+    },
+  },
+]
+
+export const longStories = { start, demo, release, installation, blankMachine, images, postgresql }

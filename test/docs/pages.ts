@@ -1,0 +1,94 @@
+/** Finds the commands and the files that a Markdown page shows. CONTRIBUTING.md has the rules for authors. */
+import { globSync, readFileSync } from 'node:fs'
+import path from 'node:path'
+import MarkdownIt from 'markdown-it'
+
+export const repository = path.join(import.meta.dirname, '../..')
+
+export interface Command {
+  /** `docs/kv.md:13`. For inline code, the line is the first one of its paragraph or table row. */
+  readonly location: string
+  /** The heading above the command. */
+  readonly section: string
+  /** The shell's input, with its comment and its continued lines. */
+  readonly text: string
+  /** 0, unless the command's comment says `exits with N`. */
+  readonly exitCode: number
+  /** The lines that a `console` block shows below the command. */
+  readonly output: string[]
+  /** The reason from a comment above the block: <!-- not run: `BEGINNING OF THE COMMAND`, because REASON --> */
+  readonly notRunBecause: string | undefined
+}
+
+export interface Page {
+  /** The commands of the `sh` and `console` blocks. */
+  readonly commands: Command[]
+  /** The `jangada …` commands within sentences and tables. */
+  readonly inlineCommands: Command[]
+  /** The blocks that have a name, as `# NAME` in their first line or as `title=NAME` after their language. */
+  readonly files: Map<string, string>
+  /** The blocks that might hide a command from the tests. */
+  readonly problems: string[]
+}
+
+/** The pages for users, whose commands run. The other pages record decisions and measurements. */
+export const userPages = ['README.md', ...globSync('docs/*.md', { cwd: repository }).toSorted()]
+
+const markdown = new MarkdownIt({ html: true })
+const jangadaCommand = /^(\$ )?(dist\/)?jangada [\w-]/m
+
+export const readPage = (name: string): Page =>
+  parsePage(name, readFileSync(path.join(repository, name), 'utf8'))
+
+export function parsePage(name: string, source: string): Page {
+  const page: Page = { commands: [], inlineCommands: [], files: new Map(), problems: [] }
+  const tokens = markdown.parse(source, {})
+  let section = ''
+  let line = 0
+  for (const [at, { type, info, content, children, map }] of tokens.entries()) {
+    const before = tokens[at - 1]
+    line = map === null ? line : map[0] + 1
+    if (before?.type === 'heading_open') section = content
+    const [, skipped, reason] =
+      /^ *<!-- not run: `(.+?)`, because (.+) -->/.exec(before?.content ?? '') ?? []
+    const command = (text: string, offset: number): Command => ({
+      location: `${name}:${line + offset}`,
+      section,
+      text,
+      exitCode: Number(/ # .*exits with (\d+)/.exec(text)?.[1] ?? 0),
+      output: [],
+      notRunBecause: skipped !== undefined && text.startsWith(skipped) ? reason : undefined,
+    })
+    for (const child of children ?? []) {
+      const text = /[$<]\((jangada [^)]*)\)/.exec(child.content)?.[1] ?? child.content
+      if (child.type === 'code_inline' && jangadaCommand.test(text))
+        page.inlineCommands.push(command(text, 0))
+    }
+    if (type !== 'fence' && type !== 'code_block') continue
+    const [language = ''] = info.split(' ')
+    const file = /title=(\S+)/.exec(info)?.[1] ?? /^# (\S+\.\w+)\n/.exec(content)?.[1]
+    if (file !== undefined) page.files.set(file, content)
+    else if (language === 'sh' || language === 'console') {
+      page.commands.push(...commandsOfBlock(content, language === 'console' ? '$ ' : '', command))
+    } else if (/^(|bash|shell|zsh|fish)$/.test(language) || jangadaCommand.test(content)) {
+      page.problems.push(`${name}:${line}: write sh or console for commands, and text for output`)
+    }
+  }
+  return page
+}
+
+function commandsOfBlock(
+  content: string,
+  prompt: string,
+  command: (text: string, offset: number) => Command,
+): Command[] {
+  const commands: Command[] = []
+  let offset = 1
+  // A command continues after a backslash or a pipe, and in indented lines.
+  for (const text of content.split(/(?<![\\|])\n(?! +\S)/)) {
+    if (!text.startsWith(prompt)) commands.at(-1)?.output.push(text)
+    else if (!/^(#|$)/.test(text)) commands.push(command(text.slice(prompt.length), offset))
+    offset += text.split('\n').length
+  }
+  return commands
+}

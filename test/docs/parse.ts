@@ -1,0 +1,68 @@
+/** Checks a command with the real parser of `jangada`, and stops before its handler. */
+import { spawnSync } from 'node:child_process'
+import { isJangadaError } from '../../src/base/errors.ts'
+import { normalizeComposeArguments } from '../../src/tools/cli/compose/compose.ts'
+import { createParser } from '../../src/tools/cli/main.ts'
+
+/** Values for the placeholders whose form the parser checks. */
+const examples: Readonly<Record<string, string>> = {
+  COMMAND: 'start',
+  PAGE: 'units',
+  POLICY: 'sticky',
+  SIZE: '2GiB',
+}
+
+/** The arguments of a simple command, up to its comment, redirection or pipe. */
+function argumentsOf(text: string): string[] {
+  const words = text.replaceAll('\\\n', '').match(/(?:'[^']*'|"[^"]*"|\S)+/g) ?? []
+  const end = words.findIndex((word) => /^[#|<>&;]/.test(word))
+  return words
+    .slice(1, end < 0 ? undefined : end)
+    .filter((word) => word !== '…')
+    .map((word) => examples[word] ?? word.replace(/['"]/g, ''))
+}
+
+async function refusalOf(args: readonly string[]): Promise<string | undefined> {
+  const accepted = new Error('the parser has accepted the command')
+  const parser = createParser({ version: '0.1.0' }).middleware(() => {
+    throw accepted
+  })
+  try {
+    await parser.parseAsync([...normalizeComposeArguments(args)], {}, () => undefined)
+    return undefined
+  } catch (error) {
+    if (error === accepted) return undefined
+    if (isJangadaError(error)) return error.message
+    throw error
+  }
+}
+
+/** A command has at most this many required arguments. */
+const missingMax = 4
+
+export interface Parsed {
+  /** The parser's message. Undefined if the command is valid. */
+  readonly refusal: string | undefined
+  /** False if the text only names a command or an option, as in "`jangada why` explains". */
+  readonly isComplete: boolean
+}
+
+/** Adds what a name lacks, because the parser looks for unknown words only in a complete command. */
+export async function parseJangada(text: string): Promise<Parsed> {
+  const args = argumentsOf(text)
+  for (let added = 0; ; added += 1) {
+    const refusal = await refusalOf(args)
+    if (refusal?.endsWith('needs a subcommand') && args.at(-1) === /"(.*)"/.exec(refusal)?.[1]) {
+      return { refusal: undefined, isComplete: false }
+    }
+    const option = /^(?:the option|missing options:) ([\w-]+)(?: is missing|,)/.exec(refusal ?? '')
+    if (added === missingMax) return { refusal, isComplete: false }
+    if (option !== null) args.push(`--${option[1]}`)
+    else if (/^not enough arguments|needs a value$/.test(refusal ?? '')) args.push('1')
+    else return { refusal, isComplete: added === 0 }
+  }
+}
+
+/** Bash's message about the syntax of a command. Empty if it is valid. */
+export const shellSyntaxErrorOf = (text: string): string =>
+  spawnSync('bash', ['-n', '-c', text], { encoding: 'utf8' }).stderr

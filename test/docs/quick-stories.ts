@@ -1,0 +1,141 @@
+/** The stories that `npm test` tells, one after the other, on one cluster of three hosts. */
+import type { Command } from './pages.ts'
+import { inSections, type Story } from './story.ts'
+
+const onHosts = ({ text }: Command): boolean => text.startsWith('jangada ')
+const outside =
+  (...sections: readonly string[]) =>
+  (command: Command): boolean =>
+    !inSections(...sections)(command)
+
+const readme: Story = {
+  page: 'README.md',
+  selects: (command) => command.section === 'Every day' && onHosts(command),
+  // The units of this story keep running for the following ones.
+  prepare: `jangada metadata n1 disk=hdd; jangada metadata n2 disk=ssd
+    jangada start examples/{fast-disk,db-a,node-agent}.service`,
+  cleanUp: 'jangada destroy --no-block hello@{3..6} fast-disk',
+}
+
+const gettingStarted: Story = {
+  page: 'docs/getting-started.md',
+  selects: (command) => onHosts(command) && command.section !== 'Cut the power',
+  steps: { 'jangada logs': { prints: /greeter 1 runs on n\d/, isRepeated: true } },
+}
+
+const boot: Story = {
+  page: 'docs/boot.md',
+  selects: inSections(
+    'Subnets',
+    'Profiles',
+    'Machines behind a router',
+    'Cloud-config',
+    'Containers',
+  ),
+  steps: {
+    'jangada leases free': { before: 'jangada leases reserve 52:54:00:00:00:01 10.77.0.150' },
+    'jangada profiles show': {
+      before: 'jangada metadata n3 gpu=yes',
+      fill: { n7: 'n3' },
+      prints: /boots with the profile gpu/,
+    },
+    iptables: { on: 'n3' },
+  },
+}
+
+const compose: Story = {
+  page: 'docs/compose.md',
+  steps: {
+    'jangada compose ps': { prints: /store[^]*web/ },
+    'sudo tar': {
+      before: `mkdir -p ../../move/data; cd ../../move; echo rows >data/table
+        echo 'services: { db: { image: busybox, volumes: ["./data:/var/lib/db"] } }' >compose.yaml
+        sudo() { "$@"; }`,
+    },
+  },
+}
+
+const etcd: Story = {
+  page: 'docs/etcd.md',
+  steps: {
+    'etcdctl get': { prints: /hello/ },
+    'export ETCDCTL_API=2': {
+      before: `jangada settings etcd=local; unset ETCDCTL_{ENDPOINTS,CACERT,USER}
+        eventually curl -sf 127.0.0.1:2379/version`,
+    },
+    'curl http': { prints: /aGVsbG8=/ },
+    "curl 'http": {
+      followsWhile: 'etcdctl set /services/db 10.0.0.8:5432',
+      prints: /"action":"set"/,
+    },
+  },
+  cleanUp: 'etcdctl rm --recursive /services',
+}
+
+const fleet: Story = {
+  page: 'docs/fleet.md',
+  selects: ({ text }) => !text.startsWith('ssh '),
+  steps: { curl: { prints: /"primaryIP":"10\.77\.0\.2"/ } },
+  cleanUp: 'jangada user rm alice',
+}
+
+const hostUnits: Story = {
+  page: 'docs/host-units.md',
+  steps: { 'jangada logs': { prints: /10\.77\.0\.\d:80/, isRepeated: true } },
+  cleanUp: 'jangada destroy --no-block announce@1 web@1 backup.timer backup.service',
+}
+
+const kv: Story = {
+  page: 'docs/kv.md',
+  steps: { 'jangada kv watch': { followsWhile: 'jangada kv put app/x 1', prints: /app\/x/ } },
+}
+
+const operations: Story = {
+  page: 'docs/operations.md',
+  selects: outside('Upgrades', 'Upgrading the system image'),
+  prepare: 'echo secret >token.txt',
+  steps: {
+    'jangada audit --follow': { followsWhile: 'jangada kv put x 1' },
+    'jangada exec web': { answers: { '/ #': 'expr 40 + 2; exit' }, prints: /42/ },
+    'jangada exec db-a': { after: 'tar -t -f db.tar' },
+    'jangada registry login registry': { answers: { 'User name': 'ada', Password: 'secret' } },
+  },
+}
+
+const security: Story = {
+  page: 'docs/security.md',
+  steps: {
+    'jangada token rm': { fill: { ID: '$(jangada token ls --json | jq -r .tokens[-1].id)' } },
+    curl: { prints: /"units":\[/ },
+    'jangada metadata': { fill: { '4c4c4544': '$(cut -c 1-8 /etc/machine-id)' } },
+  },
+}
+
+const api: Story = {
+  page: 'docs/api.md',
+  steps: {
+    'curl -s http': { after: 'jq -e .paths openapi.json' },
+    'curl -s --unix-socket': { prints: /"name":"n2"/ },
+    'curl -s --cert': { prints: /"units":\[/ },
+  },
+}
+
+const logs: Story = {
+  page: 'docs/logs.md',
+  steps: {
+    "jangada logs 'hello@*'": { prints: /^hello@2 n\d \| hello 2: /m, isRepeated: true },
+  },
+}
+
+export const quickStories: readonly Story[] = [
+  gettingStarted,
+  readme,
+  compose,
+  { page: 'docs/placement.md' },
+  {
+    page: 'docs/units.md',
+    steps: { 'jangada secret set': { answers: { 'db-password': 'secret' } } },
+  },
+  { page: 'docs/command-line.md' },
+  ...[logs, api, etcd, fleet, hostUnits, kv, boot, operations, security],
+]

@@ -1,0 +1,31 @@
+/** The commands of the documentation work on a real cluster. `test/long/docs.ts` runs those that take long. */
+import path from 'node:path'
+import t from 'tap'
+import { votersOf, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
+import { debianPrograms } from '../bench/debian-programs.ts'
+import { startRack } from '../scenarios/rack-fixture.ts'
+import { quickStories } from './quick-stories.ts'
+import { removeDirectories, tell } from './story.ts'
+
+t.setTimeout(900_000)
+t.teardown(removeDirectories)
+
+const etcdctl = path.join(await debianPrograms(['etcd-server', 'etcd-client']), 'usr/bin/etcdctl')
+const rack = await startRack(t, { hosts: 3, cluster: {} })
+const install = `cp ${etcdctl} /usr/local/bin; docker tag busybox:jangada busybox`
+await Promise.all(rack.spec.hosts.map(({ name }) => rack.sh(name, ['sh', '-ec', install])))
+await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
+
+void t.test('every node serves the pages on both ports, without a credential', async (t) => {
+  for (const { address } of rack.spec.hosts) {
+    for (const origin of [`http://${address}:7380`, `https://${address}:7381`]) {
+      const page = await rack.sh('n1', ['curl', '-fsSLk', '--compressed', `${origin}/docs`])
+      t.match(page, '<a href="getting-started.html">', origin)
+    }
+  }
+})
+
+const stage = { rack: async () => rack, timeoutMs: 60_000 }
+for (const story of quickStories) {
+  void t.test(story.page, { timeout: 300_000 }, (t) => tell(t, stage, story))
+}

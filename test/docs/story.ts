@@ -1,0 +1,214 @@
+/**
+ * Types the commands of a page into a shell, in their order, as a reader would. A story adds only what the page takes for
+ * granted: a unit that runs, the value of a placeholder, the answer to a question.
+ */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import path from 'node:path'
+import type { Test } from 'tap'
+import { systemClock } from '../../src/platform/clock.ts'
+import type { RunResult } from '../../src/tools/rack/processes.ts'
+import type { Rack } from '../../src/tools/rack/rack.ts'
+import { orUndefined, timeLimit, until } from '../../src/tools/rack/until.ts'
+import { type Command, readPage, repository } from './pages.ts'
+
+export interface Step {
+  /** A host of the rack, or `computer`. The default is `n1`, and `computer` for `npm` and `dist/jangada`. */
+  readonly on?: string
+  /** Runs first, in the command's shell. */
+  readonly before?: string
+  /** The text for each placeholder. The shell expands it. */
+  readonly fill?: Readonly<Record<string, string>>
+  /** The command gets a terminal. The reader waits for each of these prompts, and types its answer, which the shell expands. */
+  readonly answers?: Readonly<Record<string, string>>
+  /** The command does not end by itself. This script is repeated until the command prints, and Ctrl-C follows. */
+  readonly followsWhile?: string
+  /** The page tells the reader to wait, so the command is repeated until it has the expected result. */
+  readonly isRepeated?: true
+  readonly prints?: RegExp
+  /** The reader copies the output to this file of the page's directory. */
+  readonly saves?: string
+  /** Runs after the command in its shell, and must succeed. */
+  readonly after?: string
+}
+
+export interface Story {
+  readonly page: string
+  /** The default is the commands in the blocks of the page. */
+  readonly commands?: readonly Command[]
+  /** The default is all of these commands. */
+  readonly selects?: (command: Command) => boolean
+  /** These scripts run on `n1`, before the first and after the last command. */
+  readonly prepare?: string
+  readonly cleanUp?: string
+  /** The placeholders of all commands; see `Step`. */
+  readonly fill?: Step['fill']
+  /** Each step applies to the commands that begin with its key. The longest key wins. */
+  readonly steps?: Readonly<Record<string, Step>>
+}
+
+export interface Stage {
+  /** Resolves with the rack, which a command of the page may have started. */
+  readonly rack: () => Promise<Rack>
+  /** The time limit of each command, on an idle computer. */
+  readonly timeoutMs: number
+}
+
+export const inSections =
+  (...sections: readonly string[]) =>
+  ({ section }: Command): boolean =>
+    sections.includes(section)
+
+export const commandsOf = ({ page, commands, selects = () => true }: Story): Command[] =>
+  (commands ?? readPage(page).commands).filter(
+    (each) => each.notRunBecause === undefined && selects(each),
+  )
+
+/** Hosts share the repository with the computer, so a page has the same directory everywhere. */
+const workDirectory = path.join(repository, `.cache/docs-${process.pid}`)
+export const directoryOf = (page: string): string =>
+  path.join(workDirectory, path.basename(page, '.md'))
+export const removeDirectories = (): void => rmSync(workDirectory, { recursive: true, force: true })
+
+/** The directory looks like the repository, and has the files that the page shows. */
+export function prepareDirectory(page: string): string {
+  const directory = directoryOf(page)
+  if (existsSync(directory)) return directory
+  mkdirSync(directory, { recursive: true })
+  cpSync(path.join(repository, 'examples'), path.join(directory, 'examples'), { recursive: true })
+  for (const name of ['dist', 'docs', 'systemd']) {
+    symlinkSync(path.join(repository, name), path.join(directory, name))
+  }
+  // Otherwise curl exits with 0 after an HTTP error.
+  writeFileSync(path.join(directory, '.curlrc'), 'fail\n')
+  for (const [name, text] of readPage(page).files) writeFileSync(path.join(directory, name), text)
+  return directory
+}
+
+/**
+ * Runs the script `$2` in a new bash, with the directory, the variables and the functions that the one before it has left
+ * in `$1`. The output goes through a file, because a command in the background would keep a pipe open.
+ */
+const session = `
+exec >"$1.output" 2>&1
+export CURL_HOME=\${1%.*}
+inherited=$(export -p)
+cd "\${1%.*}"
+[ -e "$1" ] && source "$1"
+trap '{ export -p | grep -vxF "$inherited"; declare -f; echo "cd \${PWD@Q}"; } >"$1"' EXIT
+eventually() { until "$@"; do sleep 0.2; done; }
+set -a -e -o pipefail
+eval "$2"`
+
+type Result = Pick<RunResult, 'code' | 'timedOut'> & { readonly output: string }
+
+async function runScript(
+  stage: Stage,
+  page: string,
+  place: string,
+  script: string,
+): Promise<Result> {
+  const state = `${prepareDirectory(page)}.${place}`
+  const argv = ['bash', '-c', session, 'bash', state, script]
+  const { timeoutMs } = stage
+  const { code, timedOut } = await (place === 'computer'
+    ? runOnComputer(argv, timeoutMs)
+    : (await stage.rack()).exec(place, argv, { timeoutMs }))
+  const output = readFileSync(`${state}.output`, 'utf8')
+  // A command in the background keeps writing to the removed file.
+  rmSync(`${state}.output`)
+  return { code, timedOut, output }
+}
+
+/** Unlike a program of the rack, this one has the user's variables, which npm and apt may need. */
+async function runOnComputer([program = '', ...args]: readonly string[], timeoutMs: number) {
+  const child = spawn(program, args, { stdio: 'ignore', timeout: timeLimit(timeoutMs) })
+  await once(child, 'exit')
+  return { code: child.exitCode ?? 1, timedOut: child.killed }
+}
+
+const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`
+
+function scriptOf({ text }: Command, { fill = {}, answers, followsWhile }: Step): string {
+  const line = Object.entries(fill).reduce(
+    (all, [name, value]) => all.replace(name, () => value),
+    text,
+  )
+  if (answers !== undefined) {
+    const typing = Object.entries(answers).map(
+      ([prompt, answer]) => `eventually grep -qF ${quoted(prompt)} $screen; echo "${answer}"`,
+    )
+    // `script` may never end after the end of its input, and a FIFO that it has open for writing has none.
+    return `screen=$(mktemp); mkfifo $screen.keys; (${typing.join('; ') || 'true'}) >$screen.keys &
+      SHELL=/bin/bash script -qec ${quoted(line)} /dev/null <>$screen.keys | tee $screen; rm $screen*`
+  }
+  if (followsWhile === undefined) return line
+  // With job control, the command has a process group of its own, as at a terminal.
+  return `followed=$(mktemp); set -m; (${line}\n) >$followed & set +m
+    while [ ! -s $followed ] && kill -0 $!; do (${followsWhile}) >/dev/null; sleep 0.1; done
+    kill -INT -- -$! || true; wait $! || [ $? = 130 ]; cat $followed; [ -s $followed ]`
+}
+
+/** The titles of a table's columns. */
+const headersOf = (lines: readonly string[]): string[] =>
+  lines.filter((line) => /^[A-Z]+  [A-Z0-9 ]+$/.test(line)).map((line) => line.replace(/ +/g, ' '))
+
+/** The difference between the result and what the page says. */
+function mismatchOf(command: Command, { prints }: Step, result: Result): string | undefined {
+  if (result.timedOut) return 'it did not end'
+  if (result.code !== command.exitCode) return `it exited with ${result.code}`
+  if (prints?.test(result.output) === false) return `it did not print ${prints}`
+  const printed = headersOf(result.output.split('\n'))
+  const missing = headersOf(command.output).find((header) => !printed.includes(header))
+  return missing && `it printed no table with the columns ${missing}`
+}
+
+/** Makes an assertion for each command, up to the first failure. Rejects if a script of the story itself fails. */
+export async function tell(t: Test, stage: Stage, story: Story): Promise<void> {
+  const { page, steps = {} } = story
+  async function mustRun(place: string, script: string | undefined): Promise<void> {
+    if (script === undefined) return
+    const { code, output } = await runScript(stage, page, place, script)
+    if (code !== 0) throw new Error(`${page}: ${script}\nexited with ${code}:\n${output}`)
+  }
+  await mustRun('n1', story.prepare)
+  for (const command of commandsOf(story)) {
+    const own = steps[keyOf(story, command) ?? '']
+    const step = { ...own, fill: { ...story.fill, ...own?.fill } }
+    const place = step.on ?? (/^(npm|dist\/jangada) /.test(command.text) ? 'computer' : 'n1')
+    await mustRun(place, step.before)
+    let failure: string | undefined
+    const attempt = async (): Promise<true | undefined> => {
+      const result = await runScript(stage, page, place, scriptOf(command, step))
+      if (step.saves) writeFileSync(path.join(directoryOf(page), step.saves), result.output)
+      const mismatch = mismatchOf(command, step, result)
+      failure = mismatch && `${mismatch}:\n${result.output.slice(-3000)}`
+      return failure === undefined || undefined
+    }
+    const wait = { what: command.text, timeoutMs: stage.timeoutMs, pollMs: 200 }
+    if ((await attempt()) === undefined && step.isRepeated) {
+      await orUndefined(until(systemClock(), wait, attempt))
+    }
+    t.ok(failure === undefined, `${command.location}: ${command.text.split(/ +# |\n/)[0]}`, {
+      failure,
+    })
+    // The following commands would wait for the results of this one.
+    if (failure !== undefined) return
+    await mustRun(place, step.after)
+  }
+  await mustRun('n1', story.cleanUp)
+}
+
+export const keyOf = ({ steps = {} }: Story, { text }: Command): string | undefined =>
+  Object.keys(steps)
+    .filter((key) => text.startsWith(key))
+    .toSorted((a, b) => b.length - a.length)[0]
