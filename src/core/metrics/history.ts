@@ -1,0 +1,142 @@
+/** One day of metrics in memory: an archive for each table and resolution. All times are on the wall clock. */
+import { assertPresent } from '../../base/assert.ts'
+import { Archive, type ArchiveContents } from './archive.ts'
+import { findRow, type Frame, hasValidLength, type RowKey, RowsBuilder } from './frame.ts'
+import {
+  finestStepMs,
+  resolutions,
+  stepStart,
+  type TableName,
+  tableNames,
+  tables,
+  type Values,
+} from './series.ts'
+
+/** Points at `startMs`, `startMs + stepMs` and so on, up to the present. All series have the same length. */
+export interface Graph {
+  readonly startMs: number
+  readonly stepMs: number
+  /** Null: the cluster has no value for this step. */
+  readonly series: Readonly<Record<string, readonly (number | null)[]>>
+}
+
+/** A graph spans at most this many steps. It has one point more. */
+export const graphStepsMax = 720
+
+export class History {
+  /** Finest first within each table. */
+  readonly #archives = tableNames.flatMap((table) =>
+    resolutions.map((resolution) => new Archive(table, resolution)),
+  )
+
+  /** The size of the rows of all frames. */
+  get bytes(): number {
+    return this.#archives.reduce((sum, { bytes }) => sum + bytes, 0)
+  }
+
+  get contents(): readonly ArchiveContents[] {
+    return this.#archives.map(({ contents }) => contents)
+  }
+
+  /** Returns false for a frame that is malformed, that is known, or for which there is no room. */
+  add(frame: Frame, nowMs: number): boolean {
+    const isValid = hasValidLength(frame) && frame.atMs % frame.stepMs === 0
+    return isValid && (this.#archive(frame)?.add(frame, nowMs) ?? false)
+  }
+
+  get(place: Omit<Frame, 'rows'>): Frame | undefined {
+    return this.#archive(place)?.get(place.atMs)
+  }
+
+  /** The newest of the finest frames that are at most `ageMsMax` old. */
+  latest(table: TableName, nowMs: number, ageMsMax: number): Frame | undefined {
+    const stepMs = finestStepMs
+    for (let atMs = stepStart(nowMs, stepMs); atMs >= nowMs - ageMsMax; atMs -= stepMs) {
+      const frame = this.get({ table, stepMs, atMs })
+      if (frame !== undefined) return frame
+    }
+    return undefined
+  }
+
+  /** The frames that a history with `contents` lacks, the nearest to `nowMs` first. */
+  missingFrom(contents: readonly ArchiveContents[], nowMs: number): readonly Frame[] {
+    return contents
+      .flatMap((each) => this.#archive(each)?.missingFrom(each) ?? [])
+      .toSorted((a, b) => Math.abs(nowMs - a.atMs) - Math.abs(nowMs - b.atMs))
+  }
+
+  /** Adds the coarse frames of the steps that have ended, as the means of the finer frames. Returns them. */
+  *downsample(nowMs: number): Generator<undefined, readonly Frame[]> {
+    const added: Frame[] = []
+    for (const [at, coarse] of this.#archives.entries()) {
+      const { table, stepMs, wantedFromMs } = coarse
+      const fine = this.#archives[at - 1]
+      if (fine?.table !== table) continue
+      const steps = Map.groupBy(fine.frames, ({ atMs }) => stepStart(atMs, stepMs))
+      for (const [atMs, frames] of steps) {
+        const isDue = atMs >= wantedFromMs && atMs + stepMs <= nowMs
+        if (!isDue || coarse.get(atMs) !== undefined) continue
+        const means = new RowsBuilder(table, 'mean')
+        for (const { rows } of frames) yield* means.addAll(rows)
+        const frame = { table, stepMs, atMs, rows: yield* means.build() }
+        if (coarse.add(frame, nowMs)) added.push(frame)
+      }
+    }
+    return added
+  }
+
+  /**
+   * The last `rangeMs` of one row, at the finest resolution that reaches back so far. The graph of a younger history
+   * starts at its first frame. `rangeMs` is at most `historyMs`.
+   */
+  read(table: TableName, key: RowKey, rangeMs: number, nowMs: number): Graph {
+    const archives = this.#archivesToRead(table, nowMs - rangeMs, nowMs)
+    const { stepMs } = assertPresent(archives.at(-1), 'an archive of the table')
+    const oldestMs = Math.min(nowMs, ...archives.map((archive) => archive.oldestMs))
+    const startMs = stepStart(Math.max(nowMs - rangeMs, oldestMs), stepMs)
+    const points: (Values | undefined)[] = []
+    for (let atMs = startMs; atMs <= nowMs; atMs += stepMs) {
+      points.push(valuesAt(archives, key, atMs))
+    }
+    const series = tables[table].series.map(
+      (name, column) => [name, points.map((values) => values?.[column] ?? null)] as const,
+    )
+    return { startMs, stepMs, series: Object.fromEntries(series) }
+  }
+
+  clear(): void {
+    for (const archive of this.#archives) archive.clear()
+  }
+
+  /** The archive from which to read, preceded by the finer ones. */
+  #archivesToRead(table: TableName, fromMs: number, nowMs: number): readonly Archive[] {
+    const archives = this.#archives.filter((archive) => archive.table === table)
+    const chosen = archives.findIndex(({ oldestMs, stepMs }, at) => {
+      const hasOlderData = (coarser: Archive): boolean =>
+        coarser.oldestMs + coarser.stepMs <= oldestMs && coarser.oldestMs < Infinity
+      const reachesBack = oldestMs <= fromMs + stepMs || !archives.slice(at + 1).some(hasOlderData)
+      return reachesBack && nowMs - Math.max(fromMs, oldestMs) <= graphStepsMax * stepMs
+    })
+    return chosen < 0 ? archives : archives.slice(0, chosen + 1)
+  }
+
+  #archive({ table, stepMs }: Pick<Frame, 'table' | 'stepMs'>): Archive | undefined {
+    return this.#archives.find((each) => each.table === table && each.stepMs === stepMs)
+  }
+}
+
+/** Reads the last of `archives`. A step without a frame, such as the current step, is the mean of the finer frames. */
+function valuesAt(archives: readonly Archive[], key: RowKey, atMs: number): Values | undefined {
+  const [archive, finer] = [archives.at(-1), archives.at(-2)]
+  if (archive === undefined) return undefined
+  const frame = archive.get(atMs)
+  if (frame !== undefined) return findRow(archive.table, frame.rows, key)
+  if (finer === undefined) return undefined
+  const parts = Array.from({ length: archive.stepMs / finer.stepMs }, (_, part) =>
+    valuesAt(archives.slice(0, -1), key, atMs + part * finer.stepMs),
+  ).filter((values) => values !== undefined)
+  return parts[0]?.map((_value, column) => {
+    const known = parts.flatMap((values) => values[column] ?? [])
+    return known.length === 0 ? null : known.reduce((a, b) => a + b) / known.length
+  })
+}

@@ -1,0 +1,49 @@
+import fc from 'fast-check'
+import t from 'tap'
+import { runWithoutPause } from '../../../src/base/parts.ts'
+import { findRow, rowBytesOf, RowsBuilder } from '../../../src/core/metrics/frame.ts'
+import { type TableName, tables } from '../../../src/core/metrics/series.ts'
+
+function stored(table: TableName, value: number | null): number | null | undefined {
+  const builder = new RowsBuilder(table, 'sum')
+  builder.add(7, [value])
+  return findRow(table, runWithoutPause(builder.build()), 7)?.[0]
+}
+
+t.test('usage is stored within 0.05 %, from a ten-thousandth of a core to 256 TiB', async (t) => {
+  const values = fc.double({ min: 1e-4, max: 2 ** 48, noNaN: true })
+  t.doesNotThrow(() =>
+    fc.assert(fc.property(values, (value) => Math.abs(stored('units', value)! / value - 1) < 5e-4)),
+  )
+  t.strictSame(
+    [0, 1e-9, null].map((value) => stored('units', value)),
+    [0, 0, null],
+  )
+  t.ok(stored('units', 1e30)! > 2 ** 48, 'a larger value does not become null or small')
+})
+
+t.test('the counts of the cluster are exact', async (t) => {
+  t.strictSame([stored('cluster', 49_999), stored('cluster', null)], [49_999, null])
+})
+
+t.test('rows of one key are combined, and a null does not count', async (t) => {
+  for (const [combine, expected] of [
+    ['sum', [4, 8, null]],
+    ['mean', [2, 8, null]],
+  ] as const) {
+    const builder = new RowsBuilder('units', combine)
+    builder.add(2 ** 51, [1, null, null])
+    builder.add(5, [100])
+    builder.add(2 ** 51, [3, 8, null])
+    const rows = runWithoutPause(builder.build())
+    t.strictSame(findRow('units', rows, 2 ** 51)?.slice(0, 3), expected)
+    t.equal(findRow('units', rows, 5)?.[0], 100)
+    t.equal(findRow('units', rows, 6), undefined)
+  }
+})
+
+t.test('a frame has no more rows than its table allows', async (t) => {
+  const builder = new RowsBuilder('machines', 'sum')
+  for (let key = 0; key < 5000; key += 1) builder.add(key, [1])
+  t.equal(runWithoutPause(builder.build()).length, tables.machines.rowsMax * rowBytesOf('machines'))
+})
