@@ -13,6 +13,7 @@ import { Assets } from '../node/assets/assets.ts'
 import type { ImageCopies } from '../node/assets/image-copies.ts'
 import type { BootLink } from '../node/boot/bindings.ts'
 import { type Bootd, type BootdOptions, createBootd, type OpenLink } from '../node/boot/bootd.ts'
+import { recordAndCount } from '../node/boot/boot-metrics.ts'
 import type { BootTimeline } from '../node/boot/boot-timeline.ts'
 import { BootsInProgress } from '../node/boot/boots-in-progress.ts'
 import { openKnownServers } from '../node/boot/known-servers.ts'
@@ -126,7 +127,7 @@ export async function openBootService(
     loaders: readBootLoaders(),
     templates: readScriptTemplates(),
     httpPort: config.ports.plain,
-    onBootStep: timeline.record,
+    onBootStep: recordAndCount(timeline, metrics),
     ...dhcpEvents(options),
   })
   for (const name of config.bootLinks) {

@@ -22,6 +22,7 @@ import { storedImages } from '../node/disk-boot/slot-images.ts'
 import type { SlotUpdates } from '../node/disk-boot/slot-updates.ts'
 import { ownImageMethods, workerImages } from '../node/disk-boot/worker-images.ts'
 import { NodeLogs } from '../node/logs/node-logs.ts'
+import { NodeMetrics } from '../node/metrics/node-metrics.ts'
 import { MachineReboot } from '../node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
 import { upgradeSilenceMs } from '../node/upgrade/trial.ts'
@@ -31,6 +32,7 @@ import { udpBroadcasts } from '../platform/broadcasts.ts'
 import { reportLimits } from '../platform/client-limits.ts'
 import { systemClock } from '../platform/clock.ts'
 import { nodeCrypto } from '../platform/crypto.ts'
+import { newSha256 } from '../platform/digest.ts'
 import { ContainerFirewall } from '../platform/container-firewall.ts'
 import { containerBridges } from '../platform/docker-bridges.ts'
 import { udpDatagrams } from '../platform/datagrams.ts'
@@ -205,6 +207,7 @@ export class RunningNode {
     const { bootId } = await this.#host.facts()
     const upgrade = this.#createUpgrades(disk, bootId)
     const { blobs, engine } = this.#openEngine(disk, nodeForwarder)
+    const nodeMetrics = this.#createNodeMetrics(disk, metricsRegistry)
     const core = new ClusterCore({
       ...this.#identityAndPorts(),
       bootId,
@@ -216,7 +219,7 @@ export class RunningNode {
       disk,
       streams,
       metrics: metricsRegistry.metrics,
-      methods: [...this.#methods(nodeForwarder), blobs.methods(), engine.peerImages.methods()],
+      methods: this.#methods([nodeForwarder, blobs, engine.peerImages, nodeMetrics]),
       ...this.#ownUpgrades(),
       onFatal: (reason) => this.#exitAfterFailure(reason),
     })
@@ -225,7 +228,7 @@ export class RunningNode {
     await core.start()
     this.#startAgent(core, engine, key.keyHash, disk, metricsRegistry)
     this.#maintainContainerFirewall(core)
-    const context = this.#apiContext(core, nodeForwarder, audit, metricsRegistry)
+    const context = this.#apiContext(core, nodeForwarder, audit, nodeMetrics)
     const assets = await openAssets(disk)
     const images = this.#startImageCopies(core, assets)
     const service = this.#bootServiceOptions(core, nodeForwarder, disk, metricsRegistry)
@@ -245,8 +248,7 @@ export class RunningNode {
     void upgrade?.confirm()
     void blobs.run()
     void this.#openBoot(service, assets, images)
-    void this.#watchLoopDelay(core, metricsRegistry)
-    void this.#optimizeWhenBusy(core)
+    this.#watchLoad(core, metricsRegistry, nodeMetrics)
     void reportDisk({ ...context, signal: this.#stopController.signal })
     this.#keepCertificate(core, key, disk, streams, nodeForwarder)
   }
@@ -267,6 +269,13 @@ export class RunningNode {
     const blobs = openBlobs(node.core, { ...node, disk })
     const options = { ...node, entropy: this.#entropy, blobs, registryCredentials }
     return { blobs, engine: openEngine(this.#config, options) }
+  }
+
+  #createNodeMetrics(disk: Disk, { render }: MetricsRegistry): NodeMetrics {
+    const ports = { clock: this.#clock, log: this.#log, host: this.#host, disk, newSha256, render }
+    const parts = { core: () => this.#startedCore(), agent: () => this.#startedAgent() }
+    const { signal } = this.#stopController
+    return new NodeMetrics({ ...ports, ...parts, machineId: this.#files.machineId, signal })
   }
 
   /** Creates the upgrade handlers for the system image and the binary. Returns the binary's handler. */
@@ -383,6 +392,12 @@ export class RunningNode {
 
   get #address(): string {
     return this.#core?.address ?? this.#initialAddress
+  }
+
+  #watchLoad(core: ClusterCore, metricsRegistry: MetricsRegistry, nodeMetrics: NodeMetrics): void {
+    nodeMetrics.start()
+    void this.#watchLoopDelay(core, metricsRegistry)
+    void this.#optimizeWhenBusy(core)
   }
 
   async #watchLoopDelay(core: ClusterCore, metricsRegistry: MetricsRegistry): Promise<void> {
@@ -608,7 +623,7 @@ export class RunningNode {
     core: ClusterCore,
     nodeForwarder: NodeForwarder,
     audit: AuditLog,
-    metricsRegistry: MetricsRegistry,
+    nodeMetrics: NodeMetrics,
   ): ApiContext {
     const { machineId, clusterId } = this.#files
     return {
@@ -626,10 +641,9 @@ export class RunningNode {
       readAudit: nodeForwarder.readAudit,
       readLastUses: nodeForwarder.readLastUses,
       rotateCa: (options) => nodeForwarder.rotateCa(options),
-      metricsText: async () => ({
-        text: await metricsRegistry.render(),
-        contentType: metricsRegistry.contentType,
-      }),
+      metricsText: () => nodeMetrics.publicText(),
+      machineMetrics: (machine) => nodeMetrics.textOf(machine),
+      metricsHistory: nodeMetrics.history,
       enrol: async (request, remoteAddress) => {
         try {
           return await nodeForwarder.enrol(request, remoteAddress)
@@ -760,9 +774,9 @@ export class RunningNode {
   }
 
   /** Methods that other machines call. */
-  #methods(nodeForwarder: NodeForwarder): readonly CallMethods[] {
+  #methods(parts: readonly { methods(): CallMethods }[]): readonly CallMethods[] {
     return [
-      nodeForwarder.methods(),
+      ...parts.map((part) => part.methods()),
       this.#apiForwarder.methods(),
       this.#etcdPorts.methods(),
       this.#agentMethods(),

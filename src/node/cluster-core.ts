@@ -61,7 +61,6 @@ import type { Heartbeat, HeartbeatAnswer } from './replica/heartbeat-messages.ts
 import { RemoteStore } from './replica/remote-store.ts'
 import { leaveWhenRemoved } from './replica/removal.ts'
 import { type MemberSizes, LocalReplica } from './replica/local-replica.ts'
-import { exportStoreMetrics } from './replica/store-metrics.ts'
 import { storeMethods } from './replica/store-service.ts'
 import { FreshnessCheck, type RecordSource } from './replica/freshness-check.ts'
 import { SwitchingStore } from './replica/switching-store.ts'
@@ -226,7 +225,7 @@ export class ClusterCore {
 
   #createReplica(): LocalReplica {
     const options = this.#options
-    const { clusterId, clock, entropy, log, disk } = options
+    const { clusterId, clock, entropy, log, disk, metrics } = options
     return new LocalReplica({
       clusterId,
       disk,
@@ -245,9 +244,15 @@ export class ClusterCore {
         this.#leaderControllers?.handleApplied(command)
       },
       onFatal: (reason) => this.#fail(reason),
-      onWritten: (bytes) => {
-        options.metrics.count('jangada_wal_writes_total')
-        options.metrics.count('jangada_wal_written_bytes_total', {}, bytes)
+      writeMeter: {
+        begin: (bytes) => {
+          const beganMs = clock.monotonicMs()
+          return () => {
+            metrics.count('jangada_wal_writes_total')
+            metrics.count('jangada_wal_written_bytes_total', {}, bytes)
+            metrics.observe('jangada_wal_sync_duration_seconds', clock.monotonicMs() - beganMs)
+          }
+        },
       },
       onStopped: () => this.#stopLeading(),
     })
@@ -308,7 +313,7 @@ export class ClusterCore {
 
   /** Rejects with JGD_IDENTITY_IN_USE when another machine already runs with the same identity. */
   async start(): Promise<void> {
-    const { clock, log, listen, metrics } = this.#options
+    const { clock, log, listen } = this.#options
     const { signal } = this.#stop
     await this.#checkIdentity()
     await this.connections.listen(listen)
@@ -320,7 +325,6 @@ export class ClusterCore {
     void follow({ ...shared, range: machines.range, copy: this.#machines })
     void this.#ownAddress.run(signal)
     void this.#createDiscovery().run(signal)
-    void exportStoreMetrics({ store: () => this.#replica.store, clock, metrics, signal })
     void parseUnitFilesAhead({
       store: () => this.#replica.store,
       clock,
@@ -456,6 +460,11 @@ export class ClusterCore {
   /** The record of a machine, as far as this machine knows it. */
   machine(id: string): MachineRecord | undefined {
     return this.#machines.get(id)?.value
+  }
+
+  /** The records of all machines, as far as this machine knows them. */
+  get machineRecords(): readonly MachineRecord[] {
+    return this.#machines.values
   }
 
   /** Whether a machine of this cluster has this address, as far as this machine knows. */

@@ -9,13 +9,13 @@ import type {
   ContainerFacts,
   ContainerHealth,
   Containers,
-  ContainerUsage,
   EngineInfo,
   ExecOptions,
   ExecProcess,
   LogOptions,
   VolumeFacts,
 } from '../ports/containers.ts'
+import type { ResourceUsage } from '../ports/usage.ts'
 import type { DiskSpace, ImageFacts, PullOptions } from '../ports/images.ts'
 import type { RegistryCredentials } from '../ports/registry-auth.ts'
 import { abortAfter, DockerConnection } from './docker-connection.ts'
@@ -24,9 +24,9 @@ import { readEngineSettings, setsNameServers } from './engine-settings.ts'
 import type { TerminalSize } from '../ports/terminal.ts'
 import { dockerAttach, dockerExec } from './docker-exec.ts'
 import { DockerImages } from './docker-images.ts'
-import { toUsage } from './docker-usage.ts'
 import { dockerLogs, watchDockerLogs } from './docker-logs.ts'
 import { jsonLines } from './docker-streams.ts'
+import { ContainerUsageReader } from './kernel-usage.ts'
 import { engineError, isAbsent, statusOf } from './docker-errors.ts'
 
 export interface DockerOptions {
@@ -96,6 +96,7 @@ export function dockerContainers(options: DockerOptions = {}): Containers {
 
 class DockerEngine implements Containers {
   readonly #connection: DockerConnection
+  readonly #usageReader = new ContainerUsageReader()
   /**
    * Opens a new connection for each request, so a response proves that dockerd is not shutting down. During shutdown,
    * dockerd accepts no new connections, but it still answers on open connections while it stops its
@@ -398,31 +399,8 @@ class DockerEngine implements Containers {
   }
 
   /** The result leaves out containers that have ended or were removed. */
-  async usage(ids: readonly string[]): Promise<ReadonlyMap<string, ContainerUsage>> {
-    const used = new Map<string, ContainerUsage>()
-    for (let at = 0; at < ids.length; at += parallelRequestsMax) {
-      const batch = ids.slice(at, at + parallelRequestsMax)
-      await Promise.all(
-        batch.map(async (id) => {
-          const usage = await this.#usageOf(id)
-          if (usage !== undefined) used.set(id, usage)
-        }),
-      )
-    }
-    return used
-  }
-
-  async #usageOf(id: string): Promise<ContainerUsage | undefined> {
-    try {
-      const options = { stream: false, 'one-shot': true } as const
-      return toUsage(
-        await this.#connection.read((docker) => docker.getContainer(id).stats(options)),
-      )
-    } catch (error) {
-      // 409: the container does not run.
-      if (isAbsent(error) || statusOf(error) === 409) return undefined
-      throw error
-    }
+  usage(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>> {
+    return this.#usageReader.read(ids)
   }
 
   async #inspect(id: string): Promise<ContainerFacts | undefined> {

@@ -16,6 +16,7 @@ import {
   whyNotWritable,
 } from './host-limits.ts'
 import { readHostMemory } from './host-memory.ts'
+import { readMachineUsage, virtualLink } from './kernel-usage.ts'
 
 export interface HostOptions {
   /** Called before the process ends, to flush the log; must not throw. */
@@ -27,6 +28,7 @@ export function systemHost(options: HostOptions = {}): Host {
     hostname: () => os.hostname(),
     facts: () => readHostFacts('/'),
     memory: () => readHostMemory('/'),
+    usage: () => readMachineUsage('/'),
     mountPoints: () => readMountPoints('/'),
     whyNotWritable,
     kernelTables: () => readKernelTables('/'),
@@ -40,9 +42,6 @@ export function systemHost(options: HostOptions = {}): Host {
     },
   }
 }
-
-/** Bridges and virtual links of local container engines, which do not lead to the physical network. */
-const virtualLink = /^(docker|br-|jgd-|veth|virbr|cni|flannel|tap)/
 
 /** The current IPv4 addresses of this machine, in the kernel's order. */
 export const localAddresses = (): LocalAddress[] =>

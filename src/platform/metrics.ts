@@ -2,13 +2,12 @@
 import type * as Prometheus from 'prom-client'
 import { assert } from '../base/assert.ts'
 import { metricHelp } from '../ports/metrics.ts'
-import type { MetricLabels, MetricName, Metrics } from '../ports/metrics.ts'
+import type { MetricLabels, MetricName, Metrics, Sample } from '../ports/metrics.ts'
 
 export interface MetricsRegistry {
   readonly metrics: Metrics
-  readonly contentType: string
-  /** All metrics in Prometheus' text format. */
-  readonly render: () => Promise<string>
+  /** All metrics and `samples` in Prometheus' text format. */
+  readonly render: (samples?: readonly Sample[]) => Promise<string>
   readonly close: () => void
 }
 
@@ -22,6 +21,12 @@ const seriesMax = 256
 const bucketSeconds = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 ]
+
+/** A boot takes from seconds to minutes. */
+const bootBucketSeconds = [5, 10, 20, 30, 45, 60, 90, 120, 180, 300, 600]
+
+const bucketsOf = (name: MetricName): number[] =>
+  name === 'jangada_boot_duration_seconds' ? bootBucketSeconds : bucketSeconds
 
 const droppedName = 'jangada_metric_updates_dropped_total' satisfies MetricName
 
@@ -70,27 +75,46 @@ export async function openMetrics(): Promise<MetricsRegistry> {
     observe: (name, milliseconds, labels = {}) => {
       if (!admit(name, labels)) return
       const create = () =>
-        new prometheus.Histogram({ ...options(name, labels), buckets: bucketSeconds })
+        new prometheus.Histogram({ ...options(name, labels), buckets: bucketsOf(name) })
       findOrCreate('histogram', name, create).observe(labels, milliseconds / 1000)
     },
   }
   return {
     metrics,
-    contentType: registry.contentType,
-    render: () => registry.metrics(),
+    render: (samples = []) =>
+      prometheus.Registry.merge([registry, registryOf(prometheus, samples)]).metrics(),
     close: () => registry.clear(),
   }
+}
+
+function registryOf(
+  prometheus: typeof Prometheus,
+  samples: readonly Sample[],
+): Prometheus.Registry {
+  const registry = new prometheus.Registry()
+  for (const [name, series] of Map.groupBy(samples, (sample) => sample.name)) {
+    const labelNames = Object.keys(series[0]?.labels ?? {})
+    const options = { name, help: metricHelp[name], labelNames, registers: [registry] }
+    const metric = name.endsWith('_total')
+      ? new prometheus.Counter(options)
+      : new prometheus.Gauge(options)
+    for (const { labels, value } of series) metric.inc(labels, value)
+  }
+  return registry
 }
 
 /**
  * Collects prom-client's default metrics, except the statistics of the event loop's lag. Their sampler would wake
  * the process 100 times a second, and `jangada_event_loop_delay_seconds` measures the same. prom-client cannot
  * switch the sampler off, so it runs once an hour.
+ *
+ * The gauges `nodejs_active_…_total` are left out too. Only the name of a counter may end so, and each is the sum of
+ * another metric.
  */
 function collectProcessMetrics(prometheus: typeof Prometheus, registry: Prometheus.Registry): void {
   prometheus.collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: 3_600_000 })
   for (const { name } of registry.getMetricsAsArray()) {
-    if (name.startsWith('nodejs_eventloop_lag_')) registry.removeSingleMetric(name)
+    if (/^nodejs_(eventloop_lag_|active_\w+_total$)/.test(name)) registry.removeSingleMetric(name)
   }
 }
 

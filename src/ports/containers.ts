@@ -3,11 +3,12 @@ import type { ContainerSpec } from '../base/container-spec.ts'
 import type { OutputLine } from '../base/output-lines.ts'
 import type { Images } from './images.ts'
 import type { TerminalSize } from './terminal.ts'
+import type { ResourceUsage } from './usage.ts'
 
 export interface Containers extends Images {
   /**
    * Rejects with `JGD_ENGINE_DOWN` when the engine does not respond. So do the other methods, except
-   * `findUnansweredCommand`.
+   * `findUnansweredCommand` and `usage`.
    */
   info(): Promise<EngineInfo>
   /**
@@ -69,8 +70,8 @@ export interface Containers extends Images {
   rename(id: string, name: string): Promise<void>
   /** A volume of the engine's `local` driver. */
   volume(name: string): Promise<VolumeFacts>
-  /** The resource usage of these containers. Containers that are not running are left out. */
-  usage(ids: readonly string[]): Promise<ReadonlyMap<string, ContainerUsage>>
+  /** The resource usage of these containers. Containers that are not running are left out. Does not need the engine. */
+  usage(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>>
   /**
    * Runs a command in a running container. Rejects with `JGD_NOT_FOUND` when the container is absent, and
    * with `JGD_CONFLICT` when it is not running. When `signal` aborts before the command has ended, the command
@@ -102,12 +103,6 @@ export interface VolumeFacts {
    * Undefined where the disk cannot be determined.
    */
   readonly disk: string | undefined
-}
-
-export interface ContainerUsage {
-  readonly memoryBytes: number
-  /** Processor time since the container started. */
-  readonly cpuMs: number
 }
 
 export interface ExecOptions {

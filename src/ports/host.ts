@@ -1,9 +1,13 @@
+import type { MachineUsage } from './usage.ts'
+
 /** The machine that this process runs on. */
 export interface Host {
   hostname(): string
   facts(): Promise<HostFacts>
   /** How much memory is available now. Undefined where the system does not report it. */
   memory(): Promise<HostMemory | undefined>
+  /** Undefined where the system does not report it. */
+  usage(): Promise<MachineUsage | undefined>
   /**
    * The mount points of file systems whose data survives a restart of the machine. Undefined where the system
    * does not report them.

@@ -1,6 +1,6 @@
 /**
- * Counters, gauges and histograms by name. The number of time series is bounded, so no label contains the
- * name of a unit.
+ * Counters, gauges and histograms by name. Their series never end and their number is bounded, so no label
+ * contains the name of a unit. A value whose subject comes and goes is a `Sample`.
  */
 export interface Metrics {
   count(name: MetricName, labels?: MetricLabels, by?: number): void
@@ -20,9 +20,21 @@ export const metricHelp = {
     'Comparisons of the units that should run with the containers that run, by cause.',
   jangada_agent_unhealthy_units: 'Units on this machine whose health check fails.',
   jangada_agent_units: 'Units that are placed on this machine or have a container there.',
+  jangada_boot_duration_seconds:
+    'Time from the first DHCP packet of a machine until its system starts.',
+  jangada_boot_failures_total: 'Steps of network boots that failed, by reason.',
   jangada_boot_http_responses_total: 'Responses of the boot HTTP server, by status.',
   jangada_clients_disconnected_total:
     'Connections and requests of clients that a limit has ended, by listener and limit.',
+  jangada_cluster_machines: 'Machines of the cluster, by status. Only the leader has this metric.',
+  jangada_container_cpu_usage_seconds_total: 'Processor time that a container has used.',
+  jangada_container_disk_read_bytes_total: 'Bytes that a container has read from disks.',
+  jangada_container_disk_written_bytes_total: 'Bytes that a container has written to disks.',
+  jangada_container_memory_limit_bytes: 'Memory limit of a container that has one.',
+  jangada_container_memory_working_set_bytes:
+    'Memory of a container, without the cached files that the kernel would drop first.',
+  jangada_container_network_receive_bytes_total: 'Bytes that a container has received.',
+  jangada_container_network_transmit_bytes_total: 'Bytes that a container has sent.',
   jangada_dhcp_packets_dropped_total: 'DHCP packets that got no reply, by reason.',
   jangada_dhcp_packets_received_total: 'DHCP packets received.',
   jangada_dhcp_replies_total: 'DHCP replies sent, by message type.',
@@ -39,9 +51,41 @@ export const metricHelp = {
   jangada_images_removed_total: 'Images removed because no unit needed them.',
   jangada_log_copies_bytes: "Memory of this member's copies of the last lines of containers.",
   jangada_machine_condition: '1 while the condition reports a problem, otherwise 0.',
+  jangada_machine_cpu_cores: 'Processors of this machine.',
+  jangada_machine_cpu_usage_seconds_total: 'Time that the processors of this machine were busy.',
+  jangada_machine_disk_read_bytes_total: 'Bytes read from the disks of this machine.',
+  jangada_machine_disk_written_bytes_total: 'Bytes written to the disks of this machine.',
+  jangada_machine_memory_size_bytes: 'Memory of this machine.',
+  jangada_machine_memory_used_bytes:
+    'Memory of this machine that programs cannot get without swapping.',
+  jangada_machine_network_receive_bytes_total: 'Bytes that the network cards have received.',
+  jangada_machine_network_transmit_bytes_total: 'Bytes that the network cards have sent.',
+  jangada_machine_units: 'Units on this machine, by active state.',
   jangada_metric_updates_dropped_total:
     'Updates dropped because their metric has too many label values.',
+  jangada_metrics_history_bytes: 'Size of the history of metrics in this process.',
+  jangada_placement_decisions_total:
+    'Decisions that this node has committed as the leader, by kind.',
+  jangada_placement_failures_total:
+    'Placement plans that broke a rule or could not be carried out.',
   jangada_placement_plan_duration_seconds: 'Time that the leader needs for one placement plan.',
+  jangada_placement_unplaced_units:
+    'Wanted units that no machine may run now. Only the leader has this metric.',
+  jangada_raft_applied_index: 'Index of the last entry that this member has applied.',
+  jangada_raft_commit_index: 'Index of the last entry that this member knows to be committed.',
+  jangada_raft_follower_lag_entries:
+    'Entries that a follower has not acknowledged. Only the leader has this metric.',
+  jangada_raft_has_leader: '1 while this member knows a leader, otherwise 0.',
+  jangada_raft_is_leader: '1 while this member leads, otherwise 0.',
+  jangada_raft_is_voter: '1 while this member votes, otherwise 0.',
+  jangada_raft_last_index: "Index of the last entry in this member's log.",
+  jangada_raft_leader_changes_total: 'Elected leaders that this member has seen.',
+  jangada_raft_proposals_committed_total: 'Proposals of this member that were committed.',
+  jangada_raft_proposals_failed_total:
+    'Proposals of this member that were dropped, or whose outcome is unknown.',
+  jangada_raft_proposals_pending: 'Proposals of this member that wait for their commit.',
+  jangada_raft_term: 'Current term of this member.',
+  jangada_raft_voters: 'Voters in the configuration of this member.',
   jangada_store_full: '1 while the store is full, otherwise 0.',
   jangada_store_history_bytes: 'Size of the earlier versions of keys.',
   jangada_store_keys: 'Keys in the store.',
@@ -59,9 +103,19 @@ export const metricHelp = {
   jangada_unit_out_of_memory_total:
     'Times that the kernel killed a process of a unit for lack of memory.',
   jangada_unit_starts_total: 'Attempts to start a container, by outcome.',
+  jangada_wal_sync_duration_seconds: "Time for one write to this member's log and its sync.",
   jangada_wal_writes_total: "Writes to this member's log, each with one sync.",
   jangada_wal_written_bytes_total: "Bytes written to this member's log.",
 } as const
 
+export const metricsContentType = 'text/plain; version=0.0.4; charset=utf-8'
+
 export type MetricName = keyof typeof metricHelp
 export type MetricLabels = Readonly<Record<string, string>>
+
+/** A value that is read for each scrape. It is a counter if its name ends in `_total`, and otherwise a gauge. */
+export interface Sample {
+  readonly name: MetricName
+  readonly labels: MetricLabels
+  readonly value: number
+}

@@ -7,7 +7,7 @@ import { metricHelp } from '../../src/ports/metrics.ts'
 const root = path.join(import.meta.dirname, '..', '..')
 const textsOf = (directory: string, ending: string): string =>
   readdirSync(path.join(root, directory), { recursive: true, encoding: 'utf8' })
-    .filter((name) => name.endsWith(ending))
+    .filter((name) => name.endsWith(ending) && name !== 'ports/metrics.ts')
     .map((name) => readFileSync(path.join(root, directory, name), 'utf8'))
     .join('\n')
 
@@ -17,7 +17,7 @@ const namesIn = (text: string, pattern: RegExp): string[] =>
 const names = Object.keys(metricHelp).toSorted()
 
 t.test('src uses every metric', async (t) => {
-  t.same(namesIn(textsOf('src', '.ts'), /'(jangada_[a-z_]+)'/g), names)
+  t.same(namesIn(textsOf('src', '.ts'), /(?:'|[ {] )(jangada_[a-z_]+)[':]/g), names)
 })
 
 t.test('the pages under docs name every metric, and no other', async (t) => {

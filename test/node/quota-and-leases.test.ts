@@ -1,11 +1,10 @@
 /** Lease expiry and the store quota, in a cluster of complete nodes that runs in simulated time. */
-import t, { type Test } from 'tap'
+import t from 'tap'
 import { utf8 } from '../../src/base/bytes.ts'
 import { events, quotaAlarm, quotaLimit } from '../../src/core/records/keyspace.ts'
 import type { Operation } from '../../src/core/store/types.ts'
-import { exportStoreMetrics } from '../../src/node/replica/store-metrics.ts'
+import { storeSamples } from '../../src/node/metrics/samples.ts'
 import { stateMachineSafety } from '../sim/invariants/state-machine-safety.ts'
-import { noMetrics } from '../sim/logs-and-metrics.ts'
 import { SimulatedCluster } from '../sim/cluster.ts'
 
 const limitMs = 20_000
@@ -95,23 +94,6 @@ const refusalOf = (work: Promise<unknown>): Promise<unknown> =>
     (error: unknown) => error,
   )
 
-/** The latest value of each gauge that `exportStoreMetrics` sets for the store of `leader`. */
-function exportedGauges(
-  t: Test,
-  leader: Awaited<ReturnType<typeof startCluster>>['leader'],
-): ReadonlyMap<string, number> {
-  const gauges = new Map<string, number>()
-  const stop = new AbortController()
-  t.teardown(() => stop.abort())
-  void exportStoreMetrics({
-    store: () => leader.store,
-    clock: leader.machine.process!.clock,
-    metrics: { ...noMetrics, gauge: (name, level) => void gauges.set(name, level) },
-    signal: stop.signal,
-  })
-  return gauges
-}
-
 t.test('a full store refuses user writes, but accepts system writes', async (t) => {
   const { simulation, untilSettled, leader, follower, worker } = await startCluster()
   const followerStore = follower.process!.core!.store
@@ -121,11 +103,12 @@ t.test('a full store refuses user writes, but accepts system writes', async (t) 
   await commit(quotaLimit.put({ v: 1, bytes, setMs: 1 }, 'limit'))
   const alarm = { key: quotaAlarm.key('alarm') }
   const isRaised = (): boolean => leader.store.member.store.get(alarm.key) !== undefined
-  const gauges = exportedGauges(t, leader)
+  const gauge = (name: string) =>
+    storeSamples(leader.store).find((each) => each.name === name)?.value
   await simulation.runFor(3000)
   t.notOk(isRaised())
-  t.equal(gauges.get('jangada_store_full'), 0)
-  t.equal(gauges.get('jangada_store_quota_bytes'), bytes)
+  t.equal(gauge('jangada_store_full'), 0)
+  t.equal(gauge('jangada_store_quota_bytes'), bytes)
 
   const value = 'x'.repeat(100_000)
   let filled = 0
@@ -151,14 +134,14 @@ t.test('a full store refuses user writes, but accepts system writes', async (t) 
   })
   await simulation.runFor(15_000)
   t.ok(isRaised(), 'and stays while there is no space')
-  t.equal(gauges.get('jangada_store_full'), 1)
-  t.ok((gauges.get('jangada_store_used_bytes') ?? 0) > 700_000)
+  t.equal(gauge('jangada_store_full'), 1)
+  t.ok((gauge('jangada_store_used_bytes') ?? 0) > 700_000)
 
   const deletion = await commit({ kind: 'delete', key: 'fill/', rangeEnd: 'fill0' })
   t.ok(deletion.succeeded, 'deletes are accepted')
   t.ok(await simulation.runUntil(() => !isRaised(), limitMs), 'the alarm clears itself')
   await simulation.runFor(1500)
-  t.equal(gauges.get('jangada_store_full'), 0)
+  t.equal(gauge('jangada_store_full'), 0)
   t.ok((await commit(put('more', value))).succeeded)
   const written = await untilSettled(followerStore.range(events.range, 'linearizable'))
   const kinds = written.items.map((item) => events.read(item)?.value.kind)

@@ -300,9 +300,9 @@ t.test('an idle exec terminal stays connected', async (t) => {
 })
 
 t.test('the time limit for bodies does not apply to responses', async (t) => {
-  const metricsText = async (): Promise<{ text: string; contentType: string }> => {
+  const metricsText = async (): Promise<string> => {
     await new Promise((resolve) => setTimeout(resolve, 200))
-    return { text: 'all of it', contentType: 'text/plain' }
+    return 'all of it'
   }
   const limits = { bodyDeadlineMs: 20 }
   const onPlain = (): ListenerAddress => ({ kind: 'plain', host: '127.0.0.1', port: 0 })

@@ -74,6 +74,11 @@ await t.test('units', async (t) => {
     { kind: 'start' },
     { text: /hello/ },
   ])
+  await api.call('getClusterHistory', { query: { rangeSeconds: 600 } })
+  await api.call('getMachineHistory', { path: ['n1'] })
+  await api.call('getUnitHistory', web)
+  await api.call('listMachineLoads')
+  t.match(await api.call('getMachineMetrics', { path: ['n1'] }), 'jangada_raft_term')
   const frames = [
     ...encodeExecJson('open', { command: ['echo', 'hi'] }),
     ...encodeExec('end', utf8('')),

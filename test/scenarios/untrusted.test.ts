@@ -5,10 +5,12 @@
  * port.
  */
 import t from 'tap'
+import type { Graph } from '../../src/core/metrics/history.ts'
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { jangada, readyMachines, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
-import { onNetwork, statusOf } from '../../src/tools/rack/demo/view.ts'
+import { onNetwork, requestNode, statusOf } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'
+import { promtoolComplaints } from '../support/promtool.ts'
 import { startRack, waitFor, waitForEvent } from './rack-fixture.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
 
@@ -133,3 +135,36 @@ await t.test(
     })
   },
 )
+
+await t.test('anyone reads valid metrics, with names of units if the status is full', async (t) => {
+  const scrape = (machine: string): Promise<string> =>
+    rack.sh('n2', [
+      'curl',
+      '--silent',
+      '--fail',
+      `http://${rack.host(machine).address}:7380/metrics`,
+    ])
+  const work = `dd if=/dev/zero of=/file bs=1M count=4 conv=fsync; wget -O - ${nodeAddress}:7380/metrics`
+  await jangada(rack, 'n1', 'exec', '--machine', 'n3', 'everywhere', '--', 'sh', '-c', work)
+  const valueOf = (text: string, name: string): number =>
+    Number(new RegExp(`^jangada_${name}(?:{unit="everywhere.*})? (.*)`, 'm').exec(text)?.[1])
+  const ofWorker = await scrape('n3')
+  t.ok(valueOf(ofWorker, 'container_cpu_usage_seconds_total') > 0)
+  t.ok(valueOf(ofWorker, 'container_memory_working_set_bytes') > 0)
+  t.ok(valueOf(ofWorker, 'container_network_receive_bytes_total') > 10_000)
+  t.ok(valueOf(ofWorker, 'container_disk_written_bytes_total') >= 4 * 2 ** 20)
+  t.ok(valueOf(ofWorker, 'machine_cpu_usage_seconds_total') > 0)
+  const ofLeader = await scrape('n1')
+  t.ok(valueOf(ofLeader, 'wal_sync_duration_seconds_count') > 0)
+  t.match(ofLeader, /^jangada_placement_decisions_total{kind="place"} 2$/m)
+  for (const text of [ofWorker, ofLeader]) {
+    t.equal(await promtoolComplaints(['check', 'metrics'], text), '')
+  }
+  await jangada(rack, 'n1', 'settings', 'status=counts')
+  await waitFor(rack, 'n3 names no unit', async () => !(await scrape('n3')).includes('everywhere'))
+  t.match(await requestNode(rack, 'n1', 'GET', '/v1/machines/n3/metrics'), /unit="everywhere/)
+  await waitFor(rack, 'the history has the usage of the worker', async () => {
+    const text = await requestNode(rack, 'n1', 'GET', '/v1/machines/n3/metrics/history')
+    return (JSON.parse(text) as Graph).series['cpuCores']?.some((cores) => (cores ?? 0) > 0)
+  })
+})

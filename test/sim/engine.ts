@@ -11,11 +11,11 @@ import type {
   ContainerFacts,
   ContainerHealth,
   Containers,
-  ContainerUsage,
   EngineInfo,
   LogOptions,
   VolumeFacts,
 } from '../../src/ports/containers.ts'
+import type { ResourceUsage } from '../../src/ports/usage.ts'
 import type { DiskSpace, ImageFacts, PullOptions } from '../../src/ports/images.ts'
 import { dataPathsOf } from '../../src/core/units/data-paths.ts'
 import { localVolumesOf } from '../../src/core/units/docker-volumes.ts'
@@ -450,15 +450,13 @@ export class SimulatedEngine implements Containers {
     })
   }
 
-  usage(ids: readonly string[]): Promise<ReadonlyMap<string, ContainerUsage>> {
-    return this.#execute(1, 3, () => {
-      const running = ids.flatMap((id) => this.#containers.get(id) ?? [])
-      return new Map(
-        running
-          .filter((each) => this.#isRunning(each))
-          .map(({ id, startedAtMs = 0 }) => [id, usageSince(startedAtMs, this.#wallMs())]),
-      )
-    })
+  async usage(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>> {
+    const running = ids.flatMap((id) => this.#containers.get(id) ?? [])
+    return new Map(
+      running
+        .filter((each) => this.#isRunning(each))
+        .map(({ id, startedAtMs = 0 }) => [id, usageSince(startedAtMs, this.#wallMs())]),
+    )
   }
 
   async pull(reference: string, { limits, signal, onProgress }: PullOptions): Promise<void> {
@@ -720,7 +718,7 @@ const engineDownError = (): JangadaError =>
   new JangadaError('JGD_ENGINE_DOWN', 'the container engine does not answer')
 
 /** Each simulated container uses one mebibyte of memory and one hundredth of a processor. */
-const usageSince = (startedAtMs: number, nowMs: number): ContainerUsage => ({
+const usageSince = (startedAtMs: number, nowMs: number): ResourceUsage => ({
   memoryBytes: 2 ** 20,
   cpuMs: (nowMs - startedAtMs) / 100,
 })

@@ -1,7 +1,7 @@
 /** Logs, metrics and other simple port implementations for the simulation and for tests. */
 import type { Broadcasts } from '../../src/ports/broadcasts.ts'
 import type { Log, LogFields } from '../../src/ports/log.ts'
-import type { MetricLabels, MetricName, Metrics } from '../../src/ports/metrics.ts'
+import type { MetricLabels, MetricName, Metrics, Sample } from '../../src/ports/metrics.ts'
 import type { AddressSource } from '../../src/node/wire/own-address.ts'
 
 export const noMetrics: Metrics = {
@@ -36,6 +36,12 @@ export class Counters implements Metrics {
     )
   }
 }
+
+/** One line for each sample: its name, the values of its labels, and its value. */
+export const renderSamples = (samples: readonly Sample[]): string =>
+  samples
+    .map(({ name, labels, value }) => `${[name, ...Object.values(labels), value].join(' ')}\n`)
+    .join('')
 
 export type LogSink = (level: string, message: string, fields: LogFields) => void
 

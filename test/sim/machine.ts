@@ -99,6 +99,8 @@ export class SimulatedMachine {
   program: SimulatedProgram | undefined
   /** Only in tests of upgrades of the system image. */
   system: SimulatedSystem | undefined
+  /** Whether the next process reports to the history of metrics. Only tests of metrics need these loops. */
+  recordsMetrics = false
   /** The memory that the kernel reports. */
   memory: HostMemory = {
     totalBytes: 4 * 2 ** 30,
@@ -239,6 +241,7 @@ export class SimulatedMachine {
       featureLevel: this.featureLevel,
       bootBinary: this.bootBinary,
       program: this.program,
+      recordsMetrics: this.recordsMetrics,
       system: this.system,
       loopDelayMs: () => this.loopDelayMs,
       resourceChecks: {

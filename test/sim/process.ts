@@ -19,6 +19,7 @@ import { type IdentityFiles, readPeers } from '../../src/node/enrol/identity-fil
 import { NodeLogs } from '../../src/node/logs/node-logs.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
 import { newSha256 } from '../../src/platform/digest.ts'
+import { NodeMetrics } from '../../src/node/metrics/node-metrics.ts'
 import { MachineReboot } from '../../src/node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../../src/node/upgrade/machine-upgrade.ts'
 import { upgradeSilenceMs } from '../../src/node/upgrade/trial.ts'
@@ -38,7 +39,7 @@ import type { MachineSpec } from './machine.ts'
 import type { SimulatedSystem } from './running-system.ts'
 import { nodeBinary, unpackPlain } from './system-images.ts'
 import type { HttpsServer } from './pinned-https.ts'
-import { type LogSink, noMetrics, logTo } from './logs-and-metrics.ts'
+import { type LogSink, noMetrics, logTo, renderSamples } from './logs-and-metrics.ts'
 import { simulatedBroadcasts } from './broadcasts.ts'
 import type { SocketServer } from '../../src/ports/cluster-socket.ts'
 import { PeerImages, type PeerImagesOptions } from '../../src/node/peer-images/peer-images.ts'
@@ -92,6 +93,7 @@ export interface ProcessOptions {
   /** Present on a machine whose system image can be upgraded. */
   readonly system: SimulatedSystem | undefined
   readonly agentMetrics: Metrics
+  readonly recordsMetrics: boolean
   readonly log: LogSink
   /** Returns this machine's identity. Joins the cluster first if necessary. */
   readonly join: (disk: Disk) => Promise<IdentityFiles>
@@ -107,6 +109,7 @@ export class SimulatedProcess {
   readonly #options: ProcessOptions
   readonly #log: Log
   readonly #audit: AuditLog
+  readonly #metrics: NodeMetrics
   readonly #peerImages: PeerImages
   readonly #logs: NodeLogs
   #isAlive = true
@@ -142,6 +145,17 @@ export class SimulatedProcess {
       clock: this.clock,
       log: this.#log,
       syslog: { connect: () => Promise.reject(new Error('the simulation has no syslog server')) },
+    })
+    this.#metrics = new NodeMetrics({
+      ...options,
+      machineId: options.machine.id,
+      core: () => this.#core!,
+      agent: () => this.#agent!,
+      host: this.#host(),
+      newSha256,
+      render: async (samples) => renderSamples(samples),
+      log: this.#log,
+      signal: new AbortController().signal,
     })
     this.#upgrade = options.program && this.#createUpgrade(options.program)
     const { system, bootId, clock } = options
@@ -246,6 +260,7 @@ export class SimulatedProcess {
       metrics: noMetrics,
       signal: new AbortController().signal,
     })
+    if (this.#options.recordsMetrics) this.#metrics.start()
     await this.#startImageCopies(core, files)
     const api = this.#makeApi(core, files, nodeForwarder)
     this.#server = {
@@ -342,6 +357,7 @@ export class SimulatedProcess {
         this.#apiForwarder.methods(),
         this.#peerImages.methods(),
         this.#logs.methods(),
+        this.#metrics.methods(),
         bootFileMethods(() => this.#images),
         ownImageMethods(
           () => this.#core!.store,
@@ -451,7 +467,9 @@ export class SimulatedProcess {
       readAudit: nodeForwarder.readAudit,
       readLastUses: nodeForwarder.readLastUses,
       rotateCa: (options) => nodeForwarder.rotateCa(options),
-      metricsText: async () => ({ text: '', contentType: 'text/plain' }),
+      metricsText: () => this.#metrics.publicText(),
+      machineMetrics: (other) => this.#metrics.textOf(other),
+      metricsHistory: this.#metrics.history,
       enrol: (request, remoteAddress) => nodeForwarder.enrol(request, remoteAddress),
       renew: (peer, request) => nodeForwarder.renew(peer, request),
       issueUserCertificate: nodeForwarder.issueUserCertificate,
@@ -506,6 +524,13 @@ export class SimulatedProcess {
         cgroupVersion: 2,
       }),
       ...resourceChecks,
+      // Every machine uses half a processor and one gibibyte.
+      usage: async () => ({
+        cpus: 2,
+        cpuMs: this.clock.monotonicMs() / 2,
+        totalMemoryBytes: 4 * 2 ** 30,
+        memoryBytes: 2 ** 30,
+      }),
       reservePorts: async () => true,
       containersWithProcesses: async (ids) => this.#options.containersWithProcesses(ids),
       readTextFile: async () => null,

@@ -235,6 +235,7 @@ function mayRegister(
 export const workerCalls: ReadonlySet<string> = new Set([
   'heartbeat.send',
   'identity.ask',
+  'metrics.report',
   'store.view',
   'store.range',
   'store.watch',

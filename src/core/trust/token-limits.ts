@@ -141,6 +141,13 @@ const namesOwnUnits = (limits: TokenLimits, pattern: string): boolean =>
   limits.units !== undefined && !/[[\]\\]/.test(pattern) && coversName(limits, pattern)
 
 /**
+ * Whether the token covers every possible instance of a template such as `web@.service`. An instance may have a file
+ * of its own and run anywhere, so a token that is limited to some machines does not.
+ */
+export const coversInstances = (limits: TokenLimits, template: string): boolean =>
+  limits.machines === undefined && coversName(limits, template.replace('@', '@*'))
+
+/**
  * The patterns of unit names apply to volumes too: `web-*` covers the volume `web-data`, and `db.service`
  * covers the volume `db`. A token without such patterns covers no volume.
  */

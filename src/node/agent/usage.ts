@@ -1,18 +1,18 @@
 /** Measures the memory and processors that the units of this machine use, for other machines and the API. */
 import * as Type from 'typebox'
-import { ownerOf } from '../../core/reconcile/labels.ts'
+import { hostUnitOf, ownerOf } from '../../core/reconcile/labels.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import type { ContainerUsage } from '../../ports/containers.ts'
+import type { ResourceUsage } from '../../ports/usage.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
 import { engineDownError, type EngineContext } from './listed-containers.ts'
 
 /** Time between the two measurements from which a rate is calculated. */
 const measureIntervalMs = 1000
-/** How long a result is reused, so that many callers cause one request to the engine. */
+/** How long a result is reused, so that many callers cause one measurement. */
 const freshMs = 2000
 /** Maximum number of containers measured per machine. The rest are left out. */
-const containersMax = 1024
+export const containersMax = 1024
 
 const usageSchema = Type.Array(
   Type.Object({
@@ -25,6 +25,14 @@ const usageSchema = Type.Array(
 )
 export type UnitUsage = Type.Static<typeof usageSchema>[number]
 export const checkUsage = checker(usageSchema)
+
+export interface MeasuredContainer {
+  readonly id: string
+  readonly unit: string
+  /** Undefined without a limit. */
+  readonly memoryLimitBytes: number | undefined
+  readonly usage: ResourceUsage
+}
 
 export interface UsageContext extends EngineContext {
   readonly clock: Clock
@@ -56,31 +64,42 @@ export class Usage {
     return units
   }
 
+  /** The running containers of this cluster's units, also of host units. None while the engine does not answer. */
+  async containers(): Promise<readonly MeasuredContainer[]> {
+    const { containers, clusterId, listedContainers } = this.#context
+    const running = (listedContainers() ?? [])
+      .flatMap((container) => {
+        const { id, state, memoryLimitBytes } = container
+        const owner = ownerOf(container) ?? hostUnitOf(container)
+        const isMeasured = state === 'running' && owner?.clusterId === clusterId
+        return isMeasured ? [{ id, unit: owner.unit, memoryLimitBytes }] : []
+      })
+      .slice(0, containersMax)
+    const usages = await containers.usage(running.map(({ id }) => id))
+    return running.flatMap((container) => {
+      const usage = usages.get(container.id)
+      return usage === undefined ? [] : [{ ...container, usage }]
+    })
+  }
+
   async #measure(): Promise<readonly UnitUsage[]> {
-    const { containers, clock, clusterId, listedContainers, signal } = this.#context
-    const listed = listedContainers()
-    if (listed === undefined) throw engineDownError()
-    const units = new Map<string, string>()
-    for (const container of listed) {
-      const owner = container.state === 'running' ? ownerOf(container) : undefined
-      if (owner?.clusterId !== clusterId || units.size >= containersMax) continue
-      units.set(container.id, owner.unit)
-    }
-    const ids = [...units.keys()]
-    const firstUsage = await containers.usage(ids)
+    const { clock, listedContainers, signal } = this.#context
+    if (listedContainers() === undefined) throw engineDownError()
+    const first = new Map((await this.containers()).map(({ id, usage }) => [id, usage]))
     const beganMs = clock.monotonicMs()
     await sleep(clock, measureIntervalMs, signal)
-    const secondUsage = await containers.usage(ids)
+    const second = await this.containers()
     const tookMs = clock.monotonicMs() - beganMs
-    return ids.flatMap((id) => {
-      const now = secondUsage.get(id)
-      const unit = units.get(id)
-      if (now === undefined || unit === undefined) return []
-      const cpus = rateOf(firstUsage.get(id), now, tookMs)
-      return [{ unit, memoryBytes: now.memoryBytes, cpus }]
-    })
+    return [...Map.groupBy(second, ({ unit }) => unit)].map(([unit, containers]) => ({
+      unit,
+      memoryBytes: containers.reduce((sum, { usage }) => sum + usage.memoryBytes, 0),
+      cpus: containers.reduce(
+        (sum, { id, usage }) => sum + rateOf(first.get(id), usage, tookMs),
+        0,
+      ),
+    }))
   }
 }
 
-const rateOf = (before: ContainerUsage | undefined, now: ContainerUsage, tookMs: number): number =>
+const rateOf = (before: ResourceUsage | undefined, now: ResourceUsage, tookMs: number): number =>
   before === undefined ? 0 : Math.max(0, now.cpuMs - before.cpuMs) / Math.max(1, tookMs)

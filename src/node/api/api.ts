@@ -7,6 +7,7 @@ import { enrolmentRoutes } from './machines/enrolment.ts'
 import { execRoutes } from './units/exec.ts'
 import { caRoutes } from './cluster/ca.ts'
 import { auditRoutes } from './cluster/audit.ts'
+import { metricsRoutes } from './cluster/metrics.ts'
 import { eventRoutes } from './cluster/events.ts'
 import { imageRoutes } from './machines/images.ts'
 import { kvRoutes } from './kv/kv.ts'
@@ -81,6 +82,7 @@ const mainRoutes = [
   leaveRoutes,
   rebalanceRoutes,
   usageRoutes,
+  metricsRoutes,
   unitRoutes,
   unitWriteRoutes,
   planRoutes,

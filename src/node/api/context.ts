@@ -3,6 +3,7 @@
  * simulation.
  */
 import type { ClusterId, MachineId } from '../../base/ids.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'
 import type { Entropy } from '../../ports/entropy.ts'
@@ -19,6 +20,7 @@ import type { AuditLog } from '../audit/audit-log.ts'
 import type { Blobs } from '../blobs/blobs.ts'
 import type { Builds } from '../blobs/builds.ts'
 import type { QuorumReport } from '../leader/quorum-report.ts'
+import type { MetricsHistory } from '../metrics/history-keeper.ts'
 import type { BootsOfNode } from '../boot/boots-call.ts'
 import type { BootRoutes } from '../boot/http.ts'
 import type { WakeRequest } from '../boot/wake.ts'
@@ -56,8 +58,11 @@ export interface ApiContext {
    * Undefined on all other machines, which answer the requests themselves.
    */
   readonly apiForwarder?: () => Forwarding | undefined
-  /** Every metric in Prometheus' text format. */
-  readonly metricsText: () => Promise<{ readonly text: string; readonly contentType: string }>
+  /** The public metrics of this node in Prometheus' text format. */
+  readonly metricsText: () => Promise<string>
+  /** All metrics of any machine in the same format. Rejects with JGD_MACHINE_UNREACHABLE. */
+  readonly machineMetrics: (machine: Pick<MachineRecord, 'id' | 'name'>) => Promise<string>
+  readonly metricsHistory: MetricsHistory
   /** `POST /v1/enrol`. A machine without the CA's key forwards the request to a machine that has it. */
   readonly enrol: (request: EnrolRequest, remoteAddress: string) => Promise<EnrolAnswer>
   /** `POST /v1/renew`, forwarded in the same way. */

@@ -27,6 +27,10 @@ export class BootTimeline {
     return [...this.#boots.values()]
   }
 
+  get(mac: Mac): Boot | undefined {
+    return this.#boots.get(mac)
+  }
+
   has(mac: Mac): boolean {
     return this.#boots.has(mac)
   }

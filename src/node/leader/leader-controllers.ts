@@ -55,6 +55,7 @@ export class LeaderControllers {
   #liveness: LivenessController | undefined
   #leases: LeaseController | undefined
   #voters: VotersController | undefined
+  #placement: PlacementController | undefined
 
   constructor(options: LeaderControllersOptions) {
     this.#options = options
@@ -81,6 +82,11 @@ export class LeaderControllers {
   /** Undefined until the controllers run. */
   quorum(): QuorumReport | undefined {
     return this.#voters?.quorum()
+  }
+
+  /** Undefined before the first plan. */
+  get unplacedUnits(): number | undefined {
+    return this.#placement?.unplacedUnits
   }
 
   handleApplied(command: Command): void {
@@ -128,7 +134,8 @@ export class LeaderControllers {
     this.#leases = new LeaseController(context, leaderTerm)
     const msUntilFenced = (machine: MachineId, graceMs: number): number =>
       liveness.msUntilFenced(machine, graceMs)
-    new PlacementController(context, leaderTerm, msUntilFenced).start()
+    this.#placement = new PlacementController(context, leaderTerm, msUntilFenced)
+    this.#placement.start()
     const voters = new VotersController({
       ...this.#options,
       leaderTerm,

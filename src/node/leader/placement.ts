@@ -105,6 +105,7 @@ export class PlacementController {
   #isStuckReported = false
   /** The decision limit for the next plan: from `decisionsMaxWhileChanging` to `decisionsMax`. */
   #decisionsMax = decisionsMax
+  #unplacedUnits: number | undefined
   #retryTimer: Timer | undefined
   #nextPlanTimer: Timer | undefined
   readonly #rateLimiter: ReplacementRateLimiter
@@ -146,7 +147,14 @@ export class PlacementController {
     this.#updater = this.#newUpdater()
   }
 
+  /** The number of wanted units for which the last plan has found no machine. Undefined before the first plan. */
+  get unplacedUnits(): number | undefined {
+    return this.#unplacedUnits
+  }
+
   start(): void {
+    // Prometheus sees the first failure as an increase only if the counter existed before.
+    this.#context.metrics.count('jangada_placement_failures_total', {}, 0)
     this.#planTask.request()
   }
 
@@ -160,6 +168,7 @@ export class PlacementController {
       if (this.#leaderTerm.signal.aborted) return
       if (error instanceof RuleViolationError && this.#excludeFromPlanning(error)) {
         const { unit } = error.violation
+        this.#context.metrics.count('jangada_placement_failures_total')
         this.#context.log.error(
           'ignoring a unit until it changes: its placement would violate a rule',
           {
@@ -201,7 +210,8 @@ export class PlacementController {
    * leader would make the same plan and crash too.
    */
   async #handleFailedPlan(error: unknown): Promise<void> {
-    const { log, clock } = this.#context
+    const { log, clock, metrics } = this.#context
+    metrics.count('jangada_placement_failures_total')
     log.error('placement has stopped: cannot carry out a plan', {
       cause: describeError(error),
     })
@@ -262,7 +272,7 @@ export class PlacementController {
         return
       }
       if (!(await this.#commit(writes))) return
-      this.#rateLimiter.countStarted(chunk.filter(({ kind }) => kind === 'move').length)
+      this.#countCommitted(chunk)
       if (updater.hasNewlyLostMachine) {
         this.#dropRestOfPlan()
         return
@@ -278,6 +288,14 @@ export class PlacementController {
     }
     this.#decisionsMax = Math.min(decisionsMax, 2 * this.#decisionsMax)
     if (!isComplete) this.#planTask.request()
+  }
+
+  #countCommitted(decisions: readonly Decision[]): void {
+    const byKind = Map.groupBy(decisions, ({ kind }) => kind)
+    this.#rateLimiter.countStarted(byKind.get('move')?.length ?? 0)
+    for (const [kind, { length }] of byKind) {
+      this.#context.metrics.count('jangada_placement_decisions_total', { kind }, length)
+    }
   }
 
   /**
@@ -355,6 +373,7 @@ export class PlacementController {
     })
     const { decisions, unplaced, waitsForCapacity, isComplete } = plan
     metrics.observe('jangada_placement_plan_duration_seconds', clock.monotonicMs() - startedMs)
+    this.#unplacedUnits = unplaced.size
     yield* updater.recordDecisions(decisions)
     yield* this.#verify(decisions, wallMs)
     const isRateLimited = [...unplaced.values()].some(

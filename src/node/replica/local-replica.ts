@@ -68,8 +68,7 @@ export interface LocalReplicaOptions {
    * trusted, it has been set aside, and the machine starts as a worker.
    */
   readonly onFatal: (reason: string) => void
-  /** Called after each write and sync of the log, with the bytes that are now durable. */
-  readonly onWritten?: (bytes: number) => void
+  readonly writeMeter?: WalOptions['meter']
   /**
    * Called when this binary cannot apply an entry or a snapshot of the member. The log is kept, and the
    * machine continues without a member.
@@ -340,7 +339,7 @@ export class LocalReplica {
     const { segmentBytes } = this.#options.sizes ?? {}
     return {
       directory: walDirectory,
-      onWritten: this.#options.onWritten,
+      meter: this.#options.writeMeter,
       ...(segmentBytes === undefined ? {} : { segmentBytes }),
       onFailure: (error) => {
         const { code, hint } = error

@@ -77,6 +77,8 @@ export class Member {
   #passedToApplier: Index
   #lastTickMs: number
   #lastLeaderMessageMs: number
+  /** The terms in which this member has known a leader: their number, and the last one. */
+  #ledTerms = { count: 0, last: 0 }
 
   constructor(options: MemberOptions) {
     const { clock, entropy, id, restored } = options
@@ -142,6 +144,11 @@ export class Member {
 
   status(): RaftStatus {
     return this.#raft.status()
+  }
+
+  /** Counted since this member started. The first leader that it knows counts as a change, as in etcd. */
+  get statistics(): { readonly leaderChanges: number; readonly proposals: Proposals['counts'] } {
+    return { leaderChanges: this.#ledTerms.count, proposals: this.#proposals.counts }
   }
 
   /** For code that compares the logs of members. */
@@ -437,6 +444,9 @@ export class Member {
     if (knewLeader) this.#lastLeaderMessageMs = this.#options.clock.monotonicMs()
     if (role !== 'follower') this.#scheduleTick()
     if (leader !== noMember) this.#reads.onLeaderKnown()
+    if (leader !== noMember && term > this.#ledTerms.last) {
+      this.#ledTerms = { count: this.#ledTerms.count + 1, last: term }
+    }
     if (previous.role !== role || previous.leader !== leader) {
       this.#messageDelays.restart()
       this.#options.logger.info('role', { role, term, leader })

@@ -42,9 +42,16 @@ export class Proposals {
   /** Proposals that the Raft core has not received yet. */
   #queued: Proposal[] = []
   #nextId = 1
+  #committedCount = 0
 
   constructor(clock: Clock) {
     this.#clock = clock
+  }
+
+  /** Every proposal is in one of these states. A proposal whose outcome is unknown has failed. */
+  get counts(): Readonly<Record<'pending' | 'committed' | 'failed', number>> {
+    const [pending, committed] = [this.#submitted.size + this.#appended.size, this.#committedCount]
+    return { pending, committed, failed: this.#nextId - 1 - pending - committed }
   }
 
   /** Opens a proposal. The caller then passes it to the Raft core, immediately or with `queue`. */
@@ -95,8 +102,10 @@ export class Proposals {
     this.#appended.delete(committed.index)
     appended.pending.timer.cancel()
     // An entry of another term at this index means that ours was overwritten: it never took effect.
-    if (appended.term === committed.term) appended.pending.resolve(committed)
-    else appended.pending.reject(droppedProposalError('notLeader'))
+    if (appended.term === committed.term) {
+      this.#committedCount += 1
+      appended.pending.resolve(committed)
+    } else appended.pending.reject(droppedProposalError('notLeader'))
   }
 
   /**

@@ -33,8 +33,13 @@ export interface LogWriterOptions {
   readonly activateSnapshot: (request: AppendRequest) => Promise<void>
   /** Called once, with the error that all later calls reject with. */
   readonly onFailure: (error: JangadaError) => void
-  /** Called after each write, once it is durable, with its size. */
-  readonly onWritten?: ((bytes: number) => void) | undefined
+  readonly meter?: WriteMeter | undefined
+}
+
+/** Measures the writes to the log. */
+export interface WriteMeter {
+  /** Called before each write. The function that it returns is called once the write is durable. */
+  begin(bytes: number): () => void
 }
 
 export interface LogState {
@@ -237,10 +242,11 @@ export class LogWriter {
   async #writeFrame(frame: Uint8Array): Promise<void> {
     const segment = this.#current
     assert(segment.offset + frame.length <= segment.capacity, 'a frame stays in its segment')
+    const onDurable = this.#options.meter?.begin(frame.length)
     await segment.file.write(segment.offset, frame)
     await segment.file.sync()
     segment.offset += frame.length
-    this.#options.onWritten?.(frame.length)
+    onDurable?.()
   }
 
   async #makeRoom(bytes: number): Promise<void> {

@@ -38,7 +38,7 @@ import {
 import { isZero } from './frame.ts'
 import { readIdentity, sameIdentity, type WalIdentity, writeIdentity } from './identity.ts'
 import { type LogRead, readLog } from './log-reader.ts'
-import { LogWriter } from './log-writer.ts'
+import { LogWriter, type WriteMeter } from './log-writer.ts'
 import { walPaths, type WalPaths } from './paths.ts'
 import type { Replay } from './replay.ts'
 import { createSegment, firstFrameOffset } from './segment.ts'
@@ -55,7 +55,7 @@ export interface WalOptions {
    */
   readonly entriesBeforeSnapshot?: number
   readonly onFailure: (error: JangadaError) => void
-  readonly onWritten?: ((bytes: number) => void) | undefined
+  readonly meter?: WriteMeter | undefined
 }
 
 export const defaultSegmentBytes = 16 * 1024 * 1024
@@ -168,7 +168,7 @@ export class Wal {
         maxBatchBytes: options.maxBatchBytes ?? defaultMaxBatchBytes,
         activateSnapshot: (request) => snapshots.activate(request.snapshot as SnapshotRef),
         onFailure: options.onFailure,
-        onWritten: options.onWritten,
+        meter: options.meter,
       })
       const wal = new Wal(identity, writer, snapshots)
       const { snapshot, hardState, isReset } = combined

@@ -30,7 +30,10 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('security', 'Security', 'Tokens, users and certificates'),
     page('operations', 'Operations', 'Operate a cluster; all error codes'),
   ],
-  'Watch the cluster': [page('logs', 'Logs', 'Read, follow and forward the output of units')],
+  'Watch the cluster': [
+    page('logs', 'Logs', 'Read, follow and forward the output of units'),
+    page('metrics', 'Metrics', 'Prometheus, Grafana, and the day of history in the cluster'),
+  ],
   Reference: [
     page('command-line', 'Command line', 'Several clusters, completion in the shell, colour'),
     page('units', 'Unit files', 'Unit files: all keys and flags of "docker run"'),

@@ -151,6 +151,7 @@ export class AgentFixture {
           cgroupVersion: 2,
         }),
       memory: () => Promise.resolve(undefined),
+      usage: () => Promise.resolve(undefined),
       containersWithProcesses: (ids) => {
         const runningIds = this.engine.running.map(({ id }) => id)
         return Promise.resolve(new Set(runningIds.filter((id) => ids.includes(id))))

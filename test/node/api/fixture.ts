@@ -80,6 +80,18 @@ export interface Answer {
   readonly headers: Readonly<Record<string, unknown>>
 }
 
+const fixedMetrics: Pick<ApiContext, 'metricsText' | 'machineMetrics' | 'metricsHistory'> = {
+  metricsText: async () => 'jangada_up 1\n',
+  machineMetrics: async ({ name }) => `# The metrics of ${name}\n`,
+  metricsHistory: {
+    read: async () => ({ startMs: 0, stepMs: 10_000, series: { cpuCores: [null, 0.5] } }),
+    machineLoads: async () => ({
+      atMs: 0,
+      machines: Object.values(ids).map((id) => ({ machine: id, cpuCores: 1, memoryBytes: 1 })),
+    }),
+  },
+}
+
 export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node> {
   const store = new LocalStore()
   const init = await createCluster(
@@ -117,7 +129,7 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
     rotateCa: async () => {
       throw new Error('this test rotates no CA')
     },
-    metricsText: async () => ({ text: 'jangada_up 1\n', contentType: 'text/plain' }),
+    ...fixedMetrics,
     enrol: async () => {
       throw new Error('this test enrols no machine')
     },

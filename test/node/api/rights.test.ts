@@ -213,6 +213,34 @@ t.test('a token limited to machines submits only units that cannot run elsewhere
   t.equal((await client('DELETE', '/v1/units/web.service')).status, 403, 'it may run anywhere now')
 })
 
+t.test('a limited token reads the metrics of its own units and machines only', async (t) => {
+  const node = await withMachines()
+  const onSsd = unitFile('busybox true', '[X-Fleet]\nMachineMetadata=disk=ssd\n')
+  await node.ask('PUT', '/v1/units/db.service', { file: onSsd })
+  await node.ask('PUT', '/v1/units/web@1.service', { file: plain })
+  const machines = ['/machines/n1', '/machines/n2']
+  const web = ['/units/web@1.service', '/units/web@.service']
+  const scopes = ['', ...machines, '/units/db.service', ...web, '/units/gone.service']
+  const readableWith = async (rights: TokenRights): Promise<string[]> => {
+    const client = await clientWith(node, 'monitor', rights)
+    const readable: string[] = []
+    for (const scope of scopes) {
+      const { status } = await client('GET', `/v1${scope}/metrics/history`)
+      if (status === 200) readable.push(scope)
+    }
+    return readable
+  }
+  t.same(await readableWith({}), scopes)
+  t.same(await readableWith({ units: ['web@*'] }), [...machines, ...web])
+  t.same(await readableWith({ units: ['web@.service'] }), machines, 'not the instances')
+  t.same(await readableWith({ machines: { disk: ['ssd'] } }), ['/machines/n1', '/units/db.service'])
+  const client = await clientWith(node, 'monitor', { machines: { disk: ['ssd'] } })
+  t.same((await client('GET', '/v1/metrics/loads')).value.machines, [
+    { machine: ids.n1, cpuCores: 1, memoryBytes: 1 },
+  ])
+  t.equal(codeOf(await client('GET', '/v1/machines/n1/metrics')), 'JGD_FORBIDDEN')
+})
+
 /** This word is in every record that a limited token must not see. A response that contains it is a leak. */
 const foreign = 'foreign'
 const foreignUnit = `${foreign}.service`
@@ -343,10 +371,15 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
     '/v1/boots',
     '/v1/events',
     '/v1/machines',
+    '/v1/machines/:machine/metrics',
+    '/v1/machines/:machine/metrics/history',
     '/v1/members',
+    '/v1/metrics/history',
+    '/v1/metrics/loads',
     '/v1/quorum',
     '/v1/status',
     '/v1/units',
+    '/v1/units/:name/metrics/history',
     '/v1/usage',
     '/v1/version',
   ])

@@ -1,6 +1,7 @@
 /** Routes without authentication: `/health`, `/status`, `/metrics`; and `/boot/…` on boot links. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
+import { metricsContentType } from '../../../ports/metrics.ts'
 import {
   type HealthAnswer,
   healthAnswerSchema,
@@ -86,8 +87,8 @@ const monitoringRoutes = (context: ApiContext): Route[] => [
       responses: { 200: plainText('The metrics of this node.') },
     },
     handler: async (_request, reply) => {
-      const { text, contentType } = await context.metricsText()
-      reply.type(contentType).headers(noStore)
+      const text = await context.metricsText()
+      reply.type(metricsContentType).headers(noStore)
       return text
     },
   }),

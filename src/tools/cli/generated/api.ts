@@ -1139,6 +1139,24 @@ export interface MachineDetails {
   unitsToMove: number
 }
 
+/** The usage of one machine. */
+export interface MachineLoad {
+  /** The id of the machine. */
+  machine: string
+  /** The number of processors in use. */
+  cpuCores: number
+  /** The memory in use, without caches. */
+  memoryBytes: number
+}
+
+/** The latest usage of the machines. */
+export interface MachineLoadsAnswer {
+  /** When the values were recorded; null without recent values. In Unix milliseconds. */
+  atMs: number | null
+  /** The ready machines that have reported. */
+  machines: readonly MachineLoad[]
+}
+
 /** An operator must admit the machine. Repeat the request. */
 export interface MachinePending {
   /** Tells the two answers apart. */
@@ -1264,6 +1282,16 @@ export interface MembersAnswer {
   /** False when the answer is current; otherwise its age. */
   stale: Staleness
   members: readonly MemberDetails[]
+}
+
+/** Series of the same length. */
+export interface MetricsHistoryAnswer {
+  /** The time of the first point. A young history starts later than the range. In Unix milliseconds. */
+  startMs: number
+  /** The time between two points. A point is the mean of its step. */
+  stepMs: number
+  /** The points by name, with null where nothing was measured: cpuCores, memoryBytes, networkReceiveBytesPerSecond, networkTransmitBytesPerSecond, diskReadBytesPerSecond, diskWriteBytesPerSecond. The cluster also has machinesReady, machinesLost, unitsActive, unitsActivating, unitsDeactivating, unitsInactive, unitsFailed, unitsUnplaced, storeWritesPerSecond, storeUsedBytes. */
+  series: Record<string, readonly (number | null)[]>
 }
 
 /** A move that has begun. */
@@ -2868,6 +2896,78 @@ export abstract class Operations {
     }>,
   ): Promise<UsageAnswer> {
     return this.requestJson({ method: 'GET', path: `/v1/usage`, query })
+  }
+
+  /** Up to one day of the main metrics of the cluster. */
+  getClusterHistory(
+    query?: Loose<{
+      /**
+       * How far the series reach back.
+       * @min 1
+       * @max 86400
+       * @default 3600
+       */
+      rangeSeconds?: number
+    }>,
+  ): Promise<MetricsHistoryAnswer> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/metrics/history`,
+      query,
+    })
+  }
+
+  /** Up to one day of the usage of a machine. */
+  getMachineHistory(
+    machine: string,
+    query?: Loose<{
+      /**
+       * How far the series reach back.
+       * @min 1
+       * @max 86400
+       * @default 3600
+       */
+      rangeSeconds?: number
+    }>,
+  ): Promise<MetricsHistoryAnswer> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/machines/${encodeURIComponent(machine)}/metrics/history`,
+      query,
+    })
+  }
+
+  /** Up to one day of the usage of a unit, or of all instances of a template. */
+  getUnitHistory(
+    name: string,
+    query?: Loose<{
+      /**
+       * How far the series reach back.
+       * @min 1
+       * @max 86400
+       * @default 3600
+       */
+      rangeSeconds?: number
+    }>,
+  ): Promise<MetricsHistoryAnswer> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/units/${encodeURIComponent(name)}/metrics/history`,
+      query,
+    })
+  }
+
+  /** The latest use of processors and memory on every ready machine. */
+  listMachineLoads(): Promise<MachineLoadsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/metrics/loads` })
+  }
+
+  /** All metrics of a machine, whatever the setting `status` hides on /metrics. */
+  getMachineMetrics(machine: string): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({
+      method: 'GET',
+      path: `/v1/machines/${encodeURIComponent(machine)}/metrics`,
+    })
   }
 
   /** Lists units with their machines and states. */

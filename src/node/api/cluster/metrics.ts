@@ -1,0 +1,195 @@
+/** The history of the main metrics, and the metrics of any machine for a scraper with a token. */
+import * as Type from 'typebox'
+import { JangadaError } from '../../../base/errors.ts'
+import { clusterSeries, historyMs, usageSeries } from '../../../core/metrics/series.ts'
+import { machines, units } from '../../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../../core/records/schemas.ts'
+import {
+  coversInstances,
+  coversMachine,
+  limitsText,
+  type TokenLimits,
+} from '../../../core/trust/token-limits.ts'
+import { parseUnitName } from '../../../core/units/names.ts'
+import { metricsContentType } from '../../../ports/metrics.ts'
+import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import type { HistoryScope } from '../../metrics/messages.ts'
+import type { ApiContext } from '../context.ts'
+import { component, list, map, number, string, time } from '../fields.ts'
+import { findMachine } from '../machines/find-machine.ts'
+import { nullable, plainText } from '../responses.ts'
+import { requireAccess, type Rights, rightsOf } from '../rights.ts'
+import { type Caller, type Route, route } from '../route.ts'
+
+const historyQuery = Type.Object({
+  rangeSeconds: Type.Integer({
+    minimum: 1,
+    maximum: historyMs / 1000,
+    default: 3600,
+    description: 'How far the series reach back.',
+  }),
+})
+
+const historyAnswerSchema = component('MetricsHistoryAnswer', 'Series of the same length.', {
+  startMs: time('The time of the first point. A young history starts later than the range.'),
+  stepMs: number('The time between two points. A point is the mean of its step.'),
+  series: map(
+    list(nullable(number())),
+    `The points by name, with null where nothing was measured: ${usageSeries.join(', ')}. ` +
+      `The cluster also has ${clusterSeries.slice(usageSeries.length).join(', ')}.`,
+  ),
+})
+
+const loadsAnswerSchema = component('MachineLoadsAnswer', 'The latest usage of the machines.', {
+  atMs: nullable(time('When the values were recorded; null without recent values.')),
+  machines: list(
+    component('MachineLoad', 'The usage of one machine.', {
+      machine: string('The id of the machine.'),
+      cpuCores: number('The number of processors in use.'),
+      memoryBytes: number('The memory in use, without caches.'),
+    }),
+    'The ready machines that have reported.',
+  ),
+})
+
+export const metricsRoutes = (context: ApiContext): Route[] => [
+  ...historyRoutes(context),
+  route({
+    method: 'GET',
+    url: '/v1/metrics/loads',
+    access: 'monitor',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'listMachineLoads',
+      summary: 'The latest use of processors and memory on every ready machine',
+      responses: { 200: loadsAnswerSchema },
+    },
+    handler: async ({ caller }) => {
+      const rights = rightsOf(caller)
+      const loads = await context.metricsHistory.machineLoads()
+      if (rights.limits === undefined) return loads
+      const visible = await visibleMachines(context, rights)
+      return { ...loads, machines: loads.machines.filter(({ machine }) => visible.has(machine)) }
+    },
+  }),
+  route({
+    method: 'GET',
+    url: '/v1/machines/:machine/metrics',
+    access: 'monitor',
+    schema: {
+      operationId: 'getMachineMetrics',
+      summary: 'All metrics of a machine, whatever the setting `status` hides on /metrics',
+      responses: { 200: plainText("The metrics in Prometheus' text format.") },
+    },
+    handler: async ({ params, caller }, reply) => {
+      const machine = await findVisibleMachine(context, caller, params.machine)
+      const text = await context.machineMetrics(machine)
+      reply.type(metricsContentType)
+      return text
+    },
+  }),
+]
+
+function historyRoutes(context: ApiContext): Route[] {
+  const shared = { method: 'GET', access: 'monitor' } as const
+  const schema = { querystring: historyQuery, responses: { 200: historyAnswerSchema } }
+  const read = async (caller: Caller, scope: HistoryScope, rangeSeconds: number) => {
+    await requireMayReadHistory(context, rightsOf(caller), scope)
+    return context.metricsHistory.read({ scope, rangeMs: rangeSeconds * 1000 })
+  }
+  return [
+    route({
+      ...shared,
+      url: '/v1/metrics/history',
+      schema: {
+        ...schema,
+        operationId: 'getClusterHistory',
+        summary: 'Up to one day of the main metrics of the cluster',
+      },
+      handler: ({ query, caller }) => read(caller, { kind: 'cluster' }, query.rangeSeconds),
+    }),
+    route({
+      ...shared,
+      url: '/v1/machines/:machine/metrics/history',
+      limitedTokens: 'filtered',
+      schema: {
+        ...schema,
+        operationId: 'getMachineHistory',
+        summary: 'Up to one day of the usage of a machine',
+      },
+      handler: async ({ params, query, caller }) => {
+        const { id } = await findVisibleMachine(context, caller, params.machine)
+        return read(caller, { kind: 'machine', id }, query.rangeSeconds)
+      },
+    }),
+    route({
+      ...shared,
+      url: '/v1/units/:name/metrics/history',
+      limitedTokens: 'filtered',
+      schema: {
+        ...schema,
+        operationId: 'getUnitHistory',
+        summary: 'Up to one day of the usage of a unit, or of all instances of a template',
+        description: 'A destroyed unit keeps its history. An unknown name has series of nulls.',
+      },
+      handler: ({ params, query, caller }) =>
+        read(caller, unitScope(params.name), query.rangeSeconds),
+    }),
+  ]
+}
+
+function unitScope(name: string): HistoryScope {
+  const parsed = parseUnitName(name)
+  if (parsed.ok) return { kind: 'unit', name }
+  throw new JangadaError('JGD_BAD_REQUEST', `the name of the unit is not valid: ${parsed.reason}`)
+}
+
+const findVisibleMachine = async (
+  context: ApiContext,
+  caller: Caller,
+  idOrName: string,
+): Promise<MachineRecord> =>
+  findMachine({ machines: await visibleMachines(context, rightsOf(caller)) }, idOrName)
+
+/** By id. */
+async function visibleMachines(
+  context: ApiContext,
+  { limits = {} }: Rights,
+): Promise<ReadonlyMap<string, MachineRecord>> {
+  const all = await listRecords(slicedReader(context), machines, 'local')
+  const visible = all.filter(({ value }) => coversMachine(limits, value.metadata))
+  return new Map(visible.map(({ value }) => [value.id, value]))
+}
+
+/** Throws JGD_FORBIDDEN when the history of `scope` includes units or machines that `rights` do not cover. */
+export async function requireMayReadHistory(
+  { store }: Pick<ApiContext, 'store'>,
+  rights: Rights,
+  scope: HistoryScope,
+): Promise<void> {
+  const { limits } = rights
+  if (limits === undefined) return
+  if (scope.kind === 'cluster') throw forbiddenError(limits, 'the whole cluster')
+  if (scope.kind === 'machine') {
+    const machine = await readLocalRecord(store, machines, scope.id)
+    if (coversMachine(limits, machine?.value.metadata ?? {})) return
+    throw forbiddenError(limits, 'this machine')
+  }
+  const parsed = parseUnitName(scope.name)
+  if (!parsed.ok) throw forbiddenError(limits, 'this unit')
+  if (parsed.name.kind === 'template') {
+    if (coversInstances(limits, scope.name)) return
+    throw forbiddenError(limits, `all instances of ${scope.name}`)
+  }
+  const unit = await readLocalRecord(store, units, scope.name)
+  // Only its record tells on which machines a unit may have run.
+  if (unit === undefined && limits.machines !== undefined) throw forbiddenError(limits, scope.name)
+  requireAccess(rights, scope.name, unit?.value)
+}
+
+const forbiddenError = (limits: TokenLimits, subject: string): JangadaError =>
+  new JangadaError('JGD_FORBIDDEN', `you have no access to ${subject}`, {
+    hint: `your access is limited to ${limitsText(limits)}`,
+  })

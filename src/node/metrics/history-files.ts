@@ -1,0 +1,163 @@
+/**
+ * Keeps the frames of the history on a member's disk, so that they survive a restart.
+ *
+ * The frames of an archive are appended to files named `TABLE-STEP_MS-NUMBER.v1`, and a file is removed when the history
+ * has dropped all of its frames. A frame is a CRC-32 of the rest, the length of the rows (uint32), its time (float64) and
+ * the rows, all big-endian. Nothing is synced, because that would delay the member's log: after a power cut, the other
+ * members supply the frames that are missing or damaged.
+ */
+import { crc32 } from 'node:zlib'
+import { describeError } from '../../base/errors.ts'
+import type { Frame } from '../../core/metrics/frame.ts'
+import type { History } from '../../core/metrics/history.ts'
+import { tableNames } from '../../core/metrics/series.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { type Disk, DiskError } from '../../ports/disk.ts'
+import type { Log } from '../../ports/log.ts'
+
+export const historyDirectory = 'metrics'
+const headerBytes = 16
+/** A file gets no more frames when it has this many, or this size. Both bound the dropped frames that stay on the disk. */
+const fileFramesMax = 30
+const fileBytesMax = 4 * 2 ** 20
+/** The last free space belongs to the member's log. With less, new frames stay in memory only. */
+const freeBytesMin = 256 * 2 ** 20
+
+interface HistoryFile extends Pick<Frame, 'table' | 'stepMs'> {
+  readonly path: string
+  /** The times of its frames that the history has accepted. */
+  readonly timesMs: number[]
+  /** The size of the file. Undefined when nothing may be appended: the file is older than this process, or a write has failed. */
+  bytes: number | undefined
+}
+
+export interface HistoryFilesOptions {
+  readonly history: History
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly log: Log
+}
+
+/** No method rejects for a failure of the disk. The methods run in the order of their calls. */
+export class HistoryFiles {
+  readonly #options: HistoryFilesOptions
+  #files: readonly HistoryFile[] = []
+  #nextNumber = 1
+  #isFailureLogged = false
+  #lastTask: Promise<void> = Promise.resolve()
+
+  constructor(options: HistoryFilesOptions) {
+    this.#options = options
+  }
+
+  /** Adds the frames on the disk to the history. */
+  load(): Promise<void> {
+    return this.#run(async () => {
+      for (const name of await this.#options.disk.list(historyDirectory)) await this.#loadFile(name)
+      await this.#removeUnused()
+    })
+  }
+
+  /** Saves frames that were added to the history, and removes the files that it no longer needs. */
+  save(frames: readonly Frame[]): Promise<void> {
+    return this.#run(async () => {
+      await this.#removeUnused()
+      if (frames.length === 0 || (await this.#options.disk.freeBytes()) < freeBytesMin) return
+      for (const frame of frames) await this.#append(frame)
+      this.#isFailureLogged = false
+    })
+  }
+
+  #run(task: () => Promise<void>): Promise<void> {
+    this.#lastTask = this.#lastTask.then(task).catch((error: unknown) => this.#logFailure(error))
+    return this.#lastTask
+  }
+
+  #logFailure(error: unknown): void {
+    if (!(error instanceof DiskError)) throw error
+    if (this.#isFailureLogged) return
+    this.#isFailureLogged = true
+    const cause = describeError(error)
+    this.#options.log.warn('cannot keep the history of metrics on the disk', { cause })
+  }
+
+  /** Leaves a file of another format alone, for the release that wrote it. */
+  async #loadFile(name: string): Promise<void> {
+    const { history, disk, clock } = this.#options
+    const [, tableName, step, number] = /^(\w+)-(\d+)-(\d+)\.v1$/.exec(name) ?? []
+    const table = tableNames.find((each) => each === tableName)
+    if (table === undefined) return
+    this.#nextNumber = Math.max(this.#nextNumber, Number(number) + 1)
+    const [path, stepMs] = [`${historyDirectory}/${name}`, Number(step)]
+    const bytes = await disk.readFile(path).catch((error: unknown) => {
+      this.#logFailure(error)
+      return new Uint8Array(0)
+    })
+    const timesMs = [...decodeFrames(bytes)]
+      .filter((frame) => history.add({ ...frame, table, stepMs }, clock.wallMs()))
+      .map(({ atMs }) => atMs)
+    this.#files = [...this.#files, { table, stepMs, path, timesMs, bytes: undefined }]
+  }
+
+  async #append(frame: Frame): Promise<void> {
+    const { disk } = this.#options
+    const file = this.#fileFor(frame)
+    const [offset, encoded] = [file.bytes ?? 0, encodeFrame(frame)]
+    file.bytes = undefined
+    if (offset === 0) await disk.makeDirectory(historyDirectory)
+    const opened = await disk.open(file.path, { create: offset === 0 })
+    try {
+      await opened.write(offset, encoded)
+    } finally {
+      await opened.close()
+    }
+    file.bytes = offset + encoded.length
+    file.timesMs.push(frame.atMs)
+  }
+
+  #fileFor({ table, stepMs }: Frame): HistoryFile {
+    const last = this.#files.findLast((file) => file.table === table && file.stepMs === stepMs)
+    const hasRoom = last?.bytes !== undefined && last.bytes < fileBytesMax
+    if (hasRoom && last.timesMs.length < fileFramesMax) return last
+    const path = `${historyDirectory}/${table}-${stepMs}-${this.#nextNumber}.v1`
+    const file = { table, stepMs, path, timesMs: [], bytes: 0 }
+    this.#nextNumber += 1
+    this.#files = [...this.#files, file]
+    return file
+  }
+
+  async #removeUnused(): Promise<void> {
+    const { history, disk } = this.#options
+    for (const file of this.#files) {
+      const { table, stepMs, timesMs } = file
+      if (timesMs.some((atMs) => history.get({ table, stepMs, atMs }) !== undefined)) continue
+      await disk.remove(file.path)
+      this.#files = this.#files.filter((other) => other !== file)
+    }
+  }
+}
+
+function encodeFrame({ atMs, rows }: Frame): Uint8Array {
+  const bytes = new Uint8Array(headerBytes + rows.length)
+  const view = new DataView(bytes.buffer)
+  view.setUint32(4, rows.length)
+  view.setFloat64(8, atMs)
+  bytes.set(rows, headerBytes)
+  view.setUint32(0, crc32(bytes.subarray(4)))
+  return bytes
+}
+
+/** Ends at the first frame that is incomplete or damaged. */
+function* decodeFrames(bytes: Uint8Array): Generator<Pick<Frame, 'atMs' | 'rows'>> {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  for (let at = 0; at + headerBytes <= bytes.length;) {
+    const end = at + headerBytes + view.getUint32(at + 4)
+    if (end > bytes.length || crc32(bytes.subarray(at + 4, end)) !== view.getUint32(at)) return
+    // The rows are copied, so that a frame does not keep the whole file in memory.
+    yield {
+      atMs: view.getFloat64(at + 8),
+      rows: new Uint8Array(bytes.subarray(at + headerBytes, end)),
+    }
+    at = end
+  }
+}

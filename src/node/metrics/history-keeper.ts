@@ -1,0 +1,325 @@
+/**
+ * Keeps one day of the cluster's metrics on every member, outside the Raft log
+ * (`docs/decisions/members-keep-the-history-of-metrics.md`).
+ *
+ * Every machine sends a report to one member, which relays it to the leader. The leader makes a frame of all reports
+ * every ten seconds. The other members copy the frames that they lack from the leader, and a new leader copies those
+ * that it lacks from them.
+ */
+import { assertNever } from '../../base/assert.ts'
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { type MemberId, noMember, type Term } from '../../base/ids.ts'
+import { inParts } from '../../base/parts.ts'
+import { clusterKey, findRow, type Frame } from '../../core/metrics/frame.ts'
+import { type Graph, History } from '../../core/metrics/history.ts'
+import { finestStepMs, stepStart } from '../../core/metrics/series.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { NewSha256 } from '../../ports/digest.ts'
+import type { Disk } from '../../ports/disk.ts'
+import type { Log } from '../../ports/log.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import type { KnownMember } from '../replica/member-directory.ts'
+import type { MemberStore } from '../replica/member-store.ts'
+import type { StoreAccess } from '../replica/store-access.ts'
+import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
+import type { PeerConnections } from '../wire/peer-connections.ts'
+import { HistoryFiles } from './history-files.ts'
+import {
+  checkFramesAnswer,
+  checkFramesRequest,
+  checkGraph,
+  checkLoads,
+  checkQuery,
+  checkRelay,
+  checkReport,
+  type HistoryQuery,
+  type MachineLoads,
+  type Report,
+} from './messages.ts'
+import { Recorder, rowKeyOf } from './recorder.ts'
+
+const callTimeoutMs = 3000
+/** The other members give the leader this long to make its frames. */
+const copyDelayMs = 1000
+/**
+ * An answer gets no more frames when it has this size, and the next request follows after a pause. So heartbeats on the
+ * same connection do not wait while a new member copies a whole day.
+ */
+const answerBytesMax = 262_144
+const answerPauseMs = 50
+/** `machineLoads` does not return older values. This covers the gap after an election. */
+const loadsAgeMsMax = 60_000
+/** A machine deletes its history when it has had no member for this long. */
+const withoutMemberMsMax = 600_000
+
+/** The history as the API reads it. Neither method checks rights. */
+export interface MetricsHistory {
+  /**
+   * A scope without values has series of nulls. Rejects with JGD_BAD_REQUEST for a range above `historyMs`. On a machine
+   * without a member, it also rejects like a call to a member, and with JGD_FORBIDDEN on a restricted worker.
+   */
+  read(query: HistoryQuery): Promise<Graph>
+  /** The latest usage of all ready machines. Rejects like `read`. */
+  machineLoads(): Promise<MachineLoads>
+}
+
+/** The part of `ClusterCore` that metrics need. */
+export interface MetricsCore {
+  readonly store: StoreAccess
+  readonly memberId: MemberId
+  readonly memberStore: MemberStore | undefined
+  readonly leaderControllers: { readonly unplacedUnits: number | undefined } | undefined
+  readonly machineRecords: readonly MachineRecord[]
+  readonly connections: Pick<PeerConnections, 'callStreamTo' | 'openTransferTo'>
+  knownMembers(): readonly KnownMember[]
+  leaderMachine(): Promise<string>
+  connectToMember(): Promise<CallStream>
+}
+
+export interface HistoryKeeperOptions {
+  readonly machineId: string
+  /** Called only after the node has started. */
+  readonly core: () => MetricsCore
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly newSha256: NewSha256
+  readonly log: Log
+  readonly signal: AbortSignal
+}
+
+interface Leading {
+  readonly term: Term
+  readonly store: MemberStore
+  readonly recorder: Recorder
+  /** Whether the leader has tried to copy the frames of the other members. */
+  hasCaughtUp: boolean
+}
+
+export class HistoryKeeper implements MetricsHistory {
+  readonly #options: HistoryKeeperOptions
+  readonly #history = new History()
+  readonly #files: HistoryFiles
+  #loaded: Promise<void> | undefined
+  /** The last term in which this machine led; use `#leadingNow`. */
+  #leading: Leading | undefined
+  #loads: { readonly frame: Frame; readonly answer: Promise<MachineLoads> } | undefined
+
+  constructor(options: HistoryKeeperOptions) {
+    this.#options = options
+    this.#files = new HistoryFiles({ ...options, history: this.#history })
+  }
+
+  /** The size of the history in this machine's memory. */
+  get bytes(): number {
+    return this.#history.bytes
+  }
+
+  methods(): CallMethods {
+    const calls = new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
+      ['metrics.report', (body, { peer }) => this.#passToLeader(peer.machineId, checkReport(body))],
+      ['metrics.relay', async (body) => this.#receive(checkRelay(body))],
+      ['metrics.frames', async (body) => this.#missingFrames(body)],
+      ['metrics.read', async (body) => this.#readHere(checkQuery(body))],
+      ['metrics.loads', () => this.#loadsHere()],
+    ])
+    return { calls, streamingCalls: new Map() }
+  }
+
+  /** Runs until the node stops. */
+  async run(): Promise<void> {
+    const { clock, core, signal } = this.#options
+    await this.#load()
+    let memberSeenMs = clock.monotonicMs()
+    while (!signal.aborted) {
+      if (core().memberId !== noMember) memberSeenMs = clock.monotonicMs()
+      if (core().memberStore !== undefined) await this.#tolerate('update', () => this.#update())
+      else if (clock.monotonicMs() - memberSeenMs > withoutMemberMsMax) {
+        this.#history.clear()
+        await this.#files.save([])
+      }
+      const nowMs = clock.wallMs()
+      // The margin keeps a timer that runs slightly faster than the wall clock from waking in the old step.
+      await sleep(clock, stepStart(nowMs, finestStepMs) + 1.01 * finestStepMs - nowMs, signal)
+    }
+  }
+
+  /** Sends the report of this machine to the leader. A report that does not arrive is lost. */
+  report(report: Report): Promise<void> {
+    const { core, machineId } = this.#options
+    return this.#tolerate('report to', () =>
+      core().memberStore === undefined
+        ? this.#callMember('metrics.report', report)
+        : this.#passToLeader(machineId, report),
+    )
+  }
+
+  async read(query: HistoryQuery): Promise<Graph> {
+    if (this.#options.core().memberStore !== undefined) return this.#readHere(checkQuery(query))
+    return checkGraph(await this.#callMember('metrics.read', query))
+  }
+
+  async machineLoads(): Promise<MachineLoads> {
+    if (this.#options.core().memberStore !== undefined) return this.#loadsHere()
+    return checkLoads(await this.#callMember('metrics.loads', {}))
+  }
+
+  #readHere({ scope, rangeMs }: HistoryQuery): Graph {
+    const { clock, newSha256 } = this.#options
+    const nowMs = clock.wallMs()
+    switch (scope.kind) {
+      case 'cluster':
+        return this.#history.read('cluster', clusterKey, rangeMs, nowMs)
+      case 'machine':
+        return this.#history.read('machines', rowKeyOf(scope.id, newSha256), rangeMs, nowMs)
+      case 'unit':
+        return this.#history.read('units', rowKeyOf(scope.name, newSha256), rangeMs, nowMs)
+      default:
+        return assertNever(scope)
+    }
+  }
+
+  /** Computes the answer once for each frame. */
+  async #loadsHere(): Promise<MachineLoads> {
+    const { clock } = this.#options
+    const frame = this.#history.latest('machines', clock.wallMs(), loadsAgeMsMax)
+    if (frame === undefined) return { atMs: null, machines: [] }
+    if (this.#loads?.frame !== frame) {
+      this.#loads = { frame, answer: new TimeSlices(clock).runToEnd(this.#loadsIn(frame)) }
+    }
+    return this.#loads.answer
+  }
+
+  *#loadsIn({ atMs, rows }: Frame): Generator<undefined, MachineLoads> {
+    const { core, newSha256 } = this.#options
+    const machines: MachineLoads['machines'] = []
+    yield* inParts(core().machineRecords, ({ id }) => {
+      const [cpuCores, memoryBytes] = findRow('machines', rows, rowKeyOf(id, newSha256)) ?? []
+      if (typeof cpuCores !== 'number' || typeof memoryBytes !== 'number') return
+      machines.push({ machine: id, cpuCores, memoryBytes })
+    })
+    return { atMs, machines }
+  }
+
+  async #passToLeader(machine: string, report: Report): Promise<void> {
+    if (this.#leadingNow() !== undefined) return this.#receive({ machine, report })
+    const calls = await this.#connectToLeader()
+    await calls.call('metrics.relay', { machine, report }, callTimeoutMs)
+  }
+
+  #receive({ machine, report }: { readonly machine: string; readonly report: Report }): void {
+    const leading = this.#leadingNow()
+    if (leading === undefined) throw notLeaderError()
+    leading.recorder.receive(machine, report)
+  }
+
+  /** Undefined unless this machine leads. The first call of a term starts to catch up. */
+  #leadingNow(): Leading | undefined {
+    const store = this.#options.core().memberStore
+    if (store?.member.leadership.role !== 'leader') this.#leading = undefined
+    else if (this.#leading?.term !== store.member.leadership.term) {
+      const recorder = new Recorder({ ...this.#options, store: () => store.member.store })
+      this.#leading = { term: store.member.leadership.term, store, recorder, hasCaughtUp: false }
+      void this.#catchUp(this.#leading)
+    }
+    return this.#leading
+  }
+
+  async #catchUp(leading: Leading): Promise<void> {
+    const { core, machineId } = this.#options
+    await this.#load()
+    for (const { machineId: other } of core().knownMembers()) {
+      if (other === machineId || this.#leading !== leading) continue
+      await this.#tolerate('copy', async () => {
+        const calls = await core().connections.openTransferTo(other)
+        await this.#copyFrames(calls).finally(() => calls.close())
+      })
+    }
+    leading.hasCaughtUp = true
+  }
+
+  async #update(): Promise<void> {
+    const { clock, core, signal } = this.#options
+    const leading = this.#leadingNow()
+    if (leading === undefined) {
+      await sleep(clock, copyDelayMs, signal)
+      await this.#copyFrames(await this.#connectToLeader())
+      return
+    }
+    const nowMs = clock.wallMs()
+    const slices = new TimeSlices(clock)
+    const recording = leading.recorder.record(stepStart(nowMs, finestStepMs), {
+      machines: core().machineRecords,
+      unplacedUnits: core().leaderControllers?.unplacedUnits,
+      storeUsedBytes: leading.store.gate.usage().usedBytes,
+    })
+    await this.#add(await slices.runToEnd(recording))
+    // A coarse frame never changes, so it is not made while finer frames may still arrive.
+    if (!leading.hasCaughtUp) return
+    await this.#files.save(await slices.runToEnd(this.#history.downsample(nowMs)))
+  }
+
+  async #copyFrames(calls: CallStream): Promise<void> {
+    const { clock, signal } = this.#options
+    while (!signal.aborted) {
+      const request = { contents: this.#history.contents }
+      const answer = checkFramesAnswer(await calls.call('metrics.frames', request, callTimeoutMs))
+      // The rows are copied, so that a frame does not keep the buffer of the connection in memory.
+      const frames = answer.frames.map((frame) => ({ ...frame, rows: new Uint8Array(frame.rows) }))
+      if ((await this.#add(frames)) === 0 || !answer.hasMore) return
+      await sleep(clock, answerPauseMs, signal)
+    }
+  }
+
+  #missingFrames(body: unknown): { readonly frames: readonly Frame[]; readonly hasMore: boolean } {
+    const { contents } = checkFramesRequest(body)
+    const missing = this.#history.missingFrom(contents, this.#options.clock.wallMs())
+    const frames: Frame[] = []
+    let bytes = 0
+    for (const frame of missing) {
+      if (bytes >= answerBytesMax) break
+      frames.push(frame)
+      bytes += frame.rows.length
+    }
+    return { frames, hasMore: frames.length < missing.length }
+  }
+
+  /** Resolves with the number of frames that the history has kept. */
+  async #add(frames: readonly Frame[]): Promise<number> {
+    const nowMs = this.#options.clock.wallMs()
+    const added = frames.filter((frame) => this.#history.add(frame, nowMs))
+    await this.#files.save(added)
+    return added.length
+  }
+
+  #load(): Promise<void> {
+    this.#loaded ??= this.#files.load()
+    return this.#loaded
+  }
+
+  async #connectToLeader(): Promise<CallStream> {
+    const { core, machineId } = this.#options
+    const leader = await core().leaderMachine()
+    // This machine was elected in the meantime, or has just been deposed.
+    if (leader === machineId) throw notLeaderError()
+    return core().connections.callStreamTo(leader)
+  }
+
+  async #callMember(method: string, body: unknown): Promise<unknown> {
+    return (await this.#options.core().connectToMember()).call(method, body, callTimeoutMs)
+  }
+
+  /** Elections, silent members and members of an older release only leave a gap, or delay a copy. */
+  async #tolerate(verb: string, work: () => Promise<unknown>): Promise<void> {
+    try {
+      await work()
+    } catch (error) {
+      const level = isJangadaError(error) ? 'debug' : 'error'
+      const cause = describeError(error)
+      this.#options.log[level](`cannot ${verb} the history of metrics`, { cause })
+    }
+  }
+}
+
+const notLeaderError = (): JangadaError =>
+  new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')

@@ -1,0 +1,142 @@
+/** The metrics of one node: it measures its machine, answers scrapes, and takes part in the cluster's history. */
+import * as Type from 'typebox'
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { finestStepMs } from '../../core/metrics/series.ts'
+import { clusterSettings } from '../../core/records/keyspace.ts'
+import type { ClusterSettingsRecord } from '../../core/records/schemas.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { Host } from '../../ports/host.ts'
+import type { Sample } from '../../ports/metrics.ts'
+import type { Agent } from '../agent/agent.ts'
+import { follow } from '../cluster-state/follow.ts'
+import { RecordView } from '../cluster-state/record-view.ts'
+import { checker } from '../replica/wire-schemas.ts'
+import type { CallMethods } from '../wire/calls.ts'
+import { HistoryKeeper, type HistoryKeeperOptions } from './history-keeper.ts'
+import { countUnits, type Measurement, reportOf } from './reports.ts'
+import {
+  containerSamples,
+  leaderSamples,
+  machineSamples,
+  raftSamples,
+  storeSamples,
+  unitSamples,
+} from './samples.ts'
+
+/** How long a measurement or a text is reused, so that any number of scrapes costs as much as one. */
+const freshMs = 1000
+/** The first report comes sooner than the others, so that a new cluster soon has graphs. */
+const firstReportMs = 2000
+const scrapeTimeoutMs = 5000
+const checkText = checker(Type.String())
+
+/** The values of the setting `status`: `counts` hides the names of units, and `off` also their numbers. */
+type Detail = ClusterSettingsRecord['status']
+
+export interface NodeMetricsOptions extends HistoryKeeperOptions {
+  /** Called only after the node has started. */
+  readonly agent: () => Pick<Agent, 'usage' | 'unitStates'>
+  readonly host: Pick<Host, 'usage'>
+  /** Returns the metrics of the process and `samples` in Prometheus' text format. */
+  readonly render: (samples: readonly Sample[]) => Promise<string>
+}
+
+export class NodeMetrics {
+  readonly history: HistoryKeeper
+  readonly #options: NodeMetricsOptions
+  readonly #settings = new RecordView(clusterSettings, () => undefined)
+  readonly #measure: () => Promise<Measurement>
+  readonly #texts: Readonly<Record<Detail, () => Promise<string>>>
+
+  constructor(options: NodeMetricsOptions) {
+    const { clock, render } = options
+    this.#options = options
+    this.history = new HistoryKeeper(options)
+    this.#measure = reusing(clock, () => this.#measureNow())
+    const text = (detail: Detail) => reusing(clock, async () => render(await this.#samples(detail)))
+    this.#texts = { full: text('full'), counts: text('counts'), off: text('off') }
+  }
+
+  methods(): CallMethods {
+    const { calls, streamingCalls } = this.history.methods()
+    return { calls: new Map([...calls, ['metrics.text', this.#texts.full]]), streamingCalls }
+  }
+
+  /** Starts all loops and returns immediately. They run until the node stops. */
+  start(): void {
+    const { core, clock, log, signal } = this.#options
+    const { range } = clusterSettings
+    void follow({ store: core().store, clock, log, signal, range, copy: this.#settings })
+    void this.history.run()
+    void this.#sendReports()
+  }
+
+  /** The metrics that the setting `status` shows to everyone. A node that has not read the setting shows the least. */
+  publicText(): Promise<string> {
+    return this.#texts[this.#settings.get('cluster')?.value.status ?? 'off']()
+  }
+
+  /** All metrics of any machine. Rejects with JGD_MACHINE_UNREACHABLE. */
+  async textOf({ id, name }: { readonly id: string; readonly name: string }): Promise<string> {
+    if (id === this.#options.machineId) return this.#texts.full()
+    try {
+      const calls = await this.#options.core().connections.openTransferTo(id)
+      const text = calls.call('metrics.text', {}, scrapeTimeoutMs)
+      return checkText(await text.finally(() => calls.close()))
+    } catch (cause) {
+      if (!isJangadaError(cause)) throw cause
+      throw new JangadaError('JGD_MACHINE_UNREACHABLE', `${name} does not send its metrics`, {
+        hint: 'see "jangada machines"',
+        cause,
+      })
+    }
+  }
+
+  async #samples(detail: Detail): Promise<readonly Sample[]> {
+    const { machine, containers, unitCounts } = await this.#measure()
+    const { memberStore, leaderControllers, machineRecords } = this.#options.core()
+    const counts = [
+      ...unitSamples(unitCounts),
+      ...(leaderControllers ? leaderSamples(machineRecords, leaderControllers.unplacedUnits) : []),
+    ]
+    return [
+      ...(machine ? machineSamples(machine) : []),
+      ...(memberStore ? [...raftSamples(memberStore.member), ...storeSamples(memberStore)] : []),
+      { name: 'jangada_metrics_history_bytes', labels: {}, value: this.history.bytes },
+      ...(detail === 'off' ? [] : counts),
+      ...(detail === 'full' ? containers.flatMap(containerSamples) : []),
+    ]
+  }
+
+  async #measureNow(): Promise<Measurement> {
+    const { agent, host, clock } = this.#options
+    const atMs = clock.monotonicMs()
+    const machine = await host.usage()
+    const containers = await agent().usage.containers()
+    return { atMs, machine, containers, unitCounts: countUnits(agent().unitStates()) }
+  }
+
+  async #sendReports(): Promise<void> {
+    const { clock, signal } = this.#options
+    let before = await this.#measure()
+    for (let delayMs = firstReportMs; ; delayMs = finestStepMs) {
+      await sleep(clock, Math.max(freshMs, before.atMs + delayMs - clock.monotonicMs()), signal)
+      if (signal.aborted) return
+      const now = await this.#measure()
+      await this.history.report(reportOf(before, now))
+      before = now
+    }
+  }
+}
+
+/** Callers share the result of `work` while it runs, and for `freshMs` after that. */
+function reusing<T>(clock: Clock, work: () => Promise<T>): () => Promise<T> {
+  let result: Promise<T> | undefined
+  let staleAtMs = Infinity
+  return () => {
+    if (result !== undefined && clock.monotonicMs() < staleAtMs) return result
+    staleAtMs = Infinity
+    result = work().finally(() => (staleAtMs = clock.monotonicMs() + freshMs))
+    return result
+  }
+}

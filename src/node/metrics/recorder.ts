@@ -1,0 +1,150 @@
+/** The leader keeps the latest report of each machine, and makes the finest frames of the history from them. */
+import { utf8 } from '../../base/bytes.ts'
+import { inParts, runWithoutPause } from '../../base/parts.ts'
+import { clusterKey, type Frame, type RowKey, RowsBuilder } from '../../core/metrics/frame.ts'
+import {
+  type ClusterSeries,
+  clusterSeries,
+  finestStepMs,
+  type TableName,
+  tableNames,
+  type Values,
+} from '../../core/metrics/series.ts'
+import { placements } from '../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { Store } from '../../core/store/store.ts'
+import { parseUnitName } from '../../core/units/names.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { NewSha256 } from '../../ports/digest.ts'
+import type { Report, UnitCounts } from './messages.ts'
+
+/** A report counts for this long, so that one lost report leaves no gap. */
+const reportAgeMsMax = 2.5 * finestStepMs
+/** A new leader waits this long for the reports of all machines. Without them, its sums would be too low. */
+const firstReportsMs = 1.2 * finestStepMs
+/** The leader ignores a report that follows another one of its machine sooner than this. */
+const reportIntervalMsMin = 1000
+
+/**
+ * The key of the row of a machine's id or a unit's name: 52 bits of its SHA-256. Two of 100,000 names have the same key
+ * with a probability of 1 in 900,000.
+ */
+export function rowKeyOf(name: string, newSha256: NewSha256): RowKey {
+  const hash = newSha256()
+  hash.update(utf8(name))
+  return Number.parseInt(hash.digestHex().slice(0, 13), 16)
+}
+
+export interface RecorderOptions {
+  readonly clock: Clock
+  readonly newSha256: NewSha256
+  /** The leader's copy of the store. */
+  readonly store: () => Pick<Store, 'get' | 'revision'>
+}
+
+/** The facts about the cluster that no machine reports. */
+export interface ClusterFacts {
+  readonly machines: readonly Pick<MachineRecord, 'id' | 'status'>[]
+  /** Undefined before the leader's first plan. */
+  readonly unplacedUnits: number | undefined
+  readonly storeUsedBytes: number
+}
+
+interface ReceivedReport {
+  /** On the monotonic clock. */
+  readonly receivedMs: number
+  readonly key: RowKey
+  readonly usage: Values
+  /** The rows of the machine's units and of their templates. */
+  readonly unitRows: Uint8Array
+  readonly unitCounts: UnitCounts
+}
+
+/** Lasts for one term of a leader. */
+export class Recorder {
+  readonly #options: RecorderOptions
+  readonly #beganMs: number
+  /** By machine. `record` removes the old ones. */
+  readonly #reports = new Map<string, ReceivedReport>()
+  /** The store's revision at the last frame, and the time on the monotonic clock. */
+  #last: { readonly revision: number; readonly atMs: number }
+
+  constructor(options: RecorderOptions) {
+    this.#options = options
+    this.#beganMs = options.clock.monotonicMs()
+    this.#last = { revision: options.store().revision, atMs: this.#beganMs }
+  }
+
+  /** Leaves out the units that are not placed on `machine`, so that it cannot forge the usage of other units. */
+  receive(machine: string, { usage, containers, unitCounts }: Report): void {
+    const { clock, newSha256, store } = this.#options
+    const receivedMs = clock.monotonicMs()
+    const previous = this.#reports.get(machine)
+    if (previous !== undefined && receivedMs - previous.receivedMs < reportIntervalMsMin) return
+    const units = new RowsBuilder('units', 'sum')
+    for (const container of containers) {
+      const parsed = parseUnitName(container.unit)
+      const placement = store().get(`${placements.prefix}${machine}/${container.unit}`)
+      if (!parsed.ok || placement === undefined) continue
+      for (const name of [parsed.name.name, parsed.name.templateName]) {
+        if (name !== undefined) units.add(rowKeyOf(name, newSha256), container.usage)
+      }
+    }
+    const key = previous?.key ?? rowKeyOf(machine, newSha256)
+    const unitRows = runWithoutPause(units.build())
+    this.#reports.set(machine, { receivedMs, key, usage, unitRows, unitCounts })
+  }
+
+  /** Returns a frame of each table for the step at `atMs`, or none while the first reports are missing. */
+  *record(atMs: number, facts: ClusterFacts): Generator<undefined, readonly Frame[]> {
+    const nowMs = this.#options.clock.monotonicMs()
+    for (const [machine, { receivedMs }] of this.#reports) {
+      if (nowMs - receivedMs > reportAgeMsMax) this.#reports.delete(machine)
+    }
+    const ready = facts.machines.filter(({ status }) => status === 'ready')
+    const reports = ready.flatMap(({ id }) => this.#reports.get(id) ?? [])
+    const isComplete = reports.length > 0 && reports.length === ready.length
+    if (!isComplete && nowMs - this.#beganMs < firstReportsMs) return []
+    const builders: Record<TableName, RowsBuilder> = {
+      cluster: new RowsBuilder('cluster', 'sum'),
+      machines: new RowsBuilder('machines', 'sum'),
+      units: new RowsBuilder('units', 'sum'),
+    }
+    builders.cluster.add(clusterKey, this.#clusterValues(facts, reports, nowMs))
+    yield* inParts(reports, ({ key, usage }) => {
+      // The first series of the cluster are those of a machine.
+      builders.cluster.add(clusterKey, usage)
+      builders.machines.add(key, usage)
+    })
+    for (const { unitRows } of reports) yield* builders.units.addAll(unitRows)
+    const frames: Frame[] = []
+    for (const table of tableNames) {
+      frames.push({ table, stepMs: finestStepMs, atMs, rows: yield* builders[table].build() })
+    }
+    return frames
+  }
+
+  /** The cluster's row without its usage. */
+  #clusterValues(facts: ClusterFacts, reports: readonly ReceivedReport[], nowMs: number): Values {
+    const { revision } = this.#options.store()
+    const last = this.#last
+    this.#last = { revision, atMs: nowMs }
+    const machines = (status: MachineRecord['status']): number =>
+      facts.machines.filter((machine) => machine.status === status).length
+    const units = (state: keyof UnitCounts): number =>
+      reports.reduce((sum, { unitCounts }) => sum + unitCounts[state], 0)
+    const values: Partial<Record<ClusterSeries, number | null>> = {
+      machinesReady: machines('ready'),
+      machinesLost: machines('lost'),
+      unitsActive: units('active'),
+      unitsActivating: units('activating'),
+      unitsDeactivating: units('deactivating'),
+      unitsInactive: units('inactive'),
+      unitsFailed: units('failed'),
+      unitsUnplaced: facts.unplacedUnits ?? null,
+      storeWritesPerSecond: (revision - last.revision) / (Math.max(1, nowMs - last.atMs) / 1000),
+      storeUsedBytes: facts.storeUsedBytes,
+    }
+    return clusterSeries.map((name) => values[name] ?? null)
+  }
+}

@@ -1,0 +1,55 @@
+/** Measures this machine and its containers, and turns two measurements into a report of rates. */
+import { type UsageSeries, usageSeries } from '../../core/metrics/series.ts'
+import type { UnitStateRecord } from '../../core/records/schemas.ts'
+import type { MachineUsage, ResourceUsage } from '../../ports/usage.ts'
+import type { MeasuredContainer } from '../agent/usage.ts'
+import type { Report, UnitCounts } from './messages.ts'
+
+export interface Measurement {
+  /** On the monotonic clock. */
+  readonly atMs: number
+  readonly machine: MachineUsage | undefined
+  readonly containers: readonly MeasuredContainer[]
+  readonly unitCounts: UnitCounts
+}
+
+export function countUnits(states: readonly Pick<UnitStateRecord, 'active'>[]): UnitCounts {
+  const counts = { active: 0, activating: 0, deactivating: 0, inactive: 0, failed: 0 }
+  for (const { active } of states) if (active !== 'unknown') counts[active] += 1
+  return counts
+}
+
+export function reportOf(before: Measurement, now: Measurement): Report {
+  const seconds = Math.max(1, now.atMs - before.atMs) / 1000
+  const earlier = new Map(before.containers.map(({ id, usage }) => [id, usage]))
+  return {
+    usage: now.machine === undefined ? [] : ratesOf(before.machine, now.machine, seconds),
+    containers: now.containers.map(({ id, unit, usage }) => ({
+      unit,
+      usage: ratesOf(earlier.get(id), usage, seconds),
+    })),
+    unitCounts: now.unitCounts,
+  }
+}
+
+/** A rate is null for a container that is new, and for a counter that has begun again. */
+function ratesOf(
+  before: ResourceUsage | undefined,
+  now: ResourceUsage,
+  seconds: number,
+): (number | null)[] {
+  const rate = (counterOf: (usage: ResourceUsage) => number | undefined): number | null => {
+    const [first, last] = [before && counterOf(before), counterOf(now)]
+    if (first === undefined || last === undefined || last < first) return null
+    return (last - first) / seconds
+  }
+  const values: Record<UsageSeries, number | null> = {
+    cpuCores: rate(({ cpuMs }) => cpuMs / 1000),
+    memoryBytes: now.memoryBytes,
+    networkReceiveBytesPerSecond: rate(({ network }) => network?.receivedBytes),
+    networkTransmitBytesPerSecond: rate(({ network }) => network?.transmittedBytes),
+    diskReadBytesPerSecond: rate(({ disk }) => disk?.readBytes),
+    diskWriteBytesPerSecond: rate(({ disk }) => disk?.writtenBytes),
+  }
+  return usageSeries.map((name) => values[name])
+}

@@ -1,0 +1,26 @@
+/** The resources that a container or a machine uses. The counters start at 0 when it starts. */
+export interface ResourceUsage {
+  /** Processor time. */
+  readonly cpuMs: number
+  /** The memory in use now, without the cached files that the kernel would drop first. */
+  readonly memoryBytes: number
+  /** Absent for a container in the machine's network, whose traffic cannot be told from that of the machine. */
+  readonly network?: NetworkUsage | undefined
+  /** Absent where the kernel does not count it. */
+  readonly disk?: DiskUsage | undefined
+}
+
+export interface NetworkUsage {
+  readonly receivedBytes: number
+  readonly transmittedBytes: number
+}
+
+export interface DiskUsage {
+  readonly readBytes: number
+  readonly writtenBytes: number
+}
+
+export interface MachineUsage extends ResourceUsage {
+  readonly cpus: number
+  readonly totalMemoryBytes: number
+}
