@@ -91,6 +91,7 @@ const groups = [
       'test/node/boot/real-',
       'test/node/agent/real-',
       'test/systemd/',
+      'test/prometheus/',
       'test/contract/containers',
       'test/contract/docker-run',
       'test/platform/container-firewall',
