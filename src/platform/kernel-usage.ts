@@ -19,8 +19,10 @@ const idPattern = /[0-9a-f]{64}/
 export const virtualLink = /^(docker|br-|jgd-|veth|virbr|cni|flannel|tap)/
 /** `/proc/stat` counts in USER_HZ, which is 100 on all supported architectures. */
 const tickMs = 10
-/** `/proc/diskstats` counts in these sectors, whatever the device uses. */
+/** The statistics of disks count in these sectors, whatever the device uses. */
 const sectorBytes = 512
+/** The number of processes of a container whose I/O is read, where its cgroup does not count it. */
+const processesMax = 64
 
 /** The directory of a cgroup for one controller. */
 interface Cgroup {
@@ -29,10 +31,17 @@ interface Cgroup {
 }
 type Cgroups = Readonly<Record<'cpuacct' | 'memory' | 'blkio', Cgroup>>
 
+interface KnownContainer {
+  /** One of its processes. */
+  readonly pid: string
+  /** Present where the disk I/O comes from the processes: their last sum, and the total of all increases of that sum. */
+  readonly processIo?: { readonly sum: DiskUsage; readonly total: DiskUsage } | undefined
+}
+
 export class ContainerUsageReader {
   readonly #root: string
-  /** A process of each container of the last call. */
-  #processes = new Map<string, string>()
+  /** The containers of the last call, by id. */
+  #known = new Map<string, KnownContainer>()
 
   /** `root` is `/`, or a directory with a `sys` and a `proc` in it. */
   constructor(root = '/') {
@@ -41,7 +50,7 @@ export class ContainerUsageReader {
 
   /** Leaves out the containers that have no process. Searches `/proc` only when a container is new. */
   async read(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>> {
-    const processes = new Map<string, string>()
+    const known = new Map<string, KnownContainer>()
     const usages = new Map<string, ResourceUsage>()
     const missing = new Set(ids)
     const machineNetwork = await this.#networkIdOf('self')
@@ -50,20 +59,46 @@ export class ContainerUsageReader {
       const cgroupFile = await readText(path.join(this.#root, 'proc', pid, 'cgroup'))
       const id = idPattern.exec(cgroupFile)?.[0]
       if (id === undefined || !missing.has(id)) return
-      const usage = await readCgroups(cgroupsOf(this.#root, cgroupFile))
+      const cgroups = cgroupsOf(this.#root, cgroupFile)
+      const usage = await readCgroups(cgroups)
       if (usage === undefined) return
       const hasOwnNetwork = (await this.#networkIdOf(pid)) !== machineNetwork
       const network = hasOwnNetwork ? sumLinks(await readLinks(this.#root, pid)) : undefined
+      const processIo = usage.disk ? undefined : await this.#readProcessIo(id, cgroups.cpuacct)
       missing.delete(id)
-      processes.set(id, pid)
-      usages.set(id, { ...usage, network })
+      known.set(id, { pid, processIo })
+      usages.set(id, { ...usage, network, disk: usage.disk ?? processIo?.total })
     }
-    for (const [id, pid] of this.#processes) if (missing.has(id)) await measure(pid)
+    for (const [id, { pid }] of this.#known) if (missing.has(id)) await measure(pid)
     for (const pid of missing.size === 0 ? [] : await readdir(path.join(this.#root, 'proc'))) {
       if (missing.size > 0 && /^\d+$/.test(pid)) await measure(pid)
     }
-    this.#processes = processes
+    this.#known = known
     return usages
+  }
+
+  /**
+   * Sums the I/O of the processes of a container whose cgroup does not count it. A process includes the children that it
+   * has reaped. The sum falls when any other process ends, such as a health check, so only its increases count.
+   */
+  async #readProcessIo(id: string, { directory }: Cgroup): Promise<KnownContainer['processIo']> {
+    const pids = (await readText(`${directory}/cgroup.procs`)).match(/\d+/g) ?? []
+    let text = ''
+    for (const pid of pids.slice(0, processesMax)) {
+      text += await readText(path.join(this.#root, 'proc', pid, 'io'))
+    }
+    if (text === '') return undefined
+    const sum = {
+      readBytes: sumOf(text, /^read_bytes: (\d+)$/gm),
+      writtenBytes: sumOf(text, /^write_bytes: (\d+)$/gm),
+    }
+    const last = this.#known.get(id)?.processIo ?? { sum, total: sum }
+    const totalOf = (field: keyof DiskUsage): number =>
+      last.total[field] + Math.max(0, sum[field] - last.sum[field])
+    return {
+      sum,
+      total: { readBytes: totalOf('readBytes'), writtenBytes: totalOf('writtenBytes') },
+    }
   }
 
   /** The files in `/proc/PID/net` have their own inodes in each network namespace. */
@@ -144,14 +179,17 @@ async function readWorkingSet({ version, directory }: Cgroup): Promise<number> {
   return Math.max(0, usedBytes - inactiveBytes)
 }
 
-/** Sums all devices, as `docker stats` does. `io.stat` is empty until the first read or write. */
+/**
+ * Sums all devices, as `docker stats` does. `io.stat` is empty until the first read or write. In version 1, recent
+ * kernels count only the devices for which some cgroup has a limit, so a file without a device proves nothing.
+ */
 async function readIo({ version, directory }: Cgroup): Promise<DiskUsage | undefined> {
   const [file, readPattern, writtenPattern] =
     version === 1
       ? ['blkio.throttle.io_service_bytes_recursive', / Read (\d+)$/gm, / Write (\d+)$/gm]
       : ['io.stat', / rbytes=(\d+)/g, / wbytes=(\d+)/g]
   const text = await readFileIfExists(`${directory}/${file}`)
-  if (text === undefined) return undefined
+  if (text === undefined || (version === 1 && !text.includes(':'))) return undefined
   return { readBytes: sumOf(text, readPattern), writtenBytes: sumOf(text, writtenPattern) }
 }
 

@@ -70,6 +70,30 @@ t.test('a container is measured with cgroup v1, beside a unified hierarchy', asy
   t.strictSame(await new ContainerUsageReader(root).read([id]), new Map([[id, containerUsage]]))
 })
 
+t.test(
+  'the processes supply the I/O that cgroup v1 does not count, and it never falls',
+  async (t) => {
+    const cgroup = `docker/${id}`
+    const io = (read: number, written: number): string =>
+      `rchar: 9\nwchar: 9\nread_bytes: ${read}\nwrite_bytes: ${written}\ncancelled_write_bytes: 9\n`
+    const processes = `sys/fs/cgroup/cpuacct/${cgroup}/cgroup.procs`
+    const root = write(t.testdir(), {
+      ...version1Files(cgroup),
+      [`sys/fs/cgroup/blkio/${cgroup}/blkio.throttle.io_service_bytes_recursive`]: 'Total 0\n',
+      'proc/40/cgroup': `3:cpuacct,memory,blkio:/${cgroup}\n`,
+    })
+    const reader = new ContainerUsageReader(root)
+    const diskAfter = async (files: Record<string, string>) => {
+      write(root, files)
+      return Object.values((await reader.read([id])).get(id)?.disk ?? {})
+    }
+    const both = { [processes]: '40\n41\n', 'proc/40/io': io(10, 20), 'proc/41/io': io(100, 200) }
+    t.same(await diskAfter(both), [110, 220])
+    t.same(await diskAfter({ [processes]: '40\n' }), [110, 220])
+    t.same(await diskAfter({ 'proc/40/io': io(11, 22) }), [111, 222])
+  },
+)
+
 t.test('a container cannot pass for another one with a cgroup below its own', async (t) => {
   const files = { ...version2Container, 'proc/40/cgroup': `0::/${scope}/${otherId}\n` }
   const reader = new ContainerUsageReader(write(t.testdir(), files))

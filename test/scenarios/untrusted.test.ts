@@ -86,7 +86,10 @@ await t.test('root on a worker needs a token, and then has the rights of the tok
     rack.exec('n3', [jangadaPath, ...words], { input })
   t.match(await onWorker(['status']), { code: 0, stdout: /node .*n3 \(worker\)/ })
   t.match(await onWorker(['units']), { code: 1, stderr: /JGD_UNAUTHENTICATED/ })
-  const unit = unitFile('Global=true', { command: 'sh -c "echo started; exec sleep 1000"' })
+  const write = 'dd if=/dev/zero of=/file bs=1M count=4 conv=fsync 2>/dev/null'
+  const unit = unitFile('Global=true', {
+    command: `sh -c "${write}; echo started; exec sleep 1000"`,
+  })
   await new UnitClient(rack, 'n1').start('everywhere.service', unit)
   await rack.exec('n3', ['sh', '-c', 'umask 77; cat >/tmp/token'], {
     input: await jangada(rack, 'n1', 'token', '--scope', 'admin'),
@@ -144,8 +147,8 @@ await t.test('anyone reads valid metrics, with names of units if the status is f
       '--fail',
       `http://${rack.host(machine).address}:7380/metrics`,
     ])
-  const work = `dd if=/dev/zero of=/file bs=1M count=4 conv=fsync; wget -O - ${nodeAddress}:7380/metrics`
-  await jangada(rack, 'n1', 'exec', '--machine', 'n3', 'everywhere', '--', 'sh', '-c', work)
+  const download = ['wget', '-O', '/dev/null', `${nodeAddress}:7380/metrics`]
+  await jangada(rack, 'n1', 'exec', '--machine', 'n3', 'everywhere', '--', ...download)
   const valueOf = (text: string, name: string): number =>
     Number(new RegExp(`^jangada_${name}(?:{unit="everywhere.*})? (.*)`, 'm').exec(text)?.[1])
   const ofWorker = await scrape('n3')
