@@ -172,7 +172,7 @@ function mismatchOf(command: Command, { prints }: Step, result: Result): string 
   return missing && `it printed no table with the columns ${missing}`
 }
 
-/** Makes an assertion for each command, up to the first failure. Rejects if a script of the story itself fails. */
+/** Makes an assertion for each command. Rejects if a script of the story itself fails. */
 export async function tell(t: Test, stage: Stage, story: Story): Promise<void> {
   const { page, steps = {} } = story
   async function mustRun(place: string, script: string | undefined): Promise<void> {
@@ -201,9 +201,9 @@ export async function tell(t: Test, stage: Stage, story: Story): Promise<void> {
     t.ok(failure === undefined, `${command.location}: ${command.text.split(/ +# |\n/)[0]}`, {
       failure,
     })
-    // The following commands would wait for the results of this one.
-    if (failure !== undefined) return
-    await mustRun(place, step.after)
+    if (failure === undefined) await mustRun(place, step.after)
+    // The following commands of the page would wait for the results of this one.
+    else if (story.commands === undefined) return
   }
   await mustRun('n1', story.cleanUp)
 }
