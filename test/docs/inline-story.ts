@@ -57,6 +57,8 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
     'jangada user add': { before: 'rm -f alice.pem' },
     'jangada members demote NAME': { fill: { NAME: 'n2' }, isRepeated: true },
     'jangada members promote': { before: 'jangada quorum --voters 3' },
+    'jangada members demote n3': { before: 'jangada members pin n2 --off', isRepeated: true },
+    'jangada context use NAME': { fill: { NAME: 'local' } },
     'jangada leader transfer': { before: 'jangada members promote n2', isRepeated: true },
     'jangada logs -f': { followsWhile: 'true' },
     'jangada logs --previous': {
