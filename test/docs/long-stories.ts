@@ -176,7 +176,7 @@ const postgresql: readonly Story[] = [
       },
       psql: {
         before: `source passwords; PGPASSWORD=$PATRONI_SUPERUSER_PASSWORD
-          psql() { docker run --rm -it --network host -e PGPASSWORD patroni:15 /usr/lib/postgresql/15/bin/psql "$@"; }`,
+          psql() { docker run --rm -it --network host -e PGPASSWORD -e PAGER=cat patroni:15 /usr/lib/postgresql/15/bin/psql "$@"; }`,
         answers: { 'postgres=#': 'SELECT 6 * 7; \\q' },
         prints: /42/,
       },

@@ -137,5 +137,6 @@ export const quickStories: readonly Story[] = [
     steps: { 'jangada secret set': { answers: { 'db-password': 'secret' } } },
   },
   { page: 'docs/command-line.md' },
+  { page: 'docs/metrics.md', prepare: 'jangada start examples/hello@.service hello@1' },
   ...[logs, api, etcd, fleet, hostUnits, kv, boot, operations, security],
 ]
