@@ -58,6 +58,8 @@ const compose: Story = {
 const etcd: Story = {
   page: 'docs/etcd.md',
   steps: {
+    // The node opens its port a moment after the setting has changed.
+    'etcdctl put': { isRepeated: true },
     'etcdctl get': { prints: /hello/ },
     'export ETCDCTL_API=2': {
       before: `jangada settings etcd=local; unset ETCDCTL_{ENDPOINTS,CACERT,USER}

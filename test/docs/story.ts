@@ -32,7 +32,7 @@ export interface Step {
   readonly answers?: Readonly<Record<string, string>>
   /** The command does not end by itself. This script is repeated until the command prints, and Ctrl-C follows. */
   readonly followsWhile?: string
-  /** The page tells the reader to wait, so the command is repeated until it has the expected result. */
+  /** A reader is slower than the test, or is told to wait. So the command is repeated until it has the expected result. */
   readonly isRepeated?: true
   readonly prints?: RegExp
   /** The reader copies the output to this file of the page's directory. */
