@@ -1,11 +1,11 @@
 /**
  * Reads the resource usage of containers and of the machine from the kernel's files, with cgroup v1 or v2. The engine's
- * statistics have the same source, but cost the engine several milliseconds for each container, and hang with it.
+ * statistics have the same source, but need a request for each container, and hang with the engine.
  *
  * All files are read one after another in libuv's thread pool. So a slow `memory.stat` does not block the event loop,
  * and the log of the member never waits for a thread.
  */
-import { close, open, read } from 'node:fs'
+import { closeSync, openSync, read } from 'node:fs'
 import { access, readdir, stat } from 'node:fs/promises'
 import os from 'node:os'
 import path from 'node:path'
@@ -48,7 +48,7 @@ export class ContainerUsageReader {
     this.#root = root
   }
 
-  /** Leaves out the containers that have no process. Searches `/proc` only when a container is new. */
+  /** Leaves out the containers that have no process. Searches `/proc` only when a container is new. Never rejects. */
   async read(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>> {
     const known = new Map<string, KnownContainer>()
     const usages = new Map<string, ResourceUsage>()
@@ -70,7 +70,7 @@ export class ContainerUsageReader {
       usages.set(id, { ...usage, network, disk: usage.disk ?? processIo?.total })
     }
     for (const [id, { pid }] of this.#known) if (missing.has(id)) await measure(pid)
-    for (const pid of missing.size === 0 ? [] : await readdir(path.join(this.#root, 'proc'))) {
+    for (const pid of missing.size === 0 ? [] : await namesIn(path.join(this.#root, 'proc'))) {
       if (missing.size > 0 && /^\d+$/.test(pid)) await measure(pid)
     }
     this.#known = known
@@ -113,10 +113,11 @@ export class ContainerUsageReader {
 /** `root` is `/`, or a directory with a `sys` and a `proc` in it. Undefined where the kernel reports nothing. */
 export async function readMachineUsage(root: string): Promise<MachineUsage | undefined> {
   const memory = await readHostMemory(root)
-  if (memory === undefined) return undefined
+  const statFile = await readFileIfExists(path.join(root, 'proc/stat'))
+  if (memory === undefined || statFile === undefined) return undefined
   const { totalBytes, availableBytes } = memory
   const usage = (await readEnclosingCgroups(root)) ?? {
-    cpuMs: busyMsOf(await readText(path.join(root, 'proc/stat'))),
+    cpuMs: busyMsOf(statFile),
     memoryBytes: totalBytes - availableBytes,
     disk: await readDisks(root),
   }
@@ -131,7 +132,7 @@ export async function readMachineUsage(root: string): Promise<MachineUsage | und
 async function readEnclosingCgroups(root: string): Promise<ResourceUsage | undefined> {
   const has = (name: string): Promise<boolean> => exists(path.join(root, 'sys/fs/cgroup', name))
   if (await has('memory.current')) return readCgroups(cgroupsOf(root, '0::/'))
-  if (await has('memory/release_agent')) return undefined
+  if (await has('cpuacct/release_agent')) return undefined
   return readCgroups(cgroupsOf(root, '1:cpuacct,memory,blkio:/'))
 }
 
@@ -202,7 +203,7 @@ function busyMsOf(statFile: string): number {
 /** Sums the disks that have a device. Partitions, RAIDs and loop devices would count the same bytes again. */
 async function readDisks(root: string): Promise<DiskUsage> {
   const usage = { readBytes: 0, writtenBytes: 0 }
-  for (const name of await readdir(path.join(root, 'sys/block')).catch(() => [])) {
+  for (const name of await namesIn(path.join(root, 'sys/block'))) {
     const directory = path.join(root, 'sys/block', name)
     if (!(await exists(`${directory}/device`))) continue
     const fields = (await readText(`${directory}/stat`)).trim().split(/\s+/)
@@ -257,15 +258,20 @@ const exists = (file: string): Promise<boolean> =>
     () => false,
   )
 
+const namesIn = (directory: string): Promise<string[]> => readdir(directory).catch(() => [])
+
 const readText = async (file: string): Promise<string> => (await readFileIfExists(file)) ?? ''
 
-const [openFile, readPiece, closeFile] = [promisify(open), promisify(read), promisify(close)]
+const readPiece = promisify(read)
 const pieceBytes = 4096
 
-/** `readFile` would allocate 64 KiB for each of these small files, because they report no size. */
+/**
+ * `readFile` would allocate 64 KiB for each of these small files, because they report no size, and would use the thread
+ * pool five times. Only the read can be slow, because the kernel computes the text then.
+ */
 async function readFileIfExists(file: string): Promise<string | undefined> {
   try {
-    const descriptor = await openFile(file, 'r')
+    const descriptor = openSync(file, 'r')
     try {
       const buffer = Buffer.allocUnsafe(pieceBytes)
       for (let text = ''; ;) {
@@ -274,7 +280,7 @@ async function readFileIfExists(file: string): Promise<string | undefined> {
         text += buffer.toString('latin1', 0, bytesRead)
       }
     } finally {
-      await closeFile(descriptor)
+      closeSync(descriptor)
     }
   } catch {
     // The process or the cgroup has ended meanwhile, or the kernel lacks the file.

@@ -129,7 +129,7 @@ t.test('a machine counts busy time, and each byte of its cards and disks once', 
   const root = write(t.testdir(), {
     ...machineFiles,
     ...version1Files(''),
-    'sys/fs/cgroup/memory/release_agent': '\n',
+    'sys/fs/cgroup/cpuacct/release_agent': '\n',
     'sys/class/net/eth0/device': '',
     'sys/block/sda/device': '',
     'sys/block/sda/stat': diskStat,

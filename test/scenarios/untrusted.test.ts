@@ -151,10 +151,13 @@ await t.test('anyone reads valid metrics, with names of units if the status is f
   await jangada(rack, 'n1', 'exec', '--machine', 'n3', 'everywhere', '--', ...download)
   const valueOf = (text: string, name: string): number =>
     Number(new RegExp(`^jangada_${name}(?:{unit="everywhere.*})? (.*)`, 'm').exec(text)?.[1])
-  const ofWorker = await scrape('n3')
+  // A node reuses a measurement for a second.
+  const ofWorker = await waitFor(rack, 'the download of the container is counted', async () => {
+    const text = await scrape('n3')
+    return valueOf(text, 'container_network_receive_bytes_total') > 10_000 && text
+  })
   t.ok(valueOf(ofWorker, 'container_cpu_usage_seconds_total') > 0)
   t.ok(valueOf(ofWorker, 'container_memory_working_set_bytes') > 0)
-  t.ok(valueOf(ofWorker, 'container_network_receive_bytes_total') > 10_000)
   t.ok(valueOf(ofWorker, 'container_disk_written_bytes_total') >= 4 * 2 ** 20)
   t.ok(valueOf(ofWorker, 'machine_cpu_usage_seconds_total') > 0)
   const ofLeader = await scrape('n1')

@@ -35,6 +35,15 @@ export function rowKeyOf(name: string, newSha256: NewSha256): RowKey {
   return Number.parseInt(hash.digestHex().slice(0, 13), 16)
 }
 
+/** The rows in which a unit counts: its own, and that of its template. */
+function keysOfUnit(unit: string, newSha256: NewSha256): readonly RowKey[] {
+  const parsed = parseUnitName(unit)
+  const template = parsed.ok ? parsed.name.templateName : undefined
+  return (template === undefined ? [unit] : [unit, template]).map((name) =>
+    rowKeyOf(name, newSha256),
+  )
+}
+
 export interface RecorderOptions {
   readonly clock: Clock
   readonly newSha256: NewSha256
@@ -55,6 +64,8 @@ interface ReceivedReport {
   readonly receivedMs: number
   readonly key: RowKey
   readonly usage: Values
+  /** The result of `keysOfUnit` by name. Hashing would otherwise be most of the work for the next report. */
+  readonly unitKeys: ReadonlyMap<string, readonly RowKey[]>
   /** The rows of the machine's units and of their templates. */
   readonly unitRows: Uint8Array
   readonly unitCounts: UnitCounts
@@ -82,17 +93,16 @@ export class Recorder {
     const previous = this.#reports.get(machine)
     if (previous !== undefined && receivedMs - previous.receivedMs < reportIntervalMsMin) return
     const units = new RowsBuilder('units', 'sum')
-    for (const container of containers) {
-      const parsed = parseUnitName(container.unit)
-      const placement = store().get(`${placements.prefix}${machine}/${container.unit}`)
-      if (!parsed.ok || placement === undefined) continue
-      for (const name of [parsed.name.name, parsed.name.templateName]) {
-        if (name !== undefined) units.add(rowKeyOf(name, newSha256), container.usage)
-      }
+    const unitKeys = new Map<string, readonly RowKey[]>()
+    for (const { unit, usage: values } of containers) {
+      if (store().get(`${placements.prefix}${machine}/${unit}`) === undefined) continue
+      const keys = unitKeys.get(unit) ?? previous?.unitKeys.get(unit) ?? keysOfUnit(unit, newSha256)
+      unitKeys.set(unit, keys)
+      for (const key of keys) units.add(key, values)
     }
     const key = previous?.key ?? rowKeyOf(machine, newSha256)
     const unitRows = runWithoutPause(units.build())
-    this.#reports.set(machine, { receivedMs, key, usage, unitRows, unitCounts })
+    this.#reports.set(machine, { receivedMs, key, usage, unitKeys, unitRows, unitCounts })
   }
 
   /** Returns a frame of each table for the step at `atMs`, or none while the first reports are missing. */
