@@ -20,6 +20,8 @@ import {
   waitUntilEachRunsOnce,
 } from './unit-helpers.ts'
 
+t.setTimeout(120_000)
+
 const [mebibyte, gibibyte] = [2 ** 20, 2 ** 30]
 
 /** Three voters and a restricted worker. */
@@ -149,19 +151,24 @@ t.test('the history survives the loss of the leader, and follows its unit', asyn
   t.equal(latest(await historyOn(cluster, withoutMember), 'machinesLost'), 1)
 })
 
-t.test('the history survives a restart of all nodes, and reaches an empty member', async (t) => {
+t.test('the history survives a restart of all nodes, even on one late member', async (t) => {
   const cluster = await startCluster()
-  await cluster.runFor(35_000)
-  const [emptied, ...others] = votersOf(cluster) as [SimulatedMachine, ...SimulatedMachine[]]
+  await cluster.runFor(25_000)
+  const [late, ...emptied] = votersOf(cluster) as [SimulatedMachine, ...SimulatedMachine[]]
   const pointsOn = async (machine: SimulatedMachine) =>
     pointsOf(await historyOn(cluster, machine), 'machinesReady')
-  const before = await pointsOn(emptied)
-  t.ok(before.length >= 2)
+  const before = await pointsOn(late)
+  t.ok(before.length > 0)
   for (const machine of cluster.machines) machine.crash()
-  await cluster.time.runUntilSettled(emptied.disk.mount().remove('metrics'), timeoutMs)
-  for (const machine of cluster.machines) machine.startIfStopped()
-  await cluster.runFor(15_000)
-  for (const machine of [emptied, ...others]) {
+  for (const machine of emptied) {
+    await cluster.time.runUntilSettled(machine.disk.mount().remove('metrics'), timeoutMs)
+    machine.startIfStopped()
+  }
+  await cluster.runFor(6000)
+  t.notSame((await pointsOn(cluster.leader!.machine))[0], before[0], 'the leader lacks it')
+  late.startIfStopped()
+  await cluster.runFor(25_000)
+  for (const machine of [late, ...emptied]) {
     t.same((await pointsOn(machine)).slice(0, before.length), before, machine.name)
   }
 })

@@ -119,7 +119,7 @@ export class HistoryKeeper implements MetricsHistory {
     const calls = new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
       ['metrics.report', (body, { peer }) => this.#passToLeader(peer.machineId, checkReport(body))],
       ['metrics.relay', async (body) => this.#receive(checkRelay(body))],
-      ['metrics.frames', async (body) => this.#missingFrames(body)],
+      ['metrics.frames', (body) => this.#missingFrames(body)],
       ['metrics.read', async (body) => this.#readHere(checkQuery(body))],
       ['metrics.loads', () => this.#loadsHere()],
     ])
@@ -225,17 +225,25 @@ export class HistoryKeeper implements MetricsHistory {
     return this.#leading
   }
 
+  /** Copies the frames of every other member once. A member that does not answer is asked again until the term ends. */
   async #catchUp(leading: Leading): Promise<void> {
-    const { core, machineId } = this.#options
+    const { core, machineId, clock, signal } = this.#options
+    const copied = new Set([machineId])
     await this.#load()
-    for (const { machineId: other } of core().knownMembers()) {
-      if (other === machineId || this.#leading !== leading) continue
-      await this.#tolerate('copy', async () => {
-        const calls = await core().connections.openTransferTo(other)
-        await this.#copyFrames(calls).finally(() => calls.close())
-      })
+    while (this.#leading === leading && !signal.aborted) {
+      const members = core().knownMembers()
+      const others = members.map((member) => member.machineId).filter((id) => !copied.has(id))
+      for (const other of others) {
+        await this.#tolerate('copy', async () => {
+          const calls = await core().connections.openTransferTo(other)
+          await this.#copyFrames(calls).finally(() => calls.close())
+          copied.add(other)
+        })
+      }
+      leading.hasCaughtUp = true
+      if (others.every((other) => copied.has(other))) return
+      await sleep(clock, finestStepMs, signal)
     }
-    leading.hasCaughtUp = true
   }
 
   async #update(): Promise<void> {
@@ -271,8 +279,9 @@ export class HistoryKeeper implements MetricsHistory {
     }
   }
 
-  #missingFrames(body: unknown): { readonly frames: readonly Frame[]; readonly hasMore: boolean } {
+  async #missingFrames(body: unknown): Promise<{ frames: readonly Frame[]; hasMore: boolean }> {
     const { contents } = checkFramesRequest(body)
+    await this.#load()
     const missing = this.#history.missingFrom(contents, this.#options.clock.wallMs())
     const frames: Frame[] = []
     let bytes = 0

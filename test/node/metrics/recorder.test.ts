@@ -1,0 +1,54 @@
+import t from 'tap'
+import { revision } from '../../../src/base/ids.ts'
+import { runWithoutPause } from '../../../src/base/parts.ts'
+import { clusterKey, findRow } from '../../../src/core/metrics/frame.ts'
+import { Recorder } from '../../../src/node/metrics/recorder.ts'
+import { countUnits } from '../../../src/node/metrics/reports.ts'
+import { systemClock } from '../../../src/platform/clock.ts'
+import { newSha256 } from '../../../src/platform/digest.ts'
+
+/** A leader that was elected at the time 0, with the ready machines `a` and `b`. Each machine uses one core. */
+function newLeader() {
+  let nowMs = 0
+  const recorder = new Recorder({
+    clock: { ...systemClock(), monotonicMs: () => nowMs },
+    newSha256,
+    store: () => ({ get: () => undefined, revision: revision(1) }),
+  })
+  const machines = ['a', 'b'].map((id) => ({ id, status: 'ready' }) as const)
+  return {
+    reportAt(atMs: number, machine: string): void {
+      nowMs = atMs
+      recorder.receive(machine, { usage: [1], containers: [], unitCounts: countUnits([]) })
+    },
+    /** The cores of the cluster; undefined when no frame is recorded. */
+    coresAt(atMs: number): number | null | undefined {
+      nowMs = atMs
+      const facts = { machines, unplacedUnits: 0, storeUsedBytes: 0 }
+      const [frame] = runWithoutPause(recorder.record(atMs, facts))
+      return frame && findRow('cluster', frame.rows, clusterKey)?.[0]
+    },
+  }
+}
+
+t.test('a new leader records no sum before all machines have reported', async (t) => {
+  const leader = newLeader()
+  leader.reportAt(1000, 'a')
+  t.equal(leader.coresAt(2000), undefined)
+  leader.reportAt(3000, 'b')
+  t.equal(leader.coresAt(4000), 2)
+})
+
+t.test('a machine that sends no reports does not stop the history', async (t) => {
+  const leader = newLeader()
+  leader.reportAt(11_000, 'a')
+  t.equal(leader.coresAt(20_000), 1)
+})
+
+t.test('a report stands in for one that is lost, but not for more', async (t) => {
+  const leader = newLeader()
+  leader.reportAt(1000, 'b')
+  leader.reportAt(11_000, 'a')
+  t.equal(leader.coresAt(20_000), 2)
+  t.equal(leader.coresAt(30_000), 1)
+})
