@@ -55,7 +55,7 @@ export interface ConnectionOptions {
 }
 
 export class DockerConnection {
-  readonly #socketPath: string
+  readonly socketPath: string
   readonly #signal: AbortSignal | undefined
   readonly #readTimeoutMs: number
   /** Holds the sockets of all requests. */
@@ -71,7 +71,7 @@ export class DockerConnection {
 
   constructor({ socketPath, signal, readTimeoutMs, keepAlive = true }: ConnectionOptions) {
     this.#readTimeoutMs = readTimeoutMs ?? readTimeoutMsDefault
-    this.#socketPath = socketPath
+    this.socketPath = socketPath
     this.#signal = signal
     this.#agent = new BrieflyDescribedAgent({ keepAlive, timeout: idleMs })
     signal?.addEventListener('abort', () => this.#agent.destroy(), { once: true })
@@ -132,7 +132,7 @@ export class DockerConnection {
 
   #docker(): Promise<Docker> {
     // docker-modem, which dockerode uses, accepts `agent`, but the types of dockerode do not declare it.
-    const options = { socketPath: this.#socketPath, agent: this.#agent }
+    const options = { socketPath: this.socketPath, agent: this.#agent }
     this.#client ??= import('dockerode').then(({ default: Client }) => {
       const client = new Client(options)
       const modem = client.modem as Modem

@@ -1,14 +1,17 @@
 /** Reads the output of containers from a Docker engine. */
 import { type FSWatcher, watch } from 'node:fs'
+import { connect } from 'node:net'
 import path from 'node:path'
-import type { Readable } from 'node:stream'
-import type Docker from 'dockerode'
 import { lineLengthMax, type OutputLine } from '../base/output-lines.ts'
+import { setNewest } from '../base/set-newest.ts'
 import type { LogOptions } from '../ports/containers.ts'
 import type { DockerConnection } from './docker-connection.ts'
 import { engineError } from './docker-errors.ts'
 import { headerBytes, stderrStream } from './docker-streams.ts'
 
+/** The containers whose settings are remembered. */
+const containersMax = 4096
+const readBytesMax = 131_072
 /** Each message begins with a time of fixed length and a space: `2026-05-01T12:00:00.123456789Z `. */
 const stampBytes = 31
 const secondsBytes = 19
@@ -16,69 +19,150 @@ const newline = 10
 /** The engine divides a longer line into messages of this size, which all have the time of the first. */
 const messageBytesMax = 16_384
 
-/** See `Containers.logs`. */
-export async function* dockerLogs(
-  connection: DockerConnection,
-  id: string,
-  { tail, sinceUs, follow }: LogOptions,
-  signal: AbortSignal,
-): AsyncGenerator<readonly OutputLine[]> {
-  const { Config } = await inspect(connection, id)
-  const since = sinceUs === undefined ? 0 : (sinceUs / 1e6).toFixed(6)
-  const query = `stdout=1&stderr=1&timestamps=1&follow=${follow}&tail=${tail ?? 'all'}&since=${since}`
-  const decoder = new LogDecoder(Config.Tty)
-  try {
-    const url = `/containers/${id}/logs?${query}`
-    const chunks = await connection.call((docker) => openStream(docker, url, signal))
-    for await (const chunk of chunks) {
-      const lines = decoder.push(chunk as Buffer)
-      if (lines.length > 0) yield lines
-    }
-  } catch (error) {
-    if (signal.aborted) return
-    throw engineError(error)
-  }
-  const unfinished = decoder.end()
-  if (unfinished.length > 0) yield unfinished
+/** The settings of a container that matter here. They never change once it has started. */
+interface LogSettings {
+  readonly hasTerminal: boolean
+  /** Empty unless the driver is `json-file`. */
+  readonly file: string
 }
 
-/** dockerode's own `logs` holds the whole output in memory, unless it follows the output. */
-const openStream = (docker: Docker, url: string, abortSignal: AbortSignal): Promise<Readable> =>
-  new Promise((resolve, reject) => {
-    const statusCodes = { 200: true, 404: 'no such container' }
-    const request = { path: url, method: 'GET', isStream: true, statusCodes, abortSignal }
-    docker.modem.dial(request, (error, stream) =>
-      error === null ? resolve(stream as Readable) : reject(error),
-    )
-  })
+export class DockerLogs {
+  readonly #connection: DockerConnection
+  /** The path at which this process sees the engine's `/` directory. */
+  readonly #root: string
+  /** By container. */
+  readonly #settings = new Map<string, LogSettings>()
 
-const inspect = (connection: DockerConnection, id: string): Promise<Docker.ContainerInspectInfo> =>
-  connection.read((docker, abortSignal) => docker.getContainer(id).inspect({ abortSignal }))
+  constructor(connection: DockerConnection, root: string) {
+    this.#connection = connection
+    this.#root = root
+  }
+
+  /** See `Containers.logs`. */
+  async *read(
+    id: string,
+    options: LogOptions,
+    signal: AbortSignal,
+  ): AsyncGenerator<readonly OutputLine[]> {
+    const { tail = 'all', sinceUs = 0, follow } = options
+    const decoder = new LogDecoder((await this.#settingsOf(id)).hasTerminal)
+    const since = (sinceUs / 1e6).toFixed(6)
+    const url = `/containers/${id}/logs?stdout=1&stderr=1&timestamps=1&follow=${follow}&tail=${tail}&since=${since}`
+    try {
+      for await (const chunk of readBody(this.#connection.socketPath, url, signal)) {
+        const lines = decoder.push(chunk)
+        if (lines.length > 0) yield lines
+      }
+      // In HTTP/1.0, the death of the engine looks like the end of the response.
+      for await (const _ of readBody(this.#connection.socketPath, '/_ping', signal));
+    } catch (error) {
+      throw engineError(error)
+    }
+    const unfinished = signal.aborted ? [] : decoder.end()
+    if (unfinished.length > 0) yield unfinished
+  }
+
+  /**
+   * See `Containers.watchLogs`. It watches the container's log file, and all such watches of this process share one
+   * inotify instance. Docker 20.10 takes an instance for each container that is followed, and Linux allows only 128
+   * by default.
+   */
+  async watch(id: string, listener: () => void, signal: AbortSignal): Promise<void> {
+    const { file } = await this.#settingsOf(id)
+    let watcher: FSWatcher | undefined
+    const notify = (): void => {
+      watcher?.close()
+      listener()
+    }
+    // Without a watch, the container may always have printed.
+    if (file === '') return notify()
+    try {
+      watcher = watch(path.join(this.#root, file), { persistent: false, signal }, notify)
+      watcher.on('error', notify)
+    } catch {
+      notify()
+    }
+  }
+
+  async #settingsOf(id: string): Promise<LogSettings> {
+    const known = this.#settings.get(id)
+    if (known !== undefined) return known
+    const { Config, LogPath, State } = await this.#connection.read((docker, abortSignal) =>
+      docker.getContainer(id).inspect({ abortSignal }),
+    )
+    const settings = { hasTerminal: Config.Tty, file: LogPath }
+    if (State.Status !== 'created') setNewest(this.#settings, id, settings, containersMax)
+    return settings
+  }
+}
+
+/** All sockets read into this buffer, and each read is copied at once. */
+let readBuffer: Buffer | undefined
 
 /**
- * See `Containers.watchLogs`. It watches the container's log file, and all such watches of this process share one
- * inotify instance. Docker 20.10 would take an instance for each followed container, and Linux allows 128 by default.
- * `root` is the path at which this process sees the engine's `/` directory.
+ * Yields the body of the response to a GET request, and ends when `signal` aborts. Rejects like dockerode.
+ *
+ * The engine writes each line separately. Node's HTTP client would wake up for each one, and parse it as a chunk of its
+ * own, which took most of the time for a line (`docs/bench/dashboard.md`). So this function uses HTTP/1.0, which has no
+ * chunks, and reads the socket only when the caller wants more. Lines collect in the kernel meanwhile.
  */
-export async function watchDockerLogs(
-  connection: DockerConnection,
-  { id, root }: { readonly id: string; readonly root: string },
-  listener: () => void,
+async function* readBody(
+  socketPath: string,
+  url: string,
   signal: AbortSignal,
-): Promise<void> {
-  const { LogPath } = await inspect(connection, id)
-  let watcher: FSWatcher | undefined
-  const notify = (): void => {
-    watcher?.close()
-    listener()
+): AsyncGenerator<Buffer> {
+  let head = Buffer.alloc(0)
+  let statusCode: number | undefined
+  for await (const chunk of exchange(socketPath, `GET ${url} HTTP/1.0\r\n\r\n`, signal)) {
+    if (statusCode === 200) {
+      yield chunk
+      continue
+    }
+    head = Buffer.concat([head, chunk]).subarray(0, 2 * readBytesMax)
+    const end = head.indexOf('\r\n\r\n')
+    if (end < 0) continue
+    statusCode = Number(head.toString('latin1', 'HTTP/1.0 '.length, 'HTTP/1.0 200'.length))
+    if (statusCode === 200) yield head.subarray(end + 4)
   }
-  // Only the driver `json-file` names its file. Without a watch, the container may always have printed.
-  if (LogPath === '') return notify()
+  if (statusCode === 200 || signal.aborted) return
+  const message = /"message": *"(.*)"/.exec(head.toString())?.[1] ?? 'no complete response'
+  throw Object.assign(new Error(message), { statusCode })
+}
+
+async function* exchange(
+  socketPath: string,
+  request: string,
+  signal: AbortSignal,
+): AsyncGenerator<Buffer> {
+  const buffer = (readBuffer ??= Buffer.allocUnsafe(readBytesMax))
+  /** The chunks that were read, and at last `null` or an error. */
+  const results: (Buffer | Error | null)[] = []
+  let wake = (): void => undefined
+  const add = (result: (typeof results)[number]): false => {
+    results.push(result)
+    wake()
+    // This pauses the socket.
+    return false
+  }
+  const callback = (bytes: number): false => add(Buffer.from(buffer.subarray(0, bytes)))
+  const end = (): void => void add(null)
+  const socket = connect({ path: socketPath, onread: { buffer, callback } })
+  socket.on('error', add).on('end', end).write(request)
+  signal.addEventListener('abort', end)
   try {
-    watcher = watch(path.join(root, LogPath), { persistent: false, signal }, notify)
-    watcher.on('error', notify)
-  } catch {
-    notify()
+    while (!signal.aborted) {
+      const result = results.shift()
+      if (result === null) return
+      if (result instanceof Error) throw result
+      if (result !== undefined) yield result
+      else {
+        socket.resume()
+        await new Promise<void>((resolve) => (wake = resolve))
+      }
+    }
+  } finally {
+    signal.removeEventListener('abort', end)
+    socket.destroy()
   }
 }
 

@@ -24,7 +24,7 @@ import { readEngineSettings, setsNameServers } from './engine-settings.ts'
 import type { TerminalSize } from '../ports/terminal.ts'
 import { dockerAttach, dockerExec } from './docker-exec.ts'
 import { DockerImages } from './docker-images.ts'
-import { dockerLogs, watchDockerLogs } from './docker-logs.ts'
+import { DockerLogs } from './docker-logs.ts'
 import { jsonLines } from './docker-streams.ts'
 import { ContainerUsageReader } from './kernel-usage.ts'
 import { engineError, isAbsent, statusOf } from './docker-errors.ts'
@@ -104,6 +104,7 @@ class DockerEngine implements Containers {
    */
   readonly #newConnections: DockerConnection
   readonly #images: DockerImages
+  readonly #logs: DockerLogs
   #liveRestore = false
   /** The path at which this process sees the engine's `/` directory. */
   readonly #root: string
@@ -124,6 +125,7 @@ class DockerEngine implements Containers {
     this.#connection = connection
     this.#newConnections = newConnections
     this.#images = images
+    this.#logs = new DockerLogs(connection, root)
     this.#root = root
   }
 
@@ -391,11 +393,11 @@ class DockerEngine implements Containers {
   }
 
   logs(id: string, options: LogOptions, signal: AbortSignal): ReturnType<Containers['logs']> {
-    return dockerLogs(this.#connection, id, options, signal)
+    return this.#logs.read(id, options, signal)
   }
 
   watchLogs(id: string, listener: () => void, signal: AbortSignal): Promise<void> {
-    return watchDockerLogs(this.#connection, { id, root: this.#root }, listener, signal)
+    return this.#logs.watch(id, listener, signal)
   }
 
   /** The result leaves out containers that have ended or were removed. */

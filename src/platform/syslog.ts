@@ -4,7 +4,13 @@ import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
 import { addAbortSignal } from 'node:stream'
-import { connect as connectTls, getCACertificates, type TLSSocket } from 'node:tls'
+import {
+  connect as connectTls,
+  createSecureContext,
+  getCACertificates,
+  type SecureContext,
+  type TLSSocket,
+} from 'node:tls'
 import type { SyslogServer } from '../base/syslog.ts'
 import type { Syslog, SyslogConnection } from '../ports/syslog.ts'
 
@@ -13,10 +19,20 @@ const timeoutMs = 30_000
 /** Longer messages are truncated. This is the default limit of rsyslog, which would divide them. */
 const messageBytesMax = 8096
 
-export const systemSyslog = (): Syslog => ({
-  connect: (server, signal) =>
-    server.protocol === 'udp' ? openDatagrams(server, signal) : openStream(server, signal),
-})
+export function systemSyslog(): Syslog {
+  let trust: SecureContext | undefined
+  // Parsing all CAs is slow, and a server that is down is tried every second.
+  const trustedCas = (): SecureContext =>
+    (trust ??= createSecureContext({
+      ca: [...getCACertificates('default'), ...getCACertificates('system')],
+    }))
+  return {
+    connect: (server, signal) =>
+      server.protocol === 'udp'
+        ? openDatagrams(server, signal)
+        : openStream(server, trustedCas, signal),
+  }
+}
 
 /** Truncates a long message between two characters. */
 function encode(message: string): Buffer {
@@ -47,9 +63,16 @@ async function openDatagrams(server: SyslogServer, signal: AbortSignal): Promise
   }
 }
 
-async function openStream(server: SyslogServer, signal: AbortSignal): Promise<SyslogConnection> {
+async function openStream(
+  server: SyslogServer,
+  trustedCas: () => SecureContext,
+  signal: AbortSignal,
+): Promise<SyslogConnection> {
   const { protocol, host, port, fingerprint } = server
-  const socket = addAbortSignal(signal, protocol === 'tls' ? openTls(server) : connect(port, host))
+  const socket = addAbortSignal(
+    signal,
+    protocol === 'tls' ? openTls(server, trustedCas) : connect(port, host),
+  )
   // `once` and the callbacks of writes report the errors.
   socket.on('error', () => undefined)
   socket.on('timeout', () => socket.destroy(new Error(`no progress within ${timeoutMs} ms`)))
@@ -61,13 +84,16 @@ async function openStream(server: SyslogServer, signal: AbortSignal): Promise<Sy
   return { send: (messages) => write(socket, messages) }
 }
 
-const openTls = ({ host, port, fingerprint }: SyslogServer): TLSSocket =>
+const openTls = (
+  { host, port, fingerprint }: SyslogServer,
+  trustedCas: () => SecureContext,
+): TLSSocket =>
   connectTls({
     host,
     port,
     ...(isIP(host) === 0 && { servername: host }),
     ...(fingerprint === undefined
-      ? { ca: [...getCACertificates('default'), ...getCACertificates('system')] }
+      ? { secureContext: trustedCas() }
       : { rejectUnauthorized: false }),
   })
 

@@ -91,7 +91,7 @@ export interface Containers extends Images {
   logs(id: string, options: LogOptions, signal: AbortSignal): AsyncIterable<readonly OutputLine[]>
   /**
    * Calls `listener` once, as soon as the container may have printed a line since this call resolved, unless `signal`
-   * aborts first. Waiting costs the engine nothing. Rejects with `JGD_NOT_FOUND` when the container is absent.
+   * aborts first. Waiting costs the engine nothing. May reject with `JGD_NOT_FOUND` when the container is absent.
    */
   watchLogs(id: string, listener: () => void, signal: AbortSignal): Promise<void>
 }

@@ -296,8 +296,8 @@ function watchesLogs(t: Test, tester: EngineTester): void {
     await t.resolves(tester.run(printed.promise))
     clearInterval(keepAlive)
     await tester.run(tester.engine.remove(id))
-    const late = tester.engine.watchLogs(id, printed.resolve, watch.signal)
-    await t.rejects(tester.run(late), { code: 'JGD_NOT_FOUND' })
+    const late = tester.engine.logs(id, { follow: false }, watch.signal)
+    await t.rejects(tester.run(allLines(late)), { code: 'JGD_NOT_FOUND' }, 'after the removal')
   })
 }
 

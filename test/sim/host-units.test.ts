@@ -399,6 +399,9 @@ t.test(
 t.test('a sidekick stays stopped after its service has ended for good', async (t) => {
   const cluster = await startWithHostUnits()
   await startUnit(cluster, 'web.service', '[Service]\nExecStart=/bin/true\n')
+  // systemd itself would start the service again for a sidekick that starts just as the service ends.
+  await cluster.runUntil(() => runsOf(cluster, 'web.service') === 1, timeoutMs)
+  await cluster.runFor(100)
   await startUnit(
     cluster,
     'announce.service',

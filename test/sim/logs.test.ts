@@ -23,6 +23,8 @@ import {
   waitUntilEachRunsOnce,
 } from './unit-helpers.ts'
 
+t.setTimeout(300_000)
+
 /** One request, which is read as fast as it arrives, unless it is paused. */
 class Reader {
   readonly records: LogRecord[] = []

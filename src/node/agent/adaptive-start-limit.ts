@@ -4,7 +4,7 @@
  * starts raise it by one, as TCP does with its congestion window (RFC 5681).
  */
 import type { Clock } from '../../ports/clock.ts'
-import { ConcurrencyLimit } from './concurrency-limit.ts'
+import { ConcurrencyLimit } from '../../base/concurrency-limit.ts'
 
 /** With more concurrent starts, each start takes longer, and none finishes sooner (measured on two cores). */
 export const concurrentStartsMax = 4

@@ -25,7 +25,7 @@ export class UnitRuns implements LocalRuns {
   readonly #options: UnitRunsOptions
   readonly #listeners = new Set<() => void>()
   #runs: readonly Run[] = []
-  /** The ids of the containers that are running. */
+  /** The ids of the containers that were running when the engine last answered. */
   #running: ReadonlySet<string> = new Set()
   #installedHostUnits: ReadonlySet<string> = new Set()
   #hasEngine = false
@@ -45,9 +45,8 @@ export class UnitRuns implements LocalRuns {
       .filter(({ state }) => state !== 'created')
       .toSorted((a, b) => (a.startedAtMs ?? 0) - (b.startedAtMs ?? 0))
     this.#hasEngine = containers !== undefined
-    this.#running = new Set(
-      started.flatMap(({ id, state }) => (runningStates.has(state) ? id : [])),
-    )
+    const running = started.flatMap(({ id, state }) => (runningStates.has(state) ? id : []))
+    if (containers !== undefined) this.#running = new Set(running)
     this.#installedHostUnits = new Set(hostUnits)
     this.#runs = [
       ...started.flatMap((container) => this.#runOfContainer(container) ?? []),

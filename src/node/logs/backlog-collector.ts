@@ -5,6 +5,8 @@ import type { Backlog, Emit } from './log-source.ts'
 
 /** When no source has sent anything for this long, the lines that have arrived are not held back any longer. */
 const quietMs = 400
+/** The longest time for which lines are held back while other sources are still reading. */
+const heldMsMax = 2000
 
 export interface SourceBacklog extends Backlog {
   readonly unit: string
@@ -25,6 +27,8 @@ export class BacklogCollector {
   #held: SourceBacklog[] | undefined = []
   readonly #released = Promise.withResolvers<void>()
   #timer: Timer | undefined
+  /** When the first lines were held, on the monotonic clock. */
+  #heldSinceMs: number | undefined
 
   constructor(clock: Clock, tail: number) {
     this.#clock = clock
@@ -62,7 +66,10 @@ export class BacklogCollector {
 
   #restartTimer(): void {
     this.#timer?.cancel()
-    this.#timer = this.#clock.after(quietMs, () => this.release())
+    const nowMs = this.#clock.monotonicMs()
+    this.#heldSinceMs ??= nowMs
+    const delayMs = Math.min(quietMs, this.#heldSinceMs + heldMsMax - nowMs)
+    this.#timer = this.#clock.after(delayMs, () => this.release())
   }
 
   #passOn({ unit, isCurrent, lines, notices, emit }: SourceBacklog): void {

@@ -16,6 +16,8 @@ import type { LocalRuns, Run } from './runs.ts'
 
 /** A line must have left the machine after 5 s. Half of this is left for reading and sending it. */
 const roundMs = 2500
+/** A full holder deletes its oldest copies. Those of idle containers are sent again, so that they outlast old runs. */
+const refreshMs = 30 * 60_000
 const holdersWanted = 2
 const parallelReadsMax = 4
 const readTimeoutMs = 5000
@@ -50,7 +52,9 @@ interface Holder {
   readonly machine: string
   /** A holder that restarts loses its copies, so they count as sent only while this connection lasts. */
   readonly connection: HolderConnection
-  readonly sent: WeakSet<RunCopy>
+  sent: WeakSet<RunCopy>
+  /** When `sent` was empty, on the monotonic clock. */
+  sentSinceMs: number
 }
 
 /** All journals have the same id. */
@@ -165,7 +169,12 @@ export class CopySender {
           const next =
             isUsable && machine === current.machine
               ? current
-              : { machine, connection: await connect(machine), sent: new WeakSet<RunCopy>() }
+              : {
+                  machine,
+                  connection: await connect(machine),
+                  sent: new WeakSet<RunCopy>(),
+                  sentSinceMs: -Infinity,
+                }
           await this.#sendTo(next)
           holder = next
           return
@@ -178,7 +187,11 @@ export class CopySender {
   }
 
   /** A holder refuses a unit whose placement it does not know yet. The next round sends that copy again. */
-  async #sendTo({ connection, sent }: Holder): Promise<void> {
+  async #sendTo(holder: Holder): Promise<void> {
+    const nowMs = this.#options.clock.monotonicMs()
+    if (nowMs - holder.sentSinceMs > refreshMs)
+      Object.assign(holder, { sent: new WeakSet(), sentSinceMs: nowMs })
+    const { connection, sent } = holder
     const unsent = [...this.#tracked.values()].flatMap(({ copy }) => (sent.has(copy) ? [] : copy))
     for (const copies of inBatches(unsent, sizeOfCopy, callBytesMax)) {
       const refused = checkNames(await connection.call('logs.keep', copies, sendTimeoutMs))

@@ -7,12 +7,21 @@ import { fromUtf8, utf8 } from '../../base/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/output-lines.ts'
 import { cutText } from '../../base/text.ts'
-import { checkLines, copyBytesMax, type CopyEntry, type CopyKey, type RunCopy } from './messages.ts'
+import {
+  checkLines,
+  copiedLinesMax,
+  copyBytesMax,
+  type CopyEntry,
+  type CopyKey,
+  type RunCopy,
+} from './messages.ts'
 
 /** A copy has only the beginning of a longer line. */
 const copiedLineLengthMax = 2000
 /** The current run, and the one before it, which may tell why the unit was restarted. */
 const runsMax = 2
+/** Longer than the default time that a unit has to stop. */
+const stoppingMsMax = 120_000
 /** The memory of a copy besides its bytes. */
 const overheadBytes = 600
 const storeLimits = { totalBytes: 192 * 1024 * 1024, bytesPerMachine: 16 * 1024 * 1024 }
@@ -29,7 +38,9 @@ export function encodeCopy(lines: readonly OutputLine[]): Uint8Array {
 export function decodeCopy(bytes: unknown): readonly OutputLine[] {
   try {
     const json = inflateRawSync(bytes as Uint8Array, { maxOutputLength: copyBytesMax })
-    return checkLines(JSON.parse(fromUtf8(json)))
+    const lines = checkLines(JSON.parse(fromUtf8(json)))
+    // With a newline, a worker could forge the label of another unit in a terminal.
+    return lines.slice(-copiedLinesMax).filter(({ text }) => !text.includes('\n'))
   } catch (cause) {
     throw new JangadaError('JGD_BAD_REQUEST', 'the copy of the output is damaged', { cause })
   }
@@ -37,6 +48,8 @@ export function decodeCopy(bytes: unknown): readonly OutputLine[] {
 
 interface StoredCopy extends RunCopy {
   readonly machine: string
+  /** When the first copy arrived without a placement, on the monotonic clock. */
+  readonly unplacedSinceMs?: number
 }
 
 interface MachineCopies {
@@ -63,20 +76,35 @@ export class CopyStore {
     return this.#bytes
   }
 
-  has(machine: string, unit: string): boolean {
-    return this.#runsOf(machine, unit).length > 0
+  /**
+   * Like `put`, for a unit that is not placed on the machine any more. Its container may still print while it stops.
+   * Returns false for a run that is not known, and when it is too late.
+   */
+  putAfterPlacement(machine: string, copy: RunCopy, nowMs: number): boolean {
+    const known = this.#runsOf(machine, copy.unit).find(({ run }) => run === copy.run)
+    const unplacedSinceMs = known?.unplacedSinceMs ?? nowMs
+    if (known === undefined || nowMs - unplacedSinceMs > stoppingMsMax) return false
+    return this.put(machine, { ...known, lastUs: copy.lastUs, bytes: copy.bytes }, unplacedSinceMs)
   }
 
   /** Replaces the copy of the same run. To make room, the machine with the most bytes loses its oldest copies. */
-  put(machine: string, { unit, run, generation, lastUs, bytes }: RunCopy): void {
+  put(
+    machine: string,
+    { unit, run, generation, lastUs, bytes }: RunCopy,
+    unplacedSinceMs?: number,
+  ): true {
     const before = this.#runsOf(machine, unit)
     const same = before.find((each) => each.run === run)
     // An agent that restarts sends empty copies before it has read its containers.
-    if (same !== undefined && lastUs === 0) return
+    if (same !== undefined && lastUs === 0) return true
     if (same !== undefined) this.#remove(same)
     // `bytes` is a part of a whole message, which would stay in memory.
     const fields = { machine, unit, run, lastUs, bytes: new Uint8Array(bytes) }
-    const copy = { ...fields, ...(generation !== undefined && { generation }) }
+    const copy = {
+      ...fields,
+      ...(generation !== undefined && { generation }),
+      ...(unplacedSinceMs !== undefined && { unplacedSinceMs }),
+    }
     const runs = same ? before.with(before.indexOf(same), copy) : [...before, copy]
     this.#byUnit.set(unit, (this.#byUnit.get(unit) ?? new Map()).set(machine, runs))
     const own = this.#byMachine.get(machine) ?? { copies: new Set(), bytes: 0 }
@@ -89,13 +117,14 @@ export class CopyStore {
     while (this.#bytes > this.#limits.totalBytes) {
       this.#removeOldest(this.#byMachine.values().reduce((a, b) => (b.bytes > a.bytes ? b : a)))
     }
+    return true
   }
 
   list(units: readonly string[]): CopyEntry[] {
     return units
       .values()
       .flatMap((unit) => this.#byUnit.get(unit)?.values() ?? [])
-      .flatMap((runs) => runs.map(({ bytes: _bytes, ...entry }) => entry))
+      .flatMap((runs) => runs.map(({ bytes: _bytes, unplacedSinceMs: _since, ...entry }) => entry))
       .take(listedMax)
       .toArray()
   }

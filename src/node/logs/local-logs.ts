@@ -19,13 +19,25 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { BoundedQueue } from './bounded-queue.ts'
 import { compileFilter, type SelectLines } from './line-filter.ts'
-import { type FollowRequest, type LogBatch, positionsMax, type ReadRequest } from './messages.ts'
-import type { LocalRuns, Run } from './runs.ts'
+import {
+  batchSizeMax,
+  type FollowRequest,
+  type LogBatch,
+  positionsMax,
+  type ReadRequest,
+} from './messages.ts'
+import { journalId, type LocalRuns, type Run } from './runs.ts'
 
-/** A batch ends with the line that reaches this size. */
-const batchSizeMax = 65_536
-/** The engine sends each line by itself. After a small batch, lines are collected for this long. */
-const collectMs = 20
+/**
+ * A batch costs as much time as many lines, so the next lines are collected for a while after each batch. The pause
+ * adapts to get batches of this size, about half of what fits into the socket from the engine.
+ */
+const batchSizeWanted = 20_000
+const collectMsMax = 128
+/** The pause after the engine has ended a stream, in which the agent usually learns that the container has exited. */
+const reopenMs = 100
+/** An engine that has sent lines within this time is not down. */
+const busyEngineMs = 5000
 /** A long search shows this often that it goes on. */
 const progressMs = 200
 /** A reader's position is first searched among the last lines, because the engine reads all lines to find a time. */
@@ -143,13 +155,19 @@ class UnitFollower {
   readonly #stop = new AbortController()
   readonly #signal: AbortSignal
   readonly #queue: BoundedQueue<LogBatch>
-  /** A run without a position is read from this time on. */
+  /** A run without a position is read from this time on, unless it is a container that began during this call. */
   readonly #sinceUs: number
   /** By run: the last line that was queued, or that the reader had before. */
   readonly #positions: Map<string, LinePosition>
   /** By id: the runs that exist or are being read. */
   readonly #followed = new Map<string, FollowedRun>()
-  readonly #updateTask = new CoalescedTask(() => this.#update().catch((error) => this.#fail(error)))
+  readonly #updateTask = new CoalescedTask(() =>
+    this.#update().catch((error: unknown) => this.#updateFailed(error)),
+  )
+  /** When the engine last sent lines, on the monotonic clock. */
+  #receivedMs = -Infinity
+  /** The ids of the runs that existed when this call began. Undefined until they are read. */
+  #firstRuns: ReadonlySet<string> | undefined
   #failure: { readonly error: unknown } | undefined
 
   constructor(
@@ -188,6 +206,15 @@ class UnitFollower {
     this.stop()
   }
 
+  /** A flood of lines may keep the engine from listing its containers in time. Reconnecting would add to its load. */
+  async #updateFailed(error: unknown): Promise<void> {
+    const { clock } = this.#context
+    const isBusy = clock.monotonicMs() - this.#receivedMs < busyEngineMs
+    if (!isBusy || !isJangadaError(error, 'JGD_ENGINE_DOWN')) return this.#fail(error)
+    await sleep(clock, reopenMs, this.#signal)
+    this.#updateTask.request()
+  }
+
   /** Begins to read the runs that are new. */
   async #update(): Promise<void> {
     if (this.#signal.aborted) return
@@ -195,6 +222,7 @@ class UnitFollower {
     // In this order, a container that is removed in between is in at least one of the two.
     const current = this.#context.runs.currentRunsOf(unit)
     const runs = withPrevious(await this.#context.runs.previousRunOf(unit), current)
+    this.#firstRuns ??= new Set(runs.map(({ id }) => id))
     for (const [id, { run, isDone }] of this.#followed) {
       // An operator may start a container again, and a host unit may be installed again.
       const isGone = !runs.some((each) => each.id === id)
@@ -218,14 +246,14 @@ class UnitFollower {
 
   async #readRun(run: Run): Promise<void> {
     const gap = { run: run.id, lines: [], isAfterGap: true } as const
-    if (!this.#positions.has(run.id) && (run.savedSinceUs ?? 0) > this.#sinceUs)
+    if (!this.#positions.has(run.id) && (run.savedSinceUs ?? 0) > this.#sinceUsOf(run))
       await this.#queue.put(gap, 1)
     if (run.isRunning()) await this.#queue.put({ run: run.id, lines: [] }, 1)
     try {
       // When a container exits, Docker 20.10 may end its stream before the last lines. So an ended run is read again.
       while (run.isRunning() && !this.#signal.aborted) {
         await this.#queueNewLines(run, true)
-        await sleep(this.#context.clock, 5 * collectMs, this.#signal)
+        await sleep(this.#context.clock, reopenMs, this.#signal)
       }
       if (!this.#signal.aborted) await this.#queueNewLines(run, false)
     } catch (error) {
@@ -234,25 +262,33 @@ class UnitFollower {
     }
   }
 
+  /** A new container is read completely, because the clock may have been set back. */
+  #sinceUsOf({ id }: Run): number {
+    return id === journalId || this.#firstRuns?.has(id) === true ? this.#sinceUs : 0
+  }
+
   async #queueNewLines(run: Run, follow: boolean): Promise<void> {
     const { clock } = this.#context
     const position = this.#positions.get(run.id)
     const newLines =
       position === undefined
-        ? run.read({ sinceUs: this.#sinceUs, follow }, this.#signal)
+        ? run.read({ sinceUs: this.#sinceUsOf(run), follow }, this.#signal)
         : readAfter(run, position, follow, this.#signal)
+    let collectMs = 0
     for await (const lines of newLines) {
       if (lines === 'gap') {
         await this.#queue.put({ run: run.id, lines: [], isAfterGap: true }, 1)
         continue
       }
+      this.#receivedMs = clock.monotonicMs()
       for (const part of inBatches(lines, sizeOfLine, batchSizeMax)) {
         const last = positionAfter(part) as LinePosition
         setNewest(this.#positions, run.id, last, positionsMax)
         await this.#queue.put({ run: run.id, lines: await this.#select(part), last }, 1)
       }
-      if (follow && sizeOfLines(lines) < batchSizeMax / 4)
-        await sleep(clock, collectMs, this.#signal)
+      const isSmall = follow && sizeOfLines(lines) < batchSizeWanted
+      collectMs = isSmall ? Math.min(collectMsMax, 2 * collectMs + 1) : Math.floor(collectMs / 2)
+      if (collectMs > 0) await sleep(clock, collectMs, this.#signal)
       else await new TimeSlices(clock).yieldToEventLoop()
     }
   }

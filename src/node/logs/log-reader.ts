@@ -25,6 +25,8 @@ import { isPattern, type SelectionOptions, UnitSelection } from './unit-selectio
 const mergeWindowMs = 50
 /** The lines that wait, as `sizeOfLines` counts them. Each source may add one batch to this. */
 const queueSizeMax = 1024 * 1024
+/** The past lines from a machine that the unit has left. The machine keeps no more of a removed container. */
+const earlierSizeMax = 256 * 1024
 /** The size of the records that are yielded together. */
 const batchSizeMax = 65_536
 /** The interval at which a request that follows output checks whether its units have ended. */
@@ -190,8 +192,9 @@ class LogReader {
     const source = new LogSource(this.#context, unit.value.name, machine, unit.createRevision)
     if (!this.#activate(source)) return undefined
     this.#sources.set(key, source)
+    if (this.#sources.size <= 2 * sourcesMax) return source
     const oldest = this.#sources.entries().find(([, each]) => !this.#active.has(each))
-    if (oldest !== undefined && this.#sources.size > 2 * sourcesMax) this.#sources.delete(oldest[0])
+    if (oldest !== undefined) this.#sources.delete(oldest[0])
     return source
   }
 
@@ -243,18 +246,18 @@ class LogReader {
   /** Resolves when the collector has the past lines. The source then goes on to follow, if the query wants that. */
   async #readBacklog(source: LogSource, finder: CopyFinder): Promise<void> {
     const { unit, isExpected: isPlaced } = source
-    const sizeMax = Math.floor(backlogSizeMax / this.#sources.size)
+    const share = Math.floor(backlogSizeMax / this.#sources.size)
+    const sizeMax = isPlaced ? share : Math.min(share, earlierSizeMax)
     const emit = this.#emitter(source)
     const follow = (): void => {
-      if (this.#query.follow) this.#inBackground(this.#follow(source))
+      if (this.#query.follow && isPlaced) this.#inBackground(this.#follow(source))
+      else this.#active.delete(source)
     }
     const own = await source.readBacklog(sizeMax, () => this.#collector.onProgress())
     if (source.isFailing) {
       const copies = await source.readCopies(finder, sizeMax)
       this.#collector.add({ ...copies, unit, isCurrent: isPlaced, emit })
-      if (isPlaced) follow()
-      else this.#active.delete(source)
-      return
+      return follow()
     }
     this.#collector.add({ ...own, unit, isCurrent: isPlaced, emit })
     follow()

@@ -30,6 +30,8 @@ import {
 
 /** A machine that sends nothing for this long while it reads past lines counts as hanging. */
 const silenceMsMax = 3000
+/** Enough to search a container's whole output on a busy machine. */
+const readMsMax = 120_000
 const retryMs = 1000
 /** The reason of a failure may come from a worker. */
 const reasonLengthMax = 300
@@ -75,7 +77,12 @@ export class LogSource {
   readonly #runs = new Map<string, LinePosition | undefined>()
   /** Why the machine does not provide the output; undefined while it does. */
   #failure: string | undefined
-  #hasLeft = false
+  /** The status of the machine when it was last read. */
+  #status: MachineRecord['status'] = 'ready'
+  /** A batch without lines shows that the machine answers again, but not that its engine does. */
+  #wasDisconnected = false
+  /** The copies were read after the machine's last batch. */
+  #hasReadCopies = false
   /** The unit is placed on the machine and may run again. */
   #isExpected = false
   /** Ends the current call of `logs.follow`. */
@@ -119,6 +126,7 @@ export class LogSource {
         request,
         AbortSignal.any([signal, hanging.signal]),
       )) {
+        if (clock.monotonicMs() - this.#context.startedMs > readMsMax) hanging.abort()
         timer.cancel()
         timer = clock.after(silenceMsMax, () => hanging.abort())
         this.#advance(batch)
@@ -180,12 +188,15 @@ export class LogSource {
       const call = (this.#call = new AbortController())
       const endsWhenStopped = !this.#isExpected
       const failure = await this.#followOnce(endsWhenStopped, call.signal, emit).catch(
-        (error: unknown) => this.#reasonOf(error),
+        (error: unknown) => {
+          this.#wasDisconnected = isSilence(error)
+          return this.#reasonOf(error)
+        },
       )
       if (failure !== undefined) await this.#reportFailure(failure, emit)
       else if (call.signal.aborted) continue
       else if (endsWhenStopped) return
-      if (this.#hasLeft) return
+      if (this.#status === 'left') return
       await sleep(clock, retryMs, signal)
     }
   }
@@ -198,6 +209,7 @@ export class LogSource {
   ): Promise<string | undefined> {
     const { logs, clock, filter, startedMs } = this.#context
     const whyDown = await this.#readWhyDown()
+    this.#wasDisconnected ||= whyDown !== undefined
     if (whyDown !== undefined) return whyDown
     const positions = [...this.#runs].flatMap(([run, last]) => (last ? { run, ...last } : []))
     const startedAgoMs = clock.monotonicMs() - startedMs
@@ -214,7 +226,8 @@ export class LogSource {
   #noticesBefore({ run, last, isAfterGap }: LogBatch): LogNotice[] {
     const { unit, machine } = this
     const notices: LogNotice[] = []
-    if (this.#failure !== undefined && last !== undefined) {
+    this.#hasReadCopies = false
+    if (this.isFailing && (last !== undefined || this.#wasDisconnected)) {
       this.#failure = undefined
       notices.push(notice('resumed', `the output of ${this.#name} continues`, unit))
     }
@@ -228,15 +241,22 @@ export class LogSource {
     return notices
   }
 
+  async #reportFailure(reason: string, emit: Emit): Promise<void> {
+    const isReported = this.isFailing
+    this.#failure = reason
+    // A copy has truncated lines. So it is not used while the machine may only be out of this node's reach.
+    if (this.#status !== 'ready' && !this.#hasReadCopies) await this.#continueFromCopies(emit)
+    const message = `${reason}: later output of ${this.#name} is missing`
+    if (!isReported) await emit([notice('missing', message, this.unit)])
+  }
+
   /**
    * Passes on the rest of each copy that continues a run without a gap. Skipping ahead to another copy would lose the
    * lines in between, which the machine may still deliver.
    */
-  async #reportFailure(reason: string, emit: Emit): Promise<void> {
-    const isReported = this.isFailing
-    this.#failure = reason
-    if (isReported) return
+  async #continueFromCopies(emit: Emit): Promise<void> {
     const { unit, machine } = this
+    this.#hasReadCopies = true
     const finder = new CopyFinder(this.#context, [unit])
     for (const { run, lines } of await finder.read(machine.id, unit, (copy) =>
       this.#runs.has(copy.run),
@@ -247,7 +267,6 @@ export class LogSource {
       this.#advance({ run, lines, ...lastOf(lines) })
       await emit(this.#toRecords(await this.#context.select(lines.slice(at + 1))))
     }
-    await emit([notice('missing', `${reason}: later output of ${this.#name} is missing`, unit)])
   }
 
   #advance({ run, last }: LogBatch): void {
@@ -260,7 +279,7 @@ export class LogSource {
     const { id, name } = this.machine
     if (id === machineId) return undefined
     const status = (await readLocalRecord(store, machines, id))?.value.status ?? 'left'
-    this.#hasLeft = status === 'left'
+    this.#status = status
     return { ready: undefined, lost: `${name} is lost`, left: `${name} has left the cluster` }[
       status
     ]
@@ -270,8 +289,7 @@ export class LogSource {
     if (!isJangadaError(error)) throw error
     const { name } = this.machine
     if (error.code === 'JGD_ENGINE_DOWN') return `the container engine of ${name} does not answer`
-    const isSilent = error.code === 'JGD_UNREACHABLE' || error.code === 'JGD_OUTCOME_UNKNOWN'
-    return isSilent
+    return isSilence(error)
       ? `${name} does not answer`
       : `${name} answers "${cutText(error.message, reasonLengthMax)}"`
   }
@@ -288,6 +306,9 @@ export class LogSource {
     })
   }
 }
+
+const isSilence = (error: unknown): boolean =>
+  isJangadaError(error, 'JGD_UNREACHABLE') || isJangadaError(error, 'JGD_OUTCOME_UNKNOWN')
 
 function lastOf(lines: readonly OutputLine[]): Pick<LogBatch, 'last'> {
   const line = lines.at(-1)

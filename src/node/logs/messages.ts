@@ -1,6 +1,12 @@
 /** The calls between machines about the output of units. Each side checks what it receives. */
 import * as Type from 'typebox'
-import type { OutputLine } from '../../base/output-lines.ts'
+import { JangadaError } from '../../base/errors.ts'
+import {
+  lineLengthMax,
+  type LinePosition,
+  type OutputLine,
+  sizeOfLine,
+} from '../../base/output-lines.ts'
 import { checker } from '../replica/wire-schemas.ts'
 
 /** The most lines that a request gets from the past of one unit on one machine. */
@@ -9,6 +15,9 @@ export const tailMax = 10_000
 export const sourcesMax = 1000
 /** The memory for the past lines of one request, as `sizeOfLines` counts it. Its sources get equal shares. */
 export const backlogSizeMax = 16 * 1024 * 1024
+/** A batch ends with the line that reaches this size, as `sizeOfLines` counts it. */
+export const batchSizeMax = 65_536
+const batchLinesMax = batchSizeMax / sizeOfLine({ text: '' })
 export const grepLengthMax = 200
 /** A reader remembers its position in this many runs of a unit on one machine. */
 export const positionsMax = 16
@@ -66,16 +75,46 @@ export type FollowRequest = Readonly<Type.Static<typeof followSchema>>
 export const checkFollowRequest = checker(followSchema)
 
 /** An item of `logs.read` and `logs.follow`. Without lines, it shows that the run exists or that a search goes on. */
-const batchSchema = Type.Object({
-  run: name,
-  lines: linesSchema,
-  /** The last line that was read, even if the filter has left it out. */
-  last: Type.Optional(Type.Object(position)),
+export interface LogBatch {
+  readonly run: string
+  readonly lines: readonly OutputLine[]
+  /** The last line that was read, even if the filter has left it out. Only its `serial` reaches another machine. */
+  readonly last?: LinePosition
   /** Lines before these are missing: they are deleted (`logs.follow`), or exceed a limit (`logs.read`). */
+  readonly isAfterGap?: true
+}
+
+/** A batch on its way to another machine. One text and two lists are much faster than an object for each line. */
+const packedBatchSchema = Type.Object({
+  run: name,
+  last: Type.Optional(Type.Object(position)),
   isAfterGap: Type.Optional(Type.Literal(true)),
+  /** The lines, joined by newlines. */
+  text: Type.String(),
+  timesUs: Type.Array(natural, { maxItems: batchLinesMax }),
+  isStderr: Type.Array(Type.Boolean(), { maxItems: batchLinesMax }),
 })
-export type LogBatch = Readonly<Type.Static<typeof batchSchema>>
-export const checkBatch = checker(batchSchema)
+const checkPackedBatch = checker(packedBatchSchema)
+
+export const packBatch = ({ lines, ...rest }: LogBatch): Type.Static<typeof packedBatchSchema> => ({
+  ...rest,
+  text: lines.map(({ text }) => text).join('\n'),
+  timesUs: lines.map(({ timeUs }) => timeUs),
+  isStderr: lines.map(({ stream }) => stream === 'stderr'),
+})
+
+/** Throws JGD_BAD_REQUEST. */
+export function unpackBatch(item: unknown): LogBatch {
+  const { text, timesUs, isStderr, ...rest } = checkPackedBatch(item)
+  if (text.length > batchSizeMax + lineLengthMax) {
+    throw new JangadaError('JGD_BAD_REQUEST', 'the batch of lines is too large')
+  }
+  const texts = text.split('\n', timesUs.length)
+  const lines = timesUs.map((timeUs, at): OutputLine => {
+    return { timeUs, serial: 0, stream: isStderr[at] ? 'stderr' : 'stdout', text: texts[at] ?? '' }
+  })
+  return { ...rest, lines }
+}
 
 const copyFields = {
   unit: name,

@@ -2,6 +2,7 @@
  * Connects the parts of this folder on one node: it answers the calls of other machines, makes such calls for the
  * API, copies the last lines to members, and forwards output to syslog.
  */
+import { ConcurrencyLimit } from '../../base/concurrency-limit.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/output-lines.ts'
 import { parseSyslogServer } from '../../base/syslog.ts'
@@ -11,16 +12,16 @@ import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import type { Syslog } from '../../ports/syslog.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
 import { follow } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
-import type { CallContext, CallMethods } from '../wire/calls.ts'
+import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import { CopySender } from './copy-sender.ts'
 import { CopyStore, decodeCopy } from './copy-store.ts'
 import { followLocalLogs, type LocalLogsContext, readLocalLogs } from './local-logs.ts'
 import {
-  checkBatch,
   checkCopies,
   checkCopyEntries,
   checkCopyKey,
@@ -33,7 +34,10 @@ import {
   type FollowRequest,
   type LogAccess,
   type LogBatch,
+  packBatch,
   type ReadRequest,
+  type RunCopy,
+  unpackBatch,
 } from './messages.ts'
 import type { LocalRuns } from './runs.ts'
 import { SyslogForwarder } from './syslog-forwarder.ts'
@@ -41,11 +45,16 @@ import { SyslogForwarder } from './syslog-forwarder.ts'
 /** The batches that a machine may send ahead of the reader. A request may read a thousand such streams. */
 const batchesAheadMax = 2
 const holderTimeoutMs = 2000
+/** A connection for output is closed when the other machine has been silent for this long. */
+const silenceMsMax = 2500
+const handshakesMax = 32
+/** The readers of this machine's units at the same time. Each takes a socket to the engine, or a journalctl. */
+const readersMax = 2048
 
 /** The part of `ClusterCore` that this folder uses. */
 export interface LogsCluster {
   readonly store: StoreAccess
-  readonly connections: Pick<PeerConnections, 'callStreamTo' | 'hasCallStreamTo'>
+  readonly connections: Pick<PeerConnections, 'callStreamTo' | 'hasCallStreamTo' | 'openTransferTo'>
   knownMembers(): readonly { readonly machineId: string }[]
   machine(id: string): MachineRecord | undefined
 }
@@ -68,9 +77,23 @@ export interface StartedNode {
   readonly signal: AbortSignal
 }
 
+async function* packed(batches: AsyncIterable<LogBatch>): AsyncGenerator {
+  for await (const batch of batches) yield packBatch(batch)
+}
+
+/** With a later generation, a worker could make its lines look like those of a later unit of the same name. */
+const withGenerationUpTo = (copy: RunCopy, generation: number): RunCopy => ({
+  ...copy,
+  generation: Math.min(generation, copy.generation ?? generation),
+})
+
 export class NodeLogs implements LogAccess {
   readonly #options: NodeLogsOptions
   readonly #copies = new CopyStore()
+  /** By machine: the connection for output. Output must not queue ahead of heartbeats, so it has its own. */
+  readonly #connections = new Map<string, Promise<CallStream>>()
+  readonly #handshakes = new ConcurrencyLimit(handshakesMax)
+  #readers = 0
   /** Undefined until `start`. */
   #node: StartedNode | undefined
 
@@ -95,6 +118,7 @@ export class NodeLogs implements LogAccess {
 
   /** A restricted worker may call only `logs.keep` (`core/records/worker-access.ts`). */
   methods(): CallMethods {
+    const { machineId } = this.#options
     type Handler = (body: unknown, context: CallContext) => Promise<unknown>
     return {
       calls: new Map<string, Handler>([
@@ -105,11 +129,11 @@ export class NodeLogs implements LogAccess {
       streamingCalls: new Map([
         [
           'logs.read',
-          (body, _, signal) => readLocalLogs(this.#local(), checkReadRequest(body), signal),
+          (body, _, signal) => packed(this.read(machineId, checkReadRequest(body), signal)),
         ],
         [
           'logs.follow',
-          (body, _, signal) => followLocalLogs(this.#local(), checkFollowRequest(body), signal),
+          (body, _, signal) => packed(this.follow(machineId, checkFollowRequest(body), signal)),
         ],
       ]),
     }
@@ -117,13 +141,13 @@ export class NodeLogs implements LogAccess {
 
   read(machine: string, request: ReadRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
     return machine === this.#options.machineId
-      ? readLocalLogs(this.#local(), request, signal)
+      ? this.#counted(readLocalLogs(this.#local(), request, signal))
       : this.#stream(machine, 'logs.read', request, signal)
   }
 
   follow(machine: string, request: FollowRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
     return machine === this.#options.machineId
-      ? followLocalLogs(this.#local(), request, signal)
+      ? this.#counted(followLocalLogs(this.#local(), request, signal))
       : this.#stream(machine, 'logs.follow', request, signal)
   }
 
@@ -139,15 +163,53 @@ export class NodeLogs implements LogAccess {
   }
 
   async readCopy(holder: string, key: CopyKey): Promise<readonly OutputLine[]> {
-    const isHere = holder === this.#options.machineId
-    return decodeCopy(
-      isHere ? this.#copies.read(key) : await this.#call(holder, 'logs.read-copy', key),
-    )
+    const { machineId, clock } = this.#options
+    const bytes =
+      holder === machineId
+        ? this.#copies.read(key)
+        : await this.#call(holder, 'logs.read-copy', key)
+    // A request may decode two thousand copies.
+    await new TimeSlices(clock).yieldToEventLoop()
+    return decodeCopy(bytes)
   }
 
   #local(): LocalLogsContext {
     if (this.#node !== undefined) return { runs: this.#node.runs, clock: this.#options.clock }
     throw new JangadaError('JGD_UNREACHABLE', 'the agent is starting')
+  }
+
+  async *#counted(batches: AsyncIterable<LogBatch>): AsyncGenerator<LogBatch> {
+    if (this.#readers >= readersMax) {
+      throw new JangadaError('JGD_OVERLOADED', `${readersMax} requests read output there already`)
+    }
+    this.#readers += 1
+    try {
+      yield* batches
+    } finally {
+      this.#readers -= 1
+    }
+  }
+
+  async #connectionTo(machine: string): Promise<CallStream> {
+    for (;;) {
+      const opening =
+        this.#connections.get(machine) ?? this.#handshakes.run(() => this.#open(machine))
+      this.#connections.set(machine, opening)
+      const forget = (): void => {
+        if (this.#connections.get(machine) === opening) this.#connections.delete(machine)
+      }
+      opening.catch(forget)
+      const calls = await opening
+      if (!calls.closed) return calls
+      forget()
+    }
+  }
+
+  async #open(machine: string): Promise<CallStream> {
+    const calls = await this.#options.core().connections.openTransferTo(machine, silenceMsMax)
+    if (calls.closed) throw new JangadaError('JGD_UNREACHABLE', 'the connection is closed')
+    calls.closeWhenIdle()
+    return calls
   }
 
   async #call(machine: string, method: string, body: unknown): Promise<unknown> {
@@ -161,9 +223,9 @@ export class NodeLogs implements LogAccess {
     body: unknown,
     signal: AbortSignal,
   ): AsyncGenerator<LogBatch> {
-    const calls = await this.#options.core().connections.callStreamTo(machine)
+    const calls = await this.#connectionTo(machine)
     for await (const item of calls.streamingCall(method, body, signal, batchesAheadMax)) {
-      yield checkBatch(item)
+      yield unpackBatch(item)
     }
   }
 
@@ -182,20 +244,22 @@ export class NodeLogs implements LogAccess {
 
   /**
    * The connection proves which machine has sent the copies, and they are stored under that machine. A unit must be
-   * placed there, or must have been when its first copy arrived. Resolves with the units that were refused.
+   * placed there, except for the last lines of a known run. Resolves with the units that were refused.
    */
   async #keep(machine: string, body: unknown): Promise<readonly string[]> {
-    const { core } = this.#options
+    const { core, clock } = this.#options
     const refused: string[] = []
     for (const copy of checkCopies(body)) {
       const { unit, bytes } = copy
       const key = `${placements.prefix}${machine}/${unit}`
       const isValid = bytes instanceof Uint8Array && bytes.length <= copyBytesMax
-      const isOwn =
-        this.#copies.has(machine, unit) ||
-        (await core().store.range({ key, keysOnly: true }, 'local')).items.length > 0
-      if (isValid && isOwn) this.#copies.put(machine, copy)
-      else refused.push(unit)
+      const [placement] = (await core().store.range({ key, keysOnly: true }, 'local')).items
+      const isStored =
+        isValid &&
+        (placement === undefined
+          ? this.#copies.putAfterPlacement(machine, copy, clock.monotonicMs())
+          : this.#copies.put(machine, withGenerationUpTo(copy, placement.createRevision)))
+      if (!isStored) refused.push(unit)
     }
     this.#node?.metrics.gauge('jangada_log_copies_bytes', this.#copies.bytes)
     return refused

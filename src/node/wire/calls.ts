@@ -56,7 +56,9 @@ interface OutgoingCall {
 
 interface OutgoingStreamingCall {
   readonly kind: 'streaming-call'
+  /** Invariant: at most `window` items. */
   readonly items: unknown[]
+  readonly window: number
   wake: (() => void) | undefined
   ended: Error | 'ended' | undefined
 }
@@ -153,6 +155,7 @@ export class CallStream {
     const streamingCall: OutgoingStreamingCall = {
       kind: 'streaming-call',
       items: [],
+      window,
       wake: undefined,
       ended: undefined,
     }
@@ -262,7 +265,7 @@ export class CallStream {
     if (streamingCall === undefined) return true
     if (streamingCall.kind !== 'streaming-call') return false
     if (kind === frameKind.item) {
-      if (streamingCall.items.length >= streamingWindow) return false
+      if (streamingCall.items.length >= streamingCall.window) return false
       streamingCall.items.push(fields[1])
     } else streamingCall.ended = 'ended'
     streamingCall.wake?.()

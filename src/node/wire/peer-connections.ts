@@ -148,11 +148,14 @@ export class PeerConnections {
    * Opens a call stream for one long transfer, so that no other call waits behind its data. The caller closes
    * it. Rejects with JGD_UNREACHABLE.
    */
-  async openTransferTo(machine: string): Promise<CallStream> {
+  async openTransferTo(
+    machine: string,
+    silenceMsMax = silenceLimitsMs.transfer,
+  ): Promise<CallStream> {
     const { methods, clock } = this.#options
     try {
       const handshake = await this.#connect(machine, 'calls', 0)
-      return new CallStream(handshake, { methods, clock, silenceMsMax: silenceLimitsMs.transfer })
+      return new CallStream(handshake, { methods, clock, silenceMsMax })
     } catch (error) {
       throw unreachableError(this.#addressText(machine), error)
     }

@@ -1,5 +1,5 @@
 /** Reads the output of host units with `journalctl`. */
-import { spawn } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { lineLengthMax, type OutputLine } from '../../base/output-lines.ts'
 import type { LogOptions } from '../../ports/containers.ts'
@@ -9,7 +9,12 @@ const entryLengthMax = 4 * 1024 * 1024
 /** A program that calls journald directly may write a message of several lines. Further lines are left out. */
 const linesPerEntryMax = 1024
 
-const startJournalctl = (unit: string, options: readonly string[], signal: AbortSignal) =>
+/** When this process has no file descriptors left, the child has no `stdout`. */
+const startJournalctl = (
+  unit: string,
+  options: readonly string[],
+  signal: AbortSignal,
+): ChildProcess =>
   spawn('journalctl', [`--unit=${unit}`, '--quiet', '--no-pager', ...options], {
     stdio: ['ignore', 'pipe', 'ignore'],
     signal,
@@ -36,7 +41,7 @@ export async function* readJournal(
   child.on('error', (error) => (failure = error))
   try {
     let rest = ''
-    for await (const chunk of child.stdout.setEncoding('utf8')) {
+    for await (const chunk of child.stdout?.setEncoding('utf8') ?? []) {
       const entries = (rest + String(chunk)).split('\n')
       rest = (entries.pop() ?? '').slice(0, entryLengthMax)
       const lines = entries.flatMap(linesOfEntry)
@@ -45,6 +50,7 @@ export async function* readJournal(
   } finally {
     child.kill()
   }
+  if (child.pid === undefined) failure ??= 'the process cannot be started'
   if (failure !== undefined && !signal.aborted) {
     throw new JangadaError('JGD_COMMAND_FAILED', `cannot run journalctl: ${describeError(failure)}`)
   }
@@ -55,8 +61,8 @@ export function watchJournal(unit: string, listener: () => void, signal: AbortSi
   // `--since` includes the lines that arrive while journalctl starts.
   const options = ['--output=cat', '--follow', '--lines=all', sinceOption(Date.now() * 1000)]
   const child = startJournalctl(unit, options, signal)
-  child.stdout.once('data', () => child.kill())
   child.on('error', () => undefined)
+  child.stdout?.once('data', () => child.kill())
   child.once('close', () => signal.aborted || listener())
 }
 

@@ -12,6 +12,18 @@ const copy = (unit: string, run = 'c', lastUs = 1) => ({
   bytes: new Uint8Array(400),
 })
 
+const has = (store: CopyStore, machine: string, unit: string): boolean =>
+  store.list([unit]).some((entry) => entry.machine === machine)
+
+t.test('without a placement, only the last lines of a known run are taken', async (t) => {
+  const store = new CopyStore()
+  store.put('n1', { ...copy('web'), generation: 7 })
+  t.notOk(store.putAfterPlacement('n1', copy('web', 'invented'), 0))
+  t.ok(store.putAfterPlacement('n1', { ...copy('web', 'c', 2), generation: 99 }, 0))
+  t.notOk(store.putAfterPlacement('n1', copy('web', 'c', 3), 600_000))
+  t.same(store.list(['web']), [{ machine: 'n1', unit: 'web', run: 'c', lastUs: 2, generation: 7 }])
+})
+
 t.test('a unit keeps its last two runs on each machine', async (t) => {
   const store = new CopyStore()
   for (const run of ['first', 'second', 'first', 'third']) store.put('n1', copy('web', run))
@@ -33,10 +45,10 @@ t.test('a machine that sends too much displaces only its own copies', async (t) 
   store.put('quiet', copy('db'))
   for (const machine of ['loud', 'louder']) {
     for (let at = 0; at < 100; at += 1) store.put(machine, copy(`web${at}`))
-    t.ok(store.has(machine, 'web99'))
-    t.notOk(store.has(machine, 'web94'))
+    t.ok(has(store, machine, 'web99'))
+    t.notOk(has(store, machine, 'web94'))
   }
-  t.ok(store.has('quiet', 'db'))
+  t.ok(has(store, 'quiet', 'db'))
   t.equal(store.bytes, 8000)
 })
 

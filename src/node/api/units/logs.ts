@@ -20,7 +20,8 @@ export type { LogLine, LogRecord } from '../../logs/log-records.ts'
 
 const tailDefault = 10
 /** The requests that a node answers at the same time. Each may hold `backlogSizeMax` for a client that does not read. */
-const requestsMax = 128
+const requestsMax = 64
+const requestsPerClientMax = 32
 
 /** Times in µs must stay safe integers. */
 const time = (description: string) =>
@@ -59,19 +60,32 @@ const logsQuery = Type.Object({
 })
 
 export function logRoutes(context: ApiContext): Route[] {
-  let openRequests = 0
-  async function* encode(batches: AsyncIterable<readonly LogRecord[]>): AsyncGenerator<Uint8Array> {
-    if (openRequests >= requestsMax) {
-      const message = `this node already answers ${requestsMax} requests for output`
-      throw new JangadaError('JGD_OVERLOADED', message, { hint: 'ask another node' })
-    }
-    openRequests += 1
+  /** The open requests, by the id of their token or user. Root has the empty id. */
+  const open = new Set<{ readonly id: string }>()
+  const requireRoom = (id: string): void => {
+    const own = open
+      .values()
+      .filter((each) => each.id === id)
+      .toArray().length
+    if (open.size < requestsMax && own < requestsPerClientMax) return
+    throw new JangadaError('JGD_OVERLOADED', 'this node already answers many requests for output', {
+      hint: 'end some of them, or ask another node',
+    })
+  }
+  async function* encode(
+    batches: AsyncIterable<readonly LogRecord[]>,
+    id: string,
+  ): AsyncGenerator<Uint8Array> {
+    // Other requests may have begun since the first check.
+    requireRoom(id)
+    const request = { id }
+    open.add(request)
     try {
       for await (const records of batches) {
         yield utf8(records.map((record) => `${JSON.stringify(record)}\n`).join(''))
       }
     } finally {
-      openRequests -= 1
+      open.delete(request)
     }
   }
   return [
@@ -90,9 +104,11 @@ export function logRoutes(context: ApiContext): Route[] {
         responses: { 200: jsonLines(logRecordSchema, 'One `start`, then lines and notices.') },
       },
       handler: async ({ query, caller, client }, reply) => {
+        const id = 'id' in caller ? `${caller.kind} ${caller.id}` : ''
+        requireRoom(id)
         const logQuery = await toLogQuery(context, rightsOf(caller), query)
         const batches = await openLogs(context, logQuery, client.disconnectSignal)
-        return reply.type('application/x-ndjson').stream(encode(batches))
+        return reply.type('application/x-ndjson').stream(encode(batches, id))
       },
     }),
   ]

@@ -43,15 +43,19 @@ export async function printLogs(
   }
 }
 
+interface Label {
+  readonly text: string
+  /** Chooses the colour. */
+  readonly index: number
+}
+
 class LogPrinter {
   readonly #environment: CommandEnvironment
   readonly #format: LogFormat
   #placed: readonly Origin[] = []
-  /** By `unit machine`, in the order in which they got their colours. */
-  readonly #labels = new Map<
-    string,
-    { readonly text: string; readonly index: number } | undefined
-  >()
+  /** By unit, then by machine. */
+  readonly #labels = new Map<string, Map<string, Label | undefined>>()
+  #labelCount = 0
   /** The length of the longest label. */
   #width = 0
 
@@ -89,20 +93,22 @@ class LogPrinter {
         : ''
     const label = this.#labelOf(line)
     if (label === undefined) return `${time}${line.text}\n`
-    const prefix = paint(labelColour(label.index), `${label.text.padEnd(this.#width)} |`)
     // A colour that one unit leaves on must not hide the lines of the others. An empty text ends each colour.
     const reset = isOutputTty && line.text.includes('\u001b') ? paint('dim', '') : ''
-    // Only a machine that lies sends a newline, with which it could forge the lines of other units.
-    return `${prefix} ${time}${line.text.replaceAll('\n', ' ').replace(/\r$/, '')}${reset}\n`
+    const text = line.text.endsWith('\r') ? line.text.slice(0, -1) : line.text
+    const prefix = paint(labelColour(label.index), `${label.text.padEnd(this.#width)} |`)
+    return `${prefix} ${time}${text}${reset}\n`
   }
 
-  #labelOf(origin: Origin) {
-    const key = `${origin.unit} ${origin.machineName}`
-    if (!this.#labels.has(key)) {
-      const text = this.#format.labelOf(origin, this.#placed)
-      this.#labels.set(key, text === undefined ? undefined : { text, index: this.#labels.size })
-      this.#width = Math.max(this.#width, text?.length ?? 0)
-    }
-    return this.#labels.get(key)
+  #labelOf(origin: Origin): Label | undefined {
+    const { unit, machineName } = origin
+    const labels = this.#labels.get(unit) ?? new Map<string, Label | undefined>()
+    if (labels.has(machineName)) return labels.get(machineName)
+    const text = this.#format.labelOf(origin, this.#placed)
+    const label = text === undefined ? undefined : { text, index: this.#labelCount }
+    this.#labels.set(unit, labels.set(machineName, label))
+    this.#labelCount += 1
+    this.#width = Math.max(this.#width, text?.length ?? 0)
+    return label
   }
 }

@@ -1,5 +1,5 @@
 /** Limits how many tasks run at the same time. Tasks start in the order in which they arrived. */
-import { assert } from '../../base/assert.ts'
+import { assert } from './assert.ts'
 
 export class ConcurrencyLimit {
   #capacity: number
