@@ -9,7 +9,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Prometheus cannot scrape {{ $labels.instance }}. See "jangada machines".'
-      - alert: JangadaNoLeader
+      - alert: JangadaQuorumLost
         expr: jangada_raft_has_leader == 0
         for: 1m
         labels:
@@ -93,7 +93,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The disk of the engine on {{ $labels.instance }} will be full within four hours.'
-      - alert: JangadaUnitsNotPlaced
+      - alert: JangadaUnitNotPlaced
         expr: max by (job) (jangada_placement_unplaced_units) > 0
         for: 10m
         labels:
@@ -106,7 +106,7 @@ groups:
           severity: critical
         annotations:
           summary: 'The leader cannot carry out a placement plan. See "jangada events".'
-      - alert: JangadaUnitsFailed
+      - alert: JangadaUnitFailing
         expr: jangada_machine_units{state="failed"} > 0
         for: 10m
         labels:

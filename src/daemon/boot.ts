@@ -83,7 +83,7 @@ export async function openBootService(
   options: BootServiceOptions,
   assets: Assets,
   images: Pick<ImageCopies, 'bootMachines'>,
-): Promise<Pick<Bootd, 'routes'> | undefined> {
+): Promise<Pick<Bootd, 'routes' | 'foreignServer'> | undefined> {
   const { config, core, clock, log, metrics, timeline, signal } = options
   if (config.bootLinks.length === 0) return undefined
   requireMayBootOthers(core)
@@ -198,7 +198,8 @@ const poolFullEvent = {
 
 function writeEvent(options: BootServiceOptions, event: Parameters<typeof putEvent>[1]): void {
   const { core, log, machineId } = options
-  const then = [putEvent(options, { ...event, machine: machineId })]
+  const author = { kind: 'node', name: core.machine(machineId)?.name ?? machineId } as const
+  const then = [putEvent(options, { ...event, machine: machineId, author })]
   core.store.transact({ compare: [], then, otherwise: [] }).catch((error: unknown) => {
     log.warn('cannot write an event', { event: event.message, cause: describeError(error) })
   })

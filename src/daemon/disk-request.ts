@@ -91,7 +91,13 @@ export async function reportDisk(context: DiskEventContext): Promise<void> {
           severity: 'warning',
           message: `${machineName} uses no disk: ${cutText(report.problem, 1000)}${advice === undefined ? '' : `; ${advice}`}`,
         } as const)
-  const operation = putEvent(context, { kind: 'machine.disk', machine: machineId, ...event })
+  const author = { kind: 'node', name: machineName } as const
+  const operation = putEvent(context, {
+    kind: 'machine.disk',
+    machine: machineId,
+    author,
+    ...event,
+  })
   while (!signal.aborted) {
     try {
       await store.transact({ compare: [], then: [operation], otherwise: [] })

@@ -38,6 +38,7 @@ import {
   checkRotationRequest,
   rotateCa,
   type RotationOutcome,
+  type RotationRequest,
 } from '../node/enrol/rotate-ca.ts'
 import {
   type EnrolAnswer,
@@ -249,7 +250,7 @@ export class NodeForwarder {
   }
 
   /** Rotates the CA, on this machine if it has the CA's key, otherwise on a voter. */
-  async rotateCa(options: { readonly force: boolean }): Promise<RotationOutcome> {
+  async rotateCa(options: RotationRequest): Promise<RotationOutcome> {
     const local = (): Promise<unknown> => rotateCa(this.#options.core().enrol, options)
     return checkRotation(await this.#callLocalOrMember(local, 'ca.rotate', options))
   }

@@ -13,7 +13,6 @@ import { bootFileMethods, ImageCopies } from '../node/assets/image-copies.ts'
 import { AuditLog } from '../node/audit/audit-log.ts'
 import type { Blobs } from '../node/blobs/blobs.ts'
 import { BootTimeline } from '../node/boot/boot-timeline.ts'
-import type { BootRoutes } from '../node/boot/http.ts'
 import { wakeMachine } from '../node/boot/wake.ts'
 import type { ExecPeer } from '../node/agent/exec-relay.ts'
 import { ClusterCore, type ClusterCoreOptions } from '../node/cluster-core.ts'
@@ -37,7 +36,9 @@ import { ContainerFirewall } from '../platform/container-firewall.ts'
 import { containerBridges } from '../platform/docker-bridges.ts'
 import { udpDatagrams } from '../platform/datagrams.ts'
 import { DockerConnection } from '../platform/docker-connection.ts'
+import { readDiskSpace } from '../platform/host-limits.ts'
 import { hasSystemd } from '../platform/host-units/manager.ts'
+import { networkNotifier } from '../platform/notifier.ts'
 import { directorySecretFiles } from '../platform/secret-files.ts'
 import { kernelEntropy } from '../platform/entropy.ts'
 import { localAddresses, systemHost } from '../platform/host.ts'
@@ -156,7 +157,7 @@ export class RunningNode {
     signal: this.#stopController.signal,
     onChange: () => this.#agent?.factsChanged(),
   })
-  #bootRoutes: BootRoutes | undefined
+  #bootService: Awaited<ReturnType<typeof openBootService>>
   #api: Api | undefined
   #metrics: MetricsRegistry | undefined
   #stopping: string | undefined
@@ -257,7 +258,8 @@ export class RunningNode {
     const { clusterId, machineId, roleCeiling } = this.#files
     const [clock, entropy, crypto, log] = [this.#clock, this.#entropy, this.#crypto, this.#log]
     const broadcasts = udpBroadcasts()
-    return { clusterId, machineId, roleCeiling, clock, entropy, crypto, log, broadcasts }
+    const alerts = { notifier: networkNotifier(), webPort: this.#config.ports.plain }
+    return { clusterId, machineId, roleCeiling, clock, entropy, crypto, log, broadcasts, ...alerts }
   }
 
   #openEngine(
@@ -541,6 +543,9 @@ export class RunningNode {
       address: () => core.address,
       hasBootSlot: () => this.#hasBootSlot,
       caKeyHash: () => this.#crypto.issuerKeyHashes(this.#files.certificatePem)[0],
+      certificateExpiresMs: () => this.#crypto.expiryOf(this.#files.certificatePem),
+      stateDiskSpace: () => readDiskSpace(this.#config.stateDirectory),
+      foreignDhcpServer: () => this.#bootService?.foreignServer(),
       bootAddresses: () => this.#bootLinks.flatMap((name) => findLink(name)?.address ?? []),
       dhcpSubnets: () => dhcpSubnetsOf(this.#bootLinks, this.#networkOf),
       heartbeats: core.heartbeatTransport(),
@@ -659,13 +664,14 @@ export class RunningNode {
       quorum: () => core.quorum(),
       secretMatches: (request) => core.secretMatches(request),
       logs: this.#logs,
+      testReceiver: (name) => core.alerting.testReceiver(name),
       unitExec: nodeForwarder.unitExec,
       unitUsage: (machine) => nodeForwarder.unitUsage(machine),
       saveSnapshot: (signal) => nodeForwarder.saveSnapshot(signal),
       readBoots: nodeForwarder.readBoots,
       wakeFrom: nodeForwarder.wakeFrom,
       bootRoutes: async (request) => {
-        if (this.#bootRoutes !== undefined) return this.#bootRoutes(request)
+        if (this.#bootService !== undefined) return this.#bootService.routes(request)
         throw new JangadaError('JGD_NOT_FOUND', 'this node does not serve network boot')
       },
     }
@@ -705,7 +711,7 @@ export class RunningNode {
     const serve = (link: string, whileAllowed: AbortSignal): void => {
       whileAllowed.addEventListener('abort', () => {
         this.#bootLinks = []
-        this.#bootRoutes = undefined
+        this.#bootService = undefined
         this.#agent?.factsChanged()
       })
       const config = { ...service.config, bootLinks: [link] }
@@ -727,7 +733,7 @@ export class RunningNode {
       const open = () => openBootService(service, assets, images)
       const bootService = await this.#openWhenPossible(open, service.signal)
       if (bootService === undefined || service.signal.aborted) return
-      this.#bootRoutes = bootService.routes
+      this.#bootService = bootService
       this.#bootLinks = service.config.bootLinks
       this.#agent?.factsChanged()
     } catch (error) {

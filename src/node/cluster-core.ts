@@ -26,8 +26,10 @@ import type { Disk } from '../ports/disk.ts'
 import type { Entropy } from '../ports/entropy.ts'
 import type { Log } from '../ports/log.ts'
 import type { Metrics } from '../ports/metrics.ts'
+import type { Notifier } from '../ports/notifier.ts'
 import type { KeyStatus, PeerIdentity, PeerStreams, StreamAddress } from '../ports/streams.ts'
 import type { HeartbeatTransport } from './agent/heartbeat.ts'
+import { Alerting } from './alerts/alerting.ts'
 import { follow, listAll } from './cluster-state/follow.ts'
 import { decideAndCommit } from './cluster-state/record-access.ts'
 import { RecordView } from './cluster-state/record-view.ts'
@@ -134,6 +136,9 @@ export interface ClusterCoreOptions {
   readonly crypto: Crypto
   readonly log: Log
   readonly metrics: Metrics
+  readonly notifier: Notifier
+  /** The port of this node's web pages, to which notifications link. */
+  readonly webPort: number
   /** Upgrades this machine while it leads the cluster. Only some tests leave this out. */
   readonly upgradeOwnMachine?: (request: UpgradeRequest) => Promise<UpgradeAnswer>
   /** Like `upgradeOwnMachine`, for the system image. Set only on netbooted machines. */
@@ -150,6 +155,7 @@ export interface ClusterCoreOptions {
 export class ClusterCore {
   readonly store: SwitchingStore
   readonly enrol: EnrolContext
+  readonly alerting: Alerting
   readonly relay: HeartbeatRelay
   readonly connections: PeerConnections
   readonly #options: ClusterCoreOptions
@@ -203,13 +209,29 @@ export class ClusterCore {
       onAddressSeen: (machine, address) => this.#addressBook.setLastSeenAddress(machine, address),
       handleAsLeader: () => this.#leaderControllers?.handleHeartbeats,
     })
-    this.connections = this.#createConnections()
     const clusterKeys = new ClusterKeys({ machineId: ownMachineId, key, store: this.store, crypto })
+    this.alerting = this.#createAlerting(clusterKeys)
+    this.connections = this.#createConnections()
     const refusals = new RefusalLog({ store: this.store, clock, entropy, log })
     const shared = { clusterId, machineId: ownMachineId, store: this.store, crypto, clock, entropy }
     this.enrol = { ...shared, clusterKeys, refusals }
     this.#listedKeys = this.#createListedKeys()
     this.#members = new RecordView(members, () => this.#savePeersTask.request())
+  }
+
+  #createAlerting(clusterKeys: ClusterKeys): Alerting {
+    const { machineId: id, webPort } = this.#options
+    return new Alerting({
+      ...this.#options,
+      clusterKeys,
+      store: this.store,
+      memberStore: () => this.#replica.store,
+      machine: () => ({ id, name: this.#ownName }),
+      url: () => `http://${this.address}:${webPort}/`,
+      leaderMachine: () => this.leaderMachine(),
+      connections: () => this.connections,
+      signal: this.#stop.signal,
+    })
   }
 
   #createAddressBook(): AddressBook {
@@ -281,6 +303,7 @@ export class ClusterCore {
           this.#replica.methods(),
           this.relay.methods(),
           this.#methods(),
+          this.alerting.methods(),
           secretMethods(() => this.enrol),
           ...options.methods,
         ]),
@@ -324,6 +347,7 @@ export class ClusterCore {
     void follow({ ...shared, range: members.range, copy: this.#members })
     void follow({ ...shared, range: machines.range, copy: this.#machines })
     void this.#ownAddress.run(signal)
+    this.alerting.start()
     void this.#createDiscovery().run(signal)
     void parseUnitFilesAhead({
       store: () => this.#replica.store,
@@ -465,6 +489,12 @@ export class ClusterCore {
   /** The records of all machines, as far as this machine knows them. */
   get machineRecords(): readonly MachineRecord[] {
     return this.#machines.values
+  }
+
+  /** The start of this machine's id stands in for its name until the machine has registered. */
+  get #ownName(): string {
+    const { machineId: id } = this.#options
+    return this.machine(id)?.name ?? id.slice(0, 8)
   }
 
   /** Whether a machine of this cluster has this address, as far as this machine knows. */
@@ -624,8 +654,9 @@ export class ClusterCore {
     if (role !== 'leader' || this.#leaderControllers !== undefined || this.#stop.signal.aborted)
       return
     const { clock, entropy, log, metrics, listen } = this.#options
+    const author = () => ({ kind: 'leader', name: this.#ownName }) as const
     this.#leaderControllers = new LeaderControllers({
-      context: { store, clock, entropy, log, metrics },
+      context: { store, clock, entropy, log, metrics, author },
       term,
       table: this.relay.table,
       bootIdentities: this.relay.bootIdentities,
@@ -635,6 +666,7 @@ export class ClusterCore {
       featureLevel: this.#options.featureLevel ?? binaryFeatureLevel,
       sealSecretsFor: (machine) => this.#sealSecretsFor(machine),
       startRollbacks: startAutomaticRollbacks,
+      startAlerts: (...args) => void this.alerting.lead(...args),
       encryptSecretsAgain: () => encryptSecretsAgain(this.enrol),
       upgradeMachine: (machine, request) => this.#upgradeMachine(machine, request),
       sendImageRequest: (machine, request) => this.#sendImageRequest(machine, request),

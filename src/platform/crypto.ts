@@ -70,6 +70,11 @@ export function nodeCrypto(): Crypto {
       assert(certificate !== undefined, 'the certificate was parsed before its key is hashed')
       return keyHashOf(certificate)
     },
+    expiryOf: (certificatePem) => {
+      const certificate = parseCertificate(certificatePem)
+      assert(certificate !== undefined, 'the certificate was parsed before its dates are read')
+      return certificate.validToDate.getTime()
+    },
     publicKeyOf: (certificatePem) => {
       const key = publicKeyOf(certificatePem)
       assert(key !== undefined, 'the certificate was parsed before its key is read')

@@ -1,5 +1,5 @@
 /** The images of a Docker engine, and the disk space that they use. */
-import { stat, statfs } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import path from 'node:path'
 import type Docker from 'dockerode'
 import { isJangadaError, JangadaError } from '../base/errors.ts'
@@ -10,6 +10,7 @@ import { dockerHubKey } from './docker-config.ts'
 import type { DockerConnection } from './docker-connection.ts'
 import { engineError, isAbsent } from './docker-errors.ts'
 import { jsonLines } from './docker-streams.ts'
+import { readDiskSpace } from './host-limits.ts'
 import { PullTimeouts, type PullReport } from './pull-timeouts.ts'
 
 /** Removing an image deletes thousands of files, possibly on a slow disk that other containers use too. */
@@ -175,13 +176,8 @@ export class DockerImages {
   /** Undefined when the directory does not exist or its file system has no size. */
   async #spaceAt(directory: string): Promise<DiskSpace | undefined> {
     try {
-      const statistics = await statfs(path.join(this.#root, directory))
-      const { bsize, blocks, bfree, bavail, files: totalInodes, ffree: freeInodes } = statistics
-      const totalBytes = (blocks - bfree + bavail) * bsize
-      const freeBytes = bavail * bsize
-      return totalBytes > 0
-        ? { path: directory, totalBytes, freeBytes, totalInodes, freeInodes }
-        : undefined
+      const space = await readDiskSpace(path.join(this.#root, directory))
+      return space && { ...space, path: directory }
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
       throw engineError(error)

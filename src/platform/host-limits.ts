@@ -3,9 +3,10 @@
  * kernel tables. Reserves the ports of units and of Jangada, so that no outgoing connection takes them.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
-import { access, constants, mkdir, readFile, rmdir, stat } from 'node:fs/promises'
+import { access, constants, mkdir, readdir, readFile, rmdir, stat, statfs } from 'node:fs/promises'
 import path from 'node:path'
 import type { KernelTable } from '../ports/host.ts'
+import type { DiskSpace } from '../ports/images.ts'
 
 /** Types of file systems that are left out: those in memory, and those that are mounted for containers. */
 const ignoredFileSystems = new Set(
@@ -67,13 +68,17 @@ export async function whyNotWritable(
 
 /**
  * The use and the limits of kernel tables. Tables that the kernel does not have are left out. `root` is `/`,
- * or a directory with a `proc` in it.
+ * or a directory with a `proc` in it. Rejects if this process cannot open another file.
  */
 export async function readKernelTables(root: string): Promise<readonly KernelTable[]> {
-  const numbers = async (name: string): Promise<number[]> => {
-    const text = await readFile(path.join(root, 'proc', name), 'utf8').catch(() => '')
-    return [...text.matchAll(/\d+(?:\.\d+)?/g)].map(([number]) => Number(number))
-  }
+  const read = (name: string): Promise<string> =>
+    readFile(path.join(root, 'proc', name), 'utf8').catch((error: unknown) => {
+      // A process at its limit can read no table. Leaving them out would end the conditions when they matter most.
+      if (['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+      return ''
+    })
+  const numbers = async (name: string): Promise<number[]> =>
+    [...(await read(name)).matchAll(/\d+(?:\.\d+)?/g)].map(([number]) => Number(number))
   const [pids = Infinity] = await numbers('sys/kernel/pid_max')
   const [threads = Infinity] = await numbers('sys/kernel/threads-max')
   // `0.20 0.18 0.12 1/80 11206`: the fifth number is the number of threads.
@@ -81,12 +86,37 @@ export async function readKernelTables(root: string): Promise<readonly KernelTab
   const [files = 0, , filesMax = 0] = await numbers('sys/fs/file-nr')
   const [connections = 0] = await numbers('sys/net/netfilter/nf_conntrack_count')
   const [connectionsMax = 0] = await numbers('sys/net/netfilter/nf_conntrack_max')
+  const socketPages = Number(/^TCP:.* mem (\d+)/m.exec(await read('net/sockstat'))?.[1] ?? 0)
+  // Only the machine's own network namespace has this file.
+  const [, , socketPagesMax = 0] = await numbers('sys/net/ipv4/tcp_mem')
+  const descriptorsMax = Number(/^Max open files +(\d+)/m.exec(await read('self/limits'))?.[1] ?? 0)
   const tables: KernelTable[] = [
     { kind: 'processes', used: tasks, max: Math.min(pids, threads) },
     { kind: 'open-files', used: files, max: filesMax },
     { kind: 'connections', used: connections, max: connectionsMax },
+    { kind: 'socket-pages', used: socketPages, max: socketPagesMax },
+    { kind: 'own-descriptors', used: await countDescriptors(root), max: descriptorsMax },
   ]
   return tables.filter(({ max }) => max > 0 && max !== Infinity)
+}
+
+const countDescriptors = async (root: string): Promise<number> =>
+  (await readdir(path.join(root, 'proc/self/fd')).catch(() => [])).length
+
+/** The space of the file system with `directory`. Undefined if it has no size. Rejects like `statfs`. */
+export async function readDiskSpace(directory: string): Promise<DiskSpace | undefined> {
+  const {
+    bsize,
+    blocks,
+    bfree,
+    bavail,
+    files: totalInodes,
+    ffree: freeInodes,
+  } = await statfs(directory)
+  const totalBytes = (blocks - bfree + bavail) * bsize
+  return totalBytes > 0
+    ? { path: directory, totalBytes, freeBytes: bavail * bsize, totalInodes, freeInodes }
+    : undefined
 }
 
 /**

@@ -51,6 +51,8 @@ export interface Crypto {
    * the earlier CA that signed the link to this CA, and so on.
    */
   issuerKeyHashes(pem: string): readonly string[]
+  /** The end of the validity of a certificate that `readCertificate` has accepted, in milliseconds since 1970. */
+  expiryOf(certificatePem: string): number
   /** SubjectPublicKeyInfo of a certificate that `readCertificate` has accepted. */
   publicKeyOf(certificatePem: string): Uint8Array
   /** Encrypts to the owner of `publicKeySpki` (ECDH P-256, HKDF-SHA256, AES-256-GCM). */

@@ -44,7 +44,8 @@ export interface Host {
 }
 
 export interface KernelTable {
-  readonly kind: 'processes' | 'open-files' | 'connections'
+  /** `socket-pages`: the memory of all TCP sockets. `own-descriptors`: the files and sockets of this process. */
+  readonly kind: 'processes' | 'open-files' | 'connections' | 'socket-pages' | 'own-descriptors'
   readonly used: number
   /** Above 0. */
   readonly max: number

@@ -20,6 +20,8 @@ export const metricHelp = {
     'Comparisons of the units that should run with the containers that run, by cause.',
   jangada_agent_unhealthy_units: 'Units on this machine whose health check fails.',
   jangada_agent_units: 'Units that are placed on this machine or have a container there.',
+  jangada_alert_notifications_total: 'Attempts of this node to send a notification, by result.',
+  jangada_alerts_firing: 'Alerts that fire, by rule. Only the leader reports more than 0.',
   jangada_boot_duration_seconds:
     'Time from the first DHCP packet of a machine until its system starts.',
   jangada_boot_failures_total: 'Steps of network boots that failed, by reason.',

@@ -141,4 +141,5 @@ export const quickStories: readonly Story[] = [
   { page: 'docs/command-line.md' },
   { page: 'docs/metrics.md', prepare: 'jangada start examples/hello@.service hello@1' },
   ...[logs, api, etcd, fleet, hostUnits, kv, boot, operations, security],
+  { page: 'docs/alerts.md' },
 ]

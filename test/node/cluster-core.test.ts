@@ -7,6 +7,7 @@ import { maxOperationsPerTransaction, maxValueBytes } from '../../src/core/store
 import { ClusterCore } from '../../src/node/cluster-core.ts'
 import { createCluster } from '../../src/node/enrol/init.ts'
 import { createFirstMember } from '../../src/node/replica/local-replica.ts'
+import { networkNotifier } from '../../src/platform/notifier.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
 import { simulatedCrypto } from '../sim/crypto.ts'
 import { SimulatedDisk } from '../sim/disk.ts'
@@ -42,6 +43,8 @@ async function oneMachine(onFatal: (reason: string) => void) {
     const clock = newClock()
     const keyStatusOf: ClusterCore['keyStatusOf'] = (peer) => core.keyStatusOf(peer)
     const core: ClusterCore = new ClusterCore({
+      notifier: networkNotifier(),
+      webPort: 7380,
       clusterId: cluster.clusterId,
       roleCeiling: 'voter',
       machineId: id,

@@ -42,6 +42,23 @@ t.test('the fill levels of the kernel tables are read', async (t) => {
   t.ok(tables.some(({ kind, used, max }) => kind === 'processes' && used > 0 && used < max))
 })
 
+t.test('the memory of sockets and the descriptors of this process are tables too', async (t) => {
+  const net = {
+    sockstat: 'sockets: used 9\nTCP: inuse 5 orphan 0 tw 2 alloc 6 mem 180\nUDP: inuse 1 mem 4\n',
+  }
+  const self = {
+    limits: 'Max open files            1024                 4096                 files\n',
+    fd: { 0: '', 1: '' },
+  }
+  const sys = { net: { ipv4: { tcp_mem: '100\t150\t200\n' } } }
+  t.same(await readKernelTables(t.testdir({ proc: { net, self, sys } })), [
+    { kind: 'socket-pages', used: 180, max: 200 },
+    { kind: 'own-descriptors', used: 2, max: 1024 },
+  ])
+  const tables = await systemHost().kernelTables()
+  t.ok(tables.some(({ kind, used, max }) => kind === 'own-descriptors' && used > 2 && used < max))
+})
+
 t.test('neither a writable directory nor a missing directory is a fault', async (t) => {
   const directory = t.testdir({})
   const triesWrite = true

@@ -19,8 +19,8 @@ tests:
       - series: 'jangada_raft_has_leader{job="jangada",instance="n1"}'
         values: 1x5 0x30
     alert_rule_test:
-      - { alertname: JangadaNoLeader, eval_time: 5m, exp_alerts: [] }
-      - alertname: JangadaNoLeader
+      - { alertname: JangadaQuorumLost, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaQuorumLost
         eval_time: 30m
         exp_alerts:
           - exp_labels: { job: jangada, severity: critical, instance: n1 }
@@ -183,8 +183,8 @@ tests:
       - series: 'jangada_placement_unplaced_units{job="jangada",instance="n1"}'
         values: 0x5 2x30
     alert_rule_test:
-      - { alertname: JangadaUnitsNotPlaced, eval_time: 5m, exp_alerts: [] }
-      - alertname: JangadaUnitsNotPlaced
+      - { alertname: JangadaUnitNotPlaced, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaUnitNotPlaced
         eval_time: 30m
         exp_alerts:
           - exp_labels: { job: jangada, severity: warning }
@@ -209,8 +209,8 @@ tests:
       - series: 'jangada_machine_units{job="jangada",instance="n1",state="active"}'
         values: 4x35
     alert_rule_test:
-      - { alertname: JangadaUnitsFailed, eval_time: 5m, exp_alerts: [] }
-      - alertname: JangadaUnitsFailed
+      - { alertname: JangadaUnitFailing, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaUnitFailing
         eval_time: 30m
         exp_alerts:
           - exp_labels: { job: jangada, severity: warning, instance: n1, state: failed }

@@ -212,6 +212,27 @@ await t.test('credentials', async (t) => {
   await api.call('setRegistry', { ...registry, body: { username: 'u', password: 'p' } })
   await api.call('listRegistries')
   await api.call('deleteRegistry', registry)
+  const receiver = { path: ['pager'] }
+  await api.call('setReceiver', {
+    ...receiver,
+    body: { kind: 'webhook', url: 'http://127.0.0.1:1/' },
+  })
+  t.equal((await api.call('testReceiver', receiver)).failure, 'ECONNREFUSED')
+  const mail = {
+    kind: 'email',
+    url: 'smtp://127.0.0.1:1',
+    from: 'a@example.com',
+    to: ['b@example.com'],
+  }
+  await api.call('setReceiver', { ...receiver, body: mail })
+  t.equal(
+    (await api.call('testReceiver', receiver)).failure,
+    'ECONNREFUSED',
+    'the binary has the mail library',
+  )
+  for (const list of ['listReceivers', 'listAlerts']) await api.call(list)
+  await api.call('deleteReceiver', receiver)
+  await api.call('watchEvents', { query: { after: 0 }, until: /pager was removed.*\n\n/ })
   t.ok((await api.call('readAuditLog')).entries.length > 0)
 })
 

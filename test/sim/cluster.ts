@@ -24,6 +24,7 @@ import {
   SimulatedMachine,
   describeFields,
 } from './machine.ts'
+import { SimulatedReceivers } from './notifier.ts'
 import { RaftLogs } from './raft-logs.ts'
 import { SimulatedNetwork } from './network.ts'
 import { peerPort } from './process.ts'
@@ -77,6 +78,7 @@ interface ObservedMember {
 }
 
 export class SimulatedCluster {
+  readonly receivers = new SimulatedReceivers()
   readonly seed: number
   readonly random: SeededRandom
   readonly time: SimulatedTime
@@ -302,6 +304,7 @@ export class SimulatedCluster {
       spec,
       {
         network: this.network,
+        receivers: this.receivers,
         endpoints,
         crypto: this.#crypto,
         memberSizes: this.shape.memberSizes,

@@ -58,6 +58,7 @@ export function simulatedCrypto(random: SeededRandom): Crypto {
       assert(typeof spki === 'string', 'the certificate was parsed before its key is hashed')
       return hashHex(spki)
     },
+    expiryOf: (certificatePem) => Number(decodePem('CERTIFICATE', certificatePem)?.notAfterMs),
     publicKeyOf: (certificatePem) => {
       const spki = decodePem('CERTIFICATE', certificatePem)?.spki
       assert(typeof spki === 'string', 'the certificate was parsed before its key is read')

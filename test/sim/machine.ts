@@ -7,6 +7,7 @@ import { describeError } from '../../src/base/errors.ts'
 import { toHex } from '../../src/base/bytes.ts'
 import type { MachineId } from '../../src/base/ids.ts'
 import type { SeededRandom } from '../../src/base/random.ts'
+import type { ForeignServer } from '../../src/core/conditions/foreign-dhcp-server.ts'
 import { binaryFeatureLevel } from '../../src/core/records/features.ts'
 import { checkAndRecordHardware } from '../../src/node/enrol/hardware.ts'
 import { joinWithToken } from '../../src/node/enrol/join.ts'
@@ -31,6 +32,7 @@ import type { RoleCeiling } from '../../src/base/role-ceiling.ts'
 import { SimulatedFencer } from './fencer.ts'
 import { SimulatedSystemd } from './host-units.ts'
 import type { SimulatedNetwork } from './network.ts'
+import type { SimulatedReceivers } from './notifier.ts'
 import { simulatedHttps } from './pinned-https.ts'
 import { SimulatedProcess } from './process.ts'
 import type { SimulatedProgram } from './program.ts'
@@ -51,6 +53,7 @@ export interface MachineEnvironment {
   readonly network: SimulatedNetwork
   readonly endpoints: SimulatedEndpoints
   readonly crypto: Crypto
+  readonly receivers: SimulatedReceivers
   readonly memberSizes: MemberSizes
   readonly timeline: Timeline
   /** Receives every log line. */
@@ -108,6 +111,7 @@ export class SimulatedMachine {
     stalledPercent: 0,
   }
   kernelTables: readonly KernelTable[] = []
+  foreignDhcpServer: ForeignServer | undefined
   /** The machine's mount points; undefined when the kernel does not report them. */
   mountPoints: readonly string[] | undefined
   /** Whether the firewall has the rules of the container engine. */
@@ -255,6 +259,8 @@ export class SimulatedMachine {
         return new Set(this.engine.running.flatMap(({ id }) => (ids.includes(id) ? [id] : [])))
       },
       agentMetrics: this.counters,
+      notifier: this.#environment.receivers.connect(this.name, clock),
+      foreignDhcpServer: () => this.foreignDhcpServer,
       log: this.#environment.log(this),
       join: (disk) => this.#join(disk, newProcess),
       onApiOpen: () => this.#environment.onApiOpen(),

@@ -4,6 +4,7 @@
  */
 import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
+import type { ForeignServer } from '../../src/core/conditions/foreign-dhcp-server.ts'
 import { firstFeatureLevel } from '../../src/core/records/features.ts'
 import { NodeForwarder } from '../../src/daemon/forward.ts'
 import { keepCertificateValid } from '../../src/daemon/renewal.ts'
@@ -32,6 +33,7 @@ import type { HostUnits } from '../../src/ports/host-units.ts'
 import type { Host } from '../../src/ports/host.ts'
 import type { Log } from '../../src/ports/log.ts'
 import type { Metrics } from '../../src/ports/metrics.ts'
+import type { Notifier } from '../../src/ports/notifier.ts'
 import type { Program } from '../../src/ports/program.ts'
 import type { SecretFiles } from '../../src/ports/secret-files.ts'
 import type { SimulatedClock } from './clock.ts'
@@ -94,6 +96,8 @@ export interface ProcessOptions {
   readonly system: SimulatedSystem | undefined
   readonly agentMetrics: Metrics
   readonly recordsMetrics: boolean
+  readonly notifier: Notifier
+  readonly foreignDhcpServer: () => ForeignServer | undefined
   readonly log: LogSink
   /** Returns this machine's identity. Joins the cluster first if necessary. */
   readonly join: (disk: Disk) => Promise<IdentityFiles>
@@ -345,6 +349,8 @@ export class SimulatedProcess {
       disk,
       memberSizes,
       streams: this.#streams,
+      notifier: this.#options.notifier,
+      webPort: 7380,
       broadcasts: simulatedBroadcasts(endpoints, machine.host, () => this.#isAlive),
       clock,
       entropy,
@@ -428,6 +434,8 @@ export class SimulatedProcess {
       },
       address: () => core.address,
       bootAddresses: () => (this.#options.bootBinary === undefined ? [] : [core.address]),
+      certificateExpiresMs: () => this.#options.crypto.expiryOf(this.#certificatePem),
+      foreignDhcpServer: this.#options.foreignDhcpServer,
       caKeyHash: () => this.#options.crypto.issuerKeyHashes(this.#certificatePem)[0],
       heartbeats: core.heartbeatTransport(),
       openSecret: (request) => core.openSecret(request),
@@ -482,6 +490,7 @@ export class SimulatedProcess {
       },
       unitUsage: () => Promise.resolve([]),
       readBoots: nodeForwarder.readBoots,
+      testReceiver: (name) => core.alerting.testReceiver(name),
       wakeFrom: nodeForwarder.wakeFrom,
       ...(this.#options.program && { program: this.#options.program }),
       ...(images && { importImage: (...args) => images.import(...args) }),

@@ -46,6 +46,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
       'dns-packet',
       'dockerode',
       'koffi',
+      'nodemailer',
       'pino',
       'prom-client',
       '@peculiar/x509',

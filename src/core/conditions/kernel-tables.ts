@@ -1,7 +1,7 @@
 /**
- * `PIDPressure`, `OpenFilesPressure` and `ConntrackPressure`: a table of the kernel is nearly full. When it
- * is full, programs cannot start a process, open a file or connect, even if processor, memory and disk are
- * free.
+ * `PIDPressure`, `OpenFilesPressure`, `ConntrackPressure`, `SocketPressure` and `FileDescriptorPressure`: a table of
+ * the kernel is nearly full. When it is full, programs cannot start a process, open a file or connect, even if
+ * processor, memory and disk are free.
  */
 import {
   type Finding,
@@ -22,7 +22,7 @@ export const tableThreshold: Threshold = {
 
 /** How full a kernel table is. `ports/KernelTable` has this shape. */
 export interface TableUse {
-  readonly kind: 'processes' | 'open-files' | 'connections'
+  readonly kind: 'processes' | 'open-files' | 'connections' | 'socket-pages' | 'own-descriptors'
   readonly used: number
   readonly max: number
 }
@@ -56,6 +56,20 @@ const findingTexts = {
     text: ({ used, max }: TableUse, name: string) =>
       `the firewall of ${name} tracks ${used} connections, and its limit is ${max}. At the limit it drops new connections. ` +
       `Next: run "sysctl -w net.netfilter.nf_conntrack_max=${2 * max}" on that machine, and set the same value in /etc/sysctl.d`,
+  },
+  'socket-pages': {
+    type: 'SocketPressure',
+    reason: 'SocketMemoryUsedUp',
+    text: ({ used, max }: TableUse, name: string) =>
+      `the TCP sockets of ${name} use ${used} pages of memory, and the kernel allows ${max}. At the limit it drops packets. ` +
+      'Next: run "ss -tmp" on that machine to find the programs with full queues, or raise net.ipv4.tcp_mem',
+  },
+  'own-descriptors': {
+    type: 'FileDescriptorPressure',
+    reason: 'FileDescriptorsUsedUp',
+    text: ({ used, max }: TableUse, name: string) =>
+      `Jangada on ${name} has ${used} open files and sockets, and its limit is ${max}. At the limit it accepts no connections. ` +
+      'Next: run "ss -tp | grep jangada" on that machine to find its clients, or raise LimitNOFILE= of jangada.service',
   },
 } as const
 

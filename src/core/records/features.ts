@@ -76,6 +76,8 @@ export const features = {
   ended: 5,
   /** Units that the systemd of a machine runs, and `RunAs=`. */
   hostUnits: 5,
+  /** `/jangada/alerts/RULE/SUBJECT` and the receivers. A leader of an earlier release would never resolve an alert. */
+  alerts: 5,
 } as const
 export type Feature = keyof typeof features
 

@@ -1,5 +1,6 @@
 /** Field types shared by many records. */
 import * as Type from 'typebox'
+import { authorKinds } from '../../base/author.ts'
 
 export const version = Type.Literal(1)
 /** The longest text that most fields of records may hold, in characters. */
@@ -9,3 +10,4 @@ export const timeMs = Type.Number({ minimum: 0 })
 export const count = Type.Integer({ minimum: 0 })
 export const hexId = Type.String({ pattern: '^[0-9a-f]{32}$' })
 export const digest = Type.String({ pattern: '^[0-9a-f]{64}$' })
+export const author = Type.Object({ kind: Type.Enum(authorKinds), name: text })

@@ -1,6 +1,7 @@
 /** All kinds of records that the system stores, with their prefixes. All other keys belong to users. */
 import { generation, type Generation } from '../../base/ids.ts'
 import { recordKind, type Stored } from './record.ts'
+import { alertSchema, deliverySchema, notificationSchema, receiverSchema } from './alert-schemas.ts'
 import { etcdV2NodeSchema } from './etcd-v2-schemas.ts'
 import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
 import * as schemas from './schemas.ts'
@@ -166,6 +167,22 @@ export const events = defineRecords<typeof schemas.eventSchema, [timeAndRandom: 
   'events',
   schemas.eventSchema,
 )
+export const alerts = defineRecords<typeof alertSchema, [rule: string, subject: string]>(
+  'alerts',
+  alertSchema,
+)
+export const notifications = defineRecords<typeof notificationSchema, [id: string]>(
+  'notifications',
+  notificationSchema,
+)
+export const receivers = defineRecords<typeof receiverSchema, [name: string]>(
+  'trust/receivers',
+  receiverSchema,
+)
+export const deliveries = defineRecords<typeof deliverySchema, [receiver: string]>(
+  'deliveries',
+  deliverySchema,
+)
 export const clusterSettings = defineRecords<
   typeof schemas.clusterSettingsSchema,
   [name: 'cluster']
@@ -195,14 +212,23 @@ export const generationOf = (placement: Stored<schemas.PlacementRecord>): Genera
   generation(placement.createRevision)
 
 const refusalSuffix = '-refused'
+const routineSuffix = '-routine'
+
+type EventClass = Pick<schemas.EventRecord, 'kind' | 'severity'>
 
 /**
- * The key of an event. Keys sort by time. 48 random bits distinguish two events of the same millisecond. The
- * keys of events about refused requests have a suffix, because these events have a quota of their own.
+ * The key of an event. Keys sort by time. 48 random bits distinguish two events of the same millisecond. A suffix
+ * marks the events that have a quota of their own: see `EventQuotas` in `latest.ts`.
  */
-export const eventKey = (atMs: number, randomHex: string, kind = ''): string =>
-  `${Math.floor(atMs).toString().padStart(15, '0')}-${randomHex}${kind === refusalKind ? refusalSuffix : ''}`
+export const eventKey = (atMs: number, randomHex: string, event?: EventClass): string =>
+  `${Math.floor(atMs).toString().padStart(15, '0')}-${randomHex}${event ? suffixOf(event) : ''}`
+
+function suffixOf({ kind, severity }: EventClass): string {
+  if (kind === refusalKind) return refusalSuffix
+  return kind.startsWith('unit.') && severity === 'info' ? routineSuffix : ''
+}
 
 /** The kind of an event about a client or machine that was refused. */
 export const refusalKind = 'access.refused'
 export const isRefusalKey = (key: string): boolean => key.endsWith(refusalSuffix)
+export const isRoutineKey = (key: string): boolean => key.endsWith(routineSuffix)

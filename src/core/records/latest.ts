@@ -3,7 +3,7 @@
  * and that clock may be wrong by years. So events are ordered by the revision that created their key.
  */
 import type { Revision } from '../../base/ids.ts'
-import { isRefusalKey } from './keyspace.ts'
+import { isRefusalKey, isRoutineKey } from './keyspace.ts'
 
 interface Item {
   readonly key: string
@@ -16,16 +16,29 @@ interface KeyRange {
 }
 
 /**
- * Returns the latest `count` of `items`, as the fewest possible key ranges. `items` must be in the order of
- * their keys.
+ * Yields the latest `count` of `items` in pages of `pageSize` items, the newest page first. Each page is the fewest
+ * possible key ranges. `items` must be in the order of their keys.
  */
-export const latestRanges = (items: readonly Item[], count: number): KeyRange[] =>
-  keyRangesOf(items, new Set(sortByAge(items).slice(Math.max(0, items.length - count))))
+export function* latestPages(
+  items: readonly Item[],
+  count: number,
+  pageSize: number,
+): Generator<KeyRange[]> {
+  const latest = sortByAge(items).toReversed().slice(0, count)
+  for (let at = 0; at < latest.length; at += pageSize) {
+    yield keyRangesOf(items, new Set(latest.slice(at, at + pageSize)))
+  }
+}
 
 export interface EventQuotas {
   /** Unauthenticated clients can cause these events, so they must not displace the others. */
   readonly refusals: number
   readonly others: number
+  /**
+   * Routine events say that a unit was started, placed or stopped. They count among `others`, but displace another
+   * event only while they are no more than this. So the start of 50,000 units leaves the events about machines.
+   */
+  readonly routine: number
 }
 
 /** Returns up to `atMost` of the `items` that exceed the quotas, as key ranges: the oldest refusals first. */
@@ -34,10 +47,15 @@ export function oldestRanges(
   quotas: EventQuotas,
   atMost: number,
 ): KeyRange[] {
+  const others = items.filter((item) => !isRefusal(item))
+  const routine = others.filter(({ key }) => isRoutineKey(key))
+  const routineKept = Math.max(quotas.routine, quotas.others - (others.length - routine.length))
+  const surplusRoutine = new Set(oldestBeyond(routine, routineKept))
   const surplusItems = [
     ...oldestBeyond(items.filter(isRefusal), quotas.refusals),
+    ...surplusRoutine,
     ...oldestBeyond(
-      items.filter((item) => !isRefusal(item)),
+      others.filter((item) => !surplusRoutine.has(item)),
       quotas.others,
     ),
   ]

@@ -5,7 +5,7 @@ import { manifestBytesMax } from '../../base/image-manifest.ts'
 import { macPattern } from '../../base/ids.ts'
 import { previousCasMax } from '../../base/previous-cas.ts'
 import { cutText } from '../../base/text.ts'
-import { count, digest, hexId, text, timeMs, version } from './fields.ts'
+import { author, count, digest, hexId, text, timeMs, version } from './fields.ts'
 import { containerAddressesSchema, encryptionSchema } from './service-schemas.ts'
 
 export { textMax } from './fields.ts'
@@ -38,7 +38,7 @@ const reportedConditionFields = {
    */
   clockAheadMs: Type.Optional(Type.Number()),
 }
-/** Exceeds the number of condition types (12). Limits how much an agent can make the leader write. */
+/** The number of condition types. Limits how much an agent can make the leader write. */
 export const conditionsMax = 16
 const conditionSchema = Type.Object({ ...reportedConditionFields, sinceMs: timeMs })
 export type ConditionRecord = Type.Static<typeof conditionSchema>
@@ -51,6 +51,8 @@ export type ReportedCondition = Type.Static<typeof reportedConditionSchema>
 export const healthyStatus = {
   /** The container engine can run containers. */
   EngineReady: true,
+  /** The file system of the engine or of the state directory will soon be full. */
+  DiskFillingUp: false,
   /** The image file system is almost out of space. */
   DiskPressure: false,
   /** The image file system is almost out of inodes. */
@@ -67,6 +69,12 @@ export const healthyStatus = {
   OpenFilesPressure: false,
   /** The kernel's table of tracked connections is nearly full. */
   ConntrackPressure: false,
+  /** TCP sockets have nearly all the memory that the kernel allows them. */
+  SocketPressure: false,
+  /** The process of Jangada has nearly as many files and sockets open as it may. */
+  FileDescriptorPressure: false,
+  /** Another DHCP server answers on a subnet where this machine gave the addresses. */
+  ForeignDhcpServer: false,
   /** Containers have no network, because the engine's firewall rules are gone. */
   NetworkUnavailable: false,
   /** Containers use name servers that the machine had when they started, but no longer has. */
@@ -135,6 +143,8 @@ export const machineSchema = Type.Object({
   keyHash,
   /** The hash of the key of the CA that signed the machine's certificate. Earlier releases do not report it. */
   caKeyHash: Type.Optional(keyHash),
+  /** When the machine's certificate expires. Earlier releases do not report it. */
+  certificateExpiresMs: Type.Optional(timeMs),
   /** The labels that placement rules match: the machine's own labels, changed by `overrides`. */
   metadata: labels,
   /** Labels that an operator has set, or removed with null. They survive restarts. */
@@ -785,6 +795,12 @@ export const eventSchema = Type.Object({
   code: text,
   machine: text,
   unit: text,
+  /** The machine from which the unit moves to `machine`. */
+  fromMachine: Type.Optional(text),
+  /** The units that a deployment of a project has changed. */
+  units: Type.Optional(Type.Array(text, { maxItems: 512 })),
+  /** Absent if the sender has proved no identity, and in the events of earlier releases. */
+  author: Type.Optional(author),
 })
 export type EventRecord = Type.Static<typeof eventSchema>
 

@@ -18,6 +18,7 @@ import type { SecretFiles } from '../../ports/secret-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { HeartbeatTransport } from './heartbeat.ts'
 import type { DhcpSubnetRecord } from '../../core/records/schemas.ts'
+import type { MachineConditionsOptions } from './machine-conditions.ts'
 import type { MachineFacts } from './register.ts'
 import type { AgentBlobs } from './unit-blobs.ts'
 import type { UnitSecretsOptions } from './unit-secrets.ts'
@@ -38,7 +39,10 @@ export type OwnFacts = Pick<
   | 'hasSystemd'
 >
 
-export interface AgentOptions {
+export interface AgentOptions extends Pick<
+  MachineConditionsOptions,
+  'stateDiskSpace' | 'foreignDhcpServer'
+> {
   readonly machineId: MachineId
   readonly clusterId: ClusterId
   readonly store: StoreAccess
@@ -68,6 +72,7 @@ export interface AgentOptions {
   readonly hasBootSlot?: () => boolean
   /** The hash of the key of the CA that signed this machine's certificate. */
   readonly caKeyHash?: () => string | undefined
+  readonly certificateExpiresMs?: () => number
   readonly heartbeats: HeartbeatTransport
   /** Asks the voters for a secret of a unit. */
   readonly openSecret: UnitSecretsOptions['openSecret']

@@ -753,8 +753,9 @@ export class Agent {
   #writeEvent(event: Parameters<typeof putEvent>[1]): Promise<void> {
     let then: readonly Operation[]
     try {
+      const author = { kind: 'node', name: this.#options.facts.name } as const
       // A restricted worker may only write events about itself.
-      then = [putEvent(this.#options, { machine: this.#options.machineId, ...event })]
+      then = [putEvent(this.#options, { machine: this.#options.machineId, author, ...event })]
     } catch (error) {
       // An invalid event must not crash the process, which may host a voter.
       const { kind } = event
@@ -795,10 +796,12 @@ export class Agent {
     const bootAddresses = this.#options.bootAddresses?.() ?? []
     const dhcpSubnets = this.#options.dhcpSubnets?.() ?? []
     const caKeyHash = this.#options.caKeyHash?.()
+    const certificateExpiresMs = this.#options.certificateExpiresMs?.()
     const { encryption } = this.#resources.addresses
     return {
       ...this.#options.facts,
       ...(caKeyHash !== undefined && { caKeyHash }),
+      ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
       ...(this.#options.hasBootSlot?.() === true && { hasBootSlot: true }),
       address: this.#options.address(),
       ...(bootAddresses.length === 0 ? {} : { bootAddresses: [...bootAddresses] }),

@@ -4,7 +4,12 @@
  */
 import { describeError } from '../../base/errors.ts'
 import { cutText } from '../../base/text.ts'
-import { updateDiskPressure, initialDiskState } from '../../core/conditions/disk-pressure.ts'
+import { initialFillingState, updateDiskFilling } from '../../core/conditions/disk-filling-up.ts'
+import {
+  type DiskUse,
+  updateDiskPressure,
+  initialDiskState,
+} from '../../core/conditions/disk-pressure.ts'
 import {
   updateEngineState,
   engineRetryProbeMs,
@@ -12,6 +17,10 @@ import {
   initialEngineState,
 } from '../../core/conditions/engine-ready.ts'
 import type { Finding } from '../../core/conditions/finding.ts'
+import {
+  type ForeignServer,
+  foreignServerFinding,
+} from '../../core/conditions/foreign-dhcp-server.ts'
 import { updateKernelTables, initialTablesState } from '../../core/conditions/kernel-tables.ts'
 import { updateMemoryPressure, initialMemoryState } from '../../core/conditions/memory-pressure.ts'
 import { missingMountFinding } from '../../core/conditions/mount-missing.ts'
@@ -52,6 +61,9 @@ export interface MachineConditionsOptions {
   readonly missingMounts: () => Promise<readonly string[]>
   /** Units whose containers use name servers that the machine no longer has. */
   readonly unitsWithOldNameServers: () => Promise<readonly string[]>
+  /** The space of the file system with the state directory. */
+  readonly stateDiskSpace?: () => Promise<DiskSpace | undefined>
+  readonly foreignDhcpServer?: () => ForeignServer | undefined
   /** The engine did not answer the latest probe. */
   readonly onEngineSilent: () => void
   /** The conditions have changed, and the leader should learn of it soon. */
@@ -65,6 +77,7 @@ export class MachineConditions {
   readonly #options: MachineConditionsOptions
   #engine = initialEngineState
   #disk = initialDiskState
+  readonly #filling = { engine: initialFillingState, state: initialFillingState }
   #memory = initialMemoryState
   #kernelTables = initialTablesState
   #firewallRules = initialRulesState
@@ -102,13 +115,19 @@ export class MachineConditions {
   /** Updates the condition of the engine's disk. `image-gc.ts` measures its space. */
   updateDisk(disk: DiskSpace): void {
     const { clock, name } = this.#options
-    const use = {
-      path: disk.path,
-      bytesPercent: bytesPercent(disk),
-      inodesPercent: inodesPercent(disk),
-    }
-    this.#disk = updateDiskPressure(this.#disk, use, clock.monotonicMs(), name)
+    this.#disk = updateDiskPressure(this.#disk, useOf(disk), clock.monotonicMs(), name)
+    this.#updateFilling('engine', disk)
     this.#updateIfKnown()
+  }
+
+  #updateFilling(which: DiskName, disk: DiskSpace): void {
+    const { clock, name } = this.#options
+    this.#filling[which] = updateDiskFilling(
+      this.#filling[which],
+      useOf(disk),
+      clock.monotonicMs(),
+      name,
+    )
   }
 
   /**
@@ -160,6 +179,8 @@ export class MachineConditions {
     })
     void this.#checkDisk('state', async () => {
       this.#mountsFinding = missingMountFinding(await missingMounts(), name)
+      const space = await this.#options.stateDiskSpace?.()
+      if (space !== undefined) this.#updateFilling('state', space)
     })
     for (const measure of measures) await this.#safely(measure)
   }
@@ -239,16 +260,20 @@ export class MachineConditions {
   }
 
   #update(): void {
-    const { log, metrics, onChange } = this.#options
+    const { log, metrics, onChange, name } = this.#options
+    const foreignServer = this.#options.foreignDhcpServer?.()
+    const filling = this.#filling.engine.finding ?? this.#filling.state.finding
     const findings = [
       this.#engine.finding,
       this.#readonlyFinding,
       this.#mountsFinding,
-      ...this.#disk.findings,
+      // The early warning adds nothing once the disk is under pressure.
+      ...(this.#disk.findings.length > 0 ? this.#disk.findings : [filling]),
       this.#memory.finding,
       ...this.#kernelTables.findings,
       this.#firewallRules.finding,
       this.#nameServersFinding,
+      foreignServer && foreignServerFinding(foreignServer, name),
     ]
     const reported = findings.flatMap((finding) =>
       finding === undefined ? [] : [toReported(finding)],
@@ -271,15 +296,25 @@ const measuredTypes = [
   'EngineReady',
   'ReadonlyFilesystem',
   'MountMissing',
+  'DiskFillingUp',
   'DiskPressure',
   'InodePressure',
   'MemoryPressure',
   'PIDPressure',
   'OpenFilesPressure',
   'ConntrackPressure',
+  'SocketPressure',
+  'FileDescriptorPressure',
+  'ForeignDhcpServer',
   'NetworkUnavailable',
   'NameServersOutdated',
 ] as const
+
+const useOf = (disk: DiskSpace): DiskUse => ({
+  path: disk.path,
+  bytesPercent: bytesPercent(disk),
+  inodesPercent: inodesPercent(disk),
+})
 
 const toReported = ({ type, reason, message }: Finding): ReportedCondition => ({
   type,

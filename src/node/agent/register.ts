@@ -82,7 +82,7 @@ export async function register(
   if (isNewlyReady) {
     const message = `${facts.name} (${machineId.slice(0, 8)}) is ready at ${facts.address}`
     const event = { kind: 'machine.ready', severity: 'info', message, machine: machineId } as const
-    then.push(putEvent(context, event))
+    then.push(putEvent(context, { ...event, author: { kind: 'node', name: facts.name } }))
   }
   const result = await store.transact({
     compare: [

@@ -3,6 +3,7 @@
  * handlers, and of a component in the API document.
  */
 import * as Type from 'typebox'
+import { authorKinds } from '../../base/author.ts'
 import { plainReasons } from '../../base/overlay.ts'
 import * as records from '../../core/records/schemas.ts'
 import { boolean, component, fieldsOf, flag, integer, list, map } from './fields.ts'
@@ -143,10 +144,19 @@ export const publicEventSchema = component('PublicEvent', 'An event of the clust
   atMs: time('When it happened.'),
   kind: string('For example `machine.lost`.'),
   ...fieldsOf(records.eventSchema, { severity: 'An alarm needs an operator.' }),
-  message: string('A sentence for people.'),
+  message: string('A sentence for people: what happened, and why.'),
   code: string('An error code; may be empty.'),
   machine: string('The id of the machine that the event concerns; may be empty.'),
   unit: string('The unit that the event concerns; may be empty.'),
+  author: nullable(
+    Type.Object({
+      kind: oneOf([...authorKinds]),
+      name: string(
+        "The user's name, the token's id, or a machine's name. The first two are empty for the scope `monitor`.",
+      ),
+    }),
+    { description: 'Who caused the event; null if that is not known.' },
+  ),
 })
 export type PublicEvent = Shape<typeof publicEventSchema>
 

@@ -1,4 +1,5 @@
 /** The HTTP API of one node, as the web server needs it: routes, rights and errors. */
+import { alertRoutes } from './alerts/alerts.ts'
 import type { ApiContext } from './context.ts'
 import { bootRoutes } from './machines/boots.ts'
 import { connectRoutes } from './machines/connect.ts'
@@ -39,7 +40,7 @@ import { usageRoutes } from './units/usage.ts'
 import { unitRoutes } from './units/units.ts'
 import { volumeRoutes } from './units/volumes.ts'
 import { unitWriteRoutes } from './units/writes.ts'
-import { auditedGroup, recordingRevisions } from './audited.ts'
+import { auditedGroup, currentAuthor, recordingRevisions } from './audited.ts'
 import { authorize } from './auth.ts'
 import { codedError, notFound } from './errors.ts'
 import { fleetApi } from './fleet/fleet.ts'
@@ -94,6 +95,7 @@ const mainRoutes = [
   userRoutes,
   enrolmentRoutes,
   eventRoutes,
+  alertRoutes,
   auditRoutes,
   imageRoutes,
   snapshotRoutes,
@@ -111,7 +113,11 @@ const mainRoutes = [
 ]
 
 export function createApi(nodeContext: ApiContext): Api {
-  const context = { ...nodeContext, store: recordingRevisions(nodeContext.store) }
+  const context = {
+    ...nodeContext,
+    store: recordingRevisions(nodeContext.store),
+    author: () => currentAuthor(nodeContext.machineName),
+  }
   const routes = mainRoutes.flatMap((createRoutes) => createRoutes(context))
   const main: RouteGroup = {
     prefix: '',

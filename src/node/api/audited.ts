@@ -3,6 +3,7 @@
  * around each handler records the request when the handler ends. `toErrorBody` records all other refusals.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import type { Author } from '../../base/author.ts'
 import { type ErrorCode, isJangadaError } from '../../base/errors.ts'
 import { cutText } from '../../base/text.ts'
 import { parseBearer } from '../../core/trust/token-text.ts'
@@ -17,6 +18,7 @@ const urlLengthMax = 512
 const nameLengthMax = 512
 
 interface RequestWrites {
+  readonly caller: Caller
   revision: number | undefined
 }
 
@@ -43,6 +45,13 @@ export const recordingRevisions = (store: StoreAccess): StoreAccess => ({
   compact: (revision) => store.compact(revision),
   view: () => store.view(),
 })
+
+/** The sender of the audited request that is being handled, as the author of its events. */
+export function currentAuthor(machineName: string): Author | undefined {
+  const caller = currentWrites.getStore()?.caller
+  if (caller?.kind === 'root') return { kind: 'root', name: machineName }
+  return caller && 'rights' in caller ? { kind: caller.kind, name: caller.id } : undefined
+}
 
 type AuditContext = Pick<ApiContext, 'audit' | 'clock'>
 
@@ -106,7 +115,7 @@ export async function runAudited<T>(
   work: () => Promise<T>,
   resultOfValue: (value: T) => string = () => 'ok',
 ): Promise<T> {
-  const writes: RequestWrites = { revision: undefined }
+  const writes: RequestWrites = { caller: request.caller, revision: undefined }
   try {
     const value = await currentWrites.run(writes, work)
     await record(context, request, { ...writes, result: resultOfValue(value) })

@@ -2,12 +2,14 @@
  * The dependencies of the API's handlers. The daemon supplies them on a machine, and `test/sim` in a
  * simulation.
  */
+import type { Author } from '../../base/author.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
+import type { SendResult } from '../../ports/notifier.ts'
 import type { Program } from '../../ports/program.ts'
 import type { StaticFiles } from '../../ports/static-files.ts'
 import type { PeerIdentity } from '../../ports/streams.ts'
@@ -24,7 +26,7 @@ import type { MetricsHistory } from '../metrics/history-keeper.ts'
 import type { BootsOfNode } from '../boot/boots-call.ts'
 import type { BootRoutes } from '../boot/http.ts'
 import type { WakeRequest } from '../boot/wake.ts'
-import type { RotationOutcome } from '../enrol/rotate-ca.ts'
+import type { RotationOutcome, RotationRequest } from '../enrol/rotate-ca.ts'
 import type { EnrolAnswer, EnrolRequest, RenewRequest } from '../enrol/messages.ts'
 import type { UserCertificateRequest } from '../enrol/users.ts'
 import type { LogAccess } from '../logs/messages.ts'
@@ -45,6 +47,8 @@ export interface ApiContext {
   readonly clock: Clock
   readonly entropy: Entropy
   readonly log: Log
+  /** The sender of the current request, whom `putEvent` records as the author. `createApi` sets this field. */
+  readonly author?: () => Author | undefined
   /** The audit log of this node. */
   readonly audit: AuditLog
   /** The audit log of any machine. Rejects with JGD_MACHINE_UNREACHABLE or JGD_FORBIDDEN. */
@@ -52,7 +56,7 @@ export interface ApiContext {
   /** When each token and user was last seen on that machine, by id or name. Rejects as `readAudit` does. */
   readonly readLastUses: (machine: MachineId) => Promise<Readonly<Record<string, number>>>
   /** `POST /v1/ca/rotation`, forwarded like `enrol`. */
-  readonly rotateCa: (options: { readonly force: boolean }) => Promise<RotationOutcome>
+  readonly rotateCa: (request: RotationRequest) => Promise<RotationOutcome>
   /**
    * On a machine that was admitted as a worker, returns the object that forwards API requests to a voter.
    * Undefined on all other machines, which answer the requests themselves.
@@ -113,6 +117,8 @@ export interface ApiContext {
    * sleeping machine is on another link. Rejects with JGD_MACHINE_UNREACHABLE.
    */
   readonly wakeFrom: (machine: MachineId, request: WakeRequest) => Promise<readonly string[]>
+  /** Lets the leader send a test to a receiver of alerts. Rejects with JGD_NOT_FOUND or JGD_NO_QUORUM. */
+  readonly testReceiver: (name: string) => Promise<SendResult>
   /** Whether a secret of a project has this value. Only a voter can tell, so this may reject with JGD_UNREACHABLE. */
   readonly secretMatches: (request: SecretComparison) => Promise<boolean>
   /** The files and images of projects. Absent only in tests. */
@@ -137,4 +143,4 @@ export interface ApiContext {
 }
 
 /** The part of the context that decisions about records need. The leader's controllers have it too. */
-export type StoreContext = Pick<ApiContext, 'store' | 'clock' | 'entropy'>
+export type StoreContext = Pick<ApiContext, 'store' | 'clock' | 'entropy' | 'author'>

@@ -3,6 +3,7 @@
  * submit privileged settings, and to which units and machines it is limited.
  */
 import { JangadaError } from '../../base/errors.ts'
+import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
 import {
   coversMachine,
@@ -15,6 +16,7 @@ import {
   staysOnMachines,
   type TokenLimits,
 } from '../../core/trust/token-limits.ts'
+import { parseUnitName } from '../../core/units/names.ts'
 import {
   namedNetworks,
   namedVolumes,
@@ -26,6 +28,7 @@ import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import type { HostUnitSpec, UnitSpec } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
+import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { PublicEvent } from './answers.ts'
 import type { Caller } from './route.ts'
@@ -190,26 +193,18 @@ export interface VisibleRecords {
   readonly visibleEvents: (events: readonly PublicEvent[]) => readonly PublicEvent[]
 }
 
+type UnitVisibility = Pick<VisibleRecords, 'isVisible' | 'hideOthers' | 'visibleEvents'>
+
+const fullVisibility: UnitVisibility = {
+  isVisible: () => true,
+  hideOthers: (text) => text,
+  visibleEvents: (events) => events,
+}
+
 export function visibleTo({ limits }: Rights, all: ClusterRecords): VisibleRecords {
-  if (limits === undefined) {
-    const hideOthers = (text: string): string => text
-    return {
-      visible: all,
-      all,
-      isVisible: () => true,
-      hideOthers,
-      visibleEvents: (events) => events,
-    }
-  }
+  if (limits === undefined) return { visible: all, all, ...fullVisibility }
   const units = new Map([...all.units].filter(([, unit]) => coversUnit(limits, unit)))
-  // Without a record, only the name can tell whose unit it was.
-  const isVisible = (name: string): boolean =>
-    units.has(name) ||
-    (!all.units.has(name) && limits.machines === undefined && coversName(limits, name))
-  const hideOthers = (text: string): string =>
-    text.replace(/[\w:.\\@-]+\.(?:service|timer|socket|path|mount|automount)\b/g, (name) =>
-      isVisible(name) ? name : 'another unit',
-    )
+  const { isVisible, hideOthers, visibleEvents } = visibilityOf(limits, all.units)
   const machines = new Map(
     [...all.machines].filter(([, { metadata }]) => coversMachine(limits, metadata)),
   )
@@ -225,9 +220,54 @@ export function visibleTo({ limits }: Rights, all: ClusterRecords): VisibleRecor
     states: new Map([...all.states].filter(([, state]) => hasVisibleUnit(state))),
     volumes: all.volumes.filter(({ name }) => coversVolume(limits, name)),
   }
+  return { visible, all, isVisible, hideOthers, visibleEvents }
+}
+
+const unitNamePattern = /[\w:.\\@-]+\.(?:service|timer|socket|path|mount|automount)\b/g
+
+/** `units` must have the records of all existing units that the caller asks about. */
+function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord>): UnitVisibility {
+  const isVisible = (name: string): boolean => {
+    const record = units.get(name)
+    if (record !== undefined) return coversUnit(limits, record)
+    // Without a record, only the name can tell whose unit it was.
+    return limits.machines === undefined && coversName(limits, name)
+  }
+  const hideOthers = (text: string): string =>
+    text.replace(unitNamePattern, (name) => (isVisible(name) ? name : 'another unit'))
   const visibleEvents = (events: readonly PublicEvent[]): readonly PublicEvent[] =>
     events
       .filter(({ unit }) => unit !== '' && isVisible(unit))
       .map((event) => ({ ...event, message: hideOthers(event.message) }))
-  return { visible, all, isVisible, hideOthers, visibleEvents }
+  return { isVisible, hideOthers, visibleEvents }
+}
+
+/** Like `visibleTo`, but reads only the units in `names`. The result must be used only for those. */
+export async function readUnitVisibility(
+  store: RecordReader,
+  { limits }: Rights,
+  names: readonly string[],
+): Promise<UnitVisibility> {
+  if (limits === undefined) return fullVisibility
+  const units = new Map<string, UnitRecord>()
+  for (const name of new Set(names)) {
+    if (!parseUnitName(name).ok || !coversName(limits, name)) continue
+    const found = await readLocalRecord(store, keyspace.units, name)
+    if (found !== undefined) units.set(name, found.value)
+  }
+  return visibilityOf(limits, units)
+}
+
+/** The events that the sender may see, without the names of other units. */
+export async function readVisibleEvents(
+  store: RecordReader,
+  rights: Rights,
+  events: readonly PublicEvent[],
+): Promise<readonly PublicEvent[]> {
+  if (rights.limits === undefined) return events
+  const names = events.flatMap(({ unit, message }) => [
+    unit,
+    ...(message.match(unitNamePattern) ?? []),
+  ])
+  return (await readUnitVisibility(store, rights, names)).visibleEvents(events)
 }

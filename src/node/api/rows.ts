@@ -472,7 +472,17 @@ export const eventRow = ({
   code,
   machine,
   unit,
-}: EventRecord): PublicEvent => ({ atMs, kind, severity, message, code, machine, unit })
+  author,
+}: EventRecord): PublicEvent => ({
+  atMs,
+  kind,
+  severity,
+  message,
+  code,
+  machine,
+  unit,
+  author: author ? { kind: author.kind, name: author.name } : null,
+})
 
 /**
  * The public text for these kinds of events. The full message may quote a command line, or name the user
@@ -484,7 +494,15 @@ const publicTexts: ReadonlyMap<string, string> = new Map([
   ['unit.outdated-file', 'has an outdated file'],
   ['unit.exec', 'had a command executed in its container'],
 ])
+
+/** The public form of an event. It says that a user or token has acted, but not which one. */
 export function publicEventRow(event: PublicEvent): PublicEvent {
   const text = publicTexts.get(event.kind)
-  return text === undefined ? event : { ...event, message: `${event.unit} ${text}` }
+  const { author } = event
+  const isClient = author?.kind === 'user' || author?.kind === 'token'
+  return {
+    ...event,
+    ...(text !== undefined && { message: `${event.unit} ${text}` }),
+    ...(isClient && { author: { kind: author.kind, name: '' } }),
+  }
 }

@@ -1,5 +1,6 @@
 /** Serves network boot on this node's boot links: DHCP, TFTP and the routes for plain HTTP. */
 import { utf8 } from '../../base/bytes.ts'
+import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
 import type { NonceRequest } from '../../core/netboot/nonce.ts'
 import { renderGrubConfig } from '../../core/netboot/scripts/grub.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -10,7 +11,7 @@ import type { NodeBinary } from '../assets/image-copies.ts'
 import type { Bindings, BootCluster, BootLink, RelayedSubnet } from './bindings.ts'
 import type { BootsInProgress } from './boots-in-progress.ts'
 import { Downloads } from './downloads.ts'
-import { type OnUnknownRelay, openDhcpServer } from './dhcp-server.ts'
+import { type DhcpServer, type OnUnknownRelay, openDhcpServer } from './dhcp-server.ts'
 import type { OnForeignServer, OnModeChange, OnProbeFailure } from './dhcp-mode.ts'
 import { bootRoutes } from './http.ts'
 import type { KnownServers } from './known-servers.ts'
@@ -63,6 +64,8 @@ export interface Bootd {
    * open, no packet from the network can make bootd fail.
    */
   openLink(link: BootLink): Promise<OpenLink>
+  /** A DHCP server that competes with this node on one of the open links. */
+  foreignServer(): ForeignServer | undefined
 }
 
 export interface OpenLink {
@@ -71,6 +74,7 @@ export interface OpenLink {
 
 export function createBootd(options: BootdOptions): Bootd {
   const links = new Set<BootLink>()
+  const dhcpServers = new Map<BootLink, DhcpServer>()
   const grub = utf8(renderGrubConfig(options.templates.grub, options.httpPort))
   const loaders = new Map([...options.loaders, ['grub/grub.cfg', grub]])
   const downloads = new Downloads()
@@ -80,15 +84,23 @@ export function createBootd(options: BootdOptions): Bootd {
   }
   return {
     routes: bootRoutes({ ...options, loaders, links, downloads }),
+    foreignServer: () =>
+      dhcpServers
+        .values()
+        .map((each) => each.foreignServer)
+        .find((each) => each !== undefined),
     openLink: async (link) => {
       const opened: { close(): void }[] = []
       const close = (): void => {
         links.delete(link)
+        dhcpServers.delete(link)
         for (const server of opened.splice(0)) server.close()
       }
       await options.recordsListed
       try {
-        opened.push(await openDhcpServer({ ...options, link, onBootStep }))
+        const dhcpServer = await openDhcpServer({ ...options, link, onBootStep })
+        opened.push(dhcpServer)
+        dhcpServers.set(link, dhcpServer)
         opened.push(await openTftpServer({ ...options, link, files: loaders }))
       } catch (error) {
         close()

@@ -73,6 +73,8 @@ export class DhcpModeWatch {
   #reported: { readonly server: Ipv4; readonly mac: Mac } | undefined
   #endPause: () => void = () => undefined
   #hasProbeFailed = false
+  /** A probe has found no other server, so this node has given addresses since it started. */
+  #hasServedAlone = false
 
   constructor(options: DhcpModeOptions) {
     this.#options = options
@@ -87,6 +89,13 @@ export class DhcpModeWatch {
   /** The other DHCP server that gives the addresses, while there is one. */
   get otherServer(): Ipv4 | undefined {
     return this.#otherServer.server
+  }
+
+  /** The other server, if it has appeared after this node gave the addresses, and no operator has accepted it. */
+  get newServer(): Ipv4 | undefined {
+    return this.#hasServedAlone && this.#options.link.settings().dhcp === 'auto'
+      ? this.otherServer
+      : undefined
   }
 
   /**
@@ -132,6 +141,7 @@ export class DhcpModeWatch {
     const before = this.#otherServer
     const after = updateAfterProbe(before, answer)
     this.#otherServer = after
+    this.#hasServedAlone ||= after.mode === 'full'
     knownServers.set(link, after.server)
     const reported = this.#reported
     this.#reported = undefined

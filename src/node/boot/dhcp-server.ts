@@ -1,5 +1,6 @@
 /** DHCP on one link: it receives packets and carries out the decisions of `core/netboot`. */
 import { describeError, isJangadaError } from '../../base/errors.ts'
+import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
 import { classifyClient, observedClient } from '../../core/netboot/dhcp/client.ts'
 import { decide, decideBootServerRequest } from '../../core/netboot/dhcp/decide.ts'
 import type { Decision } from '../../core/netboot/dhcp/decide.ts'
@@ -61,6 +62,8 @@ export type OnUnknownRelay = (relay: {
 }) => void
 
 export interface DhcpServer {
+  /** A server outside the cluster that competes with this one, while there is one. */
+  readonly foreignServer: ForeignServer | undefined
   close(): void
 }
 
@@ -80,6 +83,8 @@ const errorsBurstMax = 5
  */
 const alarmsPerSecondMax = 1 / 20
 const alarmsBurstMax = 3
+/** A foreign server shows itself only when a client chooses it. It counts as present for this long afterwards. */
+const foreignServerKeptMs = 30 * 60_000
 /** Bounded because any host can forge relay packets. */
 const reportedRelaysMax = 32
 
@@ -113,6 +118,9 @@ class Server implements DhcpServer {
    */
   readonly #leftToOthers = new Set<Mac>()
   readonly #mode: DhcpModeWatch
+  /** The foreign server that a client has chosen last. `atMs` is monotonic. */
+  #chosenServer:
+    { readonly server: Ipv4; readonly subnet: ServedSubnet; readonly atMs: number } | undefined
   /** The sockets by port: `serverPort` and `bootServerPort`. */
   readonly #sockets = new Map<number, DatagramSocket>()
   #closed = false
@@ -126,7 +134,7 @@ class Server implements DhcpServer {
     this.#mode = new DhcpModeWatch({
       ...options,
       servers: () => this.#servers(),
-      onForeignServer: (foreign) => this.#reportForeignServer(foreign),
+      onForeignServer: (foreign) => this.#reportForeignServer(foreign, options.link),
     })
   }
 
@@ -144,6 +152,18 @@ class Server implements DhcpServer {
       throw error
     }
     void this.#mode.run()
+  }
+
+  get foreignServer(): ForeignServer | undefined {
+    const { clock, link } = this.#options
+    const { newServer } = this.#mode
+    if (newServer !== undefined)
+      return { server: formatIpv4(newServer), subnet: formatSubnet(link) }
+    if (this.#chosenServer === undefined) return undefined
+    const { server, subnet, atMs } = this.#chosenServer
+    const isAccepted = subnet.settings().dhcp === 'proxy'
+    if (isAccepted || clock.monotonicMs() - atMs > foreignServerKeptMs) return undefined
+    return { server: formatIpv4(server), subnet: formatSubnet(subnet) }
   }
 
   close(): void {
@@ -322,12 +342,13 @@ class Server implements DhcpServer {
     if (address !== undefined) boots.setForeignAddress(mac, address)
     if (packet.subnet === link) this.#mode.reportServer(server, mac)
     else if (mode === 'full') {
-      this.#reportForeignServer({ link: formatSubnet(packet.subnet), server, mac })
+      this.#reportForeignServer({ link: formatSubnet(packet.subnet), server, mac }, packet.subnet)
     }
   }
 
-  #reportForeignServer(foreign: Parameters<OnForeignServer>[0]): void {
+  #reportForeignServer(foreign: Parameters<OnForeignServer>[0], subnet: ServedSubnet): void {
     const { clock, onForeignServer } = this.#options
+    this.#chosenServer = { server: foreign.server, subnet, atMs: clock.monotonicMs() }
     if (this.#alarms.take(clock.monotonicMs())) onForeignServer(foreign)
   }
 

@@ -1,40 +1,137 @@
-/** Writes and reads the cluster's events. */
+/** Writes, reads and follows the cluster's events. */
+import type { Author } from '../../base/author.ts'
 import { toHex } from '../../base/bytes.ts'
-import type { Revision } from '../../base/ids.ts'
+import { describeError, isJangadaError } from '../../base/errors.ts'
+import { type Revision, revision } from '../../base/ids.ts'
+import type { EventMatcher } from '../../core/records/event-filter.ts'
 import { eventKey, events } from '../../core/records/keyspace.ts'
-import { latestRanges } from '../../core/records/latest.ts'
+import { latestPages } from '../../core/records/latest.ts'
 import { type EventRecord, eventRecord } from '../../core/records/schemas.ts'
 import type { KeyValue, Operation } from '../../core/store/types.ts'
-import type { Clock } from '../../ports/clock.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
-import { listAll } from './follow.ts'
+import type { Log } from '../../ports/log.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import type { StoreAccess } from '../replica/store-access.ts'
+import { type KeyRange, listAll } from './follow.ts'
 import type { RecordReader } from './record-access.ts'
 
-export function putEvent(
-  { clock, entropy }: { readonly clock: Pick<Clock, 'wallMs'>; readonly entropy: Entropy },
-  event: Pick<EventRecord, 'kind' | 'severity' | 'message'> & Partial<EventRecord>,
-): Operation {
-  const atMs = clock.wallMs()
-  return events.put(eventRecord(atMs, event), eventKey(atMs, toHex(entropy.bytes(6)), event.kind))
+/** Parsing this many events takes about one time slice. */
+const eventsPerPage = 1000
+const retryAfterMs = 200
+
+export interface EventWriter {
+  readonly clock: Pick<Clock, 'wallMs'>
+  readonly entropy: Entropy
+  /** The author of events that name none: the sender of the current request, or the leader. */
+  readonly author?: () => Author | undefined
 }
 
-/** The last `count` events, oldest first, in the order in which they were written. */
+export type NewEvent = Pick<EventRecord, 'kind' | 'severity' | 'message'> & Partial<EventRecord>
+
+/** `message` is a sentence that says what happened and, unless a user asked for it, why. */
+export function putEvent(writer: EventWriter, event: NewEvent): Operation {
+  const atMs = writer.clock.wallMs()
+  const author = event.author ?? writer.author?.()
+  const record = eventRecord(atMs, { ...event, ...(author && { author }) })
+  return events.put(record, eventKey(atMs, toHex(writer.entropy.bytes(6)), event))
+}
+
+/** Writes the event about an action that changes no record. Never rejects, because the action has happened. */
+export async function reportAction(
+  writer: EventWriter & { readonly store: Pick<StoreAccess, 'transact'>; readonly log: Log },
+  event: NewEvent,
+): Promise<void> {
+  try {
+    await writer.store.transact({ compare: [], then: [putEvent(writer, event)], otherwise: [] })
+  } catch (error) {
+    writer.log.warn('cannot write an event', { event: event.message, cause: describeError(error) })
+  }
+}
+
+/**
+ * The last `count` events that match, oldest first, in the order in which they were written. With `matches`, all
+ * events may have to be parsed, so `store` should be a `slicedReader`. `at`: the revision; by default the current one.
+ */
 export async function readEvents(
   store: RecordReader,
   count: number,
-  at?: Revision,
+  { at, matches }: { readonly at?: Revision; readonly matches?: EventMatcher } = {},
 ): Promise<{ events: EventRecord[]; revision: Revision }> {
   const keys = await listAll(store, events.range, 'local', {
     keysOnly: true,
     ...(at !== undefined && { at }),
   })
-  const items: KeyValue[] = []
-  for (const keyRange of latestRanges(keys.items, count)) {
-    const read = await listAll(store, keyRange, 'local', { at: keys.revision })
-    items.push(...read.items)
+  let found: EventRecord[] = []
+  for (const page of latestPages(keys.items, matches ? Infinity : count, eventsPerPage)) {
+    const older = recordsOf(await readPage(store, page, keys.revision))
+    found = [...(matches ? older.filter(matches) : older), ...found]
+    if (found.length >= count) break
   }
-  const found = items
-    .toSorted((a, b) => a.createRevision - b.createRevision)
-    .flatMap((item) => events.read(item)?.value ?? [])
-  return { events: found, revision: keys.revision }
+  return { events: found.slice(-count), revision: keys.revision }
 }
+
+/** New events, oldest first. The reader has now got all events up to `revision`. */
+export interface NewEvents {
+  readonly events: readonly EventRecord[]
+  readonly revision: Revision
+}
+
+/**
+ * Yields all events that are written after the revision `after`, without gap or duplicate, until `signal` aborts. A
+ * batch may be empty. Unlike a watch, it does not need the store's history: events never change, so their create
+ * revisions show which ones are new. It waits while the store cannot be read.
+ */
+export async function* followEvents(
+  { store, clock }: { readonly store: Pick<StoreAccess, 'range' | 'watch'>; readonly clock: Clock },
+  after: Revision,
+  signal: AbortSignal,
+): AsyncGenerator<NewEvents> {
+  let position = after
+  do {
+    try {
+      const missed = await readEventsAfter(store, position, new TimeSlices(clock))
+      position = missed.revision
+      yield missed
+      const request = { ...events.range, fromRevision: revision(position + 1) }
+      for await (const batch of store.watch(request, signal)) {
+        if (batch.revision <= position) continue
+        position = batch.revision
+        const items = batch.events.flatMap((each) => (each.kind === 'put' ? [each.item] : []))
+        yield { events: recordsOf(items), revision: position }
+      }
+    } catch (error) {
+      if (!isJangadaError(error)) throw error
+    }
+    await sleep(clock, retryAfterMs, signal)
+  } while (!signal.aborted)
+}
+
+async function readEventsAfter(
+  store: RecordReader,
+  after: Revision,
+  slices: TimeSlices,
+): Promise<NewEvents> {
+  const keys = await listAll(store, events.range, 'local', { keysOnly: true })
+  const count = keys.items.filter(({ createRevision }) => createRevision > after).length
+  let found: EventRecord[] = []
+  for (const page of latestPages(keys.items, count, eventsPerPage)) {
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+    found = [...recordsOf(await readPage(store, page, keys.revision)), ...found]
+  }
+  // This node's copy may be older than the copy of the node that the reader has asked before.
+  return { events: found, revision: revision(Math.max(after, keys.revision)) }
+}
+
+async function readPage(
+  store: RecordReader,
+  ranges: readonly KeyRange[],
+  at: Revision,
+): Promise<KeyValue[]> {
+  const items: KeyValue[] = []
+  for (const range of ranges) items.push(...(await listAll(store, range, 'local', { at })).items)
+  return items.toSorted((a, b) => a.createRevision - b.createRevision)
+}
+
+const recordsOf = (items: readonly KeyValue[]): EventRecord[] =>
+  items.flatMap((item) => events.read(item)?.value ?? [])

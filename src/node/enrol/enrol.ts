@@ -189,6 +189,7 @@ function toDecision(
       severity: 'info',
       message: `${applicant.name} (${applicant.address}) ${eventTexts[kind]}, with a ${checked.kind}`,
       machine: machineId,
+      ...(checked.kind === 'token' && { author: { kind: 'token', name: checked.tokenId } }),
     }),
   ]
   const compare = [...guards, ...checked.compare]

@@ -2,12 +2,14 @@
 import * as Type from 'typebox'
 import { fromBase64, toBase64 } from '../../base/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
+import * as fields from '../../core/records/fields.ts'
 import {
   admissions,
   caCertificate,
   machines,
   members,
   cloudConfigs,
+  receivers,
   registries,
   sealedKeys,
   secrets as secretRecords,
@@ -40,9 +42,12 @@ type RotationContext = Pick<
 const outcomeSchema = Type.Object({ isStarted: Type.Boolean() })
 export type RotationOutcome = Type.Static<typeof outcomeSchema>
 
+const requestSchema = Type.Object({ force: Type.Boolean(), author: Type.Optional(fields.author) })
+export type RotationRequest = Type.Static<typeof requestSchema>
+
 /** For the call `ca.rotate` between machines. */
 export const checkRotation = checker(outcomeSchema)
-export const checkRotationRequest = checker(Type.Object({ force: Type.Boolean() }))
+export const checkRotationRequest = checker(requestSchema)
 
 /**
  * `jangada ca rotate`. One transaction replaces the certificate and the key of the CA and the key for boot
@@ -53,7 +58,7 @@ export const checkRotationRequest = checker(Type.Object({ force: Type.Boolean() 
  */
 export const rotateCa = (
   context: RotationContext,
-  { force }: { readonly force: boolean },
+  { force, author }: RotationRequest,
 ): Promise<RotationOutcome> =>
   decideAndCommit<RotationOutcome>(context.store, async () => {
     const { store, crypto, clock, clusterId, clusterKeys } = context
@@ -86,7 +91,10 @@ export const rotateCa = (
       then: [
         caCertificate.put(record, 'authority'),
         ...copies.then,
-        putEvent(context, { kind: 'ca.rotated', severity: 'info', message }),
+        putEvent(
+          { ...context, author: () => author },
+          { kind: 'ca.rotated', severity: 'info', message },
+        ),
       ],
     }
   })
@@ -133,7 +141,7 @@ const missingCaKeyError = (): JangadaError =>
   })
 
 /**
- * Re-encrypts all secrets, registry credentials and cloud-configs for the new CA key after a rotation. Each record
+ * Re-encrypts all secrets, registry credentials, cloud-configs and receivers for the new CA key after a rotation. Each record
  * stays readable throughout, and the next leader can resume the work. Does nothing when all are done.
  * Rejects with the errors of the store; the caller tries again.
  */
@@ -146,6 +154,7 @@ export async function encryptSecretsAgain(
   await encryptAgain(context, secretRecords)
   await encryptAgain(context, registries)
   await encryptAgain(context, cloudConfigs)
+  await encryptAgain(context, receivers)
   const then = [caCertificate.put(current, 'authority')]
   // If the CA's record has changed meanwhile, this writes nothing, and the caller retries.
   await context.store.transact({ compare: [unchanged(found.key, found)], then, otherwise: [] })

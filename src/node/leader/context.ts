@@ -1,4 +1,5 @@
 /** The context that every controller gets, and the leader term in which it runs. */
+import type { Author } from '../../base/author.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { Term } from '../../base/ids.ts'
 import type { RecordKind } from '../../core/records/record.ts'
@@ -16,6 +17,8 @@ export interface ControllerContext {
   readonly entropy: Entropy
   readonly log: Log
   readonly metrics: Metrics
+  /** The leader, whom `putEvent` records as the author. */
+  readonly author?: () => Author
 }
 
 /** One leader term. `signal` aborts when the term ends. */

@@ -88,7 +88,7 @@ export class Housekeeping {
 
   async #deletionsOfEvents(): Promise<Operation[]> {
     const { items } = await this.#context.store.range({ ...events.range, keysOnly: true }, 'local')
-    const quotas = { refusals: refusalEventsMax, others: eventsMax }
+    const quotas = { refusals: refusalEventsMax, others: eventsMax, routine: eventsMax / 2 }
     // A transaction with more deletions than allowed would be refused, in this round and in every later round.
     const old = oldestRanges(items, quotas, eventsPerRound).slice(0, deletionsPerRound)
     return old.map(({ key, rangeEnd }) => ({ kind: 'delete', key, rangeEnd }))

@@ -30,6 +30,12 @@ import { VotersController } from './voters.ts'
 
 const barrierRetryMs = 20
 
+/** What the other controllers know, for the alert rules. */
+export interface AlertSources {
+  readonly placement: Pick<PlacementController, 'hasRecords' | 'records' | 'unplaced'>
+  readonly quorum: () => QuorumReport
+}
+
 export interface LeaderControllersOptions {
   readonly context: ControllerContext
   readonly term: Term
@@ -45,6 +51,12 @@ export interface LeaderControllersOptions {
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
   /** Starts the rollback controller. It is injected because it uses API code, which this folder cannot import. */
   readonly startRollbacks: (context: ControllerContext, leaderTerm: LeaderTerm) => void
+  /** Starts the controllers of `node/alerts`, which imports this folder. */
+  readonly startAlerts: (
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+    sources: AlertSources,
+  ) => void
   readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
 }
 
@@ -134,8 +146,9 @@ export class LeaderControllers {
     this.#leases = new LeaseController(context, leaderTerm)
     const msUntilFenced = (machine: MachineId, graceMs: number): number =>
       liveness.msUntilFenced(machine, graceMs)
-    this.#placement = new PlacementController(context, leaderTerm, msUntilFenced)
-    this.#placement.start()
+    const placement = new PlacementController(context, leaderTerm, msUntilFenced)
+    this.#placement = placement
+    placement.start()
     const voters = new VotersController({
       ...this.#options,
       leaderTerm,
@@ -149,6 +162,7 @@ export class LeaderControllers {
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
     new Services(context, leaderTerm).start()
     this.#options.startRollbacks(context, leaderTerm)
+    this.#options.startAlerts(context, leaderTerm, { placement, quorum })
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
     void keepSecretsEncrypted(context, leaderTerm, this.#options.encryptSecretsAgain)

@@ -27,7 +27,6 @@ import { type ControllerContext, type LeaderTerm, viewOf } from './context.ts'
 
 /** The time between two comparisons of all clocks. */
 const clocksEveryMs = 5_000
-const eventTextMax = 1024
 /** The rate limit for writing one machine's conditions. A skipped write is retried at its next heartbeat. */
 const conditionWrites = { perSecond: 0.1, burst: 50 }
 
@@ -172,12 +171,12 @@ export class MachineConditions {
     const newConditions = after.filter((each) => !isIn(before, each))
     const solvedConditions = before.filter(({ type }) => !after.some((each) => each.type === type))
     return [
-      ...newConditions.map(({ type, status, message }) =>
+      ...newConditions.map(({ type, message }) =>
         putEvent(this.#context, {
           kind: 'machine.condition',
           severity: 'warning',
           code: codeByCondition[type] ?? '',
-          message: `${type}=${status}: ${message}`.slice(0, eventTextMax),
+          message: message,
           machine: id,
         }),
       ),
@@ -185,7 +184,7 @@ export class MachineConditions {
         putEvent(this.#context, {
           kind: 'machine.condition',
           severity: 'info',
-          message: `${type}=${!status}: the problem on ${name} is solved`,
+          message: `${name} no longer has the condition ${type}=${status}`,
           machine: id,
         }),
       ),

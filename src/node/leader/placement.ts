@@ -13,8 +13,8 @@ import type {
   UnitRecord,
 } from '../../core/records/schemas.ts'
 import { type Violation, violationsInParts } from '../../core/placement/verify.ts'
-import type { Decision } from '../../core/placement/decisions.ts'
-import type { Compare } from '../../core/store/types.ts'
+import type { Decision, Plan } from '../../core/placement/decisions.ts'
+import { type Compare, maxOperationsPerTransaction } from '../../core/store/types.ts'
 import { sleep, type Timer } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { putEvent } from '../cluster-state/events.ts'
@@ -23,6 +23,7 @@ import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from '.
 import { DrainDeadlines } from './drain-deadlines.ts'
 import { type MsUntilFenced, Fences } from './fence.ts'
 import { decisionChunks, writeChunks } from './plan-chunks.ts'
+import { PlacementEvents } from './placement-events.ts'
 import { PlanWrites } from './plan-writes.ts'
 import { ResourceRecords, type GuardedWrites } from './resource-records.ts'
 import { placementKeyOf } from '../cluster-state/placement-keys.ts'
@@ -105,13 +106,15 @@ export class PlacementController {
   #isStuckReported = false
   /** The decision limit for the next plan: from `decisionsMaxWhileChanging` to `decisionsMax`. */
   #decisionsMax = decisionsMax
-  #unplacedUnits: number | undefined
+  /** Undefined before the first plan. */
+  #unplaced: Plan['unplaced'] | undefined
   #retryTimer: Timer | undefined
   #nextPlanTimer: Timer | undefined
   readonly #rateLimiter: ReplacementRateLimiter
   readonly #fences: Fences
   readonly #drains: DrainDeadlines
   readonly #planWrites: PlanWrites
+  readonly #events: PlacementEvents
   readonly #violations: typeof violationsInParts
   /**
    * Contains the scheduler. Replaced after a plan that failed, because the scheduler already assumes the
@@ -143,13 +146,14 @@ export class PlacementController {
     this.#resources = new ResourceRecords(context, leaderTerm, requestPlan)
     this.#drains = new DrainDeadlines(context.clock)
     this.#fences = new Fences(this.#machines, this.#placements, msUntilFenced)
-    this.#planWrites = new PlanWrites(context, this.#records, this.#fences, () => this.#updater)
+    this.#planWrites = new PlanWrites(context, this.records, this.#fences, () => this.#updater)
+    this.#events = new PlacementEvents(context, leaderTerm, this.records, () => this.#updater)
     this.#updater = this.#newUpdater()
   }
 
   /** The number of wanted units for which the last plan has found no machine. Undefined before the first plan. */
   get unplacedUnits(): number | undefined {
-    return this.#unplacedUnits
+    return this.#unplaced?.size
   }
 
   start(): void {
@@ -158,9 +162,19 @@ export class PlacementController {
     this.#planTask.request()
   }
 
+  /** False until all of `records` are read. */
+  get hasRecords(): boolean {
+    return this.#views.every(({ revision }) => revision !== undefined)
+  }
+
+  /** The units for which the plans so far have found no machine. The next plan changes the map. */
+  get unplaced(): Plan['unplaced'] {
+    return this.#unplaced ?? new Map()
+  }
+
   async #run(): Promise<void> {
     if (this.#leaderTerm.signal.aborted) return
-    if (this.#views.some(({ revision }) => revision === undefined)) return
+    if (!this.hasRecords) return
     try {
       await this.#planOnce()
       this.#isStuckReported = false
@@ -271,7 +285,10 @@ export class PlacementController {
         this.#dropRestOfPlan()
         return
       }
-      if (!(await this.#commit(writes))) return
+      const operations = writes.reduce((sum, { then }) => sum + then.length, 0)
+      const events = this.#events.eventsOf(chunk, maxOperationsPerTransaction - operations)
+      if (!(await this.#commit([...writes, { compare: [], then: events.writes }]))) return
+      events.onCommitted()
       this.#countCommitted(chunk)
       if (updater.hasNewlyLostMachine) {
         this.#dropRestOfPlan()
@@ -372,8 +389,8 @@ export class PlacementController {
       ...limits,
     })
     const { decisions, unplaced, waitsForCapacity, isComplete } = plan
+    this.#unplaced = unplaced
     metrics.observe('jangada_placement_plan_duration_seconds', clock.monotonicMs() - startedMs)
-    this.#unplacedUnits = unplaced.size
     yield* updater.recordDecisions(decisions)
     yield* this.#verify(decisions, wallMs)
     const isRateLimited = [...unplaced.values()].some(
@@ -464,7 +481,7 @@ export class PlacementController {
     return [...views, leaving, volumes, settings]
   }
 
-  get #records(): SchedulerRecords {
+  get records(): SchedulerRecords {
     return {
       machines: this.#machines,
       units: this.#units,
@@ -475,6 +492,6 @@ export class PlacementController {
   }
 
   #newUpdater(): SchedulerUpdater {
-    return new SchedulerUpdater(this.#records, this.#fences, this.#drains, this.#excludedUnits)
+    return new SchedulerUpdater(this.records, this.#fences, this.#drains, this.#excludedUnits)
   }
 }

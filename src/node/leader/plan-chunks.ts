@@ -9,7 +9,7 @@ import type { GuardedWrites } from './resource-records.ts'
  * How much of a transaction's `maxOperationsPerTransaction` each decision uses: its number of operations or
  * half its number of compares, whichever is larger. A transaction may have twice as many compares as
  * operations. A `place` decision has two operations and three compares, and one more of each for every volume
- * of its unit.
+ * of its unit. Events get the operations that are left.
  */
 const operationCosts = { place: 2, unplace: 4, stopFirst: 4, move: 6 } as const
 /**

@@ -6,7 +6,7 @@ import { type Needs, reservesNothing, needsOfEndedUnit, noNeeds } from '../../ba
 import { machines, placements, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { PlacementRecord, FinalStateRecord, UnitRecord } from '../../core/records/schemas.ts'
-import type { Decision, UnplaceReason } from '../../core/placement/decisions.ts'
+import type { Decision } from '../../core/placement/decisions.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
@@ -98,17 +98,14 @@ export class PlanWrites {
       case 'stopFirst':
       case 'unplace': {
         const placement = this.#records.placements.get(machine, unit)
-        const { reason } = decision
         const stopsFirst = decision.kind === 'stopFirst' && placement !== undefined
-        const events = this.#eventsOf(unit, machine, reason)
         return {
           compare: [unchanged(placements.key(machine, unit), placement), ...guards],
           then: stopsFirst
-            ? [stopForGood(placement), ...events]
+            ? [stopForGood(placement)]
             : [
                 ...deletePlacement(machine, unit),
                 ...(placement ? this.#records.resources.reserveUntilGone(placement.value) : []),
-                ...events,
               ],
         }
       }
@@ -132,20 +129,12 @@ export class PlanWrites {
           const oldPlacement = this.#records.placements.get(decision.from, unit)
           compare.push(unchanged(placements.key(decision.from, unit), oldPlacement))
           then.push(...this.#oldPlacementWrites(decision, oldPlacement))
-          const [from, to] = [decision.from, machine].map((id) => this.#nameOf(id))
-          const message = `${unit} moves from ${from}, which is lost, to ${to}`
-          then.push(this.#movedEvent(unit, machine, message))
         }
         return { compare, then }
       }
       default:
         return assertNever(decision)
     }
-  }
-
-  #movedEvent(unit: UnitName, machine: MachineId, message: string): Operation {
-    const event = { kind: 'unit.moved', severity: 'warning', message, unit, machine } as const
-    return putEvent(this.#context, event)
   }
 
   /**
@@ -190,7 +179,13 @@ export class PlanWrites {
       compare: [unchanged(oldPlacement.key, oldPlacement)],
       then: [
         placements.put({ ...oldPlacement.value, moving: untilReplaced }, from, unit),
-        this.#movedEvent(unit, to, message),
+        putEvent(this.#context, {
+          kind: 'unit.moving',
+          severity: 'warning',
+          message,
+          unit,
+          machine: from,
+        }),
       ],
     }
   }
@@ -209,23 +204,8 @@ export class PlanWrites {
     return [placements.put({ ...oldPlacement.value, moving: untilReplaced }, from, unit)]
   }
 
-  /** The event for a unit that leaves because another unit replaces or preempts it. */
-  #eventsOf(unit: UnitName, machine: MachineId, reason: UnplaceReason): Operation[] {
-    if (reason.kind === 'preempted') return [this.#preemptedEvent(unit, machine, reason.by)]
-    if (reason.kind !== 'obstacle' || reason.obstacle.kind !== 'replaced') return []
-    const message = `${unit} leaves ${this.#nameOf(machine)}: ${reason.obstacle.by} replaces it`
-    const event = { kind: 'unit.replaced', severity: 'info', message, unit, machine } as const
-    return [putEvent(this.#context, event)]
-  }
-
   #nameOf(machine: MachineId): string {
     return this.#records.machines.get(machine)?.value.name ?? machine.slice(0, 8)
-  }
-
-  #preemptedEvent(unit: UnitName, machine: MachineId, by: UnitName): Operation {
-    const message = `${unit} leaves ${this.#nameOf(machine)}: ${by} has a higher priority and needs its resources`
-    const event = { kind: 'unit.preempted', severity: 'warning', message, unit, machine } as const
-    return putEvent(this.#context, event)
   }
 
   /**

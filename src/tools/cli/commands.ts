@@ -1,5 +1,6 @@
 /** All commands, in the order of `overview.ts`. */
 import type { CommandModule } from 'yargs'
+import { alerts } from './alerts/alerts.ts'
 import { acceptHardware } from './cluster/accept-hardware.ts'
 import { audit } from './cluster/audit.ts'
 import { ca } from './cluster/ca.ts'
@@ -64,6 +65,6 @@ export const commands: readonly CommandModule[] = [
   ...[boots, power],
   ...[init, up, token, join, admit, user, ca],
   ...[image, profiles, subnets, leases, secret, registry],
-  ...[events, audit, settings, upgrade, quorum, members, leader, snapshot, recover, kv],
+  ...[events, alerts, audit, settings, upgrade, quorum, members, leader, snapshot, recover, kv],
   ...[context, completion, docs, version, rack],
 ]

@@ -33,6 +33,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
   'Watch the cluster': [
     page('logs', 'Logs', 'Read, follow and forward the output of units'),
     page('metrics', 'Metrics', 'Prometheus, Grafana, and the day of history in the cluster'),
+    page('alerts', 'Alerts and events', 'Get notified, and see who did what'),
   ],
   Reference: [
     page('command-line', 'Command line', 'Several clusters, completion in the shell, colour'),

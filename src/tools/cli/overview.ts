@@ -31,7 +31,7 @@ Set up a cluster
   secret, registry          Manage secrets, and credentials for registries
 
 Operate the cluster
-  status, events            Show the status and recent events
+  status, events, alerts    Show the status, recent events and alerts
   audit                     Show who changed what, and who was refused
   settings, upgrade         Change settings, and upgrade all machines
   quorum, members, leader   Show and change the voters and the leader

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
 import { eventKey } from '../../../src/core/records/keyspace.ts'
-import { latestRanges, oldestRanges } from '../../../src/core/records/latest.ts'
+import { latestPages, oldestRanges } from '../../../src/core/records/latest.ts'
 
 /**
  * The items are in key order; real keys begin with a date. `c` was written first, but with a date in the future.
@@ -13,6 +13,9 @@ const items = [
   { key: 'd', createRevision: revision(4) },
 ]
 
+const latestRanges = (all: typeof items, count: number) =>
+  [...latestPages(all, count, count)].flat()
+
 t.test('the latest items are those written last, whatever their dates', async (t) => {
   t.same(latestRanges(items, 3), [
     { key: 'a', rangeEnd: 'b\0' },
@@ -20,24 +23,48 @@ t.test('the latest items are those written last, whatever their dates', async (t
   ])
   t.same(latestRanges(items, 9), [{ key: 'a', rangeEnd: 'd\0' }])
   // The quota keeps three items. The others are deleted, at most nine at a time.
-  t.same(oldestRanges(items, { refusals: 0, others: 3 }, 9), [{ key: 'c', rangeEnd: 'c\0' }])
-  t.same(oldestRanges(items, { refusals: 0, others: 0 }, 2), [
+  t.same(oldestRanges(items, { refusals: 0, others: 3, routine: 9 }, 9), [
+    { key: 'c', rangeEnd: 'c\0' },
+  ])
+  t.same(oldestRanges(items, { refusals: 0, others: 0, routine: 9 }, 2), [
     { key: 'a', rangeEnd: 'a\0' },
     { key: 'c', rangeEnd: 'c\0' },
   ])
-  t.same(oldestRanges(items, { refusals: 0, others: 4 }, 9), [])
+  t.same(oldestRanges(items, { refusals: 0, others: 4, routine: 9 }, 9), [])
   t.same(latestRanges([], 3), [])
 })
 
 t.test('events about refused requests do not displace other events', async (t) => {
-  const refusalKey = (at: number) => eventKey(at, 'f', 'access.refused')
+  const refusalKey = (at: number) =>
+    eventKey(at, 'f', { kind: 'access.refused', severity: 'warning' })
   const mixed = [
-    { key: eventKey(1, 'a', 'unit.destroyed'), createRevision: revision(1) },
+    { key: eventKey(1, 'a'), createRevision: revision(1) },
     { key: refusalKey(2), createRevision: revision(2) },
     { key: refusalKey(3), createRevision: revision(3) },
     { key: refusalKey(4), createRevision: revision(4) },
   ]
-  t.same(oldestRanges(mixed, { refusals: 1, others: 1 }, 9), [
+  t.same(oldestRanges(mixed, { refusals: 1, others: 1, routine: 9 }, 9), [
     { key: refusalKey(2), rangeEnd: `${refusalKey(3)}\0` },
   ])
+})
+
+t.test('the start of many units displaces at most a part of the other events', async (t) => {
+  const kinds = [
+    'machine.lost',
+    'machine.lost',
+    'machine.lost',
+    ...Array.from({ length: 7 }, () => 'unit.launched'),
+  ]
+  const all = kinds.map((kind, at) => ({
+    key: eventKey(at, 'a', { kind, severity: 'info' }),
+    createRevision: revision(at + 1),
+  }))
+  const keptOf = (others: number): number[] => {
+    const ranges = oldestRanges(all, { refusals: 0, others, routine: 2 }, 99)
+    return all.flatMap(({ key }, at) =>
+      ranges.some((each) => key >= each.key && key < each.rangeEnd) ? [] : [at],
+    )
+  }
+  t.same(keptOf(4), [1, 2, 8, 9])
+  t.same(keptOf(7), [0, 1, 2, 6, 7, 8, 9], 'routine events may use the space that is free')
 })

@@ -176,6 +176,17 @@ t.test('a worker reports its events and volumes', (t) => {
   }
   t.ok(mayWrite(worker, transaction([event(worker)]), localStore.store))
   t.notOk(mayWrite(worker, transaction([event(other)]), localStore.store), 'about another machine')
+  const forged = eventRecord(1, {
+    kind: 'x',
+    severity: 'info',
+    message: '',
+    machine: worker,
+    author: { kind: 'user', name: 'alice' },
+  })
+  t.notOk(
+    mayWrite(worker, transaction([keyspace.events.put(forged, 'k')]), localStore.store),
+    'in the name of a user',
+  )
   localStore.put(event(worker))
   t.notOk(
     mayWrite(worker, transaction([event(worker)]), localStore.store),

@@ -92,9 +92,8 @@ const fixedMetrics: Pick<ApiContext, 'metricsText' | 'machineMetrics' | 'metrics
   },
 }
 
-export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node> {
-  const store = new LocalStore()
-  const init = await createCluster(
+const createTestCluster = (): Promise<InitOutcome> =>
+  createCluster(
     { crypto, clock, entropy },
     {
       machineId: ids.n1,
@@ -107,6 +106,10 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
       },
     },
   )
+
+export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node> {
+  const store = new LocalStore()
+  const init = await createTestCluster()
   store.put(...init.operations)
   const disk = new SimulatedDisk(new SeededRandom(1)).mount()
   // Timers are disabled because they would keep the test process alive.
@@ -147,6 +150,7 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
     unitUsage: () => Promise.resolve([]),
     readBoots: async () => ({ wallMs: 0, boots: [] }),
     wakeFrom: async () => [],
+    testReceiver: async () => ({ kind: 'accepted' }),
     ...changes,
   }
   const api = createApi(context)

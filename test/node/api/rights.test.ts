@@ -24,7 +24,10 @@ async function clientWith(node: Node, scope: TokenRecord['scope'], rights: Token
   const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
   const as = { listener: 'tls', bearer: text } as const
   return (method: string, path: string, body?: unknown, more = {}): Promise<Answer> =>
-    node.ask(method, path, body, { ...as, ...more })
+    path === '/v1/events/watch'
+      ? // The stream sends all past events, and ends because its client has gone.
+        node.ask(method, `${path}?after=0`, body, { ...as, disconnectSignal: AbortSignal.abort() })
+      : node.ask(method, path, body, { ...as, ...more })
 }
 
 const codeOf = ({ value }: Answer): string => value?.error?.code
@@ -362,14 +365,17 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
     if (access !== 'monitor') continue
     readable.push(path)
     t.notMatch(answer.text, secret, path)
+    if (path.startsWith('/v1/events')) t.match(answer.text, 'web.service fails repeatedly', path)
   }
   t.same(readable.toSorted(), [
     '/fleet/v1/discovery',
     '/fleet/v1/machines',
     '/fleet/v1/state',
     '/fleet/v1/state/:name',
+    '/v1/alerts',
     '/v1/boots',
     '/v1/events',
+    '/v1/events/watch',
     '/v1/machines',
     '/v1/machines/:machine/metrics',
     '/v1/machines/:machine/metrics/history',

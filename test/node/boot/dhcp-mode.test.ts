@@ -168,3 +168,19 @@ t.test('an explicit setting overrides mode detection', async (t) => {
     t.same(events, mode === 'full' ? ['alarm 10.77.0.1'] : [])
   }
 })
+
+t.test('only a server that appears after this node gave addresses is new', async (t) => {
+  const late = watchLink(t)
+  await late.time.runFor(10_000)
+  late.other.address = '10.77.0.2'
+  await late.time.runFor(70_000)
+  t.equal(late.watch.newServer, ip('10.77.0.2'))
+  late.other.address = undefined
+  await late.time.runFor(400_000)
+  t.equal(late.watch.newServer, undefined)
+
+  const router = watchLink(t)
+  router.other.address = '10.77.0.1'
+  await router.time.runFor(70_000)
+  t.same([router.watch.mode, router.watch.newServer], ['proxy', undefined])
+})

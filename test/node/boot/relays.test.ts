@@ -83,8 +83,11 @@ t.test('beside another DHCP server, machines behind a relay get only boot option
 })
 
 t.test('another DHCP server behind the relay raises an alarm', async (t) => {
-  const { events, send } = await makeLink(t)
+  const { events, send, wait, foreignServer } = await makeLink(t)
   const more = [requested('10.5.0.40'), server('10.5.0.2')]
   await send({ type: 'request', giaddr, more }, relay)
   t.same(events, ['10.5.0.2 serves 10.5.0.0/24'])
+  t.same(foreignServer(), { server: '10.5.0.2', subnet: '10.5.0.0/24' })
+  wait(31 * 60_000)
+  t.equal(foreignServer(), undefined, 'no client has chosen it for half an hour')
 })

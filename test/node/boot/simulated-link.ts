@@ -5,7 +5,7 @@ import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
 import type { BootCluster } from '../../../src/node/boot/bindings.ts'
 import type { DhcpServerOptions } from '../../../src/node/boot/dhcp-server.ts'
 import { BootsInProgress } from '../../../src/node/boot/boots-in-progress.ts'
-import { openDhcpServer } from '../../../src/node/boot/dhcp-server.ts'
+import { type DhcpServer, openDhcpServer } from '../../../src/node/boot/dhcp-server.ts'
 import { StoreBindings } from '../../../src/node/boot/store-bindings.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import type { DatagramOptions, Datagrams, Endpoint } from '../../../src/ports/datagrams.ts'
@@ -48,6 +48,7 @@ export interface SimulatedLink {
     from: Endpoint,
     port?: number,
   ) => Promise<readonly DhcpPacket[]>
+  readonly foreignServer: () => DhcpServer['foreignServer']
   /** Requests a lease as a client without an address does. Returns the leased address. */
   readonly lease: (fields: Omit<DhcpClientRequest, 'type'>) => Promise<string | undefined>
 }
@@ -145,7 +146,7 @@ export async function simulatedLink(
   const boots = new BootsInProgress(shared)
   t.teardown(() => stop.abort())
   const { datagrams, receive, replies } = recordedDatagrams()
-  await openDhcpServer({
+  const dhcpServer = await openDhcpServer({
     datagrams,
     clock,
     bindings,
@@ -168,6 +169,7 @@ export async function simulatedLink(
     wait,
     receive,
     send,
+    foreignServer: () => dhcpServer.foreignServer,
     lease: async (fields) => {
       const [offer] = await send({ ...fields, type: 'discover' }, unconfigured)
       if (offer === undefined) return undefined

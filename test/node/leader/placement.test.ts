@@ -6,8 +6,11 @@ import t, { type Test } from 'tap'
 import { term } from '../../../src/base/ids.ts'
 import { placements, units } from '../../../src/core/records/keyspace.ts'
 import type { UnitRecord } from '../../../src/core/records/schemas.ts'
+import { isEvent } from '../../../src/core/records/worker-access.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
+import { readEvents } from '../../../src/node/cluster-state/events.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
+import { eventBudget } from '../../../src/node/leader/placement-events.ts'
 import { PlacementController } from '../../../src/node/leader/placement.ts'
 import type { MemberStore } from '../../../src/node/replica/member-store.ts'
 import { LocalStore } from '../../support/local-store.ts'
@@ -44,6 +47,8 @@ function startController(
   let nowMs = 0
   const controllerClock = {
     ...clock,
+    // The summary of a large plan need not wait for seconds.
+    after: (delayMs: number, fire: () => void) => clock.after(Math.min(delayMs, 250), fire),
     ...(tinySlices && { monotonicMs: () => (nowMs += 1) }),
     atEndOfLoopTurn: (fire: () => void) => {
       leader.onTurn()
@@ -146,8 +151,9 @@ t.test('plans are smaller after records have changed during a plan', async (t) =
       store.put(machine(ids.n1, 'n1'))
       return
     }
-    placed += then.length
-    placedByPlan.set(plans, (placedByPlan.get(plans) ?? 0) + then.length)
+    const { length } = then.filter((each) => !isEvent(each))
+    placed += length
+    placedByPlan.set(plans, (placedByPlan.get(plans) ?? 0) + length)
   }
   await until(() => placed === count)
   t.same([...placedByPlan.values()], [1024, count - 1024], 'a small plan, then the rest')
@@ -193,4 +199,26 @@ t.test('planning stops when the leader term ends', async (t) => {
   await new Promise((resolve) => setTimeout(resolve, 100))
   t.equal(turns, 100, 'no more work is done')
   t.same(await keysOf(store), [])
+})
+
+t.test('a large plan lists some decisions as events, and counts the others', async (t) => {
+  const store = new LocalStore()
+  store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2', { status: 'lost' }))
+  store.put(unit('old.service'), placement('old.service', ids.n2))
+  for (const each of newUnits(2000)) store.put(each)
+  startController(t, store, { tinySlices: false })
+  const messages = async (kind: string): Promise<string[]> =>
+    (await readEvents(store, 10_000)).events.flatMap((each) =>
+      each.kind === kind ? [each.message] : [],
+    )
+  const counted = async (): Promise<number> =>
+    (await messages('placement.summary')).reduce(
+      (sum, text) => sum + Number(/(\d+) placed/.exec(text)?.[1] ?? 0),
+      0,
+    )
+  await until(async () => (await counted()) + (await messages('unit.placed')).length >= 2000)
+  const listed = (await messages('unit.placed')).length
+  t.equal(listed + (await counted()), 2000)
+  t.ok(listed < 2 * eventBudget.burst, `${listed} are listed`)
+  t.same(await messages('unit.moved'), ['old.service moves from n2, which is lost, to n1'])
 })

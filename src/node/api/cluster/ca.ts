@@ -42,7 +42,8 @@ export const caRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ body: { force = false } }): Promise<CaRotated> => {
       await requireUpgradedMachines(context)
-      const { isStarted } = await context.rotateCa({ force })
+      const author = context.author?.()
+      const { isStarted } = await context.rotateCa({ force, ...(author && { author }) })
       return { isStarted, ...(await readAnswer(context)) }
     },
   }),

@@ -1,18 +1,75 @@
-/** Lists the events of the cluster. */
-import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
-import { readEvents } from '../../cluster-state/events.ts'
-import { type EventsAnswer, eventsAnswerSchema } from '../answers.ts'
+/** Lists the events of the cluster, and streams new ones. */
+import * as Type from 'typebox'
+import { type Revision, revision } from '../../../base/ids.ts'
+import { eventMatcher, type EventMatcher } from '../../../core/records/event-filter.ts'
+import { admissions, machines } from '../../../core/records/keyspace.ts'
+import type { EventRecord } from '../../../core/records/schemas.ts'
+import { coversMachine, coversName } from '../../../core/trust/token-limits.ts'
+import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { followEvents, type NewEvents, readEvents } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import {
+  type EventsAnswer,
+  eventsAnswerSchema,
+  type PublicEvent,
+  publicEventSchema,
+} from '../answers.ts'
 import type { ApiContext } from '../context.ts'
-import { rightsOf, visibleTo } from '../rights.ts'
+import { badRequest } from '../errors.ts'
+import { component, integer, list } from '../fields.ts'
+import { eventText } from '../kv/watch-output.ts'
+import { nextOrKeepAlive } from '../kv/watch.ts'
+import { findByIdOrName } from '../machines/find-machine.ts'
+import { serverSentEvents, type Shape } from '../responses.ts'
+import { readVisibleEvents, type Rights, rightsOf } from '../rights.ts'
+import { type ApiRequest, type Route, route } from '../route.ts'
 import { eventRow, publicEventRow, stalenessOf } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
-import * as Type from 'typebox'
-import { type Route, route } from '../route.ts'
 
 const eventsMax = 1000
-const eventsQuery = Type.Object({
-  limit: Type.Integer({ minimum: 1, maximum: eventsMax, default: 100 }),
+
+const filterFields = {
+  unit: Type.Optional(
+    Type.String({
+      minLength: 1,
+      maxLength: 256,
+      description: 'Only events about this unit: a full name, or a pattern such as `web@*`.',
+    }),
+  ),
+  machine: Type.Optional(
+    Type.String({
+      minLength: 1,
+      maxLength: 256,
+      description: 'Only events about this machine: its name, its id or a prefix of its id.',
+    }),
+  ),
+}
+const listQuery = Type.Object({
+  ...filterFields,
+  limit: Type.Integer({
+    minimum: 1,
+    maximum: eventsMax,
+    default: 100,
+    description: 'The number of events.',
+  }),
 })
+const watchQuery = Type.Object({
+  ...filterFields,
+  after: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: 999_999_999_999_999,
+      description:
+        'The revision of a list, or of the last batch received. By default the current revision.',
+    }),
+  ),
+})
+
+const eventBatchSchema = component('EventBatch', 'New events.', {
+  revision: integer('The client has now got all events up to this revision.'),
+  events: list(publicEventSchema, 'The oldest comes first. May be empty.'),
+})
+export type EventBatch = Shape<typeof eventBatchSchema>
 
 export const eventRoutes = (context: ApiContext): Route[] => [
   route({
@@ -23,23 +80,147 @@ export const eventRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listEvents',
       summary: 'Lists the latest events, oldest first',
-      querystring: eventsQuery,
+      querystring: listQuery,
       responses: { 200: eventsAnswerSchema },
     },
-    handler: async ({ query: { limit }, caller }): Promise<EventsAnswer> => {
-      const rights = rightsOf(caller)
-      const view = await viewOrUnreachable(context)
-      const { events, revision } = await readEvents(
-        context.store,
-        rights.limits === undefined ? limit : eventsMax,
+    handler: ({ query, caller }) => listEvents(context, rightsOf(caller), query),
+  }),
+  route({
+    method: 'GET',
+    url: '/v1/events/watch',
+    access: 'monitor',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'watchEvents',
+      summary: 'Streams new events',
+      description:
+        'The stream continues through a change of the leader. A client that connects again, to any node, passes the ' +
+        'last revision in `after` or `Last-Event-ID`, and gets every event that it has missed and that is still kept.',
+      querystring: watchQuery,
+      responses: {
+        200: serverSentEvents(
+          { events: eventBatchSchema },
+          'Batches of events. The id of each is its revision.',
+        ),
+      },
+    },
+    handler: async (request, reply) => {
+      const rights = rightsOf(request.caller)
+      const matches = await matcherOf(context, rights, request.query)
+      const after = startOf(request) ?? (await context.store.view()).revision
+      const chunks = streamEvents(
+        context,
+        { rights, matches, after },
+        request.client.disconnectSignal,
       )
-      const stale = stalenessOf(view)
-      const rows = events.map(
-        rights.isMonitor ? (each) => publicEventRow(eventRow(each)) : eventRow,
-      )
-      if (rights.limits === undefined) return { revision, stale, events: rows }
-      const { visibleEvents } = visibleTo(rights, await readClusterWithFiles(context))
-      return { revision, stale, events: visibleEvents(rows).slice(-limit) }
+      return reply.type('text/event-stream').headers({ 'cache-control': 'no-store' }).stream(chunks)
     },
   }),
 ]
+
+/** The latest events that match, as the client may see them. Rejects with JGD_NOT_FOUND for an unknown machine. */
+export async function listEvents(
+  context: ApiContext,
+  rights: Rights,
+  query: Type.Static<typeof listQuery>,
+): Promise<EventsAnswer> {
+  const stale = stalenessOf(await viewOrUnreachable(context))
+  const matches = await matcherOf(context, rights, query)
+  // A limit to some machines hides further events, and only the units' records can tell which.
+  const count = rights.limits?.machines === undefined ? query.limit : eventsMax
+  const found = await readEvents(slicedReader(context), count, { ...(matches && { matches }) })
+  const events = await rowsOf(context, rights, found.events)
+  return { revision: found.revision, stale, events: events.slice(-query.limit) }
+}
+
+/** Undefined if all events match. */
+async function matcherOf(
+  context: ApiContext,
+  rights: Rights,
+  { unit, machine }: { readonly unit?: string; readonly machine?: string },
+): Promise<EventMatcher | undefined> {
+  const { limits } = rights
+  if ((unit ?? machine ?? limits) === undefined) return undefined
+  const id = machine === undefined ? undefined : await findMachineId(context, rights, machine)
+  const matches = eventMatcher({ unit, machine: id })
+  if (limits === undefined) return matches
+  return (event) => event.unit !== '' && coversName(limits, event.unit) && matches(event)
+}
+
+/** Also finds machines that wait for admission, and machines that have left if no other machine has their name. */
+async function findMachineId(
+  context: ApiContext,
+  { limits }: Rights,
+  text: string,
+): Promise<string> {
+  const store = slicedReader(context)
+  const records = (await listRecords(store, machines, 'local')).map(({ value }) => value)
+  const covered = records.filter(
+    ({ metadata }) => limits === undefined || coversMachine(limits, metadata),
+  )
+  const ids = new Set(records.map(({ id }) => id))
+  const applicants = (limits === undefined ? await listRecords(store, admissions, 'local') : [])
+    .map(({ value }) => ({ id: value.machineId, name: value.name }))
+    .filter(({ id }) => !ids.has(id))
+  const current = covered.filter(({ status }) => status !== 'left')
+  const isCurrentName = current.some(({ name }) => name === text)
+  const candidates = isCurrentName ? current : [...covered, ...applicants]
+  const texts = { noMatch: `the cluster has no machine ${text}`, hint: 'jangada machines --full' }
+  return findByIdOrName(candidates, text, (each) => each, texts).id
+}
+
+function rowsOf(
+  context: ApiContext,
+  rights: Rights,
+  events: readonly EventRecord[],
+): Promise<readonly PublicEvent[]> {
+  const rows = events.map(eventRow)
+  return readVisibleEvents(
+    slicedReader(context),
+    rights,
+    rights.isMonitor ? rows.map(publicEventRow) : rows,
+  )
+}
+
+function startOf({ headers, query }: ApiRequest<string, typeof watchQuery>): Revision | undefined {
+  const lastEventId = headers['last-event-id'] ?? ''
+  if (lastEventId === '') return query.after === undefined ? undefined : revision(query.after)
+  if (typeof lastEventId === 'string' && /^\d{1,15}$/.test(lastEventId))
+    return revision(Number(lastEventId))
+  throw badRequest('Last-Event-ID must be the id of a batch of events')
+}
+
+interface Selection {
+  readonly rights: Rights
+  readonly matches: EventMatcher | undefined
+  readonly after: Revision
+}
+
+async function* streamEvents(
+  context: ApiContext,
+  { rights, matches = () => true, after }: Selection,
+  disconnectSignal: AbortSignal,
+): AsyncGenerator<string> {
+  const stop = new AbortController()
+  const batches = followEvents(context, after, AbortSignal.any([stop.signal, disconnectSignal]))
+  let next: Promise<IteratorResult<NewEvents>> | undefined
+  try {
+    yield batchText({ revision: after, events: [] })
+    for (let position = after; ;) {
+      next ??= batches.next()
+      const result = await nextOrKeepAlive(context.clock, next)
+      if (result?.done === true) return
+      if (result !== undefined) [next, position] = [undefined, result.value.revision]
+      const events = await rowsOf(context, rights, result?.value.events.filter(matches) ?? [])
+      // The timer of the keep-alive starts again after every batch, so a batch without matches must send something.
+      yield batchText({ revision: position, events })
+    }
+  } finally {
+    stop.abort()
+    // The generator ends its watch only when it runs again.
+    void batches.return(undefined).catch(() => undefined)
+    next?.catch(() => undefined)
+  }
+}
+
+const batchText = (batch: EventBatch): string => eventText('events', batch.revision, batch)

@@ -181,7 +181,7 @@ async function* streamOf(
 }
 
 /** Undefined when nothing arrived in `keepAliveMs`; `next` is then still pending and must be used again. */
-async function nextOrKeepAlive<T>(clock: Clock, next: Promise<T>): Promise<T | undefined> {
+export async function nextOrKeepAlive<T>(clock: Clock, next: Promise<T>): Promise<T | undefined> {
   const stopPause = new AbortController()
   const pause = sleep(clock, keepAliveMs, stopPause.signal).then(() => undefined)
   try {

@@ -6,6 +6,7 @@ import { nearestFirst } from '../../../core/netboot/wake.ts'
 import { admissions, bindingsByMachine, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type PowerOnAnswer, powerOnAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
@@ -51,7 +52,16 @@ async function powerOn(context: ApiContext, text: string): Promise<PowerOnAnswer
   for (const receivers of [nodes.slice(0, 1), nodes.slice(1)]) {
     const answers = await askMachines(context, receivers, (id) => wakeFrom(id, request))
     for (const { machine, answer: links = [] } of answers) {
-      if (links.length > 0) return { ...answer, sender: machine.name, links }
+      if (links.length === 0) continue
+      const message = `${target.name} was asked to switch on: ${machine.name} sent it a Wake-on-LAN packet`
+      // Operators also switch machines on to regain the quorum, so the answer does not wait for the event.
+      void reportAction(context, {
+        kind: 'machine.power-on',
+        severity: 'info',
+        message,
+        machine: target.machine ?? '',
+      })
+      return { ...answer, sender: machine.name, links }
     }
   }
   throw new JangadaError(

@@ -6,7 +6,7 @@ import { votingPreferences } from '../../../core/records/keyspace.ts'
 import type { MachineRecord, VotingRecord } from '../../../core/records/schemas.ts'
 import { largestOdd } from '../../../core/voters/view.ts'
 import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
-import { putEvent } from '../../cluster-state/events.ts'
+import { putEvent, reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
@@ -201,6 +201,10 @@ async function transfer(context: ApiContext, machine: string) {
         .join(', ')}`,
     })
   }
-  if (!member.isLeader) await context.transferLeader(machineId(id))
+  if (!member.isLeader) {
+    await context.transferLeader(machineId(id))
+    const message = `leadership was transferred to ${name}`
+    await reportAction(context, { kind: 'leader.transfer', severity: 'info', message, machine: id })
+  }
   return { machine: id, name, memberId: member.id }
 }

@@ -135,7 +135,12 @@ async function decideRollback(context: ControllerContext, project: Project, fail
   }
   const report = (severity: 'warning' | 'alarm', result: string) => {
     const message = `revision ${from} of the project ${name} ${result}`
-    return putEvent(context, { kind: 'project.rolled-back', severity, message })
+    return putEvent(context, {
+      kind: 'project.rolled-back',
+      severity,
+      message,
+      units: update?.units ?? [],
+    })
   }
   try {
     if (earlier === undefined) return endOfWatch(project)

@@ -178,6 +178,7 @@ export async function decideDeployment(
   ]
   const revisions = all.slice(-revisionsKept)
   const dropped = all.slice(0, -revisionsKept)
+  const restored = await findRevision(context, deployment, current.stored?.value)
   const decision = combine({ ...answer, number }, unitDecisions, {
     compare: [guard],
     then: [
@@ -191,7 +192,7 @@ export async function decideDeployment(
         String(number),
       ),
       ...dropped.map((each) => deleteKey(projectRevisions.key(project, String(each.number)))),
-      deploymentEvent(context, project, { ...answer, number }),
+      deploymentEvent(context, project, { ...answer, number }, restored),
     ],
   })
   const kept = revisions.flatMap((each) => each.secrets)
@@ -363,17 +364,34 @@ function withDeletions<T>(
 
 const deleteKey = (key: string): Operation => ({ kind: 'delete', key })
 
+/** The number of the latest revision that has the services of the deployment, which is then a rollback to it. */
+async function findRevision(
+  { store }: StoreContext,
+  { project, services }: Deployment,
+  record: ProjectRecord | undefined,
+): Promise<number | undefined> {
+  for (const { number } of record?.revisions.toReversed() ?? []) {
+    const earlier = await readLocalRecord(store, projectRevisions, project, String(number))
+    if (sameJson(services, earlier?.value.services)) return number
+  }
+  return undefined
+}
+
 function deploymentEvent(
   context: StoreContext,
   project: string,
   answer: DeploymentAnswer,
+  restoredRevision?: number,
 ): Operation {
   const changed = answer.units.filter(({ change }) => change !== 'none')
   const counts = [...Map.groupBy(changed, ({ change }) => change)].map(
     ([change, all]) => `${all.length} ${change}`,
   )
-  const message = `revision ${answer.number} of the project ${project} was deployed; units: ${counts.join(', ') || 'unchanged'}`
-  return putEvent(context, { kind: 'project.deployed', severity: 'info', message })
+  const rollback =
+    restoredRevision === undefined ? '' : `, which goes back to revision ${restoredRevision}`
+  const message = `revision ${answer.number} of the project ${project} was deployed${rollback}; units: ${counts.join(', ') || 'unchanged'}`
+  const names = changed.map(({ name }) => name)
+  return putEvent(context, { kind: 'project.deployed', severity: 'info', message, units: names })
 }
 
 /** Merges the decisions into one transaction. The project's event replaces the events of its units. */

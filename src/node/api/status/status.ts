@@ -62,7 +62,9 @@ export class StatusSource {
 
   async #read(view: MemberView, atMs: number): Promise<CachedStatus> {
     const records = await readClusterWithFiles(this.#context)
-    const { events } = await readEvents(this.#context.store, eventsInStatus, records.revision)
+    const { events } = await readEvents(this.#context.store, eventsInStatus, {
+      at: records.revision,
+    })
     return { records, events: events.map(eventRow), view, atMs }
   }
 

@@ -182,7 +182,7 @@ export async function decideNew(
     ...(mayRunOnHost && { mayRunOnHost }),
   }
   const verb = found === undefined ? 'submitted' : 'replaced'
-  const message = `${name} was ${verb}; its desired state is ${desired}`
+  const message = `${name} was ${verb}${stateAfterSubmit[desired]}`
   return {
     value: toAnswer(record, kind, found === undefined ? 'created' : 'replaced'),
     compare: [unchanged(units.key(name), found)],
@@ -193,6 +193,8 @@ export async function decideNew(
     ],
   }
 }
+
+const stateAfterSubmit = { inactive: '', loaded: ' and loaded', launched: ' and started' } as const
 
 const areHostUnitsOn = async ({ store }: StoreContext): Promise<boolean> =>
   (await readLocalRecord(store, clusterSettings, 'cluster'))?.value.hostUnits === true
@@ -260,7 +262,7 @@ export async function decideDesired(
     return { value: toAnswer(record, kind), compare, then: crashDeletion }
   }
   if (!(await areHostUnitsOn(context))) refuseInactiveHostUnit(found.value)
-  const message = `the desired state of ${name} is now ${desired}`
+  const message = `${name} was ${describeChange(found.value.desired, desired)}`
   return {
     value: toAnswer(record, kind),
     compare,
@@ -270,6 +272,13 @@ export async function decideDesired(
       putEvent(context, { kind: `unit.${desired}`, severity: 'info', message, unit: name }),
     ],
   }
+}
+
+/** The verb of the command that makes this change of the desired state. */
+function describeChange(before: DesiredState, after: DesiredState): string {
+  if (after === 'launched') return 'started'
+  if (after === 'loaded') return before === 'launched' ? 'stopped' : 'loaded'
+  return before === 'launched' ? 'stopped and unloaded' : 'unloaded'
 }
 
 /** The leader's next plan removes the unit's placements, and its containers are removed after that. */

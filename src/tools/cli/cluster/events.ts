@@ -1,15 +1,33 @@
-import type { EventsAnswer, PublicEvent } from '../../../node/api/answers.ts'
-import { defineCommand } from '../command.ts'
+import { authorText } from '../../../base/author.ts'
+import { isJangadaError } from '../../../base/errors.ts'
+import type { PublicEvent } from '../../../node/api/answers.ts'
+import type { EventBatch } from '../../../node/api/cluster/events.ts'
+import type { Colour } from '../colour.ts'
+import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { agoText } from '../format.ts'
+import { readEvents } from '../kv/server-sent-events.ts'
 import { openNode } from '../node-client.ts'
-import { tableOptions, wholeNumber } from '../options.ts'
+import { tableOptions, text, wholeNumber } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
+import { fullNames } from '../units/unit-names.ts'
 
 const eventsMax = 1000
+const retryMs = 500
+
+const colours: Readonly<Record<PublicEvent['severity'], Colour | undefined>> = {
+  info: undefined,
+  warning: 'yellow',
+  alarm: 'red',
+}
 
 const columns = (nowMs: number): readonly Column<PublicEvent>[] => [
   { name: 'when', cell: ({ atMs }) => agoText(atMs, nowMs) },
-  { name: 'severity', cell: ({ severity }) => severity },
+  {
+    name: 'severity',
+    cell: ({ severity }) => severity,
+    colour: ({ severity }) => colours[severity],
+  },
+  { name: 'by', cell: ({ author }) => (author ? authorText(author) : '') },
   { name: 'message', cell: ({ message }) => message },
   { name: 'kind', isExtra: true, cell: ({ kind }) => kind },
   { name: 'code', isExtra: true, cell: ({ code }) => code },
@@ -17,22 +35,96 @@ const columns = (nowMs: number): readonly Column<PublicEvent>[] => [
 
 export const events = defineCommand({
   command: 'events',
-  describe: 'List recent events, the newest last',
+  describe: 'List recent events with their authors, the newest last',
   builder: (yargs) =>
     yargs
       .options({
-        ...tableOptions,
+        follow: {
+          alias: 'f',
+          type: 'boolean',
+          describe: 'Keep printing new events, one line each',
+        },
+        unit: text("Only events about this unit, or a pattern such as 'web@*'"),
+        machine: text('Only events about this machine'),
         lines: {
           alias: 'n',
           default: 50,
           ...wholeNumber(`Number of events (default 50, at most ${eventsMax})`, 1, eventsMax),
         },
+        ...tableOptions,
       })
-      .example('$0 events -n 200', ''),
+      .example([
+        ['$0 events --unit web', ''],
+        ['$0 events -f --machine n2', ''],
+        ['$0 events -f --json', 'One JSON object per line'],
+      ])
+      .epilogue(
+        'With -f, times are in UTC. If the node stops, the command continues as soon as a node answers at the same ' +
+          'address, without gaps or duplicates.',
+      ),
   handler: async (args) => {
-    const { environment, lines, json } = args
-    const answer = await openNode(args).get<EventsAnswer>(`/v1/events?limit=${lines}`)
-    if (json) printJson(environment, answer)
-    else printTable(args, columns(environment.wallMs()), answer.events)
+    const { environment, lines, json, follow, machine } = args
+    if (follow && args.fields !== undefined)
+      throw usageError('--fields and --follow exclude each other')
+    const filter = { unit: args.unit === undefined ? undefined : unitPattern(args.unit), machine }
+    const answer = await openNode(args).listEvents({ limit: lines, ...filter })
+    if (follow) {
+      printEach(args, answer.events)
+      await followEvents(args, filter, answer.revision)
+    } else if (json) printJson(environment, answer)
+    else printTable(args, columns(environment.wallMs()), answer.events, 'no events')
   },
 })
+
+function unitPattern(word: string): string {
+  const [name, second] = fullNames([word])
+  if (name !== undefined && second === undefined) return name
+  throw usageError('--unit takes one name', "use a pattern for several units, such as 'web@*'")
+}
+
+/** Runs until the user interrupts the command. */
+async function followEvents(
+  args: GlobalArguments,
+  filter: { readonly unit: string | undefined; readonly machine: string | undefined },
+  revision: number,
+): Promise<void> {
+  const { environment } = args
+  const node = openNode(args)
+  let after = revision
+  let isDisconnected = false
+  while (!environment.signal.aborted) {
+    try {
+      const chunks = await node.watchEvents({ ...filter, after })
+      for await (const { data } of readEvents(chunks)) {
+        const batch = JSON.parse(data) as EventBatch
+        printEach(args, batch.events)
+        after = batch.revision
+        isDisconnected = false
+      }
+    } catch (error) {
+      if (environment.signal.aborted) return
+      if (!temporaryCodes.some((code) => isJangadaError(error, code))) throw error
+      if (!isDisconnected) environment.stderr('jangada: the node does not answer; retrying\n')
+      isDisconnected = true
+    }
+    if (!environment.signal.aborted) await environment.sleep(retryMs)
+  }
+}
+
+const temporaryCodes = ['JGD_UNREACHABLE', 'JGD_NO_QUORUM', 'JGD_SHUTTING_DOWN'] as const
+
+function printEach({ environment, json }: GlobalArguments, all: readonly PublicEvent[]): void {
+  if (all.length > 0)
+    environment.printLines(all.map((event) => (json ? JSON.stringify(event) : lineOf(event))))
+}
+
+const lineOf = ({ atMs, severity, author, message }: PublicEvent) => [
+  `${timeText(atMs)}  `,
+  { text: severity.padEnd('warning'.length), colour: colours[severity] },
+  `  ${message}`,
+  { text: author ? ` (by ${authorText(author)})` : '', colour: 'dim' as const },
+]
+
+/** A machine may report any time, even one that `Date` cannot hold. */
+const timeText = (atMs: number): string =>
+  new Date(Math.min(atMs, 8e15)).toISOString().replace(/\.\d+Z$/, 'Z')

@@ -73,6 +73,33 @@ export interface AdmitMachineRequest {
   }
 }
 
+/** An alert that fires. */
+export interface AlertRow {
+  /** The name of the rule, such as `JangadaMachineLost`. */
+  rule: string
+  severity: 'warning' | 'critical'
+  /** The problem in a few words. */
+  summary: string
+  /** The cause and the next step. Empty for the scope `monitor`. */
+  description: string
+  /** The id of the machine; empty if the alert is about no single machine. */
+  machine: string
+  /** Empty if the alert is about no single unit. */
+  unit: string
+  /** When the leader first saw the problem. In Unix milliseconds. */
+  sinceMs: number
+}
+
+/** The alerts that fire. */
+export interface AlertsAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** The critical alerts come first, then the newest. */
+  alerts: readonly AlertRow[]
+}
+
 /** Memory and processors. */
 export interface Amounts {
   memoryBytes: number
@@ -555,6 +582,14 @@ export interface ErrorBody {
   hint?: string
   /** More facts, depending on the code. */
   details?: unknown
+}
+
+/** New events. */
+export interface EventBatch {
+  /** The client has now got all events up to this revision. */
+  revision: number
+  /** The oldest comes first. May be empty. */
+  events: readonly PublicEvent[]
 }
 
 /** The latest events. */
@@ -1599,7 +1634,7 @@ export interface PublicEvent {
   kind: string
   /** An alarm needs an operator. */
   severity: 'info' | 'warning' | 'alarm'
-  /** A sentence for people. */
+  /** A sentence for people: what happened, and why. */
   message: string
   /** An error code; may be empty. */
   code: string
@@ -1607,6 +1642,12 @@ export interface PublicEvent {
   machine: string
   /** The unit that the event concerns; may be empty. */
   unit: string
+  /** Who caused the event; null if that is not known. */
+  author: {
+    kind: 'user' | 'token' | 'root' | 'leader' | 'node'
+    /** The user's name, the token's id, or a machine's name. The first two are empty for the scope `monitor`. */
+    name: string
+  } | null
 }
 
 /** The status for the public and for the scope `monitor`. It has no messages of units. */
@@ -1742,6 +1783,83 @@ export interface RebalanceAnswer {
     /** The reason, for people. */
     why: string
   }[]
+}
+
+/** The receiver that was changed. */
+export interface ReceiverName {
+  /** The name of the receiver. */
+  name: string
+}
+
+/** A receiver of alerts. */
+export interface ReceiverRow {
+  /** The name of the receiver. */
+  name: string
+  kind: 'webhook' | 'slack' | 'email'
+  /** The addresses to which e-mail is sent. */
+  recipients: readonly string[]
+  /** When the receiver was added or changed. In Unix milliseconds. */
+  changedMs: number
+  /** The number of notifications that the receiver has yet to get. */
+  waiting: number
+  /** When the receiver last accepted a notification. In Unix milliseconds. */
+  deliveredMs: number | null
+  /** Why the last attempt with the current settings failed, such as `HTTP 503`. */
+  failure: string | null
+}
+
+export type ReceiverSettings =
+  | {
+      /** `webhook` gets the payload of Alertmanager's webhooks. */
+      kind: 'webhook' | 'slack'
+      /**
+       * An http or https URL. It may contain a user and a password. No response shows it.
+       * @maxLength 4096
+       */
+      url: string
+    }
+  | {
+      kind: 'email'
+      /**
+       * `smtp://HOST[:587]` for STARTTLS, or `smtps://HOST[:465]`.
+       * @maxLength 4096
+       */
+      url: string
+      login?: {
+        /**
+         * @minLength 1
+         * @maxLength 256
+         */
+        username: string
+        /**
+         * @minLength 1
+         * @maxLength 1024
+         */
+        password: string
+      }
+      /**
+       * @maxLength 254
+       * @pattern ^[^\s@,;:<>()"]+@[^\s@,;:<>()"]+$
+       */
+      from: string
+      /**
+       * @maxItems 16
+       * @minItems 1
+       */
+      to: readonly string[]
+    }
+
+/** The result of a test of a receiver. */
+export interface ReceiverTest {
+  /** The name of the receiver. */
+  name: string
+  /** Why the receiver did not get the test, such as `HTTP 404`. Null if it has got it. */
+  failure: string | null
+}
+
+/** The receivers of alerts. */
+export interface ReceiversAnswer {
+  receivers: readonly ReceiverRow[]
 }
 
 /** The registries with credentials. */
@@ -3229,6 +3347,19 @@ export abstract class Operations {
   listEvents(
     query?: Loose<{
       /**
+       * Only events about this unit: a full name, or a pattern such as `web@*`.
+       * @minLength 1
+       * @maxLength 256
+       */
+      unit?: string
+      /**
+       * Only events about this machine: its name, its id or a prefix of its id.
+       * @minLength 1
+       * @maxLength 256
+       */
+      machine?: string
+      /**
+       * The number of events.
        * @min 1
        * @max 1000
        * @default 100
@@ -3237,6 +3368,71 @@ export abstract class Operations {
     }>,
   ): Promise<EventsAnswer> {
     return this.requestJson({ method: 'GET', path: `/v1/events`, query })
+  }
+
+  /** Streams new events. */
+  watchEvents(
+    query?: Loose<{
+      /**
+       * Only events about this unit: a full name, or a pattern such as `web@*`.
+       * @minLength 1
+       * @maxLength 256
+       */
+      unit?: string
+      /**
+       * Only events about this machine: its name, its id or a prefix of its id.
+       * @minLength 1
+       * @maxLength 256
+       */
+      machine?: string
+      /**
+       * The revision of a list, or of the last batch received. By default the current revision.
+       * @min 0
+       * @max 999999999999999
+       */
+      after?: number
+    }>,
+  ): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({
+      method: 'GET',
+      path: `/v1/events/watch`,
+      query,
+    })
+  }
+
+  /** Lists the alerts that fire. */
+  listAlerts(): Promise<AlertsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/alerts` })
+  }
+
+  /** Lists the receivers of alerts, with the state of their deliveries. */
+  listReceivers(): Promise<ReceiversAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/receivers` })
+  }
+
+  /** Adds a receiver of alerts, or replaces its settings. */
+  setReceiver(name: string, body: Loose<ReceiverSettings>): Promise<ReceiverName> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/receivers/${encodeURIComponent(name)}`,
+      body,
+    })
+  }
+
+  /** Removes a receiver of alerts. */
+  deleteReceiver(name: string): Promise<ReceiverName> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/receivers/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** Sends a test alert and its resolution to a receiver. */
+  testReceiver(name: string): Promise<ReceiverTest> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/receivers/${encodeURIComponent(name)}/test`,
+    })
   }
 
   /** Who changed what, and who was refused. */

@@ -260,6 +260,7 @@ const publicFields = [
   'events.code',
   'events.machine',
   'events.unit',
+  'events.author.name',
 ]
 
 t.test('of all fields in the records, only the listed ones appear on public pages', async (t) => {

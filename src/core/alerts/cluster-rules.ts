@@ -1,0 +1,95 @@
+/** The alert rules about the quorum and about certificates. */
+import { listNames } from '../../base/text.ts'
+import type { MachineRecord, UserRecord } from '../records/schemas.ts'
+import type { Problem, Rule } from './rule.ts'
+
+/** A single voter can never lose one. That is the operator's choice and no incident, so a voter must be silent. */
+export const quorumAtRisk: Rule = {
+  name: 'JangadaQuorumAtRisk',
+  severity: 'critical',
+  forMs: 30_000,
+  plural: 'quorums are at risk',
+  command: 'jangada quorum',
+  *problems({ voters }) {
+    const silent = voters.filter(({ answers }) => !answers).map(({ name }) => name)
+    const answering = voters.length - silent.length
+    const majority = Math.floor(voters.length / 2) + 1
+    if (silent.length === 0 || answering > majority) return
+    yield {
+      subject: 'quorum',
+      summary: 'the cluster cannot lose another voter',
+      description:
+        `Only ${answering} of ${voters.length} voters answer; ${listNames(silent)} ${silent.length === 1 ? 'does' : 'do'} not. ` +
+        'If another voter fails, the cluster accepts no changes and moves no units. Next: bring the silent voters ' +
+        'back, or join another machine that may vote: jangada token --voter',
+    }
+  },
+}
+
+/**
+ * A cluster without a quorum has no leader, and cannot write. So this rule is not among `rules`: each voter applies it
+ * to itself (`node/alerts/quorum-watch.ts`).
+ */
+export const quorumLost = {
+  name: 'JangadaQuorumLost',
+  severity: 'critical',
+  forMs: 30_000,
+} as const satisfies Partial<Rule>
+
+export const quorumLostOn = (machine: Pick<MachineRecord, 'id' | 'name'>): Problem => ({
+  subject: machine.id,
+  machine,
+  summary: `${machine.name} has no contact with a quorum`,
+  description:
+    `The voter ${machine.name} cannot reach a majority of the voters. Either it is cut off, or the cluster has lost its ` +
+    'quorum: then containers keep running, except those with Fencing=stop, but the cluster accepts no changes, moves no ' +
+    'units and sends no other alerts. Next: bring the other voters back. If they are gone for good, see "jangada recover --help"',
+})
+
+const dayMs = 86_400_000
+/** A machine renews its certificate 30 days before it expires. So by now, renewals have failed for 16 days. */
+export const expiryWarningMs = 14 * dayMs
+/** A user's certificate with a shorter lifetime is meant to expire. */
+const longLivedMs = 30 * dayMs
+
+export const certificateExpiring: Rule = {
+  name: 'JangadaCertificateExpiring',
+  severity: 'warning',
+  // Longer than the leader needs to notice that its own clock is wrong.
+  forMs: 120_000,
+  plural: 'certificates expire soon',
+  command: 'jangada user ls',
+  *problems({ machines, users, commonWallMs }) {
+    const isNear = (expiresMs: number): boolean => expiresMs - commonWallMs < expiryWarningMs
+    for (const machine of machines) {
+      const { status, certificateExpiresMs = Infinity } = machine
+      yield status === 'ready' && isNear(certificateExpiresMs)
+        ? machineCertificate(machine, certificateExpiresMs)
+        : undefined
+    }
+    for (const user of users) {
+      const isLongLived = user.expiresMs - user.createdMs >= longLivedMs
+      yield isLongLived && isNear(user.expiresMs) ? userCertificate(user) : undefined
+    }
+  },
+}
+
+const dayOf = (ms: number): string => new Date(Math.min(ms, 8e15)).toISOString().slice(0, 10)
+
+const machineCertificate = (machine: MachineRecord, expiresMs: number): Problem => ({
+  subject: machine.id,
+  machine,
+  summary: `the certificate of ${machine.name} expires soon`,
+  description:
+    `The certificate of ${machine.name} is valid until ${dayOf(expiresMs)}, and its renewal fails. After that day, browsers ` +
+    'and curl refuse the machine; other machines still accept it. Next: check its clock, and look for "cannot renew the ' +
+    'certificate" in "journalctl -u jangada" there',
+})
+
+const userCertificate = ({ name, expiresMs }: UserRecord): Problem => ({
+  subject: `user:${name}`,
+  summary: 'the certificate of a user expires soon',
+  description:
+    `The certificate of the user ${name} is valid until ${dayOf(expiresMs)}. ` +
+    `Next: run "jangada user add ${name} --replace", or remove the user: jangada user rm ${name}`,
+})

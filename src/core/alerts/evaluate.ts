@@ -1,0 +1,173 @@
+/**
+ * Decides when the alerts of a rule fire and are resolved. The alerts that fire are in the store. The timers are in the
+ * leader's memory, so a new leader starts them again: that delays a change, but never repeats one.
+ *
+ * The alerts of a rule change in groups, and each group is one notification. The terms are those of Prometheus and
+ * Alertmanager.
+ */
+import { inParts } from '../../base/parts.ts'
+import { cutText } from '../../base/text.ts'
+import type { AlertRecord } from '../records/alert-schemas.ts'
+import type { Problem, Rule } from './rule.ts'
+
+/** `keep_firing_for`: a problem must be gone for this long before its alert is resolved. */
+export const keepFiringMs = 60_000
+/** `group_wait`: the first alert that is due waits this long for others with the same cause. */
+export const groupWaitMs = 10_000
+/** `group_interval`: the shortest time between two groups of a rule that fire, or between two that are resolved. */
+export const groupIntervalMs = 60_000
+/** The subject of the alert that stands for all problems beyond `alertsMax`. No unit or machine has this name. */
+export const overflowSubject = '+more'
+/** In characters. The texts come from workers too, and the largest group must fit into one transaction twice. */
+const summaryMax = 320
+const descriptionMax = 1024
+
+/** All times are on the leader's monotonic clock. */
+export interface RuleTimers {
+  /** By subject: since when the problem exists. Has only current problems. */
+  readonly presentSinceMs: ReadonlyMap<string, number>
+  /** By subject: since when the problem is gone. Has only alerts that fire. */
+  readonly absentSinceMs: ReadonlyMap<string, number>
+}
+
+export const initialTimers: RuleTimers = { presentSinceMs: new Map(), absentSinceMs: new Map() }
+
+export interface EvaluationInput {
+  readonly rule: Rule
+  readonly problems: Iterable<Problem | undefined>
+  /** The alerts of the rule that fire, by subject. */
+  readonly firing: ReadonlyMap<string, AlertRecord>
+  readonly timers: RuleTimers
+  /** When the last group of the rule fired, and when the last one was resolved; -Infinity if never. Monotonic. */
+  readonly lastGroupMs: { readonly firing: number; readonly resolved: number }
+  /** The maximum number of firing alerts, including the one with `overflowSubject`. At least 2. */
+  readonly alertsMax: number
+  readonly nowMs: number
+  readonly wallMs: number
+}
+
+/** Invariant: no subject is in two of the lists. */
+export interface Evaluation {
+  readonly timers: RuleTimers
+  readonly fired: readonly AlertRecord[]
+  readonly resolved: readonly AlertRecord[]
+  /** Alerts that keep firing, with another text. They cause no notification. */
+  readonly updated: readonly AlertRecord[]
+  /** The number of problems that `fired` stands for. It exceeds the length of `fired` if they do not all fit. */
+  readonly firedProblems: number
+}
+
+/** Yields often, because a rule may have 50,000 problems. */
+export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluation> {
+  const { rule, firing, timers, nowMs, wallMs } = input
+  const presentSinceMs = new Map<string, number>()
+  const ongoing = new Map<string, Problem>()
+  const due: Problem[] = []
+  let longestDueMs = -Infinity
+  yield* inParts(input.problems, (problem) => {
+    if (problem === undefined || presentSinceMs.has(problem.subject)) return
+    const sinceMs = timers.presentSinceMs.get(problem.subject) ?? nowMs
+    presentSinceMs.set(problem.subject, sinceMs)
+    const dueForMs = nowMs - sinceMs - (problem.forMs ?? rule.forMs)
+    if (firing.has(problem.subject)) ongoing.set(problem.subject, problem)
+    else if (dueForMs >= 0) {
+      due.push(problem)
+      longestDueMs = Math.max(longestDueMs, dueForMs)
+    }
+  })
+  const { admitted, overflow } = admit(input, due, presentSinceMs.size - ongoing.size)
+  const isOverflowing = firing.has(overflowSubject)
+  if (isOverflowing && overflow !== undefined) ongoing.set(overflowSubject, overflow)
+  const group = overflow === undefined || isOverflowing ? admitted : [...admitted, overflow]
+  const mayFire = longestDueMs >= groupWaitMs && nowMs - input.lastGroupMs.firing >= groupIntervalMs
+  const fired = (mayFire ? group : []).map((problem) => {
+    const ageMs = nowMs - (presentSinceMs.get(problem.subject) ?? nowMs)
+    return alertOf(rule, problem, Math.max(0, Math.round(wallMs - ageMs)))
+  })
+  const absent = [...firing.keys()].filter((subject) => !ongoing.has(subject))
+  const absentSinceMs = new Map(
+    absent.map((each) => [each, timers.absentSinceMs.get(each) ?? nowMs]),
+  )
+  return {
+    timers: { presentSinceMs, absentSinceMs },
+    fired,
+    resolved: resolvedAlerts(input, absentSinceMs),
+    updated: updatedAlerts(input, ongoing),
+    firedProblems: fired.length === 0 ? 0 : due.length,
+  }
+}
+
+/**
+ * Chooses the problems that get alerts of their own. Once there is an alert for the overflow, no problem gets its own
+ * alert until all of them fit. Otherwise 50,000 problems that end slowly would each take a turn, and be reported.
+ * `waiting` counts the problems without an alert, including those that are not due yet.
+ */
+function admit(
+  { rule, firing, alertsMax }: EvaluationInput,
+  due: readonly Problem[],
+  waiting: number,
+): { readonly admitted: readonly Problem[]; readonly overflow?: Problem } {
+  const isOverflowing = firing.has(overflowSubject)
+  const free = alertsMax - 1 - (firing.size - (isOverflowing ? 1 : 0))
+  // A new leader has no problem that is due yet, and must not conclude that the overflow has ended.
+  const candidates = isOverflowing ? waiting : due.length
+  if (candidates <= free) return { admitted: due }
+  const admitted = isOverflowing ? [] : due.slice(0, free)
+  const count = candidates - admitted.length
+  const overflow = {
+    subject: overflowSubject,
+    summary: `${count} more ${rule.plural}`,
+    description: `${count} more ${rule.plural}, too many for an alert each. Next: ${rule.command}`,
+  }
+  return { admitted, overflow }
+}
+
+function resolvedAlerts(
+  { firing, lastGroupMs, nowMs }: EvaluationInput,
+  absentSinceMs: RuleTimers['absentSinceMs'],
+): readonly AlertRecord[] {
+  const absentFor = (ms: number): AlertRecord[] =>
+    [...firing.values()].filter(
+      ({ subject }) => nowMs - (absentSinceMs.get(subject) ?? nowMs) >= ms,
+    )
+  const mayResolve =
+    absentFor(keepFiringMs + groupWaitMs).length > 0 &&
+    nowMs - lastGroupMs.resolved >= groupIntervalMs
+  return mayResolve ? absentFor(keepFiringMs) : []
+}
+
+const updatedAlerts = (
+  { rule, firing }: EvaluationInput,
+  ongoing: ReadonlyMap<string, Problem>,
+): readonly AlertRecord[] =>
+  [...firing.values()].flatMap((before) => {
+    const problem = ongoing.get(before.subject)
+    if (problem === undefined) return []
+    const { summary, description } = alertOf(rule, problem, before.sinceMs)
+    const isSame = summary === before.summary && description === before.description
+    // The other fields are labels, by which a receiver matches the resolution to the alert.
+    return isSame ? [] : [{ ...before, summary, description }]
+  })
+
+export const alertOf = (
+  { name, severity }: Pick<Rule, 'name' | 'severity'>,
+  { subject, summary, description, machine, unit = '' }: Problem,
+  sinceMs: number,
+): AlertRecord => ({
+  v: 1,
+  rule: name,
+  subject,
+  severity,
+  summary: cutText(summary, summaryMax),
+  description: cutText(description, descriptionMax),
+  machine: machine?.id ?? '',
+  machineName: cutText(machine?.name ?? '', summaryMax),
+  unit,
+  sinceMs,
+})
+
+/** The title of a notification about these alerts. `problems`: the number of problems that they stand for. */
+export function titleOf(rule: Rule, alerts: readonly AlertRecord[], problems: number): string {
+  const [first] = alerts
+  return first !== undefined && alerts.length === 1 ? first.summary : `${problems} ${rule.plural}`
+}

@@ -1,0 +1,110 @@
+/** The alert rules about machines. */
+import { machineArgument } from '../../base/machine-argument.ts'
+import type { ConditionType, MachineRecord } from '../records/schemas.ts'
+import type { ClusterFacts, Problem, Rule } from './rule.ts'
+
+/** An operator or an upgrade drains a machine in order to reboot it, and a server may need minutes to boot. */
+const maintenanceMs = 15 * 60_000
+
+export const machineLost: Rule = {
+  name: 'JangadaMachineLost',
+  severity: 'critical',
+  forMs: 30_000,
+  plural: 'machines are lost',
+  command: 'jangada machines',
+  problems: ({ machines }) =>
+    machines.values().map((machine) => (machine.status === 'lost' ? lossOf(machine) : undefined)),
+}
+
+const lossOf = (machine: MachineRecord): Problem => ({
+  subject: machine.id,
+  machine,
+  summary: `${machine.name} is lost`,
+  description:
+    `${machine.name} (${machine.address}) sends no heartbeats. Its units start on other machines, where their rules ` +
+    'allow it. Next: check its power and its network, and run "journalctl -u jangada" there. If it does not come ' +
+    `back: jangada leave ${machineArgument(machine)}`,
+  ...(machine.drain !== undefined && { forMs: maintenanceMs }),
+})
+
+/**
+ * Yields a problem for each ready machine with one of these conditions. The message of a condition has the
+ * measurement and the next step. The conditions of a lost machine are outdated.
+ */
+function* conditionProblems(
+  { machines }: ClusterFacts,
+  types: readonly ConditionType[],
+  summaryOf: (name: string) => string,
+): Generator<Problem | undefined> {
+  for (const machine of machines) {
+    const { id, name, status, conditions = [] } = machine
+    const found = conditions.filter(({ type }) => types.some((each) => each === type))
+    const description = found.map(({ message }) => message).join('. ')
+    yield status === 'ready' && found.length > 0
+      ? { subject: id, machine, summary: summaryOf(name), description }
+      : undefined
+  }
+}
+
+export const diskFillingUp: Rule = {
+  name: 'JangadaDiskFillingUp',
+  severity: 'warning',
+  forMs: 60_000,
+  plural: 'disks are filling up',
+  command: 'jangada machines',
+  *problems(facts) {
+    if (facts.isStoreFull) {
+      yield {
+        subject: 'store',
+        summary: 'the store is full',
+        description:
+          'The store has reached its quota, and refuses writes that need more space. Next: delete keys, or raise the ' +
+          'quota with "jangada kv quota"',
+      }
+    }
+    const types = ['DiskFillingUp', 'DiskPressure', 'InodePressure'] as const
+    yield* conditionProblems(facts, types, (name) => `a disk of ${name} is filling up`)
+  },
+}
+
+export const clockSkew: Rule = {
+  name: 'JangadaClockSkew',
+  severity: 'warning',
+  forMs: 60_000,
+  plural: 'machines have wrong clocks',
+  command: 'jangada machines',
+  problems: (facts) =>
+    conditionProblems(facts, ['ClockInSync'], (name) => `the clock of ${name} is wrong`),
+}
+
+export const foreignDhcpServer: Rule = {
+  name: 'JangadaForeignDhcpServer',
+  severity: 'warning',
+  forMs: 30_000,
+  plural: 'boot nodes see a foreign DHCP server',
+  command: 'jangada machines',
+  problems: (facts) =>
+    conditionProblems(facts, ['ForeignDhcpServer'], (name) => `${name} sees a foreign DHCP server`),
+}
+
+const limitConditions = [
+  'FileDescriptorPressure',
+  'OpenFilesPressure',
+  'SocketPressure',
+  'ConntrackPressure',
+  'PIDPressure',
+] as const
+
+export const nearLimit: Rule = {
+  name: 'JangadaNearLimit',
+  severity: 'warning',
+  forMs: 60_000,
+  plural: 'machines are near a limit of sockets, files or processes',
+  command: 'jangada machines',
+  problems: (facts) =>
+    conditionProblems(
+      facts,
+      limitConditions,
+      (name) => `${name} is near a limit of sockets, files or processes`,
+    ),
+}

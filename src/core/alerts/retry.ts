@@ -1,0 +1,20 @@
+/** Decides when a notification is sent again, and when it is given up. */
+
+const firstPauseMs = 1000
+const pauseMsMax = 300_000
+/** About six hours. Later notifications wait meanwhile, because a receiver must get them in order. */
+export const attemptsMax = 80
+/**
+ * About four minutes. A receiver that refuses a notification will probably refuse it again, and one bad notification
+ * must not hold up the others for hours. The attempts give an operator time to correct a URL or a password.
+ */
+export const refusedAttemptsMax = 9
+
+/**
+ * The pause after `attempts` failed attempts, which doubles each time. Undefined if the notification is given up.
+ * `isRefused`: the last answer says that the request itself is wrong, like HTTP 404 or SMTP 535.
+ */
+export function pauseAfter(attempts: number, isRefused: boolean): number | undefined {
+  if (attempts >= (isRefused ? refusedAttemptsMax : attemptsMax)) return undefined
+  return Math.min(pauseMsMax, firstPauseMs * 2 ** (attempts - 1))
+}

@@ -1,0 +1,49 @@
+/** The form of an alert rule, and the facts about the cluster that rules read. */
+import type { AlertRecord } from '../records/alert-schemas.ts'
+import type { CrashRecord, MachineRecord, UnitStateRecord, UserRecord } from '../records/schemas.ts'
+
+/** The cluster as the leader sees it. A rule iterates over each `Iterable` at most once. */
+export interface ClusterFacts {
+  /** The leader's wall clock. */
+  readonly wallMs: number
+  /** The time by the clocks of most machines. It differs from `wallMs` while the leader's clock is known to be wrong. */
+  readonly commonWallMs: number
+  readonly machines: readonly MachineRecord[]
+  readonly voters: readonly { readonly name: string; readonly answers: boolean }[]
+  readonly users: readonly UserRecord[]
+  readonly isStoreFull: boolean
+  /** The units that should run, and that no machine may run. `reason` is a text such as `no machine fits: …`. */
+  readonly unplacedUnits: Iterable<{ readonly unit: string; readonly reason: string }>
+  /** The crash records of the current files of units that should run. */
+  readonly crashes: Iterable<CrashRecord>
+  /** The states of current placements on ready machines. States for which `mayBeFailing` is false may be missing. */
+  readonly unitStates: Iterable<UnitStateRecord & { readonly machineName: string }>
+}
+
+/**
+ * A problem that exists at the moment. Its texts must stay the same while nothing changes, because every change is
+ * written to the store. So they contain no ages.
+ */
+export interface Problem extends Pick<AlertRecord, 'subject' | 'summary' | 'description'> {
+  readonly machine?: Pick<MachineRecord, 'id' | 'name'>
+  readonly unit?: string
+  /** Replaces the `forMs` of the rule. */
+  readonly forMs?: number
+}
+
+export interface Rule {
+  /** The label `alertname`. A rule for Prometheus in `docs/monitoring` about the same problem has the same name. */
+  readonly name: string
+  readonly severity: AlertRecord['severity']
+  /** A problem must last this long without interruption before its alert fires, as with `for` in Prometheus. */
+  readonly forMs: number
+  /** Follows a number in the title of several problems, such as `machines are lost`. */
+  readonly plural: string
+  /** The command that lists all problems of the rule. */
+  readonly command: string
+  /**
+   * Yields the problems. Of several problems with the same subject, the first one counts. Yields undefined for an item
+   * of a long list that has no problem, so that the caller can pause there.
+   */
+  problems(facts: ClusterFacts): Iterable<Problem | undefined>
+}

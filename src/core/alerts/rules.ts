@@ -1,0 +1,23 @@
+/** The rules that the leader evaluates, the most urgent first. `docs/alerts.md` has a row for each. */
+import { certificateExpiring, quorumAtRisk } from './cluster-rules.ts'
+import {
+  clockSkew,
+  diskFillingUp,
+  foreignDhcpServer,
+  machineLost,
+  nearLimit,
+} from './machine-rules.ts'
+import type { Rule } from './rule.ts'
+import { unitFailing, unitNotPlaced } from './unit-rules.ts'
+
+export const rules: readonly Rule[] = [
+  quorumAtRisk,
+  machineLost,
+  unitFailing,
+  unitNotPlaced,
+  diskFillingUp,
+  nearLimit,
+  clockSkew,
+  foreignDhcpServer,
+  certificateExpiring,
+]

@@ -1,0 +1,48 @@
+/**
+ * `DiskFillingUp`: the file system of the engine or of the state directory will soon be full. It is an early warning,
+ * and has no effect on placement. `DiskPressure` and `InodePressure` follow later, for the engine's disk.
+ */
+import type { DiskUse } from './disk-pressure.ts'
+import {
+  type Finding,
+  initialLevel,
+  type LevelState,
+  type Threshold,
+  updateLevel,
+} from './finding.ts'
+
+/** In percent of bytes or inodes. It is above the level at which the agent removes unused images by default. */
+export const fillingThreshold: Threshold = {
+  beginsAt: 90,
+  endsBelow: 87,
+  beginsAfterMs: 0,
+  endsAfterMs: 0,
+}
+
+export interface FillingState {
+  readonly level: LevelState
+  readonly finding: Finding | undefined
+}
+
+export const initialFillingState: FillingState = { level: initialLevel, finding: undefined }
+
+/** `name`: the machine's name in the message. */
+export function updateDiskFilling(
+  previous: FillingState,
+  { path, bytesPercent, inodesPercent }: DiskUse,
+  nowMs: number,
+  name: string,
+): FillingState {
+  const percent = Math.max(bytesPercent, inodesPercent)
+  const level = updateLevel(previous.level, percent, fillingThreshold, nowMs)
+  if (!level.isHigh) return { level, finding: undefined }
+  const [resource, options] =
+    inodesPercent > bytesPercent ? ['inodes', '--inodes -xs'] : ['space', '-xsh']
+  const message =
+    `${Math.floor(percent)} % of the ${resource} of the file system with ${path} on ${name} is in use. ` +
+    `Next: run "df ${path}" and "du ${options} ${path}/*" on that machine, and delete files or enlarge the disk`
+  return {
+    level,
+    finding: previous.finding ?? { type: 'DiskFillingUp', reason: 'LittleSpaceLeft', message },
+  }
+}

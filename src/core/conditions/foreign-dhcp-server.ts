@@ -1,0 +1,18 @@
+/** `ForeignDhcpServer`: a DHCP server outside the cluster answers on a subnet where this node gave the addresses. */
+import type { Finding } from './finding.ts'
+
+export interface ForeignServer {
+  /** The server's IPv4 address. */
+  readonly server: string
+  /** The subnet, such as `10.77.0.0/24`. */
+  readonly subnet: string
+}
+
+/** `name`: the machine's name in the message. */
+export const foreignServerFinding = ({ server, subnet }: ForeignServer, name: string): Finding => ({
+  type: 'ForeignDhcpServer',
+  reason: 'OtherServerAnswers',
+  message:
+    `the DHCP server ${server} answers on ${subnet}, where ${name} gave the addresses, so machines may get wrong ` +
+    `addresses or fail to boot. Next: switch that server off, or leave the addresses to it: jangada subnets set ${subnet} dhcp=proxy`,
+})

@@ -1,0 +1,84 @@
+/** The records of alerts, of their notifications, and of the receivers that get the notifications. */
+import * as Type from 'typebox'
+import { count, text, timeMs, version } from './fields.ts'
+
+/**
+ * The maximum number of firing alerts of one rule. One transaction must be able to fire or resolve all of them. The
+ * last one stands for all problems that do not fit.
+ */
+export const alertsPerRuleMax = 256
+
+/** `/jangada/alerts/RULE/SUBJECT`: an alert that fires. The record is deleted when the alert is resolved. */
+export const alertSchema = Type.Object({
+  v: version,
+  /** The name of the rule, such as `JangadaMachineLost`. */
+  rule: text,
+  /** Identifies the problem among those of its rule: the id of a machine, the name of a unit, or another text. */
+  subject: text,
+  severity: Type.Enum(['warning', 'critical']),
+  /** The problem in a few words. It is public: it names nothing but machines and units. */
+  summary: text,
+  /** The cause and the next step. It never quotes a unit file or the output of a container. */
+  description: text,
+  /** The id and the name of the machine; empty if the alert is about no single machine. */
+  machine: text,
+  machineName: text,
+  /** Empty if the alert is about no single unit. */
+  unit: text,
+  /** When the leader first saw the problem. */
+  sinceMs: timeMs,
+})
+export type AlertRecord = Type.Static<typeof alertSchema>
+
+/**
+ * `/jangada/notifications/ID`: alerts of one rule have fired, or were resolved. The transaction that changes the
+ * alerts writes this record. It never changes, and is deleted when no receiver waits for it. Receivers get the
+ * notifications in the order of their create revisions.
+ */
+export const notificationSchema = Type.Object({
+  v: version,
+  /** Random. It is sent with every attempt, so that a receiver can recognize a duplicate. */
+  id: text,
+  rule: text,
+  status: Type.Enum(['firing', 'resolved']),
+  /** For example `n2 is lost`, or `200 machines are lost`. */
+  title: text,
+  alerts: Type.Array(alertSchema, { minItems: 1, maxItems: alertsPerRuleMax }),
+  atMs: timeMs,
+})
+export type NotificationRecord = Type.Static<typeof notificationSchema>
+
+export const receiverKinds = ['webhook', 'slack', 'email'] as const
+
+/**
+ * `/jangada/trust/receivers/NAME`: a receiver of notifications. It gets the notifications that were created after
+ * its key.
+ */
+export const receiverSchema = Type.Object({
+  v: version,
+  name: text,
+  kind: Type.Enum(receiverKinds),
+  /** The addresses to which e-mail is sent; empty for the other kinds. */
+  recipients: Type.Array(text, { maxItems: 16 }),
+  changedMs: timeMs,
+  /** All settings, including the URL and the password, encrypted for the CA's key, in base64. */
+  sealed: Type.String({ maxLength: 65_536 }),
+})
+export type ReceiverRecord = Type.Static<typeof receiverSchema>
+
+/** `/jangada/deliveries/RECEIVER`: how far the leader has got with a receiver. Absent before the first attempt. */
+export const deliverySchema = Type.Object({
+  v: version,
+  /** The create revision of the last notification that the receiver has accepted, or that was given up. */
+  doneRevision: count,
+  /** The failed attempts to send the next notification. */
+  attempts: count,
+  /** When the receiver last accepted a notification. */
+  deliveredMs: Type.Optional(timeMs),
+  /**
+   * Present if the last attempt has failed. The reason contains neither the URL nor the password. `settingsMs` is
+   * the `changedMs` that the receiver had at the attempt.
+   */
+  failure: Type.Optional(Type.Object({ reason: text, settingsMs: timeMs })),
+})
+export type DeliveryRecord = Type.Static<typeof deliverySchema>

@@ -1,0 +1,201 @@
+/**
+ * The leader sends the stored notifications to the receivers. Each receiver gets them in order, and no receiver waits
+ * for another. The leader records its position for each receiver after every attempt, so the next leader continues
+ * there. Delivery is at least once: a notification is repeated if the receiver's answer is lost, or if the term ends
+ * between the answer and the record of it.
+ */
+import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { describeError } from '../../base/errors.ts'
+import { pauseAfter } from '../../core/alerts/retry.ts'
+import type {
+  DeliveryRecord,
+  NotificationRecord,
+  ReceiverRecord,
+} from '../../core/records/alert-schemas.ts'
+import { deliveries, notifications, receivers } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import type { Compare, Operation } from '../../core/store/types.ts'
+import { sleep } from '../../ports/clock.ts'
+import type { SendResult } from '../../ports/notifier.ts'
+import { putEvent } from '../cluster-state/events.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import { readRecord, unchanged } from '../cluster-state/record-access.ts'
+import { type ControllerContext, type LeaderTerm, viewOf } from '../leader/context.ts'
+import type { Send } from './send.ts'
+
+/** The maximum number of notifications that wait. Beyond it, the oldest ones are dropped. */
+export const waitingMax = 200
+/** The pause after an error of the store. */
+const storeRetryMs = 1000
+
+type Receiver = Stored<ReceiverRecord>
+type Notification = Stored<NotificationRecord>
+
+/** The notifications that a receiver has yet to get, the oldest first. */
+export const waitingFor = <T extends { readonly createRevision: number }>(
+  receiver: Receiver,
+  delivery: DeliveryRecord | undefined,
+  all: Iterable<T>,
+): T[] => {
+  const done = Math.max(receiver.createRevision, delivery?.doneRevision ?? 0)
+  return [...all]
+    .filter(({ createRevision }) => createRevision > done)
+    .toSorted((a, b) => a.createRevision - b.createRevision)
+}
+
+export class Deliveries {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #send: Send
+  readonly #receivers
+  readonly #notifications
+  /** By the name of a receiver: the task that sends to it. A receiver has only one, so attempts never overlap. */
+  readonly #senders = new Map<string, CoalescedTask>()
+  /** By the name of a receiver: the pause before its next attempt, which a change of the receiver ends. */
+  readonly #pauses = new Map<
+    string,
+    { readonly modRevision: number; readonly end: AbortController }
+  >()
+  readonly #cleanUp = new CoalescedTask(() => this.#retry(() => this.#deleteNotifications()))
+
+  /** Runs until the term ends. */
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, send: Send) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#send = send
+    this.#receivers = viewOf(context, receivers, leaderTerm, () => this.#onChange())
+    this.#notifications = viewOf(context, notifications, leaderTerm, () => this.#onChange())
+  }
+
+  #onChange(): void {
+    for (const [name, { modRevision, end }] of this.#pauses) {
+      if (this.#receivers.get(name)?.modRevision !== modRevision) end.abort()
+    }
+    if (this.#notifications.items.size === 0) return
+    for (const { name } of this.#receivers.values) {
+      const sender =
+        this.#senders.get(name) ?? new CoalescedTask(() => this.#retry(() => this.#sendAll(name)))
+      this.#senders.set(name, sender)
+      sender.request()
+    }
+    this.#cleanUp.request()
+  }
+
+  async #sendAll(name: string): Promise<void> {
+    const { store } = this.#context
+    while (!this.#leaderTerm.signal.aborted) {
+      // These reads need a quorum, so a leader that was deposed without noticing it sends nothing.
+      const receiver = await readRecord(store, receivers, name)
+      const delivery = await readRecord(store, deliveries, name)
+      if (receiver === undefined || this.#leaderTerm.signal.aborted) return
+      const [next] = waitingFor(receiver, delivery?.value, this.#notifications.items.values())
+      if (next === undefined) return
+      const result = await this.#send(receiver.value, next.value)
+      const { then, pauseMs } = this.#outcomeOf(receiver, delivery?.value, next, result)
+      // A receiver that was removed meanwhile must not get a record again.
+      const compare: Compare[] = [
+        { target: 'createRevision', key: receiver.key, is: '=', to: receiver.createRevision },
+        unchanged(deliveries.key(name), delivery),
+      ]
+      // Only the write is repeated after an error of the store, never the attempt.
+      await this.#retry(() => this.#commit(compare, then))
+      if (pauseMs === undefined) this.#cleanUp.request()
+      else await this.#pause(receiver, pauseMs)
+    }
+  }
+
+  /** The writes that record an attempt. `pauseMs` is present if the notification is sent again. */
+  #outcomeOf(
+    { value: { name, changedMs } }: Receiver,
+    before: DeliveryRecord | undefined,
+    { createRevision, value: { title, status } }: Notification,
+    result: SendResult,
+  ): { readonly then: readonly Operation[]; readonly pauseMs?: number } {
+    const atMs = this.#context.clock.wallMs()
+    const done = { v: 1, doneRevision: createRevision, attempts: 0 } as const
+    if (result.kind === 'accepted')
+      return { then: [deliveries.put({ ...done, deliveredMs: atMs }, name)] }
+    const { reason } = result
+    // Failures with earlier settings do not count.
+    const attempts = 1 + (before?.failure?.settingsMs === changedMs ? before.attempts : 0)
+    const failed = {
+      doneRevision: 0,
+      ...before,
+      v: 1,
+      failure: { reason, settingsMs: changedMs },
+    } as const
+    const pauseMs = pauseAfter(attempts, result.kind === 'refused')
+    this.#context.log.warn('cannot send a notification', { receiver: name, reason, attempts })
+    if (pauseMs !== undefined)
+      return { then: [deliveries.put({ ...failed, attempts }, name)], pauseMs }
+    const message =
+      `the receiver ${name} did not get the notification "${title}" (${status}) in ${attempts} attempts: ${reason}. ` +
+      `Next: jangada alerts receivers test ${name}`
+    const event = putEvent(this.#context, { kind: 'receiver.failed', severity: 'alarm', message })
+    return { then: [deliveries.put({ ...failed, ...done }, name), event] }
+  }
+
+  async #pause({ value: { name }, modRevision }: Receiver, pauseMs: number): Promise<void> {
+    if ((this.#receivers.get(name)?.modRevision ?? Infinity) > modRevision) return
+    const end = new AbortController()
+    this.#pauses.set(name, { modRevision, end })
+    await sleep(
+      this.#context.clock,
+      pauseMs,
+      AbortSignal.any([end.signal, this.#leaderTerm.signal]),
+    )
+    this.#pauses.delete(name)
+  }
+
+  /** Deletes the notifications for which no receiver waits, and the oldest ones beyond `waitingMax`. */
+  async #deleteNotifications(): Promise<void> {
+    const { store } = this.#context
+    // The receivers are read after the notifications, so the list has every receiver that is older than one of them.
+    const all = [...this.#notifications.items.values()]
+    const positions = new Map(
+      (await listRecords(store, deliveries, 'local')).map(({ key, value }) => [key, value]),
+    )
+    const awaited = new Set(
+      (await listRecords(store, receivers, 'local')).flatMap((receiver) =>
+        waitingFor(receiver, positions.get(deliveries.key(receiver.value.name)), all),
+      ),
+    )
+    const dropped = [...awaited]
+      .toSorted((a, b) => b.createRevision - a.createRevision)
+      .slice(waitingMax)
+    const deleted = [...all.filter((each) => !awaited.has(each)), ...dropped].slice(0, waitingMax)
+    if (deleted.length === 0) return
+    const message = `more than ${waitingMax} notifications wait for a receiver, so the oldest was dropped. Next: jangada alerts receivers ls`
+    const events =
+      dropped.length === 0
+        ? []
+        : [putEvent(this.#context, { kind: 'receiver.failed', severity: 'alarm', message })]
+    await this.#commit(
+      deleted.map((each) => unchanged(each.key, each)),
+      [...deleted.map(({ key }): Operation => ({ kind: 'delete', key })), ...events],
+    )
+  }
+
+  async #commit(compare: readonly Compare[], then: readonly Operation[]): Promise<void> {
+    await this.#context.store.transact({
+      compare,
+      then,
+      otherwise: [],
+      term: this.#leaderTerm.term,
+    })
+  }
+
+  /** Repeats `work` until it succeeds or the term ends. Never rejects. */
+  async #retry(work: () => Promise<void>): Promise<void> {
+    const { clock, log } = this.#context
+    const { signal } = this.#leaderTerm
+    while (!signal.aborted) {
+      try {
+        return await work()
+      } catch (error) {
+        log.debug('cannot update the deliveries', { cause: describeError(error) })
+        await sleep(clock, storeRetryMs, signal)
+      }
+    }
+  }
+}

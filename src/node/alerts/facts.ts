@@ -1,0 +1,98 @@
+/** Gathers the facts for the alert rules on the leader. It shares the records of the placement controller. */
+import type { ClusterFacts } from '../../core/alerts/rule.ts'
+import { mayBeFailing } from '../../core/alerts/unit-rules.ts'
+import { describeObstacleCounts } from '../../core/placement/explain.ts'
+import { features, firstFeatureLevel } from '../../core/records/features.ts'
+import { generationOf, members, quotaAlarm, states, users } from '../../core/records/keyspace.ts'
+import { type ControllerContext, type LeaderTerm, viewOf } from '../leader/context.ts'
+import type { AlertSources } from '../leader/leader-controllers.ts'
+
+/** Healthy states are not kept, because a cluster may have 50,000 of them. */
+const suspectStates: typeof states = {
+  ...states,
+  read: (item) => {
+    const stored = states.read(item)
+    return stored !== undefined && mayBeFailing(stored.value) ? stored : undefined
+  },
+}
+
+const ignoreChange = (): void => undefined
+
+export class FactSource {
+  readonly #context: ControllerContext
+  readonly #leader: AlertSources
+  readonly #views
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, leader: AlertSources) {
+    this.#context = context
+    this.#leader = leader
+    this.#views = {
+      states: viewOf(context, suspectStates, leaderTerm, ignoreChange),
+      members: viewOf(context, members, leaderTerm, ignoreChange),
+      users: viewOf(context, users, leaderTerm, ignoreChange),
+      quota: viewOf(context, quotaAlarm, leaderTerm, ignoreChange),
+    }
+  }
+
+  /**
+   * Undefined until all records are read, because missing facts would resolve alerts. Also undefined while the
+   * cluster's feature level has no alerts.
+   */
+  read(): ClusterFacts | undefined {
+    const { records } = this.#leader.placement
+    const level = records.resources.settings.get('cluster')?.value.featureLevel ?? firstFeatureLevel
+    const isRead = Object.values(this.#views).every(({ revision }) => revision !== undefined)
+    if (!isRead || !this.#leader.placement.hasRecords || level < features.alerts) return undefined
+    const quorum = this.#leader.quorum()
+    const machineOf = (member: number) => {
+      const id = this.#views.members.get(String(member))?.value.machineId
+      return id === undefined ? undefined : records.machines.get(id)?.value
+    }
+    const ownConditions = machineOf(quorum.leader)?.conditions ?? []
+    const { clockAheadMs = 0 } = ownConditions.find(({ type }) => type === 'ClockInSync') ?? {}
+    const wallMs = this.#context.clock.wallMs()
+    return {
+      wallMs,
+      commonWallMs: wallMs - clockAheadMs,
+      machines: records.machines.values,
+      voters: quorum.members
+        .filter(({ votes }) => votes)
+        .map(({ memberId, answers }) => ({
+          name: machineOf(memberId)?.name ?? `member ${memberId}`,
+          answers,
+        })),
+      users: this.#views.users.values,
+      isStoreFull: this.#views.quota.get('alarm') !== undefined,
+      unplacedUnits: this.#unplacedUnits(),
+      crashes: this.#crashes(),
+      unitStates: this.#unitStates(),
+    }
+  }
+
+  *#unplacedUnits(): ClusterFacts['unplacedUnits'] {
+    for (const [unit, counts] of this.#leader.placement.unplaced) {
+      // The first two are reported as failing. Replacements that wait for the rate limit start by themselves.
+      if (counts.crashPause ?? counts.startLimitHit ?? counts.rateLimited) continue
+      yield { unit, reason: describeObstacleCounts(counts) }
+    }
+  }
+
+  *#crashes(): ClusterFacts['crashes'] {
+    const { crashes, units } = this.#leader.placement.records
+    for (const { value: crash } of crashes.items.values()) {
+      const unit = units.get(crash.unit)?.value
+      if (unit?.desired === 'launched' && unit.hash === crash.hash) yield crash
+    }
+  }
+
+  *#unitStates(): ClusterFacts['unitStates'] {
+    const { placements, machines } = this.#leader.placement.records
+    for (const { value: state } of this.#views.states.items.values()) {
+      const placement = placements.get(state.machine, state.unit)
+      const machine = machines.get(state.machine)?.value
+      const isCurrent =
+        placement?.value.desired === 'launched' && generationOf(placement) === state.generation
+      if (isCurrent && machine?.status === 'ready') yield { ...state, machineName: machine.name }
+    }
+  }
+}

@@ -1,0 +1,149 @@
+/** Lists the alerts that fire, and manages the receivers of notifications. No response has a URL or a password. */
+import type { DeliveryRecord, ReceiverRecord } from '../../../core/records/alert-schemas.ts'
+import { alerts, deliveries, notifications, receivers } from '../../../core/records/keyspace.ts'
+import { waitingFor } from '../../alerts/deliveries.ts'
+import {
+  deleteReceiver,
+  receiverSettingsSchema,
+  requireReceiver,
+  saveReceiver,
+} from '../../alerts/receivers.ts'
+import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { listAll, listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import { readAndRequireFeature } from '../cluster/feature-level.ts'
+import type { ApiContext } from '../context.ts'
+import { readUnitVisibility, type Rights, rightsOf } from '../rights.ts'
+import { type Route, route } from '../route.ts'
+import { stalenessOf } from '../rows.ts'
+import { viewOrUnreachable } from '../status/status.ts'
+import {
+  type AlertsAnswer,
+  alertsAnswerSchema,
+  receiverNameSchema,
+  type ReceiverRow,
+  type ReceiversAnswer,
+  receiversAnswerSchema,
+  receiverTestSchema,
+} from './answers.ts'
+import { alertRow, publicAlertRow, sortAlerts } from './rows.ts'
+
+export const alertRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/alerts',
+    access: 'monitor',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'listAlerts',
+      summary: 'Lists the alerts that fire',
+      description: 'A limited token sees only the alerts about its units.',
+      responses: { 200: alertsAnswerSchema },
+    },
+    handler: ({ caller }) => listAlerts(context, rightsOf(caller)),
+  }),
+  route({
+    method: 'GET',
+    url: '/v1/receivers',
+    access: 'admin',
+    schema: {
+      operationId: 'listReceivers',
+      summary: 'Lists the receivers of alerts, with the state of their deliveries',
+      responses: { 200: receiversAnswerSchema },
+    },
+    handler: () => listReceivers(context),
+  }),
+  ...receiverWriteRoutes(context),
+]
+
+const receiverWriteRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'PUT',
+    url: '/v1/receivers/:name',
+    access: 'admin',
+    schema: {
+      operationId: 'setReceiver',
+      summary: 'Adds a receiver of alerts, or replaces its settings',
+      body: receiverSettingsSchema,
+      responses: { 200: receiverNameSchema },
+    },
+    handler: async ({ params: { name }, body }) => {
+      await readAndRequireFeature(context.store, 'alerts')
+      await saveReceiver(context, name, body)
+      return { name }
+    },
+  }),
+  route({
+    method: 'DELETE',
+    url: '/v1/receivers/:name',
+    access: 'admin',
+    schema: {
+      operationId: 'deleteReceiver',
+      summary: 'Removes a receiver of alerts',
+      responses: { 200: receiverNameSchema },
+    },
+    handler: async ({ params: { name } }) => {
+      await deleteReceiver(context, name)
+      return { name }
+    },
+  }),
+  route({
+    method: 'POST',
+    url: '/v1/receivers/:name/test',
+    access: 'admin',
+    schema: {
+      operationId: 'testReceiver',
+      summary: 'Sends a test alert and its resolution to a receiver',
+      description: 'The leader sends them, without retries.',
+      responses: { 200: receiverTestSchema },
+    },
+    handler: async ({ params: { name } }) => {
+      await requireReceiver(context.store, name)
+      const result = await context.testReceiver(name)
+      return { name, failure: result.kind === 'accepted' ? null : result.reason }
+    },
+  }),
+]
+
+async function listAlerts(context: ApiContext, rights: Rights): Promise<AlertsAnswer> {
+  const store = slicedReader(context)
+  const stale = stalenessOf(await viewOrUnreachable(context))
+  const { items, revision } = await listAll(store, alerts.range, 'local')
+  const all = items.flatMap((item) => alerts.read(item)?.value ?? [])
+  const { isVisible } = await readUnitVisibility(
+    store,
+    rights,
+    all.map(({ unit }) => unit),
+  )
+  const visible =
+    rights.limits === undefined ? all : all.filter(({ unit }) => unit !== '' && isVisible(unit))
+  return {
+    revision,
+    stale,
+    alerts: sortAlerts(visible.map(rights.isMonitor ? publicAlertRow : alertRow)),
+  }
+}
+
+async function listReceivers({ store }: ApiContext): Promise<ReceiversAnswer> {
+  const all = await listRecords(store, receivers, 'linearizable')
+  const { items } = await listAll(store, notifications.range, 'local', { keysOnly: true })
+  const rows = all.map(async (receiver) => {
+    const delivery = (await readLocalRecord(store, deliveries, receiver.value.name))?.value
+    return receiverRow(receiver.value, delivery, waitingFor(receiver, delivery, items).length)
+  })
+  return { receivers: await Promise.all(rows) }
+}
+
+const receiverRow = (
+  { name, kind, recipients, changedMs }: ReceiverRecord,
+  delivery: DeliveryRecord | undefined,
+  waiting: number,
+): ReceiverRow => ({
+  name,
+  kind,
+  recipients,
+  changedMs,
+  waiting,
+  deliveredMs: delivery?.deliveredMs ?? null,
+  failure: delivery?.failure?.settingsMs === changedMs ? delivery.failure.reason : null,
+})

@@ -1,0 +1,54 @@
+/** The answers about alerts and their receivers. */
+import { receiverKinds } from '../../../core/records/alert-schemas.ts'
+import { listingSchema } from '../answers.ts'
+import { component, integer, list, oneOf, string, strings, time } from '../fields.ts'
+import { nullable, type Shape } from '../responses.ts'
+
+export const alertRowSchema = component('AlertRow', 'An alert that fires.', {
+  rule: string('The name of the rule, such as `JangadaMachineLost`.'),
+  severity: oneOf(['warning', 'critical']),
+  summary: string('The problem in a few words.'),
+  description: string('The cause and the next step. Empty for the scope `monitor`.'),
+  machine: string('The id of the machine; empty if the alert is about no single machine.'),
+  unit: string('Empty if the alert is about no single unit.'),
+  sinceMs: time('When the leader first saw the problem.'),
+})
+export type AlertRow = Shape<typeof alertRowSchema>
+
+export const alertsAnswerSchema = component('AlertsAnswer', 'The alerts that fire.', {
+  ...listingSchema.properties,
+  alerts: list(alertRowSchema, 'The critical alerts come first, then the newest.'),
+})
+export type AlertsAnswer = Shape<typeof alertsAnswerSchema>
+
+const name = string('The name of the receiver.')
+
+export const receiverRowSchema = component('ReceiverRow', 'A receiver of alerts.', {
+  name,
+  kind: oneOf([...receiverKinds]),
+  recipients: strings('The addresses to which e-mail is sent.'),
+  changedMs: time('When the receiver was added or changed.'),
+  waiting: integer('The number of notifications that the receiver has yet to get.'),
+  deliveredMs: nullable(time('When the receiver last accepted a notification.')),
+  failure: nullable(
+    string('Why the last attempt with the current settings failed, such as `HTTP 503`.'),
+  ),
+})
+export type ReceiverRow = Shape<typeof receiverRowSchema>
+
+export const receiversAnswerSchema = component('ReceiversAnswer', 'The receivers of alerts.', {
+  receivers: list(receiverRowSchema),
+})
+export type ReceiversAnswer = Shape<typeof receiversAnswerSchema>
+
+export const receiverNameSchema = component('ReceiverName', 'The receiver that was changed.', {
+  name,
+})
+
+export const receiverTestSchema = component('ReceiverTest', 'The result of a test of a receiver.', {
+  name,
+  failure: nullable(
+    string('Why the receiver did not get the test, such as `HTTP 404`. Null if it has got it.'),
+  ),
+})
+export type ReceiverTest = Shape<typeof receiverTestSchema>

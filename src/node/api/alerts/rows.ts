@@ -1,0 +1,36 @@
+/** The rows of alerts. Only the fields that `publicAlertRow` names are shown without a credential. */
+import type { AlertRecord } from '../../../core/records/alert-schemas.ts'
+import type { AlertRow } from './answers.ts'
+
+/** The description is empty, because it may name a user or a path. */
+export const publicAlertRow = ({
+  rule,
+  severity,
+  summary,
+  machine,
+  unit,
+  sinceMs,
+}: Omit<AlertRow, 'description'>): AlertRow => ({
+  rule,
+  severity,
+  summary,
+  description: '',
+  machine,
+  unit,
+  sinceMs,
+})
+
+export const alertRow = (alert: AlertRecord): AlertRow => ({
+  ...publicAlertRow(alert),
+  description: alert.description,
+})
+
+/** Sorts the critical alerts first, then the newest. */
+export const sortAlerts = <T extends Pick<AlertRow, 'severity' | 'sinceMs'>>(
+  alerts: readonly T[],
+): T[] =>
+  alerts.toSorted(
+    (a, b) =>
+      Number(b.severity === 'critical') - Number(a.severity === 'critical') ||
+      b.sinceMs - a.sinceMs,
+  )

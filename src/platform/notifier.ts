@@ -1,0 +1,101 @@
+/** Implements `ports/Notifier` with node:http and nodemailer. Both are loaded when they are first used. */
+import { Socket } from 'node:net'
+import { getSystemErrorName } from 'node:util'
+import {
+  type Mail,
+  type Notifier,
+  type SendResult,
+  sendTimeoutMs,
+  type SmtpServer,
+  type WebhookRequest,
+} from '../ports/notifier.ts'
+
+/** `timeoutMs` limits each attempt as a whole, so a server that answers byte by byte cannot prolong it. */
+export const networkNotifier = (timeoutMs = sendTimeoutMs): Notifier => ({
+  post: (request) => attempt(timeoutMs, (signal) => post(request, signal)),
+  mail: (server, mail) => attempt(timeoutMs, (signal) => sendMail(server, mail, signal)),
+})
+
+async function attempt(
+  timeoutMs: number,
+  send: (signal: AbortSignal) => Promise<SendResult>,
+): Promise<SendResult> {
+  const ended = new AbortController()
+  const timeout = Promise.withResolvers<SendResult>()
+  const reason = `no answer in ${timeoutMs / 1000} s`
+  const timer = setTimeout(() => timeout.resolve({ kind: 'unavailable', reason }), timeoutMs)
+  try {
+    return await Promise.race([send(ended.signal).catch(failureOf), timeout.promise])
+  } finally {
+    clearTimeout(timer)
+    ended.abort()
+  }
+}
+
+/** `fetch` would refuse a URL with a password, and some ports. */
+async function post({ url, body, id }: WebhookRequest, signal: AbortSignal): Promise<SendResult> {
+  const target = new URL(url)
+  const { request } = await (target.protocol === 'https:'
+    ? import('node:https')
+    : import('node:http'))
+  const headers = {
+    'content-type': 'application/json',
+    'user-agent': 'Jangada',
+    'idempotency-key': id,
+  }
+  const status = await new Promise<number>((resolve, reject) => {
+    request(target, { method: 'POST', headers, agent: false, signal }, (response) => {
+      resolve(response.statusCode ?? 0)
+      response.destroy()
+    })
+      .on('error', reject)
+      .end(JSON.stringify(body))
+  })
+  if (status >= 200 && status < 300) return { kind: 'accepted' }
+  const isTemporary = status >= 500 || status === 408 || status === 429
+  return { kind: isTemporary ? 'unavailable' : 'refused', reason: `HTTP ${status}` }
+}
+
+async function sendMail(
+  { url, login }: SmtpServer,
+  { id, to, ...mail }: Mail,
+  signal: AbortSignal,
+): Promise<SendResult> {
+  const { createTransport } = await import('nodemailer')
+  const { protocol, hostname, port } = new URL(url)
+  const secure = protocol === 'smtps:'
+  // nodemailer cannot cancel a message, but it connects a socket that it is given.
+  const socket = new Socket({ signal })
+  socket.on('error', () => undefined)
+  const transport = createTransport({
+    host: hostname.replace(/^\[|\]$/g, ''),
+    port: port === '' ? (secure ? 465 : 587) : Number(port),
+    secure,
+    socket,
+    requireTLS: login !== undefined,
+    // Without a login, STARTTLS is optional, so a check of the certificate would stop no attacker (RFC 7435). It would
+    // only lock out local relays with self-signed certificates.
+    tls: { rejectUnauthorized: secure || login !== undefined },
+    ...(login && { auth: { user: login.username, pass: login.password } }),
+  })
+  const headers = { 'Auto-Submitted': 'auto-generated' }
+  await transport.sendMail({ ...mail, to: [...to], messageId: `<${id}@jangada.invalid>`, headers })
+  return { kind: 'accepted' }
+}
+
+/** Messages of errors quote hosts, URLs and the answers of servers, so the reason has only codes. */
+function failureOf(error: unknown): SendResult {
+  const { code, errno, message, responseCode } = (error ?? {}) as Record<string, unknown>
+  const name = typeof code === 'string' && /^\w{1,64}$/.test(code) ? code : 'unknown error'
+  if (typeof responseCode === 'number') {
+    // RFC 5321, section 4.2.1: 4yz is temporary, and 5yz is permanent.
+    const kind = responseCode >= 500 ? 'refused' : 'unavailable'
+    return { kind, reason: `SMTP ${responseCode} (${name})` }
+  }
+  // nodemailer replaces the codes of the system and of TLS with ESOCKET.
+  if (name === 'ESOCKET' && /certificate/i.test(String(message))) {
+    return { kind: 'unavailable', reason: "the server's certificate is not valid" }
+  }
+  const isSystemError = name === 'ESOCKET' && typeof errno === 'number' && errno < 0
+  return { kind: 'unavailable', reason: isSystemError ? getSystemErrorName(errno) : name }
+}

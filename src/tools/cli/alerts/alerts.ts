@@ -1,0 +1,35 @@
+import type { AlertRow } from '../../../node/api/alerts/answers.ts'
+import { defineCommand } from '../command.ts'
+import { agoText } from '../format.ts'
+import { openNode } from '../node-client.ts'
+import { tableOptions } from '../options.ts'
+import { type Column, printJson, printTable } from '../output.ts'
+import { receivers } from './receivers.ts'
+
+const columns = (nowMs: number): readonly Column<AlertRow>[] => [
+  { name: 'since', cell: ({ sinceMs }) => agoText(sinceMs, nowMs) },
+  {
+    name: 'severity',
+    cell: ({ severity }) => severity,
+    colour: ({ severity }) => (severity === 'critical' ? 'red' : 'yellow'),
+  },
+  { name: 'rule', cell: ({ rule }) => rule },
+  { name: 'problem', cell: ({ summary, description }, full) => (full && description) || summary },
+]
+
+export const alerts = defineCommand({
+  command: 'alerts',
+  describe: 'List the alerts that fire, and manage their receivers',
+  builder: (yargs) =>
+    yargs
+      .command(receivers)
+      .options(tableOptions)
+      .example('$0 alerts --full', 'Also show the causes and the next steps')
+      .epilogue('"jangada docs alerts" lists the rules.'),
+  handler: async (args) => {
+    const { environment, json } = args
+    const answer = await openNode(args).listAlerts()
+    if (json) printJson(environment, answer)
+    else printTable(args, columns(environment.wallMs()), answer.alerts, 'no alert fires')
+  },
+})

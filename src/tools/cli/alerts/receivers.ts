@@ -1,0 +1,176 @@
+import type { Argv, InferredOptionTypes } from 'yargs'
+import { JangadaError } from '../../../base/errors.ts'
+import type { ReceiverRow } from '../../../node/api/alerts/answers.ts'
+import { prompt, readPiped } from '../cluster/prompt.ts'
+import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
+import { interruptedCode } from '../environment.ts'
+import { agoText } from '../format.ts'
+import { openNode } from '../node-client.ts'
+import { choice, text, texts } from '../options.ts'
+import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
+
+const namePositional = {
+  type: 'string',
+  demandOption: true,
+  describe: 'Name of the receiver',
+} as const
+
+/** A URL in the place of the name must not reach the node, whose audit log records the path. */
+function requireName(name: string): string {
+  if (/[:/]/.test(name))
+    throw usageError('the name of a receiver is a word such as "ops", not a URL')
+  return name
+}
+
+const addOptions = {
+  type: {
+    ...choice("webhook: Alertmanager's format", ['webhook', 'slack', 'email'] as const),
+    demandOption: true,
+  },
+  smtp: text('For email: the server, as smtp://HOST[:587] or smtps://HOST[:465]'),
+  from: text('For email: the address of the sender'),
+  to: texts('For email: the address of a recipient; may be repeated'),
+  username: text('For email: the user name for the server'),
+} as const
+
+type AddArguments = Pick<GlobalArguments, 'environment'> & InferredOptionTypes<typeof addOptions>
+
+const add = defineCommand({
+  command: 'add <name>',
+  describe: 'Add a receiver, or replace its settings',
+  builder: (yargs) =>
+    yargs
+      .positional('name', namePositional)
+      .options(addOptions)
+      .example([
+        ['$0 alerts receivers add chat --type slack', ''],
+        ['$0 alerts receivers add pager --type webhook < url.txt', ''],
+      ])
+      .epilogue(
+        'The URL of a webhook and the password for --username are secrets. The command asks for them, or reads them ' +
+          'from standard input. The cluster stores them encrypted and never shows them.',
+      ),
+  handler: async (args) => {
+    const { environment, json, name, type, setExitCode } = args
+    requireName(name)
+    const settings = await (type === 'email' ? emailSettings(args) : webhookSettings(args, type))
+    if (settings === undefined) {
+      setExitCode(interruptedCode)
+      return
+    }
+    const answer = await openNode(args).setReceiver(name, settings)
+    if (json) printJson(environment, answer)
+    else
+      environment.printLines([
+        `Receiver ${name} gets all alerts from now on`,
+        `next: jangada alerts receivers test ${name}`,
+      ])
+  },
+})
+
+/** Undefined when the user cancelled the prompt. Throws JGD_USAGE. */
+async function webhookSettings({ environment, ...args }: AddArguments, kind: 'webhook' | 'slack') {
+  const emailOption = (['smtp', 'from', 'to', 'username'] as const).find(
+    (each) => args[each] !== undefined,
+  )
+  if (emailOption !== undefined) throw usageError(`--${emailOption} is only for --type email`)
+  const url = await readSecret(environment, 'URL')
+  return url === undefined ? undefined : { kind, url: url.trim() }
+}
+
+/** Undefined when the user cancelled the prompt. Throws JGD_USAGE. */
+async function emailSettings({ environment, smtp, from, to, username }: AddArguments) {
+  if (smtp === undefined || from === undefined || to === undefined) {
+    throw usageError('--type email needs --smtp, --from and --to')
+  }
+  const settings = { kind: 'email' as const, url: smtp, from, to }
+  if (username === undefined) return settings
+  const password = await readSecret(environment, 'password')
+  return password === undefined ? undefined : { ...settings, login: { username, password } }
+}
+
+/** A secret is never an argument, because every user of the machine could see it. */
+async function readSecret(
+  environment: GlobalArguments['environment'],
+  what: string,
+): Promise<string | undefined> {
+  const secret = environment.terminal.isInputTty
+    ? await prompt(environment, `The ${what} (not shown): `, { echo: false })
+    : await readPiped(environment)
+  if (secret === '')
+    throw usageError(`the ${what} is empty`, 'type it, or pass it on standard input')
+  return secret
+}
+
+const columns = (nowMs: number): readonly Column<ReceiverRow>[] => [
+  { name: 'name', cell: ({ name }) => name },
+  { name: 'type', cell: ({ kind }) => kind },
+  { name: 'to', cell: ({ recipients }) => recipients.join(',') },
+  {
+    name: 'delivered',
+    cell: ({ deliveredMs }) => (deliveredMs === null ? 'never' : agoText(deliveredMs, nowMs)),
+  },
+  { name: 'waiting', cell: ({ waiting }) => String(waiting) },
+  {
+    name: 'failure',
+    cell: ({ failure }) => failure ?? '',
+    colour: ({ failure }) => (failure === null ? undefined : 'red'),
+  },
+  { name: 'changed', isExtra: true, cell: ({ changedMs }) => agoText(changedMs, nowMs) },
+]
+
+const ls = defineCommand({
+  command: 'ls',
+  describe: 'List the receivers, with the state of their deliveries',
+  // The command inherits the options of tables from `alerts`. Declaring them again would list them twice.
+  builder: (yargs) => yargs as Argv<GlobalArguments & TableArguments>,
+  handler: async (args) => {
+    const { environment, json } = args
+    const answer = await openNode(args).listReceivers()
+    const emptyMessage =
+      'alerts are sent to nobody\nnext: jangada alerts receivers add NAME --type TYPE'
+    if (json) printJson(environment, answer)
+    else printTable(args, columns(environment.wallMs()), answer.receivers, emptyMessage)
+  },
+})
+
+const rm = defineCommand({
+  command: 'rm <name>',
+  describe: 'Remove a receiver',
+  builder: (yargs) =>
+    yargs.positional('name', namePositional).example('$0 alerts receivers rm chat', ''),
+  handler: async (args) => {
+    const { environment, json, name } = args
+    const answer = await openNode(args).deleteReceiver(requireName(name))
+    if (json) printJson(environment, answer)
+    else environment.printLines(`Receiver ${name} removed\n`)
+  },
+})
+
+const test = defineCommand({
+  command: 'test <name>',
+  describe: 'Let the leader send a test alert and its resolution',
+  builder: (yargs) =>
+    yargs.positional('name', namePositional).example('$0 alerts receivers test chat', ''),
+  handler: async (args) => {
+    const { environment, json, name } = args
+    const answer = await openNode(args).testReceiver(requireName(name))
+    if (answer.failure !== null) {
+      throw new JangadaError(
+        'JGD_UNREACHABLE',
+        `the receiver ${name} did not get the test: ${answer.failure}`,
+        {
+          hint: `check that the voters can reach it, or correct its settings: jangada alerts receivers add ${name} --type TYPE`,
+        },
+      )
+    }
+    if (json) printJson(environment, answer)
+    else environment.printLines(`Receiver ${name} has accepted a test alert and its resolution\n`)
+  },
+})
+
+export const receivers = defineGroup(
+  'receivers',
+  'Add, list, test and remove the receivers of alerts',
+  [add, ls, test, rm],
+)

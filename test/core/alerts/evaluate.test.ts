@@ -1,0 +1,119 @@
+import t from 'tap'
+import { runWithoutPause } from '../../../src/base/parts.ts'
+import {
+  evaluate,
+  initialTimers,
+  overflowSubject,
+  titleOf,
+} from '../../../src/core/alerts/evaluate.ts'
+import { unitNotPlaced as rule } from '../../../src/core/alerts/unit-rules.ts'
+import { type AlertRecord, alertsPerRuleMax } from '../../../src/core/records/alert-schemas.ts'
+
+const stepMs = 5000
+
+/** Plays the leader: evaluates the rule every five seconds, and keeps the alerts and the notifications. */
+class Leader {
+  readonly firing = new Map<string, AlertRecord>()
+  readonly notifications: string[] = []
+  #timers = initialTimers
+  #lastGroupMs = { firing: -Infinity, resolved: -Infinity }
+  #nowMs = 0
+
+  /** A new leader has the alerts of the store, and no timers. */
+  replace(): void {
+    this.#timers = initialTimers
+    this.#lastGroupMs = { firing: -Infinity, resolved: -Infinity }
+  }
+
+  /** Returns the notifications of this time. */
+  run(seconds: number, subjects: readonly string[], description = ''): string[] {
+    const problems = subjects.map((subject) => ({ subject, summary: subject, description }))
+    const before = this.notifications.length
+    for (const endMs = this.#nowMs + seconds * 1000; this.#nowMs < endMs; this.#nowMs += stepMs) {
+      const times = { nowMs: this.#nowMs, wallMs: this.#nowMs, lastGroupMs: this.#lastGroupMs }
+      const input = { rule, problems, firing: this.firing, timers: this.#timers, ...times }
+      const result = runWithoutPause(evaluate({ ...input, alertsMax: alertsPerRuleMax }))
+      this.#timers = result.timers
+      for (const alert of [...result.fired, ...result.updated])
+        this.firing.set(alert.subject, alert)
+      for (const { subject } of result.resolved) this.firing.delete(subject)
+      this.#notify('firing', result.fired, result.firedProblems)
+      this.#notify('resolved', result.resolved, result.resolved.length)
+    }
+    return this.notifications.slice(before)
+  }
+
+  #notify(status: 'firing' | 'resolved', alerts: readonly AlertRecord[], problems: number): void {
+    if (alerts.length === 0) return
+    this.notifications.push(`${status}: ${titleOf(rule, alerts, problems)}`)
+    this.#lastGroupMs[status] = this.#nowMs
+  }
+}
+
+const names = (count: number): string[] => Array.from({ length: count }, (_, at) => `u${at}`)
+
+t.test('a lasting problem fires once, and is resolved once', async (t) => {
+  const leader = new Leader()
+  t.same(leader.run(65, ['a']), [], 'not before the hold time and the group wait')
+  t.same(leader.run(3600, ['a']), ['firing: a'])
+  t.equal(leader.firing.get('a')?.sinceMs, 0, 'the alert says when the problem began')
+  t.same(leader.run(3600, []), ['resolved: a'])
+})
+
+t.test('a problem that comes and goes causes no notification for each change', async (t) => {
+  const leader = new Leader()
+  const flap = (): string[] =>
+    names(20).flatMap(() => [...leader.run(40, ['a']), ...leader.run(40, [])])
+  t.same(flap(), [], 'it never lasts long enough to fire')
+  t.same(leader.run(80, ['a']), ['firing: a'])
+  t.same(flap(), [], 'it is never gone long enough to be resolved')
+})
+
+t.test('problems that begin within seconds of each other share a notification', async (t) => {
+  const leader = new Leader()
+  leader.run(5, names(3))
+  leader.run(5, names(120))
+  t.same(leader.run(600, names(200)), ['firing: 200 units are not placed'])
+  leader.run(5, names(150))
+  t.same(leader.run(600, []), ['resolved: 200 units are not placed'])
+})
+
+t.test('problems that keep arriving cause one notification a minute', async (t) => {
+  const leader = new Leader()
+  for (let count = 1; count <= 120; count += 1) leader.run(5, names(count))
+  leader.run(600, names(120))
+  t.equal(leader.firing.size, 120)
+  t.equal(leader.notifications.length, 11)
+})
+
+t.test('ten thousand problems that end slowly cause a few notifications', async (t) => {
+  const leader = new Leader()
+  const all = names(10_000)
+  t.same(leader.run(80, all), ['firing: 10000 units are not placed'])
+  t.equal(leader.firing.size, alertsPerRuleMax)
+  t.equal(leader.firing.get(overflowSubject)?.summary, '9745 more units are not placed')
+  leader.replace()
+  t.same(leader.run(80, all), [], 'a new leader does not end the overflow')
+  for (let placed = 1000; placed <= 10_000; placed += 1000) leader.run(80, all.slice(placed))
+  t.same(leader.notifications.slice(1), [
+    'resolved: 255 units are not placed',
+    'resolved: 1000 more units are not placed',
+  ])
+  t.equal(leader.firing.size, 0)
+})
+
+t.test('the last problems of an overflow get alerts of their own', async (t) => {
+  const leader = new Leader()
+  leader.run(80, names(300))
+  leader.run(300, ['u299'])
+  t.same([...leader.firing.keys()], ['u299'])
+})
+
+t.test('neither a new leader nor a new text repeats a notification', async (t) => {
+  const leader = new Leader()
+  leader.run(80, ['a'], 'first cause')
+  leader.replace()
+  t.same(leader.run(10, []), [], 'a new leader may not see the problem at once')
+  t.same(leader.run(600, ['a'], 'second cause'), [])
+  t.match(leader.firing.get('a'), { description: 'second cause', sinceMs: 0 })
+})

@@ -1,0 +1,131 @@
+/** The limits of the rules. `test/sim/alerts.test.ts` causes each problem in a whole cluster. */
+import { readFileSync } from 'node:fs'
+import t from 'tap'
+import {
+  certificateExpiring,
+  quorumAtRisk,
+  quorumLost,
+} from '../../../src/core/alerts/cluster-rules.ts'
+import { diskFillingUp, machineLost } from '../../../src/core/alerts/machine-rules.ts'
+import type { ClusterFacts, Problem, Rule } from '../../../src/core/alerts/rule.ts'
+import { rules } from '../../../src/core/alerts/rules.ts'
+import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
+import type {
+  MachineRecord,
+  UnitStateRecord,
+  UserRecord,
+} from '../../../src/core/records/schemas.ts'
+
+const dayMs = 86_400_000
+const wallMs = 1000 * dayMs
+const healthy: ClusterFacts = {
+  wallMs,
+  commonWallMs: wallMs,
+  machines: [],
+  voters: [],
+  users: [],
+  isStoreFull: false,
+  unplacedUnits: [],
+  crashes: [],
+  unitStates: [],
+}
+
+const problemsOf = (rule: Rule, facts: Partial<ClusterFacts>): Problem[] =>
+  [...rule.problems({ ...healthy, ...facts })].filter((each) => each !== undefined)
+
+const machine = (changes: Partial<MachineRecord>): MachineRecord =>
+  ({
+    id: 'a'.repeat(32),
+    name: 'n1',
+    address: '10.0.0.1',
+    status: 'ready',
+    ...changes,
+  }) as MachineRecord
+
+t.test(
+  'a drained machine has time to reboot, and a machine that has left is not lost',
+  async (t) => {
+    const lossOf = (changes: Partial<MachineRecord>) =>
+      problemsOf(machineLost, { machines: [machine(changes)] })[0]
+    t.equal(lossOf({ status: 'left' }), undefined)
+    t.match(lossOf({ status: 'lost', drain: { sinceMs: 1 } }), { forMs: 900_000 })
+    t.match(lossOf({ status: 'lost', name: '$(reboot)' })?.description, /jangada leave a{8}$/)
+  },
+)
+
+t.test('the quorum is at risk only when a silent voter leaves no reserve', async (t) => {
+  const isAtRisk = (count: number, silent: number): boolean => {
+    const voters = Array.from({ length: count }, (_, at) => ({
+      name: `n${at}`,
+      answers: at >= silent,
+    }))
+    return problemsOf(quorumAtRisk, { voters }).length > 0
+  }
+  t.same([isAtRisk(1, 0), isAtRisk(3, 0), isAtRisk(5, 1)], [false, false, false])
+  t.same([isAtRisk(3, 1), isAtRisk(5, 2)], [true, true])
+})
+
+t.test('a full store counts as a disk, and the conditions of a lost machine do not', async (t) => {
+  const conditions = [{ type: 'DiskPressure', status: true, reason: '', message: '', sinceMs: 1 }]
+  const machines = [machine({ status: 'lost', conditions })]
+  t.match(problemsOf(diskFillingUp, { machines, isStoreFull: true }), {
+    length: 1,
+    0: { subject: 'store' },
+  })
+})
+
+t.test('a certificate is reported two weeks before it expires', async (t) => {
+  const user = (name: string, daysLeft: number, lifetimeDays: number): UserRecord => {
+    const expiresMs = wallMs + daysLeft * dayMs
+    return { name, expiresMs, createdMs: expiresMs - lifetimeDays * dayMs } as UserRecord
+  }
+  const facts = {
+    machines: [13, 15].map((days) =>
+      machine({ name: `n${days}`, certificateExpiresMs: wallMs + days * dayMs }),
+    ),
+    users: [user('alice', 13, 365), user('bob', 15, 365), user('guest', 1, 2)],
+  }
+  const [first, second, third] = problemsOf(certificateExpiring, facts)
+  t.equal(first?.summary, 'the certificate of n13 expires soon')
+  t.match(second?.description, 'jangada user add alice --replace')
+  t.notMatch(second?.summary, 'alice', 'the summary is public')
+  t.equal(third, undefined, 'a short-lived certificate is meant to expire')
+  const aYearAhead = { ...facts, wallMs: wallMs + 365 * dayMs }
+  t.equal(problemsOf(certificateExpiring, aYearAhead).length, 2, 'whatever the clock of the leader')
+})
+
+t.test('a unit fails while it restarts, but not because it once restarted', async (t) => {
+  const descriptionOf = (changes: Partial<UnitStateRecord>): string | undefined => {
+    const state = {
+      unit: 'a.service',
+      load: 'loaded',
+      active: 'active',
+      restarts: 0,
+      sinceMs: wallMs,
+    }
+    const unitStates = [
+      { ...state, message: 'secret output', ...changes, machineName: 'n1' } as never,
+    ]
+    return problemsOf(unitFailing, { unitStates })[0]?.description
+  }
+  t.equal(descriptionOf({}), undefined)
+  t.equal(descriptionOf({ restarts: 9, sinceMs: wallMs - 61_000 }), undefined)
+  t.match(descriptionOf({ restarts: 1 }), 'again and again')
+  t.match(descriptionOf({ health: 'unhealthy' }), 'health check')
+  t.match(descriptionOf({ sub: 'image-pull-backoff' }), 'cannot get its image')
+  t.match(
+    descriptionOf({ active: 'failed' }),
+    /^a.service has failed(?!.*secret).*jangada logs a.service/,
+  )
+})
+
+t.test('the documentation has each rule with its severity and its hold time', async (t) => {
+  const page = readFileSync(new URL('../../../docs/alerts.md', import.meta.url), 'utf8')
+  const documented = [...page.matchAll(/^\| `(Jangada\w+)` \| (\w+) \| (\d+) s \|/gm)]
+  t.same(
+    documented.map((row) => row.slice(1).join(' ')).toSorted(),
+    [...rules, quorumLost]
+      .map(({ name, severity, forMs }) => `${name} ${severity} ${forMs / 1000}`)
+      .toSorted(),
+  )
+})

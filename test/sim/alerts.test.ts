@@ -1,0 +1,215 @@
+/** Alerts and their notifications, in simulated clusters. */
+import t from 'tap'
+import type { alertmanagerPayload } from '../../src/core/alerts/formats.ts'
+import { rules } from '../../src/core/alerts/rules.ts'
+import { notifications, users } from '../../src/core/records/keyspace.ts'
+import type { AlertsAnswer, ReceiversAnswer } from '../../src/node/api/alerts/answers.ts'
+import { eventMessages, startCluster, write } from './cluster-helpers.ts'
+import type { SimulatedCluster } from './cluster.ts'
+import type { SimulatedMachine } from './machine.ts'
+import type { Attempt } from './notifier.ts'
+import {
+  destroyUnit,
+  nonLeaders,
+  request,
+  requestFrom,
+  startUnit,
+  unitFile,
+} from './unit-helpers.ts'
+
+t.setTimeout(240_000)
+
+const dayMs = 86_400_000
+const limitMs = 600_000
+const unavailable = { kind: 'unavailable', reason: 'HTTP 503' } as const
+
+const addWebhook = (cluster: SimulatedCluster, name: string): Promise<unknown> =>
+  request(cluster, 'PUT', `/v1/receivers/${name}`, { kind: 'webhook', url: `https://${name}/key` })
+
+/** For example `firing JangadaMachineLost: n2 is lost`. */
+function headline({ body }: Pick<Attempt, 'body'>): string {
+  const { status, groupLabels, commonAnnotations } = body as ReturnType<typeof alertmanagerPayload>
+  return `${status} ${groupLabels.alertname}: ${commonAnnotations.summary}`
+}
+
+const attemptsAt = ({ receivers }: SimulatedCluster, name: string): Attempt[] =>
+  receivers.attempts.filter(({ url }) => url === `https://${name}/key`)
+
+const acceptedBy = (cluster: SimulatedCluster, name: string): string[] =>
+  attemptsAt(cluster, name)
+    .filter(({ result }) => result.kind === 'accepted')
+    .map(headline)
+
+async function replaceLeader(cluster: SimulatedCluster): Promise<void> {
+  const { machine } = cluster.leader!
+  machine.crash()
+  await cluster.runUntil(() => cluster.leader !== undefined, limitMs)
+  machine.startIfStopped()
+  await cluster.runUntil(() => machine.process?.server !== undefined, limitMs)
+}
+
+/** Causes one problem for each rule. `lost` loses power, and `sick` has the other problems of machines. */
+async function causeProblems(
+  cluster: SimulatedCluster,
+  sick: SimulatedMachine,
+  lost: SimulatedMachine,
+): Promise<void> {
+  await startUnit(cluster, 'good.service', unitFile(''))
+  await startUnit(cluster, 'bad.service', unitFile('', { command: 'sh -c "sleep 1;exit 3"' }))
+  await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+  sick.engine.imageStore.otherInodes = 920_000
+  sick.kernelTables = [{ kind: 'own-descriptors', used: 1000, max: 1024 }]
+  sick.foreignDhcpServer = { server: '10.0.0.99', subnet: '10.0.0.0/24' }
+  sick.stepWall(60_000)
+  const lifetime = { createdMs: lost.wallMs - 360 * dayMs, expiresMs: lost.wallMs + 5 * dayMs }
+  await write(
+    cluster,
+    users.put(
+      { v: 1, name: 'alice', keyHash: 'a'.repeat(64), scope: 'read', ...lifetime },
+      'alice',
+    ),
+  )
+  // It takes three clocks to tell which one is wrong.
+  await cluster.runFor(45_000)
+  lost.losePower()
+}
+
+async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine): Promise<void> {
+  for (const name of ['bad', 'homeless']) await destroyUnit(cluster, `${name}.service`)
+  await request(cluster, 'DELETE', '/v1/users/alice')
+  sick.engine.imageStore.otherInodes = 0
+  sick.kernelTables = []
+  sick.foreignDhcpServer = undefined
+  sick.stepWall(-60_000)
+}
+
+t.test('every rule fires once and is resolved once', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  const [sick, lost] = [nonLeaders(cluster)[0]!, nonLeaders(cluster)[1]!]
+  await causeProblems(cluster, sick, lost)
+  await cluster.runUntil(() => acceptedBy(cluster, 'ops').length >= rules.length, limitMs)
+  const problems = [
+    'JangadaCertificateExpiring: the certificate of a user expires soon',
+    `JangadaClockSkew: the clock of ${sick.name} is wrong`,
+    `JangadaDiskFillingUp: a disk of ${sick.name} is filling up`,
+    `JangadaForeignDhcpServer: ${sick.name} sees a foreign DHCP server`,
+    `JangadaMachineLost: ${lost.name} is lost`,
+    `JangadaNearLimit: ${sick.name} is near a limit of sockets, files or processes`,
+    'JangadaQuorumAtRisk: the cluster cannot lose another voter',
+    'JangadaUnitFailing: bad.service is failing',
+    'JangadaUnitNotPlaced: homeless.service is not placed',
+  ]
+  const firing = problems.map((each) => `firing ${each}`)
+  t.same(acceptedBy(cluster, 'ops').toSorted(), firing)
+  const { alerts } = await request<AlertsAnswer>(cluster, 'GET', '/v1/alerts')
+  t.equal(alerts.length, rules.length)
+  for (const { rule, description } of alerts)
+    t.match(description, /Next: \S/, `${rule} says what to do`)
+
+  lost.restorePower()
+  await cluster.runFor(10_000)
+  await replaceLeader(cluster)
+  await cluster.runFor(90_000)
+  const ofOtherRules = acceptedBy(cluster, 'ops').filter(
+    (each) => !/MachineLost|QuorumAtRisk/.test(each),
+  )
+  t.equal(
+    ofOtherRules.length,
+    rules.length - 2,
+    'the new leader neither repeats nor resolves the other alerts',
+  )
+
+  await solveProblems(cluster, sick)
+  await cluster.runUntil(() => acceptedBy(cluster, 'ops').length >= 2 * rules.length, limitMs)
+  await cluster.runFor(10_000)
+  t.same(acceptedBy(cluster, 'ops').toSorted(), [
+    ...firing,
+    ...problems.map((each) => `resolved ${each}`),
+  ])
+  t.same((await request<AlertsAnswer>(cluster, 'GET', '/v1/alerts')).alerts, [])
+  t.same(
+    (await cluster.leader!.store.range(notifications.range, 'local')).items,
+    [],
+    'nothing is left in the store',
+  )
+})
+
+t.test('a new leader continues the retries, after a rotation of the CA too', async (t) => {
+  const cluster = await startCluster(3)
+  for (const name of ['down', 'up']) await addWebhook(cluster, name)
+  cluster.receivers.answer = ({ url }) =>
+    url.includes('down') ? unavailable : { kind: 'accepted' }
+  await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+  await cluster.runUntil(() => attemptsAt(cluster, 'down').length === 3, limitMs)
+  const firing = 'firing JangadaUnitNotPlaced: homeless.service is not placed'
+  const resolved = firing.replace('firing', 'resolved')
+  t.same(acceptedBy(cluster, 'up'), [firing], 'a receiver does not wait for another one')
+
+  await replaceLeader(cluster)
+  await destroyUnit(cluster, 'homeless.service')
+  // After two rotations, no voter has the key for which the receivers were first sealed.
+  for (const _ of [1, 2]) {
+    await request(cluster, 'POST', '/v1/ca/rotation', { force: true })
+    await cluster.runFor(5000)
+  }
+  await cluster.runUntil(() => acceptedBy(cluster, 'up').length === 2, limitMs)
+  const { receivers } = await request<ReceiversAnswer>(cluster, 'GET', '/v1/receivers')
+  t.match(receivers[0], { name: 'down', waiting: 2, failure: 'HTTP 503', deliveredMs: null })
+  const failed = attemptsAt(cluster, 'down')
+  t.equal(new Set(failed.map(({ from }) => from)).size, 2, 'both leaders have tried')
+  t.equal(new Set(failed.map(({ id }) => id)).size, 1, 'the resolution waits for its alert')
+
+  cluster.receivers.answer = () => ({ kind: 'accepted' })
+  await cluster.runUntil(() => acceptedBy(cluster, 'down').length === 2, limitMs)
+  await cluster.runFor(1000)
+  await replaceLeader(cluster)
+  await cluster.runFor(20_000)
+  for (const name of ['down', 'up']) t.same(acceptedBy(cluster, name), [firing, resolved], name)
+
+  const answer = await requestFrom(
+    cluster,
+    nonLeaders(cluster)[0]!,
+    'POST',
+    '/v1/receivers/up/test',
+  )
+  t.same(answer.value, { name: 'up', failure: null })
+  t.equal(
+    attemptsAt(cluster, 'up').at(-1)?.from,
+    cluster.leader?.machine.name,
+    'the leader sends the test',
+  )
+  t.same(await eventMessages(cluster, 'receiver.failed'), [])
+})
+
+t.test(
+  'a notification is repeated with the same id if the leader dies before the answer',
+  async (t) => {
+    const cluster = await startCluster(3)
+    await addWebhook(cluster, 'ops')
+    await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+    await cluster.runUntil(() => attemptsAt(cluster, 'ops').length === 1, limitMs)
+    await replaceLeader(cluster)
+    await cluster.runFor(20_000)
+    const [first, second, third] = attemptsAt(cluster, 'ops')
+    t.equal(second?.id, first?.id)
+    t.equal(third, undefined)
+  },
+)
+
+t.test('the last voter reports the loss of the quorum by itself', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  await cluster.runFor(1000)
+  const [survivor] = nonLeaders(cluster)
+  const others = cluster.machines.filter((each) => each !== survivor)
+  cluster.receivers.answer = () =>
+    attemptsAt(cluster, 'ops').length < 2 ? unavailable : { kind: 'accepted' }
+  for (const machine of others) machine.losePower()
+  await cluster.runFor(90_000)
+  const problem = `JangadaQuorumLost: ${survivor!.name} has no contact with a quorum`
+  t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`])
+  for (const machine of others) machine.restorePower()
+  await cluster.runFor(90_000)
+  t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`, `resolved ${problem}`])
+})

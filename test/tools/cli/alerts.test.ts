@@ -1,0 +1,196 @@
+/** `jangada alerts`, with the leader's deliveries and real receivers that fail at first. */
+import t, { type Test } from 'tap'
+import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { term } from '../../../src/base/ids.ts'
+import { alertOf } from '../../../src/core/alerts/evaluate.ts'
+import type { AlertRecord } from '../../../src/core/records/alert-schemas.ts'
+import { alerts, notifications } from '../../../src/core/records/keyspace.ts'
+import { Alerting, type AlertingOptions } from '../../../src/node/alerts/alerting.ts'
+import { Deliveries } from '../../../src/node/alerts/deliveries.ts'
+import { createSender, newNotification } from '../../../src/node/alerts/send.ts'
+import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
+import type { ControllerContext } from '../../../src/node/leader/context.ts'
+import { networkNotifier } from '../../../src/platform/notifier.ts'
+import type { Clock } from '../../../src/ports/clock.ts'
+import { clock, crypto, ids } from '../../node/api/fixture.ts'
+import { noMetrics } from '../../sim/logs-and-metrics.ts'
+import { mailPassword, startMailServer, startWebhook } from '../../support/alert-receivers.ts'
+import { makeTestCluster, pipedTerminal } from './fixture.ts'
+
+const lost = alertOf(
+  { name: 'JangadaMachineLost', severity: 'critical' },
+  {
+    subject: ids.n2,
+    machine: { id: ids.n2, name: 'n2' },
+    summary: 'n2 is lost',
+    description: 'Next: check <!channel>',
+  },
+  Date.UTC(2026, 0, 1),
+)
+const failing = (unit: string): AlertRecord =>
+  alertOf(
+    { name: 'JangadaUnitFailing', severity: 'warning' },
+    { subject: unit, unit, summary: `${unit} is failing`, description: 'Next: logs' },
+    2e12,
+  )
+
+/** A node that leads. Its pauses between attempts are a hundred times shorter. */
+async function startLeader(t: Test) {
+  const cluster = await makeTestCluster(t, { testReceiver: (name) => alerting.testReceiver(name) })
+  const { context, store, init } = cluster.node
+  const key = await crypto.importKey(init.files.privateKeyPem)
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  const options: AlertingOptions = {
+    ...context,
+    clusterKeys: new ClusterKeys({ ...context, key }),
+    notifier: networkNotifier(),
+    metrics: noMetrics,
+    url: () => 'http://10.77.0.1:7380/',
+    machine: () => ({ id: ids.n1, name: 'n1' }),
+    leaderMachine: async () => ids.n1,
+    memberStore: () => store,
+    connections: () => ({
+      callStreamTo: () => Promise.reject(new Error('this test has one machine')),
+    }),
+    signal: stop.signal,
+  }
+  const alerting = new Alerting(options)
+  const after: Clock['after'] = (delayMs, fire) => clock.after(delayMs / 100, fire)
+  const leader = { ...context, clock: { ...clock, after } } as unknown as ControllerContext
+  void new Deliveries(
+    leader,
+    { term: term(1), electedMs: 0, signal: stop.signal },
+    createSender(options),
+  )
+  const notify = (status: 'firing' | 'resolved'): void => {
+    const notification = newNotification(context, {
+      rule: lost.rule,
+      status,
+      title: lost.summary,
+      alerts: [lost],
+    })
+    store.put(notifications.put(notification, notification.id))
+  }
+  const add = (line: string, secret = '') =>
+    cluster.jangada(`alerts receivers add ${line}`, { terminal: pipedTerminal(`${secret}\n`) })
+  return { ...cluster, notify, add }
+}
+
+t.test('receivers that fail at first get the alert and then its resolution', async (t) => {
+  const { jangada, node, add, notify } = await startLeader(t)
+  t.match((await jangada('alerts receivers ls')).err, 'alerts are sent to nobody')
+  const [webhook, slack] = [await startWebhook(t, [503, 0]), await startWebhook(t, [429])]
+  const smtp = await startMailServer(t, [451])
+  await add('pager --type webhook', webhook.url)
+  await add('chat --type slack', slack.url)
+  await add(
+    `mail --type email --smtp ${smtp.url} --from j@example.com --to a@example.com --to b@example.com`,
+  )
+  notify('firing')
+  notify('resolved')
+  while ((await node.store.range(notifications.range, 'local')).items.length > 0)
+    await new Promise(setImmediate)
+
+  const payloads = webhook.requests.map(({ body }) => JSON.parse(body))
+  t.same(
+    payloads.map(({ status }) => status),
+    ['firing', 'firing', 'firing', 'resolved'],
+  )
+  t.equal(new Set(webhook.requests.map(({ headers }) => headers['idempotency-key'])).size, 2)
+  const labels = { alertname: 'JangadaMachineLost', severity: 'critical', machine: 'n2' }
+  t.match(payloads[2], {
+    version: '4',
+    receiver: 'pager',
+    commonLabels: labels,
+    alerts: [
+      {
+        labels,
+        startsAt: '2026-01-01T00:00:00.000Z',
+        endsAt: '0001-01-01T00:00:00Z',
+        fingerprint: /^[0-9a-f]{16}$/,
+      },
+    ],
+  })
+  t.match(payloads[3].alerts, [{ fingerprint: payloads[2].alerts[0].fingerprint, endsAt: /^20/ }])
+  t.match(
+    slack.requests.slice(1).map(({ body }) => JSON.parse(body)),
+    [
+      {
+        text: '[FIRING] n2 is lost',
+        attachments: [{ color: 'danger', text: 'Next: check &lt;!channel&gt;' }],
+      },
+      { text: '[RESOLVED] n2 is lost', attachments: [{ color: 'good' }] },
+    ],
+  )
+  const subjects = smtp.messages.map(({ text }) => /^Subject: (.*)\r$/m.exec(text)?.[1])
+  t.same(subjects, ['[FIRING] n2 is lost', '[FIRING] n2 is lost', '[RESOLVED] n2 is lost'])
+  t.same(smtp.messages[1]?.to, ['a@example.com', 'b@example.com'])
+  t.match(
+    (await jangada('alerts receivers ls')).out,
+    /mail +email +a@example.com,b@example.com +\ds ago +0 +-\n/,
+  )
+})
+
+t.test('a test tells why it failed, and no output or record has a secret', async (t) => {
+  const { jangada, node, add } = await startLeader(t)
+  const webhook = await startWebhook(t, [404])
+  const smtp = await startMailServer(t, [], { disabledCommands: ['STARTTLS'] })
+  const email = '--type email --from j@example.com --to a@example.com --username j --smtp'
+  const results = [
+    await add('pager --type webhook', webhook.url),
+    await jangada('alerts receivers test pager'),
+    await jangada('alerts receivers test pager'),
+    await add(`mail ${email} ${smtp.url}`, mailPassword),
+    await jangada('alerts receivers test mail'),
+    await add('other --type slack', 'ftp://example.com/s3cr3t'),
+    await add(`other ${email} smtp://j:s3cr3t@example.com`, mailPassword),
+    await add(`${webhook.url} --type slack`, webhook.url),
+    await jangada('alerts receivers rm none'),
+  ]
+  t.same(
+    results.map(({ code }) => code),
+    [0, 1, 0, 0, 1, 2, 2, 2, 1],
+  )
+  t.match(results[1]?.err, 'the receiver pager did not get the test: HTTP 404')
+  t.same(
+    webhook.requests.slice(1).map(({ body }) => JSON.parse(body).status),
+    ['firing', 'resolved'],
+  )
+  const malformed = await node.ask('PUT', '/v1/receivers/x', { kind: 'email', url: webhook.url })
+  t.equal(malformed.status, 400)
+  for (const line of [
+    'alerts receivers ls --json',
+    'events --json',
+    'audit --json',
+    'status --json',
+  ])
+    results.push(await jangada(line))
+  const { items } = await node.store.range({ key: '/', rangeEnd: '0' }, 'local')
+  const stored = items.map(({ value }) => fromUtf8(value))
+  t.notMatch(JSON.stringify([results, malformed.text, stored]), 's3cr3t')
+  t.match((await jangada('alerts receivers rm pager')).out, 'Receiver pager removed')
+  t.match((await jangada('events')).out, /root on n1 +the receiver pager was removed/)
+})
+
+t.test('each client sees the alerts that its rights allow', async (t) => {
+  const { jangada, node } = await makeTestCluster(t)
+  t.match((await jangada('alerts')).err, 'no alert fires')
+  for (const alert of [lost, failing('mine.service'), failing('other.service')])
+    node.store.put(alerts.put(alert, alert.rule, alert.subject))
+  t.match(
+    (await jangada('alerts')).out,
+    /^SINCE.*\n.*critical +JangadaMachineLost +n2 is lost\n.*mine.service is failing\n/,
+  )
+  t.match((await jangada('alerts --full')).out, 'Next: logs')
+  const as = async (rights: string, line: string) => {
+    const token = (await jangada(`token create ${rights}`)).out.trim()
+    return jangada(`${line} --token-file -`, { terminal: pipedTerminal(token) })
+  }
+  t.match((await as('--scope monitor', 'alerts --full')).out, /^(?![^]*Next)[^]*n2 is lost/)
+  t.equal(
+    (await as('--scope read --units mine*', 'alerts --no-legend --fields problem')).out,
+    'mine.service is failing\n',
+  )
+  t.match((await as('--scope deploy', 'alerts receivers ls')).err, 'JGD_FORBIDDEN')
+})
