@@ -186,7 +186,7 @@ export class LogDecoder {
     const bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
     const lines: OutputLine[] = []
     let at = 0
-    for (;;) {
+    while (at < bytes.length) {
       const start = this.#hasTerminal ? at : at + headerBytes
       const end = this.#endOfMessage(bytes, start)
       if (end > bytes.length) break

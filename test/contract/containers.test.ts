@@ -42,13 +42,14 @@ async function linksSocket(t: Test, socketPath: string): Promise<void> {
     Image: 'busybox:jangada',
     Cmd: ['readlink', '/missing/directory/docker.sock'],
     Labels: { linked: 'yes' },
+    Tty: true,
     ExposedPorts: { '8000/tcp': {}, '53/udp': {}, '443/tcp': {} },
   })
   const server = socketServer('/unused', new DockerConnection({ socketPath }))
   await server.linkInContainer(id, '/missing/directory/docker.sock', '/.jangada/docker.sock')
   await engine.start(id)
   const output = engine.logs(id, { tail: 1, follow: true }, new AbortController().signal)
-  t.match(await allLines(output), [{ text: '/.jangada/docker.sock', stream: 'stdout' }])
+  t.match(await allLines(output), [{ text: '/.jangada/docker.sock\r', stream: 'stdout' }])
   t.same((await engine.list('linked', 'yes'))[0]?.exposedPorts, [443, 8000])
   await engine.remove(id)
 }

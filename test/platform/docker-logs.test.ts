@@ -1,4 +1,5 @@
 /** The formats of Docker's logs and of the journal. `test/contract` reads the logs of a real engine. */
+import fc from 'fast-check'
 import t from 'tap'
 import { lineLengthMax, type OutputLine } from '../../src/base/output-lines.ts'
 import { LogDecoder } from '../../src/platform/docker-logs.ts'
@@ -61,6 +62,29 @@ t.test('the long line of a terminal is joined, and a very long line is divided',
       ],
     )
   }
+})
+
+t.test('the output of a terminal is decoded, wherever the chunks end', async (t) => {
+  const bytes = Buffer.from(`${stamp(1000)}one\r\n${stamp(2000)}\n`)
+  for (const chunkBytes of [1, 7, bytes.length]) {
+    t.match(decode(true, bytes, chunkBytes), [{ text: /^one\r$/ }, { text: /^$/ }])
+  }
+  t.same(new LogDecoder(true).push(Buffer.alloc(0)), [])
+})
+
+t.test('any bytes are decoded without an error or an endless loop', async (t) => {
+  const piece = fc.oneof(fc.constantFrom(stamp(1), '\n', '\0\0\0\0', '\u0001\0\0\0'), fc.string())
+  fc.assert(
+    fc.property(
+      fc.boolean(),
+      fc.array(piece),
+      fc.integer({ min: 1, max: 50 }),
+      (hasTerminal, pieces, size) => {
+        decode(hasTerminal, Buffer.from(pieces.join('')), size)
+      },
+    ),
+  )
+  t.pass()
 })
 
 t.test('entries of the journal become lines that can be told apart', async (t) => {
