@@ -63,7 +63,9 @@ export async function startMailServer(
       else done(new Error(`${password} is wrong`))
     },
     onData: (stream, { envelope, secure }, done) => {
-      void text(stream).then((content) => {
+      let content = ''
+      stream.on('data', (chunk: Buffer) => (content += chunk.toString()))
+      stream.on('end', () => {
         const responseCode = failures[messages.length]
         messages.push({
           to: envelope.rcptTo.map(({ address }) => address),

@@ -1,0 +1,19 @@
+import t from 'tap'
+import {
+  initialFillingState,
+  updateDiskFilling,
+} from '../../../src/core/conditions/disk-filling-up.ts'
+
+t.test('a disk fills up from 90 % until it is below 87 %, with one message', async (t) => {
+  let state = initialFillingState
+  const messageAt = (bytesPercent: number, inodesPercent = 0): string | undefined => {
+    state = updateDiskFilling(state, { path: '/data', bytesPercent, inodesPercent }, 0, 'n1')
+    return state.finding?.message
+  }
+  t.equal(messageAt(89), undefined)
+  const first = messageAt(90)
+  t.match(first, /^90 % of the space .*du -xsh \/data/)
+  t.same([messageAt(94), messageAt(87)], [first, first], 'a new measurement causes no write')
+  t.equal(messageAt(86), undefined)
+  t.match(messageAt(10, 91), /^91 % of the inodes .*du --inodes/)
+})
