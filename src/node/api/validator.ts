@@ -65,7 +65,10 @@ export function compileSchema({
     if (!isQuery) {
       return { error: badRequest(`the body is not valid: ${path || 'it'} ${message}`) }
     }
-    const [name, property] = properties.find(([key]) => path === `/${key}`) ?? [path, {}]
+    const [name, property] = properties.find(([key]) => path === `/${key}`) ?? [
+      path || 'the query',
+      {},
+    ]
     return { error: badRequest(`${name} ${describe(property) ?? message}`) }
   }
 }

@@ -1,9 +1,10 @@
 /** Tokens: creates them, lists them without their secrets, revokes them. */
 import * as Type from 'typebox'
-import { type TokenRecord, tokenSchema as recordSchema } from '../../../core/records/schemas.ts'
+import type { TokenRecord } from '../../../core/records/schemas.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { createToken, deleteToken, listTokens } from '../../enrol/tokens.ts'
 import {
+  rightsFields,
   type TokenCreated,
   tokenCreatedSchema,
   type TokenRow,
@@ -24,8 +25,8 @@ const requestSchema = Type.Object({
   }),
   privileged: Type.Optional(Type.Boolean()),
   hostUnits: Type.Optional(Type.Boolean()),
-  units: recordSchema.properties.units,
-  machines: recordSchema.properties.machines,
+  units: rightsFields.units,
+  machines: rightsFields.machines,
   roleCeiling: Type.Optional(
     Type.Enum(['worker', 'voter'], { description: 'For the machines that join with the token.' }),
   ),

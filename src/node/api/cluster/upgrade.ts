@@ -71,10 +71,7 @@ const binaryBytesMax = 2 * 1024 ** 3
 const intervalMsMax = 7 * 86_400_000
 
 const startQuery = Type.Object({
-  sha256: Type.String({
-    default: '',
-    description: 'The SHA-256 of the body, in lower-case hex. It is required.',
-  }),
+  sha256: Type.String({ description: 'The SHA-256 of the body, in lower-case hex.' }),
   size: Type.Integer({
     minimum: 1,
     maximum: binaryBytesMax,

@@ -1,10 +1,11 @@
 /** Users with certificates: adds, lists and removes them. */
 import * as Type from 'typebox'
 import { users } from '../../../core/records/keyspace.ts'
-import { type UserRecord, userSchema } from '../../../core/records/schemas.ts'
+import type { UserRecord } from '../../../core/records/schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { addUser, deleteUser } from '../../enrol/users.ts'
 import {
+  rightsFields,
   type UserCreated,
   userCreatedSchema,
   type UserRow,
@@ -20,7 +21,7 @@ import { removedSchema } from '../operation-answers.ts'
 
 const userLifetimeMs = 90 * 24 * 3_600_000
 
-const { units, machines } = userSchema.properties
+const { units, machines } = rightsFields
 const requestSchema = Type.Object({
   name: Type.String(),
   scope: Type.Optional(Type.Enum(['monitor', 'read', 'deploy', 'admin'])),

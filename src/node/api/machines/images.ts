@@ -16,10 +16,7 @@ import { type Route, route, uploadOf } from '../route.ts'
 import { imagesAnswerSchema, removedSchema } from '../operation-answers.ts'
 
 const importQuery = Type.Object({
-  sha256: Type.String({
-    default: '',
-    description: 'The SHA-256 of the body, in lower-case hex. It is required.',
-  }),
+  sha256: Type.String({ description: 'The SHA-256 of the body, in lower-case hex.' }),
   name: Type.Optional(
     Type.String({ maxLength: 64, description: "Overrides the name in the image's manifest." }),
   ),
