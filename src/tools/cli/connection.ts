@@ -37,10 +37,8 @@ export interface Connection {
 export async function chooseConnection(args: ConnectionArguments): Promise<Connection> {
   const chosen = await chooseNode(args)
   const hasOption = (args['token-file'] ?? args['cert-file']) !== undefined
-  // `--context` is an option, so its credentials come before those in variables.
-  if (chosen.chosenBy === '--context' && chosen.credentials !== undefined && !hasOption) {
-    return chosen
-  }
+  // With `--context`, variables do not count. They may belong to another cluster, and a socket checks no pin.
+  if (chosen.chosenBy === '--context' && !hasOption) return chosen
   const given = await readGivenCredentials(args, chosen.endpoint)
   return { ...chosen, credentials: given ?? chosen.credentials }
 }

@@ -97,6 +97,17 @@ t.test('the token of a context goes only to the endpoint of that context', async
   t.notOk(JSON.stringify(targets).includes(parseToken(prod.token)?.secret ?? ''))
 })
 
+t.test('with --context, the token in a variable does not reach a socket', async (t) => {
+  const { jangada, socket, prod, withVariables } = await setUp(t)
+  const targets: NodeTarget[] = []
+  const openNode = (target: NodeTarget) => (targets.push(target), openHttpClient(target))
+  const variables = withVariables({ token: prod.token })
+  t.match(await jangada('machines --context local', { openNode, ...variables }), { code: 0 })
+  t.same(targets, [{ kind: 'socket', path: socket }])
+  const added = await jangada(`context add again --endpoint ${prod.endpoint}`, variables)
+  t.match(added.out, `saved (credentials: token ${parseToken(prod.token)?.id})`)
+})
+
 t.test('a command that changes something names its cluster first, and once', async (t) => {
   const { jangada, files, prod, lab, withVariables } = await setUp(t)
   simulateAgents(t, prod.node)
@@ -207,6 +218,7 @@ t.test('a missing or damaged context is an error, never another cluster', async 
   for (const text of [prod.token, '{"v":2,"endpoint":"h"}', 'null']) {
     writeFileSync(file, text)
     t.match(await whoAnswers(), /^jangada: \S+prod.json is damaged, or a newer release/)
+    t.match(await jangada('context ls'), { code: 0, out: /lab.*\nprod .*cannot be read/ })
   }
   rmSync(file)
   t.match(await whoAnswers(), /the context "prod" does not exist/)

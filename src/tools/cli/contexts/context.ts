@@ -73,8 +73,11 @@ const add = defineCommand({
     if (args.check) await new NodeClient(async () => client, environment).getVersion()
     const saved = { ...connection, name }
     await saveContext(configFiles, saved)
-    if (args.json) printJson(environment, { name, ...publicFields(environment, saved) })
-    else environment.printLines([`Context ${name} saved`, `next: jangada context use ${name}`])
+    const fields = publicFields(environment, saved)
+    // The credentials may come from a variable that the user has forgotten.
+    const summary = `Context ${name} saved (credentials: ${fields.credentials ?? 'none'})`
+    if (args.json) printJson(environment, { name, ...fields })
+    else environment.printLines([summary, `next: jangada context use ${name}`])
   },
 })
 
@@ -138,7 +141,10 @@ const ls = defineCommand({
     const chosen = await chooseNode(args).catch(() => undefined)
     const contexts: ContextRow[] = []
     for (const name of await contextNames(environment.configFiles)) {
-      const fields = publicFields(environment, await readContext(environment.configFiles, name))
+      const fields = await readContext(environment.configFiles, name).then(
+        (saved) => publicFields(environment, saved),
+        () => ({ endpoint: '(cannot be read)', credentials: null }),
+      )
       contexts.push({ name, isCurrent: name === chosen?.context, ...fields })
     }
     if (args.json) printJson(environment, { contexts })
