@@ -68,9 +68,7 @@ export class CheckedApi {
 
   /** The ids of the operations that have not answered with success yet. */
   get withoutSuccess(): readonly string[] {
-    return this.operations.flatMap(({ operationId: id = '' }) =>
-      this.#succeeded.has(id) ? [] : id,
-    )
+    return this.operations.flatMap(({ operationId: id }) => (this.#succeeded.has(id) ? [] : id))
   }
 
   /** Rejects when the request or the answer differs from the document, or the status from `call.status`. */

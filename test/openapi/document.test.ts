@@ -9,6 +9,7 @@ import type { UpgradeAnswer } from '../../src/node/api/operation-answers.ts'
 import type * as generated from '../../src/tools/cli/generated/api.ts'
 import { Components } from '../../src/node/api/openapi/components.ts'
 import { makeNode } from '../node/api/fixture.ts'
+import { readSources } from '../tidy/source.ts'
 import { CheckedApi, operationsOf } from './checked-api.ts'
 import { clientFile, clientSourceOf, readDocument } from './client-source.ts'
 
@@ -48,6 +49,10 @@ t.test('the document has every route of the API, and no pages', async (t) => {
     [],
     'operation ids are unique',
   )
+  const undescribed = operations.flatMap(({ operationId, parameters }) =>
+    parameters.flatMap(({ name, description }) => (description ? [] : `${operationId}: ${name}`)),
+  )
+  t.same(undescribed, [], 'every parameter has a description')
 })
 
 t.test('an operation states its scope, its parameters and its answers', async (t) => {
@@ -102,4 +107,15 @@ t.test('the generated types accept the answers of the handlers', async (t) => {
 t.test("the CLI's client is up to date", async (t) => {
   const source = await clientSourceOf(await readDocument())
   t.ok(source === readFileSync(clientFile, 'utf8'), 'if this fails, run "npm run generate"')
+})
+
+t.test('the CLI contains no path of the API outside of its generated client', async (t) => {
+  const found = readSources('src/tools/cli', '.ts').filter(
+    ({ path, text }) =>
+      !path.includes('/generated/') && /[(=?:,]\s*['`]\/(v1\/|status\b)/.test(text),
+  )
+  t.same(
+    found.map(({ path }) => path),
+    [],
+  )
 })

@@ -242,7 +242,7 @@ await t.test('each operation refuses a client without the scope that it declares
     deploy: await tokenOf('read'),
     admin: await tokenOf('deploy'),
   }
-  for (const { operationId = '', security } of api.operations) {
+  for (const { operationId, security } of api.operations) {
     const scope = security[0]?.['token']?.[0]
     if (scope === undefined) continue
     const token = lowerTokens[scope]

@@ -127,13 +127,11 @@ export interface RouteSchema<
   Answers extends Responses = Responses,
 > {
   /** The name of the operation in the API document and in generated clients, such as `listUnits`. It never changes. */
-  readonly operationId?: string
+  readonly operationId: string
   /** One line for the API's reference. */
   readonly summary: string
   /** More about the operation, in Markdown. */
   readonly description?: string
-  /** Leaves the route out of the API document. This is for pages and files, which are no API. */
-  readonly hide?: true
   readonly querystring?: Query
   /** With `content`, a body of another type is not checked. */
   readonly body?:
@@ -146,7 +144,15 @@ export interface RouteSchema<
    * See `responses.ts`. The field is not fastify's `response`, for which fastify would compile serializers at the
    * start, and silently drop the fields that a schema lacks.
    */
-  readonly responses?: Answers
+  readonly responses: Answers
+}
+
+/** A route for pages or files. They are no API, so the API document leaves the route out. */
+export interface HiddenSchema<Query extends TSchema, Body extends TSchema> extends Pick<
+  RouteSchema<Query, Body>,
+  'summary' | 'description' | 'querystring' | 'body'
+> {
+  readonly hide: true
 }
 
 type Awaitable<T> = T | Promise<T>
@@ -186,7 +192,7 @@ export interface Route<
    * bytes, before it has arrived completely. `text`: any body is passed on as text.
    */
   readonly bodyFormat?: 'json' | 'bytes' | 'text'
-  readonly schema: RouteSchema<Query, Body, Answers>
+  readonly schema: RouteSchema<Query, Body, Answers> | HiddenSchema<Query, Body>
   handler(
     request: ApiRequest<Url, Query, Body>,
     reply: ApiReply,

@@ -45,14 +45,6 @@ export class NodeClient extends Operations {
     return response.chunks
   }
 
-  get<T>(path: string): Promise<T> {
-    return this.requestJson({ method: 'GET', path })
-  }
-
-  stream(path: string): Promise<AsyncIterable<Uint8Array>> {
-    return this.requestStream({ method: 'GET', path })
-  }
-
   async #send({ method, path, query = {}, body }: OperationRequest): Promise<ClientResponse> {
     this.#http ??= this.#open()
     return (await this.#http).request({

@@ -123,6 +123,8 @@ t.test('a transaction is read from a file', async (t) => {
   t.match(await jangada('kv txn -'), { code: 0 }, 'it is also read from standard input')
   files.set('bad.json', '{')
   t.match(await jangada('kv txn bad.json'), { code: 2, err: /bad\.json is not valid JSON/ })
+  files.set('null.json', 'null')
+  t.match(await jangada('kv txn null.json'), { code: 2, err: /does not contain a JSON object/ })
   t.match(await jangada('kv txn nothing.json'), { code: 2, err: /nothing\.json does not exist/ })
 })
 

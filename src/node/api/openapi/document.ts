@@ -1,7 +1,7 @@
 /** Generates the OpenAPI 3.1 document (https://spec.openapis.org/oas/v3.1.1) from the routes. */
 import type { TSchema } from 'typebox'
 import { bytes, type Content } from '../responses.ts'
-import type { Route, RouteGroup } from '../route.ts'
+import type { Route, RouteGroup, RouteSchema } from '../route.ts'
 import { Components, type JsonSchema, mapValues } from './components.ts'
 
 export interface Parameter {
@@ -15,7 +15,7 @@ export interface Parameter {
 type MediaTypes = Readonly<Record<string, { readonly schema: JsonSchema }>>
 
 export interface Operation {
-  readonly operationId: string | undefined
+  readonly operationId: string
   readonly summary: string
   readonly description: string
   readonly tags: readonly string[]
@@ -80,6 +80,10 @@ const pathParameters: Readonly<Record<string, string>> = {
   secrets: 'The name of the secret.',
 }
 
+type DocumentedRoute = Route & { readonly schema: RouteSchema }
+
+const isDocumented = (route: Route): route is DocumentedRoute => !('hide' in route.schema)
+
 /** Yields after each operation, because the whole takes longer than the interval of heartbeats. */
 export function* documentInParts(
   groups: readonly RouteGroup[],
@@ -88,7 +92,7 @@ export function* documentInParts(
   const components = new Components()
   const paths: Record<string, Record<string, Operation>> = {}
   for (const group of groups) {
-    for (const route of group.routes.filter(({ schema }) => schema.hide !== true)) {
+    for (const route of group.routes.filter(isDocumented)) {
       const path = group.prefix + route.url.replaceAll(/:(\w+)/g, '{$1}')
       const operation = operationOf(group, route, components)
       paths[path] = { ...paths[path], [route.method.toLowerCase()]: operation }
@@ -114,7 +118,7 @@ export function* documentInParts(
   }
 }
 
-function operationOf(group: RouteGroup, route: Route, components: Components): Operation {
+function operationOf(group: RouteGroup, route: DocumentedRoute, components: Components): Operation {
   const { operationId, summary, description, querystring, headerParameters } = route.schema
   const responses = { ...route.schema.responses, default: group.errorSchema }
   const requestBody = requestBodyOf(route, components)
@@ -182,7 +186,7 @@ function parametersOf(
 }
 
 function requestBodyOf(
-  { schema: { operationId = '', body, bodyCheckedByHandler }, bodyFormat }: Route,
+  { schema: { operationId, body, bodyCheckedByHandler }, bodyFormat }: DocumentedRoute,
   components: Components,
 ): Operation['requestBody'] {
   const declared = body ?? bodyCheckedByHandler

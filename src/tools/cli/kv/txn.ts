@@ -39,11 +39,14 @@ export const txn = defineCommand({
 
 /** The node checks the content. */
 function parseJson(file: string, text: string): RunTransactionRequest {
+  let value: unknown
   try {
-    return JSON.parse(text) as RunTransactionRequest
+    value = JSON.parse(text)
   } catch (error) {
     throw usageError(`${file} is not valid JSON: ${String(error)}`)
   }
+  if (typeof value === 'object' && value !== null) return value
+  throw usageError(`${file} does not contain a JSON object`, 'jangada kv txn --help')
 }
 
 function resultLines({ succeeded, revision, results }: KvTxnAnswer): string[] {
