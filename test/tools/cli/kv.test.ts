@@ -190,12 +190,14 @@ t.test('a watch prints changes until Ctrl-C, and continues after a lost connecti
       lines.push(...text.trimEnd().split('\n'))
       onLine()
     },
-    openNode: (target) => {
-      connections += 1
-      const client = openHttpClient(target)
-      if (connections > 1) return client
-      return { request: async (request) => cutAfterFirstChange(await client.request(request)) }
-    },
+    // Each request has a connection of its own.
+    openNode: (target) => ({
+      request: async (request) => {
+        connections += 1
+        const response = await openHttpClient(target).request(request)
+        return connections > 1 ? response : cutAfterFirstChange(response)
+      },
+    }),
   })
   await jangada('kv put app/a 1')
   await untilLines(1)
