@@ -78,6 +78,7 @@ const pathParameters: Readonly<Record<string, string>> = {
   volumes: 'The name of the volume.',
   registries: 'The host of the registry, with its port if it has one.',
   secrets: 'The name of the secret.',
+  receivers: 'The name of the receiver of alerts.',
 }
 
 type DocumentedRoute = Route & { readonly schema: RouteSchema }

@@ -27,10 +27,12 @@ export interface AddUserRequest {
   privileged?: boolean
   hostUnits?: boolean
   /**
+   * Patterns of unit names. If set, access is limited to matching units.
    * @maxItems 64
    * @minItems 1
    */
   units?: readonly string[]
+  /** The allowed values of each label. If set, access is limited to matching machines. */
   machines?: Record<string, readonly string[]>
   /**
    * The lifetime of the certificate. The default is 90 days.
@@ -381,10 +383,12 @@ export interface CreateTokenRequest {
   privileged?: boolean
   hostUnits?: boolean
   /**
+   * Patterns of unit names. If set, access is limited to matching units.
    * @maxItems 64
    * @minItems 1
    */
   units?: readonly string[]
+  /** The allowed values of each label. If set, access is limited to matching machines. */
   machines?: Record<string, readonly string[]>
   /** For the machines that join with the token. */
   roleCeiling?: 'worker' | 'voter'
@@ -3478,12 +3482,9 @@ export abstract class Operations {
   /** Imports a system image. */
   importImage(
     body: AsyncIterable<Uint8Array>,
-    query?: Loose<{
-      /**
-       * The SHA-256 of the body, in lower-case hex. It is required.
-       * @default ""
-       */
-      sha256?: string
+    query: Loose<{
+      /** The SHA-256 of the body, in lower-case hex. */
+      sha256: string
       /**
        * Overrides the name in the image's manifest.
        * @maxLength 64
@@ -3526,11 +3527,8 @@ export abstract class Operations {
   startUpgrade(
     body: AsyncIterable<Uint8Array>,
     query: Loose<{
-      /**
-       * The SHA-256 of the body, in lower-case hex. It is required.
-       * @default ""
-       */
-      sha256?: string
+      /** The SHA-256 of the body, in lower-case hex. */
+      sha256: string
       /**
        * The size of the body, in bytes.
        * @min 1
@@ -3580,11 +3578,8 @@ export abstract class Operations {
   startImageUpgrade(
     body: AsyncIterable<Uint8Array>,
     query: Loose<{
-      /**
-       * The SHA-256 of the body, in lower-case hex. It is required.
-       * @default ""
-       */
-      sha256?: string
+      /** The SHA-256 of the body, in lower-case hex. */
+      sha256: string
       /**
        * The name of the system image.
        * @maxLength 64
