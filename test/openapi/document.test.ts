@@ -96,13 +96,16 @@ t.test('the check of answers notices each difference from the document', async (
   t.ok(event.withoutSuccess.includes('watchKeys'))
 })
 
-t.test('the generated types accept the answers of the handlers', async (t) => {
-  // The compiler makes this check. The generator has been seen to drop the null of a field without a warning.
-  const accepts = <Generated, _Answer extends Generated>(): boolean => true
-  t.ok(accepts<generated.StatusReport, StatusReport>())
-  t.ok(accepts<generated.MachinesAnswer, MachinesAnswer>())
-  t.ok(accepts<generated.UpgradeAnswer, UpgradeAnswer>())
-})
+/**
+ * The compiler checks that the generated types accept the answers of the handlers. For some schemas, the generator
+ * drops the null of a field without a warning.
+ */
+type Accepts<Generated, Answer extends Generated> = Answer
+export type CheckedAnswers = [
+  Accepts<generated.StatusReport, StatusReport>,
+  Accepts<generated.MachinesAnswer, MachinesAnswer>,
+  Accepts<generated.UpgradeAnswer, UpgradeAnswer>,
+]
 
 t.test("the CLI's client is up to date", async (t) => {
   const source = await clientSourceOf(await readDocument())
