@@ -10,6 +10,7 @@ const incremental = ['--incremental', '--tsBuildInfoFile', inRoot('.cache/types.
 const formatCache = ['--cache', '--cache-location', inRoot('.cache/prettier.json')]
 const checks = {
   types: [bin('typescript/bin/tsc'), '--noEmit', '-p', '.', ...incremental],
+  browser: [bin('typescript/bin/tsc'), '--noEmit', '-p', 'src/dashboard'],
   lint: [bin('oxlint/bin/oxlint'), '--type-aware', '--deny-warnings'],
   format: [bin('prettier/bin/prettier.cjs'), '--check', ...formatCache, '--log-level=warn', '.'],
   docs: [inRoot('scripts/docs-site/build.mjs')],

@@ -86,6 +86,7 @@ const groups = [
       'test/scenarios/fleet',
       'test/scenarios/',
       'test/docs/real-',
+      'test/dashboard/',
       'test/tools/rack/',
       'test/grub/',
       'test/node/boot/real-',

@@ -99,6 +99,7 @@ const impureCalls =
 t.test('only the platform reads time, randomness and environment variables', (t) => {
   const found = sources
     .filter(({ path: file }) => folderOf(file) !== 'platform' && file !== 'src/main.ts')
+    .filter(({ path: file }) => !file.startsWith('src/dashboard/browser/'))
     .flatMap(({ path: file, code }) => {
       const word = impureCalls.exec(code)?.[0]
       return word === undefined ? [] : [`${file}: ${word}`]

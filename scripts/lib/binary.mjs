@@ -8,6 +8,7 @@ import path from 'node:path'
 import { UserError, capture, filesUnder, hashOf, inRoot, pinnedNode } from './project.mjs'
 import { root, say, seconds } from './project.mjs'
 import { bundle } from './bundle.mjs'
+import { buildDashboard } from './dashboard.mjs'
 import { buildDocsSite } from './docs-site.mjs'
 import { loaders } from './loaders.mjs'
 import { staticAssets } from './static-files.mjs'
@@ -51,8 +52,8 @@ export const bundleContentsFile = path.join(buildDirectory, 'bundle.json')
 
 /** Builds dist/jangada, unless it was already built from exactly these inputs. Resolves to its path. */
 export async function buildBinary() {
-  await buildDocsSite()
-  const assets = { ...assetFiles(), ...staticAssets('docs') }
+  await Promise.all([buildDocsSite(), buildDashboard()])
+  const assets = { ...assetFiles(), ...staticAssets('docs'), ...staticAssets('dashboard') }
   const inputs = hashOf([...sourceFiles(), ...Object.values(assets)], Object.keys(assets).join())
   if (
     existsSync(output) &&

@@ -7,6 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { Contrib, Enums, Models, Serialize, Spec } from '@cyclonedx/cyclonedx-library'
 import { bundleContentsFile, nativeKoffi } from './binary.mjs'
+import { dashboardContentsFile } from './dashboard.mjs'
 import { loaders, signedLoadersDirectory, signedLoadersRelease } from './loaders.mjs'
 import { capture, inRoot } from './project.mjs'
 
@@ -50,11 +51,13 @@ function writeSbom(file, output, components) {
 
 const sha256 = (file) => createHash('sha256').update(readFileSync(file)).digest('hex')
 
-/** The npm packages of which at least one byte is in the bundle, and the native part of koffi. */
+/** The npm packages of which at least one byte is in the bundle or the dashboard, and the native part of koffi. */
 function bundledPackages() {
-  const { outputs } = JSON.parse(readFileSync(bundleContentsFile, 'utf8'))
+  const outputs = [bundleContentsFile, dashboardContentsFile].flatMap((file) =>
+    Object.values(JSON.parse(readFileSync(file, 'utf8')).outputs),
+  )
   const directories = new Set([nativeKoffi])
-  for (const { inputs } of Object.values(outputs)) {
+  for (const { inputs } of outputs) {
     for (const [file, { bytesInOutput }] of Object.entries(inputs)) {
       const directory = /^(.*\/)?node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0]
       if (directory !== undefined && bytesInOutput > 0) directories.add(directory)

@@ -52,6 +52,7 @@ import { EarlyOptimization } from '../platform/early-optimization.ts'
 import { watchLoopDelay } from '../platform/loop-delay.ts'
 import { openMetrics, type MetricsRegistry } from '../platform/metrics.ts'
 import { type TlsStreams, tlsStreams } from '../platform/streams.ts'
+import { loadRenderer } from '../platform/dashboard.ts'
 import { embeddedStaticFiles } from '../platform/static-files.ts'
 import { systemSyslog } from '../platform/syslog.ts'
 import { version } from '../platform/version.ts'
@@ -238,6 +239,7 @@ export class RunningNode {
       blobs,
       builds: engine.builds,
       staticFiles: embeddedStaticFiles(),
+      dashboard: { loadRenderer, stopSignal: this.#stopController.signal },
       importImage: imageImport(core, images),
       apiForwarder: () => (core.isOnRestrictedWorker ? this.#apiForwarder : undefined),
     })

@@ -14,6 +14,7 @@ import type {
 import { JangadaError } from '../base/errors.ts'
 import type { Api, RouteGroup } from '../node/api/api.ts'
 import type { ApiClient, ApiListener, ApiReply, Caller, Route } from '../node/api/route.ts'
+import { crossOriginError } from './cross-origin.ts'
 import { toSlices } from './http-answers.ts'
 
 declare module 'fastify' {
@@ -90,7 +91,7 @@ export async function registerApi(
   app.decorateReply('stream', streamOf)
   app.addHook('onRequest', (request, reply, done) => {
     request.client = clientOf(request, reply)
-    done()
+    done(crossOriginError(request.method, request.headers))
   })
   for (const group of api.groups) {
     const routes = group.routes.filter((route) => isServedOn(listener, route))

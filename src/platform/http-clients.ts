@@ -47,7 +47,7 @@ export class HttpClients {
   readonly clientOf = ({ raw }: FastifyRequest, reply: FastifyReply): ApiClient => {
     const { socket, headers } = raw
     const signalOf = (): AbortSignal => this.#signalOf(reply.raw)
-    const bearer = /^Bearer +(\S+) *$/i.exec(headers.authorization ?? '')?.[1]
+    const bearer = tokenOf(headers.authorization ?? '')
     return {
       listener: this.#listener,
       address: plainAddress(socket.remoteAddress),
@@ -80,6 +80,16 @@ export class HttpClients {
     })
     return controller.signal
   }
+}
+
+/** A browser sends the token as the password of basic authentication (RFC 7617), with any user name. */
+function tokenOf(authorization: string): string | undefined {
+  const [, scheme, credentials] = /^(Bearer|Basic) +(\S+) *$/i.exec(authorization) ?? []
+  if (scheme?.toLowerCase() !== 'basic') return credentials
+  const text = Buffer.from(credentials ?? '', 'base64').toString()
+  const colon = text.indexOf(':')
+  // People also paste the token into the first field.
+  return text.slice(colon + 1).trim() || text.slice(0, colon).trim() || undefined
 }
 
 /** A client may connect without a certificate. If it sends one, it must be that of a user or of a machine. */

@@ -142,4 +142,5 @@ export const quickStories: readonly Story[] = [
   { page: 'docs/metrics.md', prepare: 'jangada start examples/hello@.service hello@1' },
   ...[logs, api, etcd, fleet, hostUnits, kv, boot, operations, security],
   { page: 'docs/alerts.md' },
+  { page: 'docs/dashboard.md' },
 ]

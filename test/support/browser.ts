@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import path from 'node:path'
-import { type Browser, launch, type Page } from 'puppeteer-core'
+import { type Browser, defaultArgs, launch, type Page } from 'puppeteer-core'
 
 /** The wrapper in `/usr/bin` does not pass SIGTERM on. */
 const executablePath = '/usr/lib/chromium/chromium-headless-shell'
@@ -13,16 +13,24 @@ export const screens = {
   phone: { width: 390, height: 844, deviceScaleFactor: 2, isMobile: true, hasTouch: true },
 } as const
 
-/** The browser accepts the certificates of any test cluster. Chromium's sandbox does not run as root. */
-export const launchBrowser = (): Promise<Browser> =>
-  launch({
-    executablePath,
+/**
+ * The browser accepts the certificates of any test cluster. `prefix` is a command that runs the browser, for example in
+ * the network of a rack.
+ */
+export async function launchBrowser(prefix: readonly string[] = []): Promise<Browser> {
+  // Chromium's sandbox does not run as root.
+  const flags = ['--no-sandbox', '--disable-gpu', '--font-render-hinting=none']
+  const allFlags = await defaultArgs({ headless: 'shell', args: flags })
+  return launch({
+    executablePath: '/usr/bin/env',
+    args: [...prefix, executablePath, ...allFlags],
+    ignoreDefaultArgs: true,
     headless: 'shell',
     pipe: true,
     acceptInsecureCerts: true,
     defaultViewport: screens.desktop,
-    args: ['--no-sandbox', '--disable-gpu', '--font-render-hinting=none'],
   })
+}
 
 export interface Tab {
   readonly page: Page

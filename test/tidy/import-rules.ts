@@ -41,6 +41,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
     folders: ['base', 'ports'],
     packages: [
       ...nodeBuiltins,
+      '#dashboard',
       'fastify',
       'dbus-native',
       'dns-packet',
@@ -54,6 +55,11 @@ export const importRules: Readonly<Record<string, Rule>> = {
       '@balena/dockerignore',
     ],
     types: ['node/api'],
+  },
+  // Of `node/api`, it imports only `dashboard/views.ts`, which imports nothing.
+  dashboard: {
+    folders: ['base', 'node/api'],
+    packages: ['preact', 'preact-render-to-string', 'uplot'],
   },
   'tools/*': {
     folders: ['base', 'ports', 'core', 'node', 'platform'],

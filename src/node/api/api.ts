@@ -43,6 +43,7 @@ import { unitWriteRoutes } from './units/writes.ts'
 import { auditedGroup, currentAuthor, recordingRevisions } from './audited.ts'
 import { authorize } from './auth.ts'
 import { codedError, notFound } from './errors.ts'
+import { dashboardRoutes } from './dashboard/routes.ts'
 import { fleetApi } from './fleet/fleet.ts'
 import type { ApiClient, Caller, RouteGroup, RouteRights } from './route.ts'
 import { upToDateMs } from '../replica/freshness-check.ts'
@@ -122,12 +123,14 @@ export function createApi(nodeContext: ApiContext): Api {
   const main: RouteGroup = {
     prefix: '',
     answersHead: true,
-    routes: [...routes, openApiRoute(context, () => groups)],
+    routes: [...routes, ...dashboardRoutes(context, routes), openApiRoute(context, () => groups)],
     errorSchema: errorAnswerSchema,
     notFound,
     toErrorBody: (error, request, reply) => {
       const coded = codedError(context, request, error)
       reply.code(coded.status)
+      // A browser then asks for a password, which is a token.
+      if (coded.status === 401) reply.headers({ 'www-authenticate': 'Basic realm="Jangada"' })
       return { error: coded.toBody() }
     },
   }

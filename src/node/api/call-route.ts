@@ -2,8 +2,8 @@
  * Calls a route without a web server: for a request that another machine has forwarded, and in the
  * simulation, which has no real sockets.
  */
-import type { Api } from './api.ts'
-import type { ApiClient, ApiReply, ApiRequest, Route, RouteGroup } from './route.ts'
+import type { ApiClient, ApiReply, ApiRequest, Caller, Route, RouteGroup } from './route.ts'
+import { compileSchema } from './validator.ts'
 
 export interface RouteCall extends Pick<ApiRequest, 'url' | 'headers' | 'body'> {
   readonly group: RouteGroup
@@ -25,13 +25,16 @@ export interface RouteAnswer {
 }
 
 /** Checks the rights and the schemas, as the web server does, and runs the handler. Never rejects. */
-export async function callRoute(api: Api, call: RouteCall): Promise<RouteAnswer> {
+export async function callRoute(
+  api: { authorize(client: ApiClient, route: Route): Promise<Caller> },
+  call: RouteCall,
+): Promise<RouteAnswer> {
   const { group, route, params, client, url, headers } = call
   const reply = new RecordedReply()
   try {
     const caller = await api.authorize(client, route)
-    const query = requireValid(api, 'querystring', route.schema.querystring, { ...call.query })
-    const body = requireValid(api, 'body', route.schema.body, call.body)
+    const query = requireValid('querystring', route.schema.querystring, { ...call.query })
+    const body = requireValid('body', route.schema.body, call.body)
     const { method } = route
     const request = { method, url, headers, client, caller, params, query, body }
     return reply.toAnswer(await route.handler(request, reply))
@@ -41,14 +44,14 @@ export async function callRoute(api: Api, call: RouteCall): Promise<RouteAnswer>
   }
 }
 
-function requireValid(
-  api: Api,
+/** The value with the schema's defaults. Throws JGD_BAD_REQUEST. */
+export function requireValid(
   httpPart: 'querystring' | 'body',
   schema: Route['schema']['body'],
   value: unknown,
 ): unknown {
   if (schema === undefined || 'content' in schema) return value
-  const result = api.compileSchema({ schema, httpPart })(value)
+  const result = compileSchema({ schema, httpPart })(value)
   if ('error' in result) throw result.error
   return result.value
 }

@@ -32,6 +32,7 @@ import type { UserCertificateRequest } from '../enrol/users.ts'
 import type { LogAccess } from '../logs/messages.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { SecretComparison } from '../secrets/secrets.ts'
+import type { Renderer } from './dashboard/views.ts'
 import type { Forwarding } from './route.ts'
 
 export interface ApiContext {
@@ -128,6 +129,11 @@ export interface ApiContext {
   readonly program?: Program
   /** The files for browsers. Absent only in tests. */
   readonly staticFiles?: StaticFiles
+  /** Absent in the simulation. `stopSignal` aborts when the node stops. */
+  readonly dashboard?: {
+    readonly loadRenderer: () => Promise<Renderer>
+    readonly stopSignal: AbortSignal
+  }
   /** Present on a node with a boot link. */
   readonly bootRoutes?: BootRoutes
   /**

@@ -18,7 +18,7 @@ export function notFound(
   return new JangadaError('JGD_NOT_FOUND', `${path} does not exist on this port`, {
     hint:
       listener === 'plain'
-        ? 'this port has /health, /status, /metrics and /openapi.json; the API is on port 7381 over TLS'
+        ? 'this port has the dashboard at /, and /docs, /health, /status, /metrics and /openapi.json; the API is on port 7381 over TLS'
         : 'all paths of the API begin with /v1/',
   })
 }

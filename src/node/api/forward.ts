@@ -32,6 +32,9 @@ const addressLengthMax = 64
  * Maximum number of concurrent requests per worker. Each unread response is held in memory.
  */
 const requestsMax = 256
+/** The part of these that clients without a token may use: different requests, and endless responses. */
+const openRequestsMax = 8
+const openStreamsMax = 16
 
 const text = Type.String({ maxLength: 65_536 })
 const texts = Type.Record(text, text)
@@ -84,8 +87,9 @@ export class ApiForwarder implements Forwarding {
   /** Request bodies that the voter has not fetched yet. Each has a random name that only its voter gets. */
   readonly #uploads = new Map<string, AsyncIterable<Uint8Array>>()
 
-  /** In-flight responses to requests that need no token, by route and content type. */
+  /** In-flight responses to requests that need no token, by route, content type and query. */
   readonly #openAnswers = new Map<string, Promise<OpenAnswer>>()
+  #openStreams = 0
 
   constructor(options: ApiForwarderOptions) {
     this.#options = options
@@ -113,7 +117,8 @@ export class ApiForwarder implements Forwarding {
   ): Promise<unknown> {
     const { client } = request
     if (route.access === 'open' && route.method === 'GET') {
-      return this.#forwardOpen(prefix, route, request, reply)
+      if (route.isEndless !== true) return this.#forwardOpen(prefix, route, request, reply)
+      this.#admitOpenStream(client.disconnectSignal)
     }
     const stream = uploadOf(request.body)
     const upload = stream === undefined ? undefined : toHex(this.#options.entropy().bytes(16))
@@ -153,15 +158,21 @@ export class ApiForwarder implements Forwarding {
    */
   async #forwardOpen(
     prefix: string,
-    { url }: Route,
-    { headers: { accept = '' } }: ApiRequest,
+    { url, schema }: Route,
+    { headers: { accept = '' }, query: anyQuery }: ApiRequest,
     reply: ApiReply,
   ): Promise<Uint8Array> {
     const type = /(^|,) *text\/html/.test(String(accept)) ? 'text/html' : '*/*'
-    const key = `${url} ${type}`
+    const query = schema.querystring === undefined ? {} : { ...(anyQuery as object) }
+    const key = `${url} ${type} ${JSON.stringify(query)}`
     let answer = this.#openAnswers.get(key)
     if (answer === undefined) {
-      answer = this.#requestOpen(prefix, url, type).finally(() => this.#openAnswers.delete(key))
+      // Routes without a query, such as `/status`, need no limit, and must not be refused because of the others.
+      const isFull = this.#openAnswers.size >= openRequestsMax
+      if (isFull && schema.querystring !== undefined) throw tooManyOpenRequestsError()
+      answer = this.#requestOpen(prefix, url, query, type).finally(() =>
+        this.#openAnswers.delete(key),
+      )
       this.#openAnswers.set(key, answer)
     }
     const { head, body } = await answer
@@ -169,13 +180,26 @@ export class ApiForwarder implements Forwarding {
     return body
   }
 
-  async #requestOpen(prefix: string, url: string, accept: string): Promise<OpenAnswer> {
+  /** Counts the stream until its client disconnects. Throws JGD_OVERLOADED. */
+  #admitOpenStream(disconnectSignal: AbortSignal): void {
+    disconnectSignal.throwIfAborted()
+    if (this.#openStreams >= openStreamsMax) throw tooManyOpenRequestsError()
+    this.#openStreams += 1
+    disconnectSignal.addEventListener('abort', () => (this.#openStreams -= 1), { once: true })
+  }
+
+  async #requestOpen(
+    prefix: string,
+    url: string,
+    query: ForwardedRequest['query'],
+    accept: string,
+  ): Promise<OpenAnswer> {
     const request: ForwardedRequest = {
       prefix,
       method: 'GET',
       route: url,
       params: {},
-      query: {},
+      query,
       headers: { accept },
       body: undefined,
       listener: 'plain',
@@ -273,6 +297,11 @@ export class ApiForwarder implements Forwarding {
     yield* answer.chunks ?? piecesOf(answer)
   }
 }
+
+const tooManyOpenRequestsError = (): JangadaError =>
+  new JangadaError('JGD_OVERLOADED', 'this worker forwards too many requests without a token', {
+    hint: 'send the request to a machine that may vote',
+  })
 
 /** The headers that routes read. */
 function textHeaders(headers: ApiRequest['headers']): Readonly<Record<string, string>> {

@@ -24,7 +24,7 @@ export interface ApiClient {
   readonly address: string
   /** The local address of the connection. It shows which link the client is on. */
   readonly localAddress: string
-  /** The text after `Bearer` in the Authorization header. */
+  /** The token: the text after `Bearer` in the Authorization header, or a browser's password. */
   readonly bearer?: string
   /**
    * The user that the client certificate names. The client has proven to hold the key. The API checks that
@@ -178,6 +178,8 @@ export interface Route<
    * request to a voter.
    */
   readonly isNeverForwarded?: true
+  /** The response of this `open` route never ends, so a restricted worker cannot share it among its clients. */
+  readonly isEndless?: true
   /** Whether the audit log records the requests. By default it records all except GET and HEAD. */
   readonly isAudited?: boolean
   /**

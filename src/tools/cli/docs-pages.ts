@@ -31,6 +31,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('operations', 'Operations', 'Operate a cluster; all error codes'),
   ],
   'Watch the cluster': [
+    page('dashboard', 'Dashboard', 'See the cluster in a browser, and act on it'),
     page('logs', 'Logs', 'Read, follow and forward the output of units'),
     page('metrics', 'Metrics', 'Prometheus, Grafana, and the day of history in the cluster'),
     page('alerts', 'Alerts and events', 'Get notified, and see who did what'),

@@ -137,7 +137,7 @@ const logs = defineCommand({
 const defineHostCommand = (
   name: string,
   describe: string,
-  action: 'powerOff' | 'powerOn' | 'cut' | 'freeze' | 'thaw',
+  action: 'powerOff' | 'powerOn' | 'cut' | 'freeze' | 'thaw' | 'dashboard',
 ) =>
   defineCommand({
     command: `${name} <host>`,
@@ -208,6 +208,11 @@ export const rack = defineGroup('rack', 'Run a test cluster on this computer', [
   ls,
   exec,
   logs,
+  defineHostCommand(
+    'dashboard',
+    'Let a browser on this computer reach the dashboard of a host',
+    'dashboard',
+  ),
   defineHostCommand('power-off', 'Cut the power of a host', 'powerOff'),
   defineHostCommand('power-on', 'Switch a host on', 'powerOn'),
   defineHostCommand('cut', 'Disconnect a host from the network', 'cut'),

@@ -2,10 +2,12 @@
  * The actions of `jangada rack …`. The CLI parses the arguments and calls these functions. Each one
  * resolves with the exit code.
  */
+import { once } from 'node:events'
 import { JangadaError } from '../../base/errors.ts'
 import { isBinary } from '../../platform/assets.ts'
 import { bringUpCluster } from './cluster.ts'
 import type { Firmware } from './firmware.ts'
+import { forwardPort } from './forward.ts'
 import { onInterrupt } from './interrupt.ts'
 import {
   type RackOptions,
@@ -211,6 +213,25 @@ export async function exec(
 
 export interface MachineArguments extends RackLocation {
   readonly machine: string
+}
+
+/** Forwards the two ports of a node's dashboard, until the process is interrupted. */
+export async function dashboard(
+  context: RackCommandContext,
+  args: MachineArguments,
+): Promise<number> {
+  const rack = await openRack(context.deps, args)
+  const servers = []
+  try {
+    for (const port of [7380, 7381]) servers.push(await forwardPort(rack, args.machine, port))
+    context.print(
+      `the dashboard of ${args.machine} is at http://127.0.0.1:7380/ until you press Ctrl-C`,
+    )
+    await Promise.all(servers.map((server) => once(server, 'close')))
+    return 0
+  } finally {
+    for (const server of servers) server.close()
+  }
 }
 
 export async function powerOff(

@@ -1,10 +1,16 @@
 /** `npm run bench -- dashboard` measures how fast the cluster shows what happens in it. */
 import type { Figure } from '../figures.ts'
+import { benchLargeDashboard } from './large.ts'
 import { benchLogs } from './logs.ts'
+import { benchDashboardOnRack } from './on-rack.ts'
 
 type Measurement = (runs: number, progress: (line: string) => void) => Promise<readonly Figure[]>
 
-const measurements: Readonly<Record<string, Measurement>> = { logs: benchLogs }
+const measurements: Readonly<Record<string, Measurement>> = {
+  rack: (_runs, progress) => benchDashboardOnRack(progress),
+  large: (_runs, progress) => benchLargeDashboard(progress),
+  logs: benchLogs,
+}
 
 export interface DashboardBenchOptions {
   readonly runs: number

@@ -12,7 +12,6 @@ import {
 import type { ApiContext } from '../context.ts'
 import { type ApiListener, type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
 import { type Rights, rightsOf, visibleTo } from '../rights.ts'
-import { pageHeaders } from './page.ts'
 import { type StatusSnapshot, StatusSource, viewOrUnreachable } from './status.ts'
 import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'
@@ -32,19 +31,10 @@ export function publicRoutes(context: ApiContext): Route[] {
       url: '/status',
       schema: {
         operationId: 'getPublicStatus',
-        summary: 'The status of the cluster, for a browser as a page',
+        summary: 'The public status of the cluster; a browser is sent to the dashboard',
         responses: { 200: Type.Union([publicStatusSchema, statusCountsSchema]) },
       },
       handler: (request, reply) => answerStatus(source, statusText, request, reply),
-    }),
-    route({
-      ...open,
-      url: '/',
-      isNeverForwarded: true,
-      schema: { summary: 'Redirects to /status', hide: true },
-      handler: async (_request, reply) => {
-        reply.code(302).headers({ location: '/status' })
-      },
     }),
     route({
       method: 'GET',
@@ -126,16 +116,15 @@ async function answerStatus(
   request: ApiRequest,
   reply: ApiReply,
 ): Promise<Uint8Array> {
+  if (wantsHtml(request)) {
+    reply.code(302).headers({ location: '/', vary: 'accept' })
+    return new Uint8Array()
+  }
   const snapshot = await source.read()
   if (snapshot.setting === 'off') {
     throw new JangadaError('JGD_FORBIDDEN', 'the public status page is disabled', {
       hint: 'use /v1/status on port 7381 with a token',
     })
-  }
-  if (wantsHtml(request)) {
-    const page = await text.page(snapshot)
-    reply.type('text/html; charset=utf-8').headers(pageHeaders)
-    return page
   }
   const answer = await text.json(snapshot, 'public')
   reply.type(json).headers(noStore)

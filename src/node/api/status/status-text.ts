@@ -3,7 +3,7 @@
  * rendered once for each revision, in time slices, and all requests share the result. The rest is short and
  * is rendered for each request. If neither part has changed, the previous response is reused.
  */
-import { fromUtf8, utf8 } from '../../../base/bytes.ts'
+import { utf8 } from '../../../base/bytes.ts'
 import { inParts } from '../../../base/parts.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
@@ -11,7 +11,6 @@ import type { BootRow } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { BootsSource } from '../machines/boots.ts'
 import { machineRows, memberRows, publicEventRow, publicUnitRow, unitRowsInParts } from '../rows.ts'
-import { type PublicStatus, renderStatusPage } from './page.ts'
 import { countRows, statusHead, type StatusSnapshot, storeStatus } from './status.ts'
 
 /**
@@ -36,7 +35,6 @@ export class StatusText {
   readonly #sent = new Map<Audience, SentStatus>()
   readonly #boots: BootsSource
   #bootsText: { readonly rows: readonly BootRow[]; readonly text: string } | undefined
-  #page: { readonly json: Uint8Array; readonly atS: number; readonly bytes: Uint8Array } | undefined
 
   constructor(context: ApiContext) {
     this.#context = context
@@ -60,20 +58,6 @@ export class StatusText {
     const slices = new TimeSlices(this.#context.clock)
     const lists = await slices.runToEnd(listsInParts(snapshot, audience))
     return utf8(`{${this.#headOf(snapshot, audience, '[]')},${lists}}`)
-  }
-
-  /**
-   * The public status for a browser. It shows the age of events in seconds, so a rendered page is reused for at most
-   * a second.
-   */
-  async page(snapshot: StatusSnapshot): Promise<Uint8Array> {
-    const json = await this.json(snapshot, 'public')
-    const atS = Math.floor(this.#context.clock.wallMs() / 1000)
-    if (this.#page?.json !== json || this.#page.atS !== atS) {
-      const status = JSON.parse(fromUtf8(json)) as PublicStatus
-      this.#page = { json, atS, bytes: utf8(renderStatusPage(status, atS * 1000)) }
-    }
-    return this.#page.bytes
   }
 
   #headOf(snapshot: StatusSnapshot, audience: Audience, boots: string): string {

@@ -13,7 +13,7 @@ import type { ApiContext } from '../context.ts'
 import { eventRow, stalenessOf } from '../rows.ts'
 
 /** The number of latest events in `/status`; `/v1/events` returns more. */
-const eventsInStatus = 50
+export const eventsInStatus = 50
 
 interface CachedStatus {
   readonly records: ClusterRecords

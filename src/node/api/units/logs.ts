@@ -114,7 +114,8 @@ export function logRoutes(context: ApiContext): Route[] {
   ]
 }
 
-async function toLogQuery(
+/** Throws JGD_FORBIDDEN, JGD_BAD_REQUEST, or like `findMachine`. */
+export async function toLogQuery(
   { store }: ApiContext,
   rights: Rights,
   { unit, machine, tail, since, until, grep, follow, previous }: Type.Static<typeof logsQuery>,

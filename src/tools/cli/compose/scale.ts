@@ -1,5 +1,4 @@
-import { hasFixedPort } from '../../../core/compose/networks.ts'
-import { isSpreadFile } from '../../../core/compose/unit-file.ts'
+import { allowsOneReplica } from '../../../core/compose/replicas.ts'
 import type { ServiceRecord } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
@@ -24,8 +23,7 @@ export function withReplicas(
     const [service] = chooseServices({ number: 0, services }, [name])
     if (service?.replicas === 'global')
       throw usageError(`${name} is global: it runs once on every machine`)
-    const isTogether = !isSpreadFile(service?.file ?? '')
-    if (Number(count) > 1 && isTogether && hasFixedPort(service?.ports ?? [])) {
+    if (Number(count) > 1 && service !== undefined && allowsOneReplica(service)) {
       throw usageError(
         `the containers of ${name} run on one machine, and cannot publish the same port`,
         'spread the project first: jangada compose up --spread',

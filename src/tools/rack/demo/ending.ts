@@ -45,7 +45,7 @@ function howToUse(rack: string): readonly string[] {
     'The hosts and machines keep running. To use them:',
     `  dist/jangada rack ls${name}`,
     `  dist/jangada rack exec n1${name} -- jangada units`,
-    `  dist/jangada rack exec n1${name} -- busybox wget -qO- http://127.0.0.1:7380/status`,
+    `  dist/jangada rack dashboard n1${name}`,
     `  dist/jangada rack power-off n2${name}`,
     `  dist/jangada rack power-on n2${name}`,
     `To remove them: dist/jangada rack down${name}`,

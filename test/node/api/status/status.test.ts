@@ -4,6 +4,9 @@ import { fromUtf8, utf8 } from '../../../../src/base/bytes.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import type { StatusReport } from '../../../../src/node/api/answers.ts'
 import { createApi } from '../../../../src/node/api/api.ts'
+import type { ApiContext } from '../../../../src/node/api/context.ts'
+import { pagePaths } from '../../../../src/node/api/dashboard/views.ts'
+import { loadRenderer } from '../../../../src/platform/dashboard.ts'
 import { callApi } from '../../../support/call-api.ts'
 import {
   type AskOptions,
@@ -27,8 +30,8 @@ const diskPressure = {
   sinceMs: 5,
 } as const
 
-async function populatedNode(): Promise<Node> {
-  const node = await makeNode()
+async function populatedNode(changes: Partial<ApiContext> = {}): Promise<Node> {
+  const node = await makeNode(changes)
   node.store.put(
     machine(ids.n1, 'n1', { conditions: [diskPressure] }),
     machine(ids.n2, 'n2', { status: 'lost', metadata: { disk: 'ssd' } }),
@@ -121,8 +124,6 @@ t.test('a node without a quorum responds, and says how stale its data is', async
   t.match((await node.ask('GET', '/v1/units')).value.stale, { forMs: 61_200 })
   const health = await node.ask('GET', '/health', undefined, plain)
   t.match(health, { status: 503, value: { ok: false, role: 'follower', leader: null } })
-  const page = await node.ask('GET', '/status', undefined, browser)
-  t.match(page.text, /at least 61\.2 s old/)
 
   t.comment('a worker that cannot reach any member shows its last status')
   node.store.isReachable = false
@@ -145,7 +146,6 @@ t.test('the status setting decides how much is public', async (t) => {
   const counts = await node.ask('GET', '/status', undefined, plain)
   t.match(counts.value.counts, { machines: { ready: 1, lost: 1 }, units: { active: 1 } })
   t.notMatch(counts.text, 'a.service')
-  t.notMatch((await node.ask('GET', '/status', undefined, browser)).text, 'a.service')
   set('off')
   const refusal = await node.ask('GET', '/status', undefined, plain)
   t.match(refusal, { status: 403, value: { error: { code: 'JGD_FORBIDDEN' } } })
@@ -172,7 +172,6 @@ t.test('the output of a failed unit is shown only to clients that may read logs'
   )
   t.equal(startLimitHit.message, 'a.service fails repeatedly')
   t.notMatch(publicStatus.text, /hunter2/)
-  t.notMatch((await node.ask('GET', '/status', undefined, browser)).text, /hunter2/)
   t.match((await node.ask('GET', '/v1/status')).text, /hunter2/)
 })
 
@@ -196,38 +195,12 @@ t.test('all requests share one rendering of the status until something changes',
   t.equal(new Set(changed).size, 1, 'requests that arrive during the rendering share it')
 })
 
-t.test('a request for / is redirected to /status', async (t) => {
+t.test('a browser that asks for /status is sent to the dashboard', async (t) => {
   const node = await populatedNode()
-  t.match(await node.ask('GET', '/', undefined, browser), {
+  t.match(await node.ask('GET', '/status', undefined, browser), {
     status: 302,
-    headers: { location: '/status' },
+    headers: { location: '/' },
   })
-})
-
-t.test('text from records is escaped on the page', async (t) => {
-  const node = await populatedNode()
-  const evil = `<script>alert('x')</script>"&`
-  node.store.put(
-    machine(ids.n3, 'n3', { name: evil, metadata: { [evil]: evil }, address: evil }),
-    keyspace.events.put(
-      {
-        v: 1,
-        atMs: 1,
-        kind: evil,
-        severity: 'info',
-        message: evil,
-        code: '',
-        machine: '',
-        unit: '',
-      },
-      keyspace.eventKey(9e12, 'x'),
-    ),
-  )
-  const { text, headers } = await node.ask('GET', '/status', undefined, browser)
-  t.notMatch(text, '<script')
-  t.notMatch(text, `'x'`)
-  t.match(text, '&#60;script&#62;')
-  t.match(headers, { 'content-security-policy': /default-src 'none'/ })
 })
 
 /** Replaces every string in a record, at any depth, with a canary that names its path. */
@@ -243,7 +216,12 @@ function withCanaries(value: unknown, place: string, keep: ReadonlySet<string>):
   )
 }
 
-/** The fields that `/status` may show. No other field may appear. */
+const publicUrls = [
+  ...['/status', '/health', '/metrics', ...Object.values(pagePaths)],
+  ...[`/machine?name=${ids.n1}`, '/unit?name=a.service'],
+]
+
+/** The fields that `/status` and the dashboard may show. No other field may appear. */
 const publicFields = [
   'machines.name',
   'machines.address',
@@ -264,7 +242,9 @@ const publicFields = [
 ]
 
 t.test('of all fields in the records, only the listed ones appear on public pages', async (t) => {
-  const node = await populatedNode()
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  const node = await populatedNode({ dashboard: { loadRenderer, stopSignal: stop.signal } })
   const mac = '52:54:00:00:00:09'
   const binding = { v: 1, mac, address: 'a', subnet: 's', boundMs: 1, seenMs: 1 }
   node.store.put(keyspace.bindingsByMachine.put(binding as never, mac, 's'))
@@ -297,7 +277,7 @@ t.test('of all fields in the records, only the listed ones appear on public page
   }
   t.ok(planted > 12 && digests.size >= 3, 'records of every kind were changed')
   const shownFields = new Set<string>()
-  for (const path of ['/status', '/health', '/metrics']) {
+  for (const path of publicUrls) {
     for (const client of [plain, browser]) {
       const { text } = await node.ask('GET', path, undefined, client)
       for (const [, place = ''] of text.matchAll(/canary-([\w.]+)-end/g)) shownFields.add(place)

@@ -1,0 +1,193 @@
+/** The things that a person can do. Each action calls the same API as the command of the same name. */
+import type {
+  BootsPage,
+  MachineLink,
+  ProjectService,
+  UnitPage,
+} from '../node/api/dashboard/views.ts'
+import type { Action, Api } from './context.ts'
+import { countText } from './format.ts'
+
+type Targets = NonNullable<UnitPage['targets']>
+interface Revision {
+  readonly number: number
+  readonly services: readonly { readonly name: string }[]
+}
+
+const unitPath = (name: string): string => `/v1/units/${encodeURIComponent(name)}`
+const projectPath = (name: string): string => `/v1/projects/${encodeURIComponent(name)}`
+const unitsText = (names: readonly string[]): string =>
+  names.length === 1 ? String(names[0]) : countText(names.length, 'unit')
+
+/** Stops at the first failure, and says how far it got. */
+async function forEachUnit(
+  names: readonly string[],
+  change: (name: string) => Promise<unknown>,
+): Promise<void> {
+  for (const [done, name] of names.entries()) {
+    await change(name).catch((error: Error) => {
+      const progress = ` ${done} of ${names.length} units were changed before ${name}.`
+      throw new Error(`${error.message}${done === 0 ? '' : progress}`)
+    })
+  }
+}
+
+const setDesired = (api: Api, name: string, desired: string): Promise<unknown> =>
+  api('POST', `${unitPath(name)}/state`, { desired })
+
+/** Instances that scaling has removed stay inactive, unless there are no others. */
+export function startable(targets: Targets): Targets {
+  const loaded = targets.filter(({ desired }) => desired !== 'inactive')
+  return (loaded.length > 0 ? loaded : targets).filter(
+    ({ desired, hasEnded }) => desired !== 'launched' || hasEnded,
+  )
+}
+
+export function start(targets: Targets): Action {
+  const names = targets.map(({ name }) => name)
+  // A unit that has ended runs again only after its desired state has changed.
+  const ended = new Set(
+    targets.flatMap(({ name, desired }) => (desired === 'launched' ? name : [])),
+  )
+  return {
+    label: 'Start',
+    run: async (api) => {
+      await forEachUnit(names, async (name) => {
+        if (ended.has(name)) await setDesired(api, name, 'loaded')
+        await setDesired(api, name, 'launched')
+      })
+      return `The cluster starts ${unitsText(names)}.`
+    },
+  }
+}
+
+export const stop = (names: readonly string[]): Action => ({
+  label: 'Stop',
+  question: {
+    title: `Stop ${unitsText(names)}?`,
+    text: 'The unit files and the volumes stay in the cluster.',
+  },
+  run: async (api) => {
+    await forEachUnit(names, (name) => setDesired(api, name, 'loaded'))
+    return `The cluster stops ${unitsText(names)}.`
+  },
+})
+
+const instancesOf = (template: string, count: number): string[] =>
+  Array.from({ length: count }, (_, at) => template.replace('@', `@${at + 1}`))
+
+/** Undefined unless the instances are numbered from 1 without a gap. Scaling would stop `web@8080`, for example. */
+export function instanceCount(template: string, targets: Targets): number | undefined {
+  const names = new Set(
+    targets.flatMap(({ name, desired }) => (desired === 'inactive' ? [] : name)),
+  )
+  return instancesOf(template, names.size).every((name) => names.has(name)) ? names.size : undefined
+}
+
+/** Starts the instances 1 to `count`, and unloads those with higher numbers. */
+export function scaleTemplate(template: string, targets: Targets, count: number): Action {
+  const launched = new Set(
+    targets.flatMap(({ name, desired }) => (desired === 'launched' ? name : [])),
+  )
+  const missing = instancesOf(template, count).filter((name) => !launched.has(name))
+  const surplus = instancesOf(template, instanceCount(template, targets) ?? 0).slice(count)
+  const question = {
+    title: `Scale ${template} to ${count}?`,
+    text: `This stops ${unitsText(surplus)}.`,
+  }
+  return {
+    label: 'Scale',
+    ...(surplus.length > 0 && { question }),
+    run: async (api) => {
+      await forEachUnit(missing, (name) => api('PUT', unitPath(name), { desired: 'launched' }))
+      await forEachUnit(surplus, (name) => setDesired(api, name, 'inactive'))
+      return `The cluster scales ${template} to ${countText(count, 'instance')}.`
+    },
+  }
+}
+
+export function scaleService(
+  { project, service, replicas: before }: ProjectService,
+  replicas: number,
+): Action {
+  const removed = countText(Number(before) - replicas, 'container')
+  const question = { title: `Scale ${service} to ${replicas}?`, text: `This removes ${removed}.` }
+  return {
+    label: 'Scale',
+    ...(replicas < Number(before) && { question }),
+    run: async (api) => {
+      const current = await api<Revision>('GET', `${projectPath(project)}/revision`)
+      const services = current.services.map((each) =>
+        each.name === service ? { ...each, replicas } : each,
+      )
+      await api('PUT', projectPath(project), {
+        services,
+        start: [service],
+        basedOn: current.number,
+      })
+      return `The cluster scales ${service} to ${countText(replicas, 'container')}.`
+    },
+  }
+}
+
+/** Fails if the project has had another deployment since the page showed its revisions. */
+export const rollBack = ({ project, revisions }: ProjectService, number: number): Action => ({
+  label: 'Roll back',
+  question: {
+    title: `Roll ${project} back to revision ${number}?`,
+    text: 'All services of the project are deployed as they were then. The data in volumes does not change.',
+  },
+  run: async (api) => {
+    const { services } = await api<Revision>(
+      'GET',
+      `${projectPath(project)}/revision?number=${number}`,
+    )
+    const names = services.map(({ name }) => name)
+    await api('PUT', projectPath(project), {
+      services,
+      start: names,
+      basedOn: revisions[0]?.number,
+    })
+    return `The cluster deploys revision ${number} of ${project} again.`
+  },
+})
+
+export const drain = ({ id, name }: MachineLink): Action => ({
+  label: 'Drain',
+  question: {
+    title: `Drain ${name}?`,
+    text: 'Its units move to other machines. Each keeps running until its replacement runs.',
+  },
+  run: async (api) => {
+    await api('POST', `/v1/machines/${id}/drain`, {})
+    return `The units of ${name} move to other machines.`
+  },
+})
+
+export const undrain = ({ id, name }: MachineLink): Action => ({
+  label: 'End drain',
+  run: async (api) => {
+    await api('POST', `/v1/machines/${id}/undrain`)
+    return `${name} accepts units again.`
+  },
+})
+
+/** Admits only the key that the page has shown. */
+export function admit(machine: NonNullable<BootsPage['pending']>['items'][number]): Action {
+  const { id, name, keyHash, isReplacement, mayVote } = machine
+  const warnings = [
+    isReplacement ? 'It replaces a machine that had another key. ' : '',
+    mayVote ? 'It may become a voter, which can read and change everything. ' : '',
+  ]
+  return {
+    label: 'Admit',
+    question: {
+      title: `Admit ${name}?`,
+      text: `${warnings.join('')}Check that its console shows the key ${keyHash}.`,
+    },
+    run: async (api) => {
+      await api('POST', `/v1/machines/${id}/admit`, { keyHash })
+      return `${name} is admitted.`
+    },
+  }
+}

@@ -1,0 +1,145 @@
+/** The whole screen: the navigation, the warnings that concern all pages, and one page. */
+import { h } from 'preact'
+import { useContext, useMemo } from 'preact/hooks'
+import type { Frame, PageName, Screen, View } from '../node/api/dashboard/views.ts'
+import { type Browser, InBrowser, Now, Place } from './context.ts'
+import { durationText, numberText, urlOf } from './format.ts'
+import { type Markup, tags } from './html.ts'
+import { clusterPage } from './pages/cluster.ts'
+import { eventsPage, KeysList, noticePage, settingsPage, volumesPage } from './pages/lists.ts'
+import { bootsPage, machinePage, machinesPage, membersPage } from './pages/machines.ts'
+import { unitPage, unitsPage } from './pages/units.ts'
+import { join, mark, status } from './parts.ts'
+
+const { a, b, div, footer, header, img, main, nav, p, span } = tags
+
+/** The title of each tab. A page about one item belongs to the tab of its list. */
+const tabs = {
+  cluster: 'Cluster',
+  machines: 'Machines',
+  units: 'Units',
+  events: 'Events',
+  members: 'Members',
+  boots: 'Boots',
+  volumes: 'Volumes',
+  keys: 'Keys',
+  settings: 'Settings',
+} as const
+type Tab = keyof typeof tabs
+const tabOf = (name: PageName): Tab => (name === 'machine' || name === 'unit' ? `${name}s` : name)
+
+export function titleOf({ name, view: { page } }: Screen): string {
+  if (page.kind === 'machine') return `${page.machine.name} · Jangada`
+  return `${page.kind === 'unit' ? page.service.name : tabs[tabOf(name)]} · Jangada`
+}
+
+export function App({ screen, browser }: { screen: Screen; browser?: Browser }): Markup {
+  const { name, query, view, viewer, nowMs } = screen
+  const place = useMemo(() => ({ name, query }), [name, query])
+  // A tick of the clock then draws only the components that read the time.
+  const content = useMemo(() => h(Layout, { view, viewer }), [view, viewer])
+  return h(
+    Place.Provider,
+    { value: place },
+    h(InBrowser.Provider, { value: browser }, h(Now.Provider, { value: nowMs }, content)),
+  )
+}
+
+function Layout({ view, viewer }: Pick<Screen, 'view' | 'viewer'>): Markup {
+  const { frame } = view
+  const page = useMemo(() => pageOf(view), [view])
+  return join(
+    header(
+      { class: 'top' },
+      a({ class: 'skip', href: '#main' }, 'Skip to the content'),
+      a({ class: 'brand', href: '/' }, img({ src: '/assets/icon.svg', alt: '' }), 'Jangada'),
+      h(Tabs, frame),
+      h(Session, { scope: frame.scope, viewer }),
+    ),
+    main({ id: 'main' }, h(Warning, frame), page),
+    footer(
+      frame.node !== '' &&
+        `Cluster ${frame.cluster.slice(0, 8)} · served by ${frame.node} · version ${frame.version} · `,
+      a({ href: '/docs/' }, 'Documentation'),
+    ),
+  )
+}
+
+function pageOf({ page, frame }: View): Markup {
+  switch (page.kind) {
+    case 'cluster':
+      return clusterPage(page, frame)
+    case 'machines':
+      return machinesPage(page)
+    case 'machine':
+      return machinePage(page, frame)
+    case 'units':
+      return unitsPage(page)
+    case 'unit':
+      return unitPage(page, frame)
+    case 'events':
+      return eventsPage(page)
+    case 'members':
+      return membersPage(page)
+    case 'boots':
+      return bootsPage(page, frame)
+    case 'volumes':
+      return volumesPage(page)
+    case 'keys':
+      return h(KeysList, page)
+    case 'settings':
+      return settingsPage(page)
+    default:
+      return noticePage(page)
+  }
+}
+
+function Tabs({ problems }: Frame): Markup {
+  const current = tabOf(useContext(Place).name)
+  const tab = (name: Tab): Markup => {
+    const count = problems[name] ?? 0
+    return a(
+      { href: urlOf(name), 'aria-current': name === current ? 'page' : undefined },
+      tabs[name],
+      count > 0 &&
+        span(
+          { class: name === 'boots' ? 'count waiting' : 'count bad' },
+          numberText(count),
+          span({ class: 'hidden' }, ' need attention'),
+        ),
+    )
+  }
+  return nav({ class: 'tabs', 'aria-label': 'Sections' }, (Object.keys(tabs) as Tab[]).map(tab))
+}
+
+function Session({ scope, viewer }: Pick<Frame, 'scope'> & Pick<Screen, 'viewer'>): Markup {
+  const browser = useContext(InBrowser)
+  const { name, query } = useContext(Place)
+  const signIn = browser && `https://${browser.hostname}:7381${urlOf(name, query)}`
+  return div(
+    { class: 'session' },
+    browser && (browser.offline === undefined ? status('good', 'live') : status('bad', 'offline')),
+    viewer !== null
+      ? span({ title: `Signed in as ${viewer}` }, scope)
+      : signIn === undefined
+        ? span('Sign in on port 7381')
+        : a({ href: signIn }, 'Sign in'),
+  )
+}
+
+function Warning({ staleForS, node }: Frame): Markup {
+  const banner = (title: string, text: string): Markup =>
+    div({ class: 'banner bad' }, mark('bad'), p(b(title), span({ class: 'note' }, text)))
+  const offline = useContext(InBrowser)?.offline
+  const age = durationText(1000 * (staleForS ?? 0))
+  return div(
+    { role: 'status', class: 'warning' },
+    offline !== undefined
+      ? banner('This page is not up to date', `${offline} The page keeps trying.`)
+      : staleForS !== null &&
+          banner(
+            `${node} has no quorum`,
+            `The data is at least ${age} old. Units keep running, but nothing can change.`,
+          ),
+  )
+}

@@ -1,0 +1,50 @@
+/** The browser's requests to its node. */
+import type { Api } from '../context.ts'
+import { sentence } from '../format.ts'
+
+const retryMsMin = 500
+const retryMsMax = 8000
+
+/**
+ * Runs `connect` again and again while the tab is visible, and returns the function that ends this. A browser opens
+ * at most six connections to one node, so hidden tabs must not keep theirs. `connect` must not reject.
+ */
+export function whileVisible(connect: (signal: AbortSignal) => Promise<void>): () => void {
+  let current: AbortController | undefined
+  const repeat = async ({ signal }: AbortController): Promise<void> => {
+    for (let pauseMs = retryMsMin; !signal.aborted; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
+      const startMs = performance.now()
+      await connect(signal)
+      if (performance.now() - startMs > retryMsMax) pauseMs = retryMsMin
+      await new Promise((resolve) => setTimeout(resolve, pauseMs))
+    }
+  }
+  const update = (): void => {
+    current?.abort()
+    if (!document.hidden) void repeat((current = new AbortController()))
+  }
+  document.addEventListener('visibilitychange', update)
+  update()
+  return () => {
+    document.removeEventListener('visibilitychange', update)
+    current?.abort()
+  }
+}
+
+/** Rejects with the API's message and hint. `fetch` refuses a relative URL on a page whose URL has a password. */
+export async function request(path: string, options: RequestInit): Promise<Response> {
+  const response = await fetch(`${location.origin}${path}`, options).catch(() => {
+    throw new Error('The node did not answer.')
+  })
+  if (response.ok) return response
+  const { error } = (await response.json().catch(() => ({}))) as {
+    error?: { message: string; hint?: string }
+  }
+  const message = error?.message ?? `the node answered with the status ${response.status}`
+  throw new Error(`${sentence(message)} ${sentence(error?.hint ?? '')}`.trim())
+}
+
+export const api: Api = async (method, path, body) => {
+  const json = { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
+  return (await request(path, { method, ...(body !== undefined && json) })).json()
+}

@@ -1,0 +1,87 @@
+/** The script of all pages. It takes over the HTML that the node has rendered, and keeps it up to date. */
+import { h, hydrate, render } from 'preact'
+import { type JsonDelta, withDelta } from '../../base/json-delta.ts'
+import type { Screen, View } from '../../node/api/dashboard/views.ts'
+import { App, titleOf } from '../app.ts'
+import type { Browser } from '../context.ts'
+import { searchOf } from '../format.ts'
+import { request, whileVisible } from './connection.ts'
+import { followLogs } from './logs.ts'
+import { actionPerformer } from './perform.ts'
+import { drawGraph } from './plot.ts'
+
+/** The node sends an event at least every ten seconds. */
+const silenceMsMax = 25_000
+const probeMs = 3000
+
+const element = (id: string): HTMLElement => document.getElementById(id) as HTMLElement
+
+let screen = JSON.parse(element('screen').textContent ?? '') as Screen
+let browser: Browser = {
+  ...{ offline: undefined, hostname: location.hostname, drawGraph, followLogs },
+  perform: actionPerformer(element('actions')),
+}
+const liveUrl = `/live${searchOf({ view: screen.name, ...screen.query })}`
+const clockOffsetMs = screen.nowMs - Date.now()
+
+function setOffline(offline: string | undefined): void {
+  if (offline !== browser.offline) browser = { ...browser, offline }
+}
+
+function draw(view: View = screen.view): void {
+  // After an upgrade of the node, its views may need another script.
+  if (view.frame.version !== screen.view.frame.version) return location.reload()
+  screen = { ...screen, view, nowMs: Date.now() + clockOffsetMs }
+  render(h(App, { screen, browser }), element('app'))
+  if (document.title !== titleOf(screen)) document.title = titleOf(screen)
+}
+
+/** `EventSource` does not say why it has failed, so an ordinary request asks again. */
+async function followView(signal: AbortSignal): Promise<void> {
+  await readEvents(signal)
+  if (signal.aborted) return
+  const probe = new AbortController()
+  const timer = setTimeout(() => probe.abort(), probeMs)
+  await request(liveUrl, { signal: probe.signal }).catch(({ message }: Error) =>
+    setOffline(message),
+  )
+  clearTimeout(timer)
+  probe.abort()
+  draw()
+}
+
+/** Resolves when the stream has failed or `signal` has aborted. */
+function readEvents(signal: AbortSignal): Promise<void> {
+  const source = new EventSource(liveUrl)
+  return new Promise((resolve) => {
+    let watchdog: number | undefined
+    const close = (): void => {
+      clearTimeout(watchdog)
+      signal.removeEventListener('abort', close)
+      source.close()
+      resolve()
+    }
+    const expectEvent = (): void => {
+      clearTimeout(watchdog)
+      watchdog = setTimeout(close, silenceMsMax)
+    }
+    const on = (name: string, nextView: (data: unknown) => unknown): void =>
+      source.addEventListener(name, ({ data }) => {
+        expectEvent()
+        setOffline(undefined)
+        draw(nextView(JSON.parse(data)) as View)
+      })
+    on('view', (view) => view)
+    on('delta', (delta) => withDelta(screen.view, delta as JsonDelta))
+    on('ping', () => screen.view)
+    source.addEventListener('error', close)
+    signal.addEventListener('abort', close)
+    expectEvent()
+  })
+}
+
+hydrate(h(App, { screen }), element('app'))
+draw()
+// A page that the setting `status` hides has no stream.
+if (screen.view.frame.node !== '') whileVisible(followView)
+setInterval(() => document.hidden || draw(), 1000)

@@ -1,0 +1,79 @@
+/** Asks for the confirmation of an action, runs it, and shows its result. */
+import { render } from 'preact'
+import type { Action, Browser } from '../context.ts'
+import { tags } from '../html.ts'
+import { join, mark } from '../parts.ts'
+import { api } from './connection.ts'
+
+const { button, dialog, div, form, h2, p } = tags
+
+/** An error stays until it is closed. */
+const successShownMs = 6000
+
+interface Outcome {
+  readonly health: 'waiting' | 'good' | 'bad'
+  readonly text: string
+}
+
+export function actionPerformer(container: HTMLElement): Browser['perform'] {
+  let asking: Action | undefined
+  let outcome: Outcome | undefined
+  const show = (next: Outcome | undefined): void => {
+    outcome = next
+    render(join(asking && question(asking, answer), toast(outcome, show)), container)
+  }
+  const run = async (action: Action): Promise<void> => {
+    show({ health: 'waiting', text: `${action.label}…` })
+    const result = await action.run(api).then(
+      (text): Outcome => ({ health: 'good', text }),
+      ({ message }: Error): Outcome => ({ health: 'bad', text: message }),
+    )
+    show(result)
+    if (result.health === 'good')
+      setTimeout(() => outcome === result && show(undefined), successShownMs)
+  }
+  const answer = (action: Action, isConfirmed: boolean): void => {
+    asking = undefined
+    if (isConfirmed) void run(action)
+    else show(outcome)
+  }
+  show(undefined)
+  return (action) => {
+    // A second click must not repeat an action that still runs.
+    if (outcome?.health === 'waiting') return
+    if (action.question === undefined) void run(action)
+    else {
+      asking = action
+      show(undefined)
+      container.querySelector('dialog')?.showModal()
+    }
+  }
+}
+
+/** The focus begins on "Cancel", and the escape key cancels too. */
+const question = (action: Action, answer: (action: Action, isConfirmed: boolean) => void) =>
+  dialog(
+    {
+      'aria-labelledby': 'question',
+      onClose: ({ currentTarget }) => answer(action, currentTarget.returnValue === 'yes'),
+    },
+    h2({ id: 'question' }, action.question?.title),
+    p(action.question?.text),
+    form(
+      { method: 'dialog', class: 'actions' },
+      button({ value: 'no' }, 'Cancel'),
+      button({ value: 'yes', class: 'primary' }, action.label),
+    ),
+  )
+
+const toast = (outcome: Outcome | undefined, show: (next: undefined) => void) =>
+  div(
+    { role: 'status' },
+    outcome &&
+      div(
+        { class: `toast ${outcome.health}` },
+        mark(outcome.health),
+        p(outcome.text),
+        outcome.health === 'bad' && button({ onClick: () => show(undefined) }, 'Close'),
+      ),
+  )

@@ -1,0 +1,48 @@
+/** The values that components read without getting them as properties. */
+import { createContext } from 'preact'
+import type { Graph, Screen } from '../node/api/dashboard/views.ts'
+
+export const Place = createContext<Pick<Screen, 'name' | 'query'>>({ name: 'cluster', query: {} })
+
+/** The time of the node, in milliseconds since 1970. The browser's own clock may be wrong. */
+export const Now = createContext(0)
+
+export interface LogLine {
+  /** Increases with each line. */
+  readonly id: number
+  readonly atMs: number | undefined
+  /** The unit that has written the line; undefined for a notice of the cluster. */
+  readonly unit: string | undefined
+  readonly text: string
+}
+
+export interface Action {
+  /** Names the action in its button, such as `Drain`. */
+  readonly label: string
+  /** The action needs a confirmation. */
+  readonly question?: { readonly title: string; readonly text: string }
+  /** Resolves with a sentence about the result. Rejects with a message for people. */
+  run(api: Api): Promise<string>
+}
+
+/** Calls the node's API with the browser's credentials. */
+export type Api = <Answer>(method: string, path: string, body?: unknown) => Promise<Answer>
+
+/** The things that only a browser can do. */
+export interface Browser {
+  /** The reason why the page is not live; undefined while it is. */
+  readonly offline: string | undefined
+  readonly hostname: string
+  /** Returns the functions that update and remove the drawing. */
+  readonly drawGraph: (
+    element: HTMLElement,
+    graph: Graph,
+    onCursor: (index: number | undefined) => void,
+  ) => { update(graph: Graph): void; remove(): void }
+  /** Calls `onLines` with the latest lines after each change. Returns the function that stops it. */
+  readonly followLogs: (pattern: string, onLines: (lines: readonly LogLine[]) => void) => () => void
+  perform(action: Action): void
+}
+
+/** Undefined on the node, and in a browser without JavaScript. */
+export const InBrowser = createContext<Browser | undefined>(undefined)

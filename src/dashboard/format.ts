@@ -1,0 +1,53 @@
+/** Numbers, sizes, times and links as the pages show them. */
+import { type Graph, type PageName, pagePaths } from '../node/api/dashboard/views.ts'
+import type { HealthCounts, PageQuery } from '../node/api/dashboard/views.ts'
+
+/** `50,000`. The node and every browser must write the same text, so this does not use the locale. */
+export const numberText = (value: number): string => String(value).replace(/\B(?=(\d{3})+$)/g, ',')
+
+export const countText = (count: number, noun: string): string =>
+  `${numberText(count)} ${noun}${count === 1 ? '' : 's'}`
+
+export const sumOf = ({ good, waiting, bad, off }: HealthCounts): number =>
+  good + waiting + bad + off
+
+const threeDigits = (value: number): string => String(Number(value.toPrecision(3)))
+
+export function sizeText(bytes: number): string {
+  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
+  const power = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, bytes * 1.024)) / 10))
+  return `${power === 0 ? Math.round(bytes) : threeDigits(bytes / 1024 ** power)} ${units[power]}`
+}
+
+export function valueText(value: number, unit: Graph['unit']): string {
+  if (unit === 'bytes') return sizeText(value)
+  if (unit === 'bytes/s') return `${sizeText(value)}/s`
+  return threeDigits(Number(value.toFixed(3)))
+}
+
+/** In its largest unit: `40 s`, `3 min`, `2 d`. */
+export function durationText(ms: number): string {
+  const seconds = Math.max(0, Math.floor(ms / 1000))
+  if (seconds < 60) return `${seconds} s`
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min`
+  if (seconds < 172_800) return `${Math.floor(seconds / 3600)} h`
+  return `${Math.floor(seconds / 86_400)} d`
+}
+
+/** Errors and reasons begin in lower case, because the command line puts a prefix before them. */
+export function sentence(text: string): string {
+  // A name such as `n2` or `web.service` stays as it is.
+  const capitalized = text.replace(/^[a-z](?=[a-z]*[ :])/, (letter) => letter.toUpperCase())
+  return /(^|[.?])$/.test(text) ? capitalized : `${capitalized}.`
+}
+
+type LooseQuery = { readonly [Field in keyof PageQuery]?: PageQuery[Field] | undefined }
+
+export function searchOf(query: LooseQuery & { readonly view?: PageName }): string {
+  const fields = Object.entries(query).filter(([, value]) => value !== undefined)
+  const search = new URLSearchParams(fields.map(([name, value]) => [name, String(value)]))
+  return search.size === 0 ? '' : `?${search.toString().replaceAll('%40', '@')}`
+}
+
+export const urlOf = (name: PageName, query: LooseQuery = {}): string =>
+  `${pagePaths[name]}${searchOf(query)}`

@@ -1,0 +1,164 @@
+/** The first page. It answers "is everything all right?" in its first line, and then shows where to look. */
+import { type ComponentChild, h } from 'preact'
+import { useMemo } from 'preact/hooks'
+import type { AlertItem, ClusterPage, Health, MachineSlot } from '../../node/api/dashboard/views.ts'
+import type { Frame, Paged } from '../../node/api/dashboard/views.ts'
+import { countText, numberText, sentence, sizeText, sumOf, urlOf } from '../format.ts'
+import { graphsCard } from '../graphs.ts'
+import { type Markup, tags } from '../html.ts'
+import { age, card, countsText, empty, eventList, join, mark, meter } from '../parts.ts'
+import { serviceTable, unitSquares } from '../parts.ts'
+
+const { a, b, code, div, h1, h3, header, i, li, p, section, span, ul } = tags
+
+/** Up to this many machines are drawn with their names and meters. More become small tiles. */
+const slabsMax = 60
+const machineWords = { good: 'ready', waiting: 'with a problem', bad: 'lost', off: 'draining' }
+
+type Details = NonNullable<ClusterPage['details']>
+
+export function clusterPage(page: ClusterPage, frame: Frame): Markup {
+  const [health, verdict] = verdictOf(page, frame)
+  const { details } = page
+  return join(
+    header({ class: 'verdict' }, h1(mark(health), verdict), numbersOf(page, frame)),
+    details === undefined
+      ? empty('The details of this cluster are not public. Sign in to see them.')
+      : detailsOf(details, sumOf(page.machines)),
+  )
+}
+
+function verdictOf({ machines, units, firing }: ClusterPage, frame: Frame): [Health, string] {
+  if (frame.staleForS !== null) return ['bad', 'This node has no quorum']
+  const is = (count: number, noun: string, state: string): string[] =>
+    count === 0 ? [] : [`${countText(count, noun)} ${count === 1 ? 'is' : 'are'} ${state}`]
+  const failures = [...is(machines.bad, 'machine', 'lost'), ...is(units.bad, 'unit', 'failing')]
+  if (failures.length > 0) return ['bad', failures.join(', ')]
+  const [warning] = [
+    ...is(firing, 'alert', 'firing'),
+    ...is(machines.waiting, 'machine', 'not healthy'),
+    ...is(units.waiting, 'unit', 'waiting'),
+  ]
+  const healthy = frame.isLimited ? 'Your units are healthy' : 'The cluster is healthy'
+  return warning === undefined ? ['good', healthy] : ['waiting', warning]
+}
+
+function numbersOf({ machines, units, voters, store }: ClusterPage, { isLimited }: Frame): Markup {
+  const number = (href: string, title: string, value: ComponentChild, note: string): Markup =>
+    li(a({ href }, span(title), b({}, value), span(note)))
+  const part = (some: number, all: number): Markup =>
+    join(numberText(some), span({ class: 'of' }, ` / ${numberText(all)}`))
+  const machinesNote = countsText({ ...machines, good: 0 }, machineWords) || 'all ready'
+  const unitsNote =
+    countsText({ ...units, good: 0 }) || (units.good > 0 ? 'all running' : 'none yet')
+  const leaderNote = voters.leader === null ? 'no leader' : `${voters.leader} leads`
+  const machineCount = sumOf(machines)
+  return ul(
+    { class: 'numbers' },
+    number(
+      urlOf('machines'),
+      'Machines',
+      part(machineCount - machines.bad, machineCount),
+      machinesNote,
+    ),
+    number(urlOf('units'), 'Units', part(units.good, sumOf(units)), unitsNote),
+    !isLimited && number(urlOf('members'), 'Voters', part(voters.ready, voters.all), leaderNote),
+    store &&
+      number(urlOf('keys'), 'Store', sizeText(store.usedBytes), `of ${sizeText(store.quotaBytes)}`),
+  )
+}
+
+function detailsOf({ alerts, racks, services, events, graphs }: Details, machines: number): Markup {
+  const isDense = machines > slabsMax
+  return join(
+    alerts.total > 0 && alertList(alerts),
+    card(
+      'Machines',
+      isDense ? tileLegend() : a({ href: urlOf('machines') }, 'As a list'),
+      div(
+        { class: isDense ? 'racks dense' : 'racks' },
+        racks.map((rack) => h(Rack, { key: rack.name, rack, isDense })),
+      ),
+    ),
+    graphsCard(graphs),
+    div(
+      { class: 'columns' },
+      card(
+        'Units',
+        services.pages > 1 && a({ href: urlOf('units') }, `All ${numberText(services.total)}`),
+        services.total === 0
+          ? empty(join('No units yet. Start one with ', code('jangada compose up'), '.'))
+          : serviceTable(services.items, false),
+      ),
+      card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),
+    ),
+  )
+}
+
+const alertList = ({ items, total }: Paged<AlertItem>): Markup =>
+  section(
+    { class: 'alerts', 'aria-label': 'Alerts' },
+    items.map(({ isCritical, message, remedy, sinceMs }) =>
+      div(
+        { class: isCritical ? 'banner bad' : 'banner waiting' },
+        mark(isCritical ? 'bad' : 'waiting'),
+        p(b(message), remedy !== '' && span({ class: 'note' }, sentence(remedy))),
+        age(sinceMs, ' ago'),
+      ),
+    ),
+    total > items.length &&
+      p(
+        { class: 'note' },
+        `${total - items.length} more alerts are firing: `,
+        code('jangada alerts'),
+      ),
+  )
+
+const tileLegend = (): Markup =>
+  span(
+    { class: 'legend' },
+    span('idle', ...[0, 2, 4].map((load) => i({ class: `tile load-${load}` })), 'busy'),
+    span(i({ class: 'tile waiting' }), 'problem'),
+    span(i({ class: 'tile bad' }), 'lost'),
+  )
+
+/** A change keeps the objects of the other racks, so only one rack is drawn again. */
+function Rack({ rack, isDense }: { rack: Details['racks'][number]; isDense: boolean }): Markup {
+  return useMemo(() => {
+    const { name, slots } = rack
+    const isWide = name === '' || slots.length > (isDense ? 120 : 20)
+    return div(
+      { class: isWide ? 'rack wide' : 'rack' },
+      name !== '' && h3(a({ href: urlOf('machines', { filter: `failure-domain=${name}` }) }, name)),
+      div({ class: 'slots' }, slots.map(isDense ? tile : slab)),
+    )
+  }, [rack, isDense])
+}
+
+const slab = ({ id, name, health, state, role, cpu, memory, units }: MachineSlot): Markup =>
+  a(
+    { key: id, class: `slab ${health}`, href: urlOf('machine', { name: id }) },
+    span(
+      { class: 'name' },
+      mark(health),
+      b(name),
+      span(health === 'good' ? role.replace('worker', '') : state),
+    ),
+    unitSquares(units),
+    meter('CPU', cpu),
+    meter('Memory', memory),
+  )
+
+/** The tab key stops only at tiles with a problem. The list of machines has all of them. */
+function tile({ id, name, health, state, cpu, memory, units }: MachineSlot): Markup {
+  const load = Math.min(4, Math.floor(Math.max(cpu ?? 0, memory ?? 0) / 20))
+  const isGood = health === 'good' && units.bad === 0
+  const usage = cpu === null ? '' : `, CPU ${cpu}%, memory ${memory}%`
+  return a({
+    key: id,
+    class: isGood ? `tile load-${load}` : `tile ${health === 'good' ? 'waiting' : health}`,
+    href: `/machine?name=${id}`,
+    title: `${name}: ${state}${usage}, ${countsText(units) || 'no units'}`,
+    ...(isGood && { tabIndex: -1 }),
+  })
+}

@@ -1,0 +1,222 @@
+/** The parts of which the pages are made. */
+import { type ComponentChild, Fragment, h } from 'preact'
+import { useContext } from 'preact/hooks'
+import type { EventItem, Health, HealthCounts, Instance } from '../node/api/dashboard/views.ts'
+import type { MachineLink, Paged, ServiceItem } from '../node/api/dashboard/views.ts'
+import { type Action, InBrowser, Now, Place } from './context.ts'
+import { durationText, numberText, sentence, sumOf, urlOf } from './format.ts'
+import { type Markup, tags } from './html.ts'
+
+const { a, button, dd, div, dl, dt, form, h1, h2, header, i, input, label, li, nav } = tags
+const { ol, p, section, span, table, tbody, td, th, thead, time, tr } = tags
+
+export const join = (...children: ComponentChild[]): Markup => h(Fragment, null, ...children)
+
+/** Each health has a shape as well as a colour. */
+export const mark = (health: Health): Markup => i({ class: `mark ${health}` })
+export const status = (health: Health, text: string): Markup =>
+  span({ class: `status ${health}` }, mark(health), text)
+
+export const machineLink = (machine: MachineLink | null): Markup | string =>
+  machine === null ? '–' : a({ href: urlOf('machine', { name: machine.id }) }, machine.name)
+export const unitLink = (name: string): Markup => a({ href: urlOf('unit', { name }) }, name)
+
+function Age({ atMs, suffix }: { readonly atMs: number; readonly suffix: string }): Markup {
+  const exact = new Date(atMs).toISOString()
+  return time({ dateTime: exact, title: exact }, `${durationText(useContext(Now) - atMs)}${suffix}`)
+}
+/** The largest time that `Date` can write. A machine with a broken clock may report any number. */
+const timeMsMax = 8.64e15
+export const age = (atMs: number, suffix = ''): Markup | string =>
+  Math.abs(atMs) > timeMsMax ? '–' : h(Age, { atMs, suffix })
+
+export const heading = (title: string, details: ComponentChild, actions?: ComponentChild): Markup =>
+  header({ class: 'heading' }, div(h1(title), p({ class: 'details' }, details)), actions)
+
+export const card = (title: string, aside: ComponentChild, ...content: ComponentChild[]): Markup =>
+  section({ class: 'card' }, header(h2(title), div({ class: 'aside' }, aside)), ...content)
+
+export const empty = (text: ComponentChild): Markup => p({ class: 'empty' }, text)
+
+export const facts = (rows: Readonly<Record<string, ComponentChild>>): Markup =>
+  dl(
+    { class: 'facts' },
+    Object.entries(rows).map(
+      ([name, value]) => value && div({ key: name }, dt(name), dd({}, value)),
+    ),
+  )
+
+export function meter(name: string, percent: number | null): Markup {
+  const level = percent !== null && percent >= 90 ? ' high' : ''
+  return span(
+    { class: `meter${level}`, title: name },
+    span({ class: 'track' }, i({ style: `width:${percent ?? 0}%` })),
+    span({ class: 'hidden' }, `${name} `),
+    percent === null ? '–' : `${percent}%`,
+  )
+}
+
+const healths = ['bad', 'waiting', 'good', 'off'] as const
+export const unitWords = { good: 'running', waiting: 'waiting', bad: 'failing', off: 'stopped' }
+
+export const countsText = (counts: HealthCounts, words = unitWords): string =>
+  healths
+    .flatMap((health) =>
+      counts[health] > 0 ? `${numberText(counts[health])} ${words[health]}` : [],
+    )
+    .join(', ')
+
+/** Up to this many units are drawn as one square each. More become a bar. */
+const squaresMax = 16
+
+export function unitSquares(counts: HealthCounts): Markup {
+  const text = countsText(counts) || 'no units'
+  const isBar = sumOf(counts) > squaresMax
+  return span(
+    { class: isBar ? 'squares bar' : 'squares', role: 'img', 'aria-label': text, title: text },
+    healths.flatMap((health) =>
+      isBar
+        ? counts[health] > 0 && i({ class: health, style: `flex-grow:${counts[health]}` })
+        : Array.from({ length: counts[health] }, () => i({ class: health })),
+    ),
+  )
+}
+
+export interface Column<Item> {
+  readonly title: string
+  readonly cell: (item: Item) => ComponentChild
+  /** `optional` columns are hidden on a phone. */
+  readonly style?: 'optional' | 'optional number' | 'number' | 'optional quiet' | 'end'
+}
+
+export function listTable<Item>(
+  items: readonly Item[],
+  keyOf: (item: Item) => string,
+  columns: readonly (Column<Item> | false)[],
+): Markup {
+  const shown = columns.filter((column) => column !== false)
+  return table(
+    thead(tr(shown.map(({ title, style }) => th({ scope: 'col', class: style }, title)))),
+    tbody(
+      items.map((item) =>
+        tr(
+          { key: keyOf(item) },
+          ...shown.map(({ cell, style }) => td({ class: style }, cell(item))),
+        ),
+      ),
+    ),
+  )
+}
+
+function Pager({ page, pages, total }: Omit<Paged<unknown>, 'items'>): Markup {
+  const { name, query } = useContext(Place)
+  const link = (to: number, text: string): Markup | false =>
+    to >= 1 && to <= pages && a({ href: urlOf(name, { ...query, page: to }) }, text)
+  return nav(
+    { class: 'pager', 'aria-label': 'Pages' },
+    span(`Page ${numberText(page)} of ${numberText(pages)} · ${numberText(total)} in all`),
+    link(page - 1, 'Previous'),
+    link(page + 1, 'Next'),
+  )
+}
+export const pager = ({ page, pages, total }: Paged<unknown>): Markup | false =>
+  pages > 1 && h(Pager, { page, pages, total })
+
+/** A form that works without JavaScript. The inputs are not controlled, so a live change keeps what was typed. */
+export function Filter({
+  hint,
+  hasProblems = true,
+}: {
+  hint: string
+  hasProblems?: boolean
+}): Markup {
+  const { name, query } = useContext(Place)
+  const checkbox = { type: 'checkbox', name: 'show', value: 'problems' } as const
+  return form(
+    { class: 'filter', role: 'search', action: urlOf(name) },
+    input({
+      ...{ type: 'search', name: 'filter', placeholder: hint, 'aria-label': hint },
+      defaultValue: query.filter ?? '',
+    }),
+    hasProblems &&
+      label(input({ ...checkbox, defaultChecked: query.show === 'problems' }), 'Only problems'),
+    button('Filter'),
+  )
+}
+
+export function ActionButton({ action, name }: { action: Action; name?: string }): Markup | null {
+  const browser = useContext(InBrowser)
+  if (browser === undefined) return null
+  const onClick = (): void => browser.perform(action)
+  return button({ type: 'button', onClick, 'aria-label': name }, action.label)
+}
+
+export const serviceTable = (services: readonly ServiceItem[], hasImages: boolean): Markup =>
+  listTable(services, ({ name }) => name, [
+    { title: 'Unit', cell: ({ name }) => unitLink(name) },
+    { title: 'State', cell: ({ health, state }) => status(health, state) },
+    {
+      title: 'Running',
+      style: 'number',
+      cell: ({ counts }) => `${numberText(counts.good)} / ${numberText(sumOf(counts))}`,
+    },
+    { title: 'Instances', style: 'optional', cell: ({ counts }) => unitSquares(counts) },
+    hasImages && { title: 'Image', style: 'optional quiet', cell: ({ image }) => image },
+  ])
+
+/** `hidden`: the column that would be the same in all rows. */
+export function instanceTable(
+  instances: Paged<Instance>,
+  hidden: 'unit' | 'machine' | null,
+): Markup {
+  const { items } = instances
+  const state = ({ health, state: text, message }: Instance): Markup =>
+    join(status(health, text), message !== '' && p({ class: 'note' }, sentence(message)))
+  return join(
+    listTable(items, ({ name, machine }) => `${name} ${machine?.id}`, [
+      hidden !== 'unit' && { title: 'Unit', cell: ({ name }) => unitLink(name) },
+      hidden !== 'machine' && { title: 'Machine', cell: ({ machine }) => machineLink(machine) },
+      { title: 'State', cell: state },
+      items.some(({ sinceMs }) => sinceMs !== null) && {
+        title: 'For',
+        style: 'optional number',
+        cell: ({ sinceMs }) => (sinceMs === null ? '' : age(sinceMs)),
+      },
+      { title: 'Restarts', style: 'optional number', cell: ({ restarts }) => restarts },
+      hidden === 'machine' && {
+        title: 'Image',
+        style: 'optional quiet',
+        cell: ({ image }) => image,
+      },
+    ]),
+    pager(instances),
+  )
+}
+
+const severityHealth: Readonly<Record<string, Health>> = { alarm: 'bad', warning: 'waiting' }
+
+/** The name of the event's unit or machine becomes a link where the message has it as a word. */
+function linkedMessage({ message, unit, machine }: EventItem): ComponentChild[] {
+  return message.split(/([^\s,;()]+?)(?=[:.]?(?:[\s,;()]|$))/).map((word) => {
+    if (word !== '' && word === unit) return unitLink(unit)
+    return word === machine?.name ? machineLink(machine) : word
+  })
+}
+
+export const eventList = (events: readonly EventItem[]): Markup =>
+  events.length === 0
+    ? empty('No events.')
+    : ol(
+        { class: 'events' },
+        events.map((event) =>
+          li(
+            mark(severityHealth[event.severity] ?? 'off'),
+            p(
+              event.severity !== 'info' && span({ class: 'hidden' }, `${event.severity}: `),
+              linkedMessage(event),
+              event.author !== '' && span({ class: 'author' }, ` · ${event.author}`),
+            ),
+            age(event.atMs, ' ago'),
+          ),
+        ),
+      )

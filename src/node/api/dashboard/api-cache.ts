@@ -1,0 +1,164 @@
+/**
+ * Answers of the node's own API for the pages that need more than records: graphs, boots, the reasons of a
+ * placement. A page gets the last answer at once, and a new one is fetched in the background. So a slow machine
+ * never delays a page. The routes check the viewer's rights, as they do for any other client.
+ */
+import { fromUtf8 } from '../../../base/bytes.ts'
+import { assert } from '../../../base/assert.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { TokenBucket } from '../../../base/token-bucket.ts'
+import { includesScope } from '../../../core/trust/token-check.ts'
+import { limitsOf } from '../../../core/trust/token-limits.ts'
+import { RecordedReply, requireValid } from '../call-route.ts'
+import type { ApiContext } from '../context.ts'
+import { codedError } from '../errors.ts'
+import type { ClientRights, Route } from '../route.ts'
+
+/** The least recently used answer is dropped first. */
+const answersMax = 512
+/** Questions beyond these limits wait for the next refresh of their page. */
+const runningMax = 8
+const questionsPerSecond = 20
+const questionsBurst = 64
+/** The pause after a failure that may pass, such as a machine that does not answer. */
+const retryMs = 1000
+/** An answer is kept at least this many times as long as it took, which bounds the share of time spent on it. */
+const restFactor = 10
+
+export interface Question {
+  /** The URL of a GET route, with the names of its parameters. */
+  readonly url: string
+  readonly params?: Readonly<Record<string, string>>
+  readonly query?: Readonly<Record<string, string>>
+  readonly freshMs: number
+  /** A change of this value makes the answer stale before `freshMs` have passed. */
+  readonly dependsOn?: unknown
+}
+
+/** Both fields are undefined until the first answer has arrived. */
+export interface Answer<T> {
+  readonly value?: T
+  readonly error?: JangadaError
+}
+
+interface Entry {
+  answer: Answer<unknown>
+  isRunning: boolean
+  dependsOn: unknown
+  /** On the monotonic clock. */
+  staleAtMs: number
+  restsUntilMs: number
+}
+
+export class ApiCache {
+  readonly #context: ApiContext
+  readonly #routes: readonly Route[]
+  readonly #onAnswer: () => void
+  readonly #entries = new Map<string, Entry>()
+  readonly #starts: TokenBucket
+  #running = 0
+
+  constructor(context: ApiContext, routes: readonly Route[], onAnswer: () => void) {
+    this.#context = context
+    this.#routes = routes
+    this.#onAnswer = onAnswer
+    this.#starts = new TokenBucket(questionsPerSecond, questionsBurst, context.clock.monotonicMs())
+  }
+
+  /** `isRefreshing`: a newer answer is on its way, and `onAnswer` will be called. */
+  ask<T>(rights: ClientRights, question: Question): Answer<T> & { readonly isRefreshing: boolean } {
+    const { url, params, query, dependsOn } = question
+    const route = this.#routes.find((each) => each.method === 'GET' && each.url === url)
+    assert(route !== undefined, `the API has the route ${url}`)
+    const error = refusalOf(route, rights)
+    if (error !== undefined) return { error, isRefreshing: false }
+    const entry = this.#entryOf(JSON.stringify([rights, url, params, query]))
+    const nowMs = this.#context.clock.monotonicMs()
+    const isStale = nowMs >= entry.staleAtMs || dependsOn !== entry.dependsOn
+    const isDue = isStale && nowMs >= entry.restsUntilMs && !entry.isRunning
+    if (isDue && this.#running < runningMax && this.#starts.take(nowMs)) {
+      void this.#refresh(entry, question, () => call(route, rights, question))
+    }
+    return { ...(entry.answer as Answer<T>), isRefreshing: entry.isRunning }
+  }
+
+  #entryOf(key: string): Entry {
+    const entry = this.#entries.get(key) ?? {
+      ...{ answer: {}, isRunning: false, dependsOn: undefined },
+      ...{ staleAtMs: -Infinity, restsUntilMs: -Infinity },
+    }
+    this.#entries.delete(key)
+    this.#entries.set(key, entry)
+    if (this.#entries.size > answersMax) {
+      for (const oldest of this.#entries.keys().take(1)) this.#entries.delete(oldest)
+    }
+    return entry
+  }
+
+  async #refresh(entry: Entry, question: Question, read: () => Promise<unknown>): Promise<void> {
+    const { clock } = this.#context
+    const startMs = clock.monotonicMs()
+    entry.isRunning = true
+    this.#running += 1
+    const answer: Answer<unknown> = await read().then(
+      (value) => ({ value }),
+      (error: unknown) => ({ error: codedError(this.#context, { method: 'GET' }, error) }),
+    )
+    this.#running -= 1
+    const endMs = clock.monotonicMs()
+    entry.isRunning = false
+    if ((answer.error?.status ?? 200) >= 500) {
+      if (entry.answer.value === undefined) entry.answer = answer
+      entry.restsUntilMs = endMs + retryMs
+    } else {
+      entry.answer = answer
+      entry.dependsOn = question.dependsOn
+      entry.staleAtMs = startMs + question.freshMs
+      entry.restsUntilMs = startMs + restFactor * (endMs - startMs)
+    }
+    this.#onAnswer()
+  }
+}
+
+function refusalOf(
+  { access, limitedTokens }: Route,
+  rights: ClientRights,
+): JangadaError | undefined {
+  assert(access !== 'open' && access !== 'machine', 'the dashboard asks only routes with a scope')
+  if (rights.scope === 'machine' || !includesScope(rights.scope, access)) {
+    return new JangadaError('JGD_FORBIDDEN', `this page needs the scope ${access}`, {
+      hint: `sign in with a token that has it: jangada token create --scope ${access}`,
+    })
+  }
+  if (limitedTokens === 'filtered' || limitsOf(rights) === undefined) return undefined
+  return new JangadaError('JGD_FORBIDDEN', 'this page concerns the whole cluster', {
+    hint: 'sign in with a token that was created without --units and --machines',
+  })
+}
+
+/** The client has no credentials, so a handler that checks for more than its route's scope refuses it. */
+async function call(route: Route, rights: ClientRights, question: Question): Promise<unknown> {
+  const { url, params = {} } = question
+  const query = requireValid('querystring', route.schema.querystring, {
+    ...question.query,
+  })
+  const { signal: disconnectSignal } = new AbortController()
+  const client = { listener: 'tls', address: '', localAddress: '', disconnectSignal } as const
+  const caller = { kind: 'token', id: 'dashboard', rights } as const
+  const request = {
+    method: 'GET',
+    url,
+    params,
+    query,
+    body: undefined,
+    headers: {},
+    client,
+    caller,
+  }
+  const reply = new RecordedReply()
+  const { value, chunks } = reply.toAnswer(await route.handler(request, reply))
+  if (chunks === undefined) return value
+  let text = ''
+  for await (const chunk of chunks) text += typeof chunk === 'string' ? chunk : fromUtf8(chunk)
+  return JSON.parse(text)
+}

@@ -1,0 +1,251 @@
+/**
+ * Builds the views of the dashboard for all browsers of this node. It follows the cluster only while browsers ask for
+ * pages, and for a while after that. A node that nobody looks at spends nothing on it.
+ */
+import { JangadaError } from '../../../base/errors.ts'
+import { clusterSettings } from '../../../core/records/keyspace.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import type { MemberView } from '../../replica/store-access.ts'
+import type { ApiContext } from '../context.ts'
+import { codedError } from '../errors.ts'
+import { type Rights, rightsOf } from '../rights.ts'
+import type { Caller, ClientRights, Route } from '../route.ts'
+import { ApiCache } from './api-cache.ts'
+import { Feeds } from './feeds.ts'
+import { LiveCluster } from './live-cluster.ts'
+import { type Overview, overviewOf } from './overview.ts'
+import { buildPage, problemCounts } from './pages/pages.ts'
+import { detailFor, loadingNotice, noticeOf, type PageSource } from './pages/source.ts'
+import type { Frame, PageName, PageQuery, View } from './views.ts'
+import { WorkQueue } from './work-queue.ts'
+
+/** Some parts of a view have no watch: the quorum, the load of machines, keys. They are checked at this interval. */
+const tickMs = 1000
+const keepFollowingMs = 600_000
+/** A first response waits this long for the records. After that it says that they are loading. */
+const recordsWaitMs = 3000
+/** It then waits this long for the answers of other machines. Later answers reach the browser as changes. */
+const answersWaitMs = 250
+
+/** The public port shows what the API gives to this scope, without the fields that the pages leave out. */
+const publicRights: ClientRights = { scope: 'monitor' }
+
+export interface PageRequest {
+  readonly name: PageName
+  readonly query: PageQuery
+  readonly caller: Caller
+  readonly address: string
+}
+
+interface Audience {
+  readonly scope: Frame['scope']
+  readonly clientRights: ClientRights
+  readonly rights: Rights
+}
+
+/** The state that exists while the dashboard follows the cluster. */
+interface Following {
+  readonly live: LiveCluster
+  /** By the limits of an audience. Cleared after each change. */
+  readonly overviews: Map<string, Overview>
+  member: MemberView | undefined
+}
+
+/** The public and the people who have signed in each have their own limits, so that neither can delay the other. */
+interface Lane {
+  readonly queue: WorkQueue
+  readonly feeds: Feeds
+  readonly cache: ApiCache
+}
+
+export class Dashboard {
+  readonly #context: ApiContext
+  readonly #stopSignal: AbortSignal
+  readonly #lanes: Readonly<Record<'public' | 'signedIn', Lane>>
+  #following: Following | undefined
+  #usedAtMs = 0
+  /** Settles at the next change. */
+  #change = Promise.withResolvers<void>()
+
+  /** `routes`: the routes of the API, from which some pages get their data. */
+  constructor(context: ApiContext, routes: readonly Route[], stopSignal: AbortSignal) {
+    this.#context = context
+    this.#stopSignal = stopSignal
+    const lane = (): Lane => {
+      const queue = new WorkQueue(context.clock)
+      const feeds = new Feeds(context.clock, queue)
+      return {
+        queue,
+        feeds,
+        cache: new ApiCache(context, routes, () => this.#handleChange([feeds])),
+      }
+    }
+    this.#lanes = { public: lane(), signedIn: lane() }
+  }
+
+  /** Builds a view, and passes it to `render` within the viewer's share of time. Rejects with JGD_OVERLOADED. */
+  async render<T>(request: PageRequest, render: (view: View) => T): Promise<T> {
+    const { queue } = this.#laneOf(request)
+    if (await this.#isHidden(request)) return queue.run(() => render(hiddenView))
+    const { live } = this.#follow()
+    await this.#waitUntil(recordsWaitMs, async () => live.changeCount > 0)
+    let view: View | undefined
+    await this.#waitUntil(answersWaitMs, async () => {
+      const built = await queue.run(() => this.#build(request))
+      view = built.view
+      return built.isComplete
+    })
+    return queue.run(() => render(view as View))
+  }
+
+  /** The events of `feeds.ts`, until `signal` aborts. Rejects with JGD_FORBIDDEN or JGD_OVERLOADED. */
+  async *stream(request: PageRequest, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    if (await this.#isHidden(request)) throw notPublicError('off')
+    const { caller, name, query, address } = request
+    const key = JSON.stringify([audienceOf(caller).clientRights, name, query])
+    const client = 'rights' in caller ? caller.id : address
+    const build = (): View => this.#build(request).view
+    yield* this.#laneOf(request).feeds.stream({ key, client, build }, signal)
+  }
+
+  /** A request that the setting `status` refuses must not make this node read all records. */
+  async #isHidden({ caller }: PageRequest): Promise<boolean> {
+    if ('rights' in caller) return false
+    const settings =
+      this.#following?.live.settings.get('cluster') ??
+      (await readLocalRecord(this.#context.store, clusterSettings, 'cluster'))
+    return settings?.value.status === 'off'
+  }
+
+  #laneOf({ caller }: PageRequest): Lane {
+    return 'rights' in caller ? this.#lanes.signedIn : this.#lanes.public
+  }
+
+  /** Checks `isDone` now and after each change, for `timeoutMs` at most. */
+  async #waitUntil(timeoutMs: number, isDone: () => Promise<boolean>): Promise<void> {
+    const done = new AbortController()
+    const timeout = sleep(this.#context.clock, timeoutMs, done.signal).then(() => done.abort())
+    while (!done.signal.aborted) {
+      const { promise: changed } = this.#change
+      if (await isDone()) done.abort()
+      await Promise.race([changed, timeout])
+    }
+  }
+
+  #build(request: PageRequest): { view: View; isComplete: boolean } {
+    const { name, query, caller } = request
+    const following = this.#follow()
+    const { live, member } = following
+    const { cache } = this.#laneOf(request)
+    const audience = audienceOf(caller)
+    if (detailFor({ live, scope: audience.scope }) === 'off')
+      return { view: hiddenView, isComplete: true }
+    const frame = frameOf(this.#context, audience, member)
+    if (live.changeCount === 0 || member === undefined) {
+      return { view: { frame, page: loadingNotice }, isComplete: false }
+    }
+    let isComplete = true
+    try {
+      const source: PageSource = {
+        ...{ query, live, member, scope: audience.scope },
+        overview: overviewFor(following, audience),
+        ask: (question) => {
+          const answer = cache.ask<never>(audience.clientRights, question)
+          if (answer.isRefreshing) isComplete = false
+          return answer
+        },
+      }
+      if (detailFor(source) === 'counts' && name !== 'cluster') throw notPublicError('counts')
+      const problems = problemCounts(source)
+      return { view: { frame: { ...frame, problems }, page: buildPage(name, source) }, isComplete }
+    } catch (error) {
+      const page = noticeOf(codedError(this.#context, { method: 'GET' }, error))
+      return { view: { frame, page }, isComplete }
+    }
+  }
+
+  #follow(): Following {
+    this.#usedAtMs = this.#context.clock.monotonicMs()
+    if (this.#following !== undefined) return this.#following
+    const stop = new AbortController()
+    const signal = AbortSignal.any([stop.signal, this.#stopSignal])
+    const overviews = new Map<string, Overview>()
+    const live = new LiveCluster(this.#context, signal, () => {
+      overviews.clear()
+      this.#handleChange()
+    })
+    this.#following = { live, overviews, member: undefined }
+    void this.#tickWhileUsed(this.#following, signal).finally(() => stop.abort())
+    return this.#following
+  }
+
+  /** An open stream counts as use, because each tick builds its view. */
+  async #tickWhileUsed(following: Following, signal: AbortSignal): Promise<void> {
+    const { clock, store } = this.#context
+    while (!signal.aborted) {
+      following.member = await store.view().catch(() => olderView(following.member))
+      this.#handleChange()
+      await sleep(clock, tickMs, signal)
+      if (clock.monotonicMs() - this.#usedAtMs < keepFollowingMs) continue
+      this.#following = undefined
+      return
+    }
+  }
+
+  #handleChange(concerned = Object.values(this.#lanes).map(({ feeds }) => feeds)): void {
+    this.#change.resolve()
+    this.#change = Promise.withResolvers()
+    for (const feeds of concerned) feeds.refresh()
+  }
+}
+
+/** A node that reaches no member keeps its last view of them. */
+const olderView = (view: MemberView | undefined): MemberView | undefined =>
+  view && { ...view, hasQuorum: false, staleForMs: view.staleForMs + tickMs }
+
+function audienceOf(caller: Caller): Audience {
+  const { scope, units, machines } = 'rights' in caller ? caller.rights : publicRights
+  // A token's record has more fields. Without them, tokens with the same rights share their feeds.
+  const clientRights = { scope, ...(units && { units }), ...(machines && { machines }) }
+  return {
+    scope: 'rights' in caller && scope !== 'machine' ? scope : 'public',
+    clientRights,
+    rights: rightsOf({ kind: 'token', id: '', rights: clientRights }),
+  }
+}
+
+function overviewFor({ live, overviews }: Following, { rights }: Audience): Overview {
+  const key = JSON.stringify(rights.limits ?? null)
+  const overview = overviews.get(key) ?? overviewOf(live, rights)
+  overviews.set(key, overview)
+  return overview
+}
+
+const frameOf = (
+  { clusterId, machineName, version }: ApiContext,
+  { scope, rights }: Audience,
+  member: MemberView | undefined,
+): Frame => ({
+  cluster: clusterId,
+  node: machineName,
+  version,
+  scope,
+  isLimited: rights.limits !== undefined,
+  staleForS: member === undefined || member.hasQuorum ? null : Math.round(member.staleForMs / 1000),
+  problems: {},
+})
+
+const notPublicError = (setting: string): JangadaError =>
+  new JangadaError('JGD_FORBIDDEN', 'this page is not public', {
+    hint: `the cluster has the setting status=${setting}; sign in to see the page`,
+  })
+
+/** Under the setting `status=off`, the public does not learn even the name of the node. */
+const hiddenView: View = {
+  frame: {
+    ...{ cluster: '', node: '', version: '', scope: 'public' },
+    ...{ isLimited: false, staleForS: null, problems: {} },
+  },
+  page: noticeOf(notPublicError('off')),
+}

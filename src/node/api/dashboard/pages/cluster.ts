@@ -1,0 +1,77 @@
+/** The first page: the state of the whole cluster. */
+import { failureDomainLabel } from '../../../../core/voters/domain.ts'
+import type { AlertRow, AlertsAnswer } from '../../alerts/answers.ts'
+import { publicAlertRow } from '../../alerts/rows.ts'
+import { memberRows } from '../../rows.ts'
+import { emptyGroup, machineHealthOf } from '../overview.ts'
+import { byName } from '../names.ts'
+import type { AlertItem, ClusterPage, Paged } from '../views.ts'
+import { graphsOf } from './graphs.ts'
+import { slotsOf } from './machines.ts'
+import { detailFor, latestEvents, pageOf, type PageSource } from './source.ts'
+import { serviceItem, servicesOf } from './units.ts'
+
+const servicesMax = 8
+const alertsMax = 5
+
+export function clusterPage(source: PageSource): ClusterPage {
+  const { overview, member } = source
+  const { records } = overview
+  const { counts: machines } = emptyGroup()
+  for (const machine of overview.machines) machines[machineHealthOf(machine)] += 1
+  const voters = memberRows(records, member).filter(({ role }) => role === 'voter')
+  const ready = voters.filter(
+    ({ machineId }) => records.machines.get(machineId)?.status === 'ready',
+  )
+  const leader = voters.find(({ isLeader }) => isLeader)?.name ?? null
+  const { quotaUsage } = member
+  const hasDetails = detailFor(source) === 'full'
+  return {
+    kind: 'cluster',
+    machines,
+    units: overview.unitCounts,
+    firing: overview.isLimited ? alertsOf(source).total : source.live.alerts.items.size,
+    voters: { all: voters.length, ready: ready.length, leader },
+    store:
+      quotaUsage && hasDetails
+        ? { usedBytes: roughly(quotaUsage.usedBytes), quotaBytes: quotaUsage.quotaBytes }
+        : null,
+    details: hasDetails ? detailsOf(source) : undefined,
+  }
+}
+
+/** The exact size changes with every write, and each change would be sent to all browsers. */
+const roughly = (bytes: number): number => Number(bytes.toPrecision(2))
+
+function detailsOf(source: PageSource): NonNullable<ClusterPage['details']> {
+  const { overview } = source
+  const slotOf = slotsOf(source)
+  const byDomain = Map.groupBy(
+    overview.machines,
+    ({ metadata }) => metadata[failureDomainLabel] ?? '',
+  )
+  const racks = Array.from(byDomain, ([name, machines]) => ({ name, slots: machines.map(slotOf) }))
+  return {
+    alerts: alertsOf(source),
+    racks: racks.toSorted(byName),
+    services: pageOf(
+      servicesOf(overview),
+      1,
+      (each) => serviceItem(each.name, each.group),
+      servicesMax,
+    ),
+    events: latestEvents(source, () => true),
+    graphs: graphsOf(source, '/v1'),
+  }
+}
+
+function alertsOf(source: PageSource): Paged<AlertItem> {
+  const question = { url: '/v1/alerts', freshMs: 30_000, dependsOn: source.live.alerts.revision }
+  const { alerts = [] } = source.ask<AlertsAnswer>(question).value ?? {}
+  const convert = (alert: AlertRow): AlertItem => {
+    const { severity, summary, description, sinceMs } =
+      source.scope === 'public' ? publicAlertRow(alert) : alert
+    return { isCritical: severity === 'critical', message: summary, remedy: description, sinceMs }
+  }
+  return pageOf(alerts, 1, convert, alertsMax)
+}

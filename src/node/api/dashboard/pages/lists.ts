@@ -1,0 +1,144 @@
+/** The pages that show one list: events, boots, volumes, keys and settings. */
+import type { BootRow, BootsAnswer, PendingMachine, VolumesAnswer } from '../../answers.ts'
+import type { KvGetAnswer, KvItem, KvListAnswer } from '../../kv/answers.ts'
+import type { SettingsAnswer } from '../../operation-answers.ts'
+import type { BootItem, Health, KeyItem, KeysPage, Page } from '../views.ts'
+import { askOrThrow, eventItem, eventsFor, loadingNotice, matches, pageOf } from './source.ts'
+import { type PageSource, problemsFirst, readableEvent } from './source.ts'
+
+const keysPerPage = 100
+/** Longer values are cut. */
+const valueLengthMax = 8192
+const unitsPerVolumeMax = 8
+
+export function eventsPage(source: PageSource): Page {
+  const { query } = source
+  // The filter must not see more of a message than the viewer does.
+  const listed = eventsFor(source).filter((event) =>
+    matches(query, event.severity === 'info' ? 'good' : 'bad', () => [
+      readableEvent(source, event).message,
+    ]),
+  )
+  return { kind: 'events', events: pageOf(listed, query.page, (each) => eventItem(source, each)) }
+}
+
+const bootHealth = ({ problem, isReady }: BootRow): Health =>
+  problem !== null ? 'bad' : isReady ? 'good' : 'waiting'
+const stageHealth = { running: 'waiting', done: 'good', failed: 'bad' } as const
+
+const bootItem = (boot: BootRow): BootItem => ({
+  mac: boot.mac,
+  name: boot.name ?? '',
+  health: bootHealth(boot),
+  stage: boot.stage,
+  sinceMs: boot.sinceMs,
+  problem: boot.problem === null ? '' : `${boot.problem.cause}: ${boot.problem.remedy}`,
+  stages: boot.stages.map(({ text, state, beganMs, endedMs }) => ({
+    text,
+    health: stageHealth[state],
+    durationMs: endedMs === null ? null : endedMs - beganMs,
+  })),
+})
+
+export function bootsPage(source: PageSource): Page {
+  const { value: answer } = askOrThrow<BootsAnswer>(source, { url: '/v1/boots', freshMs: 1000 })
+  if (answer === undefined) return loadingNotice
+  const { value: pending } = source.ask<{ machines: readonly PendingMachine[] }>({
+    url: '/v1/machines/pending',
+    freshMs: 30_000,
+    dependsOn: source.live.admissions.revision,
+  })
+  const boots = problemsFirst(answer.boots.toReversed(), bootHealth)
+  return {
+    kind: 'boots',
+    pending:
+      pending &&
+      pageOf(pending.machines, 1, (machine) => {
+        const { id, name, address, macs, keyHash, requestedMs, isReplacement, mayVote } = machine
+        return { id, name, address, macs, keyHash, requestedMs, isReplacement, mayVote }
+      }),
+    boots: pageOf(boots, source.query.page, bootItem),
+    silentNodes: answer.silentNodes,
+  }
+}
+
+export function volumesPage(source: PageSource): Page {
+  const { query, live } = source
+  const { value: answer } = askOrThrow<VolumesAnswer>(source, {
+    url: '/v1/volumes',
+    freshMs: 30_000,
+    dependsOn: `${live.volumes.revision} ${live.units.revision} ${live.machinesRevision}`,
+  })
+  if (answer === undefined) return loadingNotice
+  const healthOf = ({ status }: { status: string }): Health => (status === 'ready' ? 'good' : 'bad')
+  const listed = answer.volumes.filter((volume) =>
+    matches(query, healthOf(volume), () => [volume.name, volume.machineName ?? '']),
+  )
+  return {
+    kind: 'volumes',
+    volumes: pageOf(problemsFirst(listed, healthOf), query.page, (volume) => ({
+      name: volume.name,
+      machine: { id: volume.machine, name: volume.machineName ?? volume.machine.slice(0, 8) },
+      health: healthOf(volume),
+      state: volume.status === 'ready' ? 'available' : `machine ${volume.status}`,
+      driver: volume.driver,
+      units: volume.units.slice(0, unitsPerVolumeMax),
+      sinceMs: volume.sinceMs,
+    })),
+  }
+}
+
+const keyItem = ({ key, version, modRevision, lease }: KvItem): KeyItem => ({
+  key,
+  version,
+  modRevision,
+  lease,
+})
+
+/** Lists the keys of users. The API refuses the keys of the system, whatever the viewer's scope is. */
+export function keysPage(source: PageSource): Page {
+  const { filter: prefix = '', after, name } = source.query
+  const { value: list } = askOrThrow<KvListAnswer>(source, {
+    url: '/v1/kv',
+    query: {
+      ...{ prefix, consistency: 'local', keysOnly: 'true', limit: String(keysPerPage) },
+      ...(after !== undefined && { after }),
+    },
+    freshMs: 500,
+  })
+  if (list === undefined) return loadingNotice
+  const listed = list.items.find(({ key }) => key === name)
+  return {
+    kind: 'keys',
+    keys: list.items.map(keyItem),
+    hasMore: list.more,
+    selected: listed && selectedKey(source, listed),
+  }
+}
+
+function selectedKey(source: PageSource, { key, modRevision }: KvItem): KeysPage['selected'] {
+  const { item } =
+    source.ask<KvGetAnswer>({
+      url: '/v1/kv',
+      query: { key, consistency: 'local' },
+      freshMs: 30_000,
+      dependsOn: modRevision,
+    }).value ?? {}
+  if (item === undefined || item === null) return undefined
+  const { value = '', encoding } = item
+  return {
+    ...keyItem(item),
+    value: value.slice(0, valueLengthMax),
+    isBase64: encoding === 'base64',
+    isCut: value.length > valueLengthMax,
+  }
+}
+
+export function settingsPage(source: PageSource): Page {
+  const { value: answer } = askOrThrow<SettingsAnswer>(source, {
+    url: '/v1/settings',
+    freshMs: 30_000,
+    dependsOn: source.live.settings.revision,
+  })
+  return answer === undefined ? loadingNotice : { kind: 'settings', settings: answer.settings }
+}

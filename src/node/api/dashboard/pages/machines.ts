@@ -1,0 +1,141 @@
+/** The pages about machines: the list, one machine, and the members. */
+import { JangadaError } from '../../../../base/errors.ts'
+import type { MachineRecord } from '../../../../core/records/schemas.ts'
+import type { MachineLoads } from '../../../metrics/messages.ts'
+import type { QuorumAnswer, QuorumRow } from '../../answers.ts'
+import { memberRows } from '../../rows.ts'
+import { emptyGroup, machineHealthOf } from '../overview.ts'
+import type { MachineItem, MachinePage, MachineSlot, MachinesPage, MembersPage } from '../views.ts'
+import { graphsOf, metricsFreshMs } from './graphs.ts'
+import { instancesOf, latestEvents, matches, pageOf, type PageSource } from './source.ts'
+import { problemsFirst } from './source.ts'
+
+type Loads = ReadonlyMap<string, MachineLoads['machines'][number]>
+const loadsByAnswer = new WeakMap<MachineLoads, Loads>()
+
+function loadsOf(source: PageSource): Loads {
+  const question = { url: '/v1/metrics/loads', freshMs: metricsFreshMs }
+  const { value } = source.ask<MachineLoads>(question)
+  if (value === undefined) return new Map()
+  const loads =
+    loadsByAnswer.get(value) ?? new Map(value.machines.map((load) => [load.machine, load]))
+  loadsByAnswer.set(value, loads)
+  return loads
+}
+
+function stateOf({ status, drain, conditions = [] }: MachineRecord): string {
+  if (status !== 'ready') return status
+  const texts = conditions.map(({ type, status: isTrue }) => (isTrue ? type : `not ${type}`))
+  return [...(drain === undefined ? [] : ['draining']), ...texts].join(', ') || 'ready'
+}
+
+function rolesOf({ overview, member }: PageSource): ReadonlyMap<string, MachineSlot['role']> {
+  return new Map(
+    memberRows(overview.records, member).map(({ machineId, role, isLeader }) => [
+      machineId,
+      isLeader ? 'leader' : role === 'voter' ? role : 'standby',
+    ]),
+  )
+}
+
+const percentOf = (part: number | undefined, whole: number): number | null =>
+  part === undefined || whole === 0 ? null : Math.min(100, Math.round((100 * part) / whole))
+
+/** Returns a function, because the roles and loads are looked up once for all machines. */
+export function slotsOf(source: PageSource): (machine: MachineRecord) => MachineSlot {
+  const [roles, loads] = [rolesOf(source), loadsOf(source)]
+  return (machine) => {
+    const { id, name, status, cpus, memoryBytes } = machine
+    const load = status === 'ready' ? loads.get(id) : undefined
+    return {
+      id,
+      name,
+      health: machineHealthOf(machine),
+      state: stateOf(machine),
+      role: roles.get(id) ?? 'worker',
+      cpu: percentOf(load?.cpuCores, cpus),
+      memory: percentOf(load?.memoryBytes, memoryBytes),
+      units: (source.overview.byMachine.get(id) ?? emptyGroup()).counts,
+    }
+  }
+}
+
+const labelsOf = ({ metadata }: MachineRecord): string[] =>
+  Object.entries(metadata).map(([name, value]) => `${name}=${value}`)
+
+const itemOf = (machine: MachineRecord, slot: MachineSlot): MachineItem => ({
+  ...slot,
+  address: machine.address,
+  labels: labelsOf(machine),
+})
+
+export function machinesPage(source: PageSource): MachinesPage {
+  const { query, overview } = source
+  const slotOf = slotsOf(source)
+  const listed = overview.machines.filter((machine) =>
+    matches(query, machineHealthOf(machine), () => [
+      ...[machine.name, machine.id, machine.address, stateOf(machine)],
+      ...labelsOf(machine),
+    ]),
+  )
+  const sorted = problemsFirst(listed, machineHealthOf)
+  return {
+    kind: 'machines',
+    machines: pageOf(sorted, query.page, (machine) => itemOf(machine, slotOf(machine))),
+  }
+}
+
+export function machinePage(source: PageSource): MachinePage {
+  const { query, overview, scope } = source
+  const machine = overview.machines.find(({ id, name }) => query.name === id || query.name === name)
+  if (machine === undefined) {
+    throw new JangadaError('JGD_NOT_FOUND', `the cluster has no machine ${query.name ?? ''}`, {
+      hint: 'it may have left the cluster',
+    })
+  }
+  const { id, version, cpus, memoryBytes, durable, statusSinceMs, conditions = [] } = machine
+  const isPublic = scope === 'public'
+  return {
+    kind: 'machine',
+    machine: itemOf(machine, slotsOf(source)(machine)),
+    isDraining: machine.drain !== undefined,
+    conditions: conditions.map(({ type, reason, message }) => ({
+      type,
+      text: isPublic ? reason : message,
+    })),
+    system: isPublic
+      ? undefined
+      : { version, cpus, memoryBytes, hasDisk: durable, sinceMs: statusSinceMs },
+    instances: instancesOf(source, overview.byMachine.get(id)?.rows ?? []),
+    events: latestEvents(source, (event) => event.machine === id),
+    graphs: graphsOf(source, '/v1/machines/:machine', { machine: id }),
+  }
+}
+
+export function membersPage(source: PageSource): MembersPage {
+  const { overview, member, scope } = source
+  const { value: quorum } =
+    scope === 'public' ? {} : source.ask<QuorumAnswer>({ url: '/v1/quorum', freshMs: 2000 })
+  const roles = rolesOf(source)
+  return {
+    kind: 'members',
+    term: member.term,
+    summary: quorum?.summary ?? '',
+    members: memberRows(overview.records, member).map(({ id, machineId, name, address }) => {
+      const state = overview.records.machines.get(machineId)?.status ?? 'left'
+      const report = quorum?.members.find((each) => each.id === id)
+      return {
+        ...{ id, address, state, machine: { id: machineId, name } },
+        role: roles.get(machineId) ?? 'standby',
+        health: state !== 'ready' ? 'bad' : report?.answers === false ? 'waiting' : 'good',
+        progress: report === undefined ? '' : progressOf(report),
+      }
+    }),
+  }
+}
+
+function progressOf({ answers, silentMs, behindEntries }: QuorumRow): string {
+  if (answers === null) return ''
+  if (!answers) return `silent for ${Math.round((silentMs ?? 0) / 1000)} s`
+  return behindEntries === 0 ? 'up to date' : `${behindEntries} entries behind`
+}

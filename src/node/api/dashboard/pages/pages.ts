@@ -1,0 +1,35 @@
+/** All pages by name. A page is a function of its source, without waiting. It throws coded errors. */
+import { isWaiting } from '../../../../core/trust/admission.ts'
+import { machineHealthOf } from '../overview.ts'
+import type { Frame, Page, PageName } from '../views.ts'
+import { clusterPage } from './cluster.ts'
+import { bootsPage, eventsPage, keysPage, settingsPage, volumesPage } from './lists.ts'
+import { machinePage, machinesPage, membersPage } from './machines.ts'
+import { mayRead, type PageSource } from './source.ts'
+import { unitPage, unitsPage } from './units.ts'
+
+const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
+  cluster: clusterPage,
+  machines: machinesPage,
+  machine: machinePage,
+  units: unitsPage,
+  unit: unitPage,
+  events: eventsPage,
+  members: membersPage,
+  boots: bootsPage,
+  volumes: volumesPage,
+  keys: keysPage,
+  settings: settingsPage,
+}
+
+export const buildPage = (name: PageName, source: PageSource): Page => pages[name](source)
+
+export function problemCounts(source: PageSource): Frame['problems'] {
+  const { overview, live } = source
+  const admissions = mayRead(source) && !overview.isLimited ? live.admissions.values : []
+  return {
+    machines: overview.machines.filter((machine) => machineHealthOf(machine) === 'bad').length,
+    units: overview.unitCounts.bad,
+    boots: admissions.filter(isWaiting).length,
+  }
+}

@@ -1,0 +1,165 @@
+/** The input of all pages, and the parts that several pages share. */
+import { authorText } from '../../../../base/author.ts'
+import { JangadaError } from '../../../../base/errors.ts'
+import type { MemberView } from '../../../replica/store-access.ts'
+import type { PublicEvent, UnitRow } from '../../answers.ts'
+import { publicEventRow } from '../../rows.ts'
+import { eventsInStatus } from '../../status/status.ts'
+import type { Answer, Question } from '../api-cache.ts'
+import type { LiveCluster } from '../live-cluster.ts'
+import { healthOf, type Overview, stateTextOf } from '../overview.ts'
+import type { EventItem, Frame, Health, Instance, MachineLink } from '../views.ts'
+import type { NoticePage, Paged, PageQuery } from '../views.ts'
+
+export interface PageSource {
+  readonly query: PageQuery
+  readonly scope: Frame['scope']
+  /** Has only the units and machines that the viewer may see. */
+  readonly overview: Overview
+  /** Has all records, whatever the viewer may see. */
+  readonly live: LiveCluster
+  readonly member: MemberView
+  /** Asks the API with the viewer's rights; see `ApiCache`. */
+  ask<T>(question: Question): Answer<T>
+}
+
+const itemsPerPage = 100
+/** The number of events on the pages of the cluster, a machine and a unit. */
+const latestEventsMax = 8
+/** The page of a unit or machine has more to show below its instances. */
+const instancesPerPage = 20
+
+/** Messages, unit files and logs can quote a command line, and so a password. */
+export const mayRead = ({ scope }: PageSource): boolean => scope !== 'public' && scope !== 'monitor'
+
+/** The setting `status` applies to the public. It takes effect before the rows of units have caught up. */
+export const detailFor = ({
+  scope,
+  live,
+}: Pick<PageSource, 'scope' | 'live'>): 'full' | 'counts' | 'off' =>
+  scope === 'public' ? (live.settings.get('cluster')?.value.status ?? 'full') : 'full'
+
+export const loadingNotice: NoticePage = {
+  kind: 'notice',
+  status: 202,
+  message: 'this node is reading the records of the cluster',
+  hint: 'the page appears when they have arrived',
+}
+
+export const noticeOf = ({ status, message, hint = '' }: JangadaError): NoticePage => ({
+  kind: 'notice',
+  status,
+  message,
+  hint,
+})
+
+/** The answer for a page that has nothing else to show. Throws the API's error. */
+export function askOrThrow<T>(source: PageSource, question: Question): Pick<Answer<T>, 'value'> {
+  const { error, ...answer } = source.ask<T>(question)
+  if (error?.code === 'JGD_FORBIDDEN' && source.scope === 'public') {
+    throw new JangadaError('JGD_FORBIDDEN', 'this page is not public', {
+      hint: 'sign in to see it',
+    })
+  }
+  if (error !== undefined) throw error
+  return answer
+}
+
+/** One page of `all`. A number beyond the end gives the last page. */
+export function pageOf<From, Item>(
+  all: readonly From[],
+  wanted: number | undefined,
+  convert: (item: From) => Item,
+  size = itemsPerPage,
+): Paged<Item> {
+  const pages = Math.max(1, Math.ceil(all.length / size))
+  const page = Math.min(wanted ?? 1, pages)
+  const items = all.slice((page - 1) * size, page * size).map((item) => convert(item))
+  return { items, total: all.length, page, pages }
+}
+
+export const needsAttention = (health: Health): boolean => health === 'bad' || health === 'waiting'
+
+/** Whether a list with this query has the item. */
+export function matches(
+  { filter, show }: PageQuery,
+  health: Health,
+  texts: () => string[],
+): boolean {
+  if (show === 'problems' && !needsAttention(health)) return false
+  const wanted = filter?.toLowerCase()
+  // `rack=1` must not find `rack=10`.
+  if (wanted?.includes('=')) return texts().some((text) => text.toLowerCase() === wanted)
+  return wanted === undefined || texts().some((text) => text.toLowerCase().includes(wanted))
+}
+
+export const healthOrder: readonly Health[] = ['bad', 'waiting', 'good', 'off']
+
+/** `items` are sorted by name. The result has the problems first, and keeps that order otherwise. */
+export function problemsFirst<Item>(
+  items: readonly Item[],
+  health: (item: Item) => Health,
+): Item[] {
+  const byHealth = Map.groupBy(items, (item) => (health(item) === 'off' ? 'good' : health(item)))
+  return healthOrder.flatMap((each) => byHealth.get(each as 'good') ?? [])
+}
+
+const sortedRows = new WeakMap<readonly UnitRow[], readonly UnitRow[]>()
+
+/** The rows of a group, with the problems first. All viewers share the result. */
+export function sortRows(rows: readonly UnitRow[]): readonly UnitRow[] {
+  const known = sortedRows.get(rows)
+  if (known !== undefined) return known
+  const sorted = problemsFirst(rows, healthOf)
+  sortedRows.set(rows, sorted)
+  return sorted
+}
+
+export function instancesOf(source: PageSource, rows: readonly UnitRow[]): Paged<Instance> {
+  const convert = (row: UnitRow): Instance => ({
+    name: row.name,
+    machine: row.machine === null ? null : machineLink(source, row.machine),
+    health: healthOf(row),
+    state: stateTextOf(row),
+    desired: row.desired,
+    image: row.image ?? '',
+    restarts: row.restarts,
+    sinceMs: mayRead(source) ? (row.sinceMs ?? null) : null,
+    message: mayRead(source) && row.sub !== 'unplaced' ? row.message : '',
+  })
+  return pageOf(sortRows(rows), source.query.page, convert, instancesPerPage)
+}
+
+export const machineLink = ({ overview }: PageSource, id: string): MachineLink => ({
+  id,
+  name: overview.records.machines.get(id)?.name ?? id.slice(0, 8),
+})
+
+/** The event as this viewer may read it. */
+export const readableEvent = (source: PageSource, event: PublicEvent): PublicEvent =>
+  mayRead(source) ? event : publicEventRow(event)
+
+export function eventItem(source: PageSource, event: PublicEvent): EventItem {
+  const { atMs, severity, message, unit, machine, author } = readableEvent(source, event)
+  const isKnown = source.overview.records.machines.has(machine)
+  return {
+    ...{ atMs, severity, message, unit },
+    author: author === null ? '' : authorText(author),
+    machine: isKnown ? machineLink(source, machine) : null,
+  }
+}
+
+/** Newest first. The public gets as many as from `/status`. */
+export const eventsFor = ({ overview, scope }: PageSource): readonly PublicEvent[] =>
+  scope === 'public' ? overview.events().slice(0, eventsInStatus) : overview.events()
+
+export const latestEvents = (
+  source: PageSource,
+  isWanted: (event: PublicEvent) => boolean,
+): EventItem[] =>
+  eventsFor(source)
+    .values()
+    .filter(isWanted)
+    .take(latestEventsMax)
+    .map((event) => eventItem(source, event))
+    .toArray()

@@ -1,0 +1,38 @@
+/** The last lines of a unit as plain text, for a browser without JavaScript. */
+import * as Type from 'typebox'
+import { openLogs } from '../../logs/log-reader.ts'
+import type { LogRecord } from '../../logs/log-records.ts'
+import type { ApiContext } from '../context.ts'
+import { rightsOf } from '../rights.ts'
+import { type Route, route } from '../route.ts'
+import { toLogQuery } from '../units/logs.ts'
+
+export const plainLogsRoute = (context: ApiContext): Route =>
+  route({
+    method: 'GET',
+    url: '/logs',
+    access: 'read',
+    limitedTokens: 'filtered',
+    listeners: ['tls'],
+    schema: {
+      summary: 'The last lines of a unit, or of the units that match a pattern',
+      hide: true,
+      querystring: Type.Object({ unit: Type.String({ minLength: 1, maxLength: 256 }) }),
+    },
+    handler: async ({ query: { unit }, caller, client }, reply) => {
+      const wanted = { unit: [unit], tail: 100, follow: false, previous: false }
+      const query = await toLogQuery(context, rightsOf(caller), wanted)
+      const batches = await openLogs(context, query, client.disconnectSignal)
+      const headers = { 'x-content-type-options': 'nosniff', 'cache-control': 'no-store' }
+      return reply.type('text/plain; charset=utf-8').headers(headers).stream(textOf(batches))
+    },
+  })
+
+async function* textOf(batches: AsyncIterable<readonly LogRecord[]>): AsyncGenerator<string> {
+  for await (const records of batches) yield records.map(lineOf).join('')
+}
+
+function lineOf(record: LogRecord): string {
+  if (record.kind === 'line') return `${record.unit} | ${record.text}\n`
+  return record.kind === 'notice' ? `-- ${record.message}\n` : ''
+}

@@ -1,0 +1,378 @@
+/**
+ * The data of the dashboard's pages. The node builds a view, and `src/dashboard` draws it: as HTML on the node, and
+ * again in the browser after each change. A browser receives only the fields that are named here.
+ *
+ * Times are in milliseconds since 1970. A part that is `undefined` has not arrived, or the viewer may not see it.
+ */
+
+export const pagePaths = {
+  cluster: '/',
+  machines: '/machines',
+  machine: '/machine',
+  units: '/units',
+  unit: '/unit',
+  events: '/events',
+  members: '/members',
+  boots: '/boots',
+  volumes: '/volumes',
+  keys: '/keys',
+  settings: '/settings',
+} as const
+export type PageName = keyof typeof pagePaths
+
+/** The query of a page's URL. */
+export interface PageQuery {
+  /** The id of a machine, the name of a unit or template, or a key. */
+  readonly name?: string
+  /** The text that the listed items contain; for keys, their prefix. */
+  readonly filter?: string
+  /** `problems` lists only the items that need attention. */
+  readonly show?: 'all' | 'problems'
+  /** The page of a long list, from 1. */
+  readonly page?: number
+  /** The list of keys continues after this key. */
+  readonly after?: string
+  /** The time that the graphs cover. */
+  readonly range?: GraphRange
+}
+
+export const graphRangeSeconds = { '15m': 900, '3h': 10_800, '24h': 86_400 } as const
+export type GraphRange = keyof typeof graphRangeSeconds
+
+/** A first response: the view, and the facts that differ between the browsers that share this view. */
+export interface Screen {
+  readonly name: PageName
+  readonly query: PageQuery
+  readonly view: View
+  /** The user's name or the token's id; null on the public port. */
+  readonly viewer: string | null
+  readonly nowMs: number
+}
+
+export interface View {
+  readonly frame: Frame
+  readonly page: Page
+}
+
+/** The parts that all pages show. */
+export interface Frame {
+  readonly cluster: string
+  /** The name of the machine that has built the view. */
+  readonly node: string
+  readonly version: string
+  /** The viewer's scope; `public` without credentials. */
+  readonly scope: 'public' | 'monitor' | 'read' | 'deploy' | 'admin'
+  /** The viewer's rights are limited to some units or machines. */
+  readonly isLimited: boolean
+  /** Null while this node has a quorum. */
+  readonly staleForS: number | null
+  /** The number of items on a page that need attention. */
+  readonly problems: Readonly<Partial<Record<PageName, number>>>
+}
+
+export type Page =
+  | ClusterPage
+  | MachinesPage
+  | MachinePage
+  | UnitsPage
+  | UnitPage
+  | EventsPage
+  | MembersPage
+  | BootsPage
+  | VolumesPage
+  | KeysPage
+  | SettingsPage
+  | NoticePage
+
+/** Takes the place of a page that the node cannot show, or cannot show yet. */
+export interface NoticePage {
+  readonly kind: 'notice'
+  /** The HTTP status. 202 means that the page will follow. */
+  readonly status: number
+  readonly message: string
+  readonly hint: string
+}
+
+/** One word for the state of a unit or machine. Each has a colour and a shape. */
+export type Health = 'good' | 'waiting' | 'bad' | 'off'
+export type HealthCounts = Readonly<Record<Health, number>>
+
+/** One page of a list. */
+export interface Paged<Item> {
+  readonly items: readonly Item[]
+  readonly total: number
+  /** From 1. */
+  readonly page: number
+  readonly pages: number
+}
+
+export interface Graph {
+  readonly title: string
+  readonly unit: 'cores' | 'bytes' | 'bytes/s'
+  readonly startMs: number
+  readonly stepMs: number
+  readonly lines: readonly { readonly label: string; readonly values: readonly (number | null)[] }[]
+}
+
+export interface MachineLink {
+  readonly id: string
+  readonly name: string
+}
+
+export interface MachineSlot extends MachineLink {
+  readonly health: Health
+  /** `ready`, `lost`, `draining`, or the conditions. */
+  readonly state: string
+  readonly role: 'leader' | 'voter' | 'standby' | 'worker'
+  /** In percent of the machine; null without a recent sample. */
+  readonly cpu: number | null
+  readonly memory: number | null
+  readonly units: HealthCounts
+}
+
+export interface MachineItem extends MachineSlot {
+  readonly address: string
+  readonly labels: readonly string[]
+}
+
+/** A unit on one machine. */
+export interface Instance {
+  readonly name: string
+  readonly machine: MachineLink | null
+  readonly health: Health
+  readonly state: string
+  readonly desired: 'inactive' | 'loaded' | 'launched'
+  readonly image: string
+  readonly restarts: number
+  /** Below the scope `read`, this is null and `message` is empty. */
+  readonly sinceMs: number | null
+  readonly message: string
+}
+
+/** A unit, or all instances of a template. */
+export interface ServiceItem {
+  readonly name: string
+  readonly image: string
+  readonly counts: HealthCounts
+  /** The state of its worst instance. */
+  readonly health: Health
+  readonly state: string
+}
+
+export interface EventItem {
+  readonly atMs: number
+  readonly severity: string
+  readonly message: string
+  readonly author: string
+  readonly unit: string
+  readonly machine: MachineLink | null
+}
+
+export interface AlertItem {
+  readonly isCritical: boolean
+  readonly message: string
+  readonly remedy: string
+  readonly sinceMs: number
+}
+
+export interface ClusterPage {
+  readonly kind: 'cluster'
+  readonly machines: HealthCounts
+  readonly units: HealthCounts
+  /** The number of alerts. */
+  readonly firing: number
+  readonly voters: { readonly all: number; readonly ready: number; readonly leader: string | null }
+  readonly store: { readonly usedBytes: number; readonly quotaBytes: number } | null
+  /** Undefined on the public port under the setting `status=counts`. */
+  readonly details:
+    | {
+        readonly alerts: Paged<AlertItem>
+        /** By failure domain. The machines without one are in a rack whose name is empty. */
+        readonly racks: readonly { readonly name: string; readonly slots: readonly MachineSlot[] }[]
+        readonly services: Paged<ServiceItem>
+        readonly events: readonly EventItem[]
+        readonly graphs: readonly Graph[] | undefined
+      }
+    | undefined
+}
+
+export interface MachinesPage {
+  readonly kind: 'machines'
+  readonly machines: Paged<MachineItem>
+}
+
+export interface MachinePage {
+  readonly kind: 'machine'
+  readonly machine: MachineItem
+  readonly isDraining: boolean
+  readonly conditions: readonly { readonly type: string; readonly text: string }[]
+  /** Needs the scope `monitor`. */
+  readonly system:
+    | {
+        readonly version: string
+        readonly cpus: number
+        readonly memoryBytes: number
+        readonly hasDisk: boolean
+        readonly sinceMs: number
+      }
+    | undefined
+  readonly instances: Paged<Instance>
+  readonly events: readonly EventItem[]
+  readonly graphs: readonly Graph[] | undefined
+}
+
+export interface UnitsPage {
+  readonly kind: 'units'
+  readonly services: Paged<ServiceItem>
+}
+
+/** The machines that give the same answer to the question whether a unit may run there. */
+export interface PlacementReason {
+  readonly verdict: 'placed' | 'possible' | 'refused'
+  /** The first machines. */
+  readonly machines: readonly MachineLink[]
+  readonly count: number
+  readonly reason: string
+  readonly remedy: string
+}
+
+export interface ProjectService {
+  readonly project: string
+  readonly service: string
+  readonly replicas: number | 'global'
+  readonly replicasMax: number
+  /** The kept revisions, the current one first. */
+  readonly revisions: readonly {
+    readonly number: number
+    readonly createdMs: number
+    readonly rollbackCause: string
+  }[]
+}
+
+export interface UnitPage {
+  readonly kind: 'unit'
+  readonly service: ServiceItem
+  readonly isTemplate: boolean
+  /** The template of an instance. */
+  readonly template: string | null
+  readonly instances: Paged<Instance>
+  /** The units that an action changes. Undefined when there are too many for one action. */
+  readonly targets:
+    | readonly {
+        readonly name: string
+        readonly desired: Instance['desired']
+        /** The unit has finished or failed on all its machines. */
+        readonly hasEnded: boolean
+      }[]
+    | undefined
+  /** Needs the scope `read`, like `why` and `project`. */
+  readonly file:
+    { readonly name: string; readonly description: string; readonly text: string } | undefined
+  /** For a template: about the instance that most needs an explanation. */
+  readonly why: { readonly unit: string; readonly reasons: readonly PlacementReason[] } | undefined
+  readonly project: ProjectService | undefined
+  readonly events: readonly EventItem[]
+  readonly graphs: readonly Graph[] | undefined
+}
+
+export interface EventsPage {
+  readonly kind: 'events'
+  readonly events: Paged<EventItem>
+}
+
+export interface MembersPage {
+  readonly kind: 'members'
+  readonly term: number
+  /** The leader's report. It needs the scope `monitor`, like `progress`. */
+  readonly summary: string
+  readonly members: readonly {
+    readonly id: number
+    readonly machine: MachineLink
+    readonly address: string
+    readonly role: MachineSlot['role']
+    readonly health: Health
+    readonly state: string
+    readonly progress: string
+  }[]
+}
+
+export interface BootItem {
+  readonly mac: string
+  readonly name: string
+  readonly health: Health
+  readonly stage: string
+  readonly sinceMs: number
+  readonly problem: string
+  readonly stages: readonly {
+    readonly text: string
+    readonly health: Health
+    /** Null while the stage runs. */
+    readonly durationMs: number | null
+  }[]
+}
+
+export interface BootsPage {
+  readonly kind: 'boots'
+  /** The machines that wait for admission. Needs the scope `read`. */
+  readonly pending:
+    | Paged<
+        MachineLink & {
+          readonly address: string
+          readonly macs: readonly string[]
+          readonly keyHash: string
+          readonly requestedMs: number
+          readonly isReplacement: boolean
+          readonly mayVote: boolean
+        }
+      >
+    | undefined
+  readonly boots: Paged<BootItem>
+  readonly silentNodes: readonly string[]
+}
+
+export interface VolumesPage {
+  readonly kind: 'volumes'
+  readonly volumes: Paged<{
+    readonly name: string
+    readonly machine: MachineLink
+    readonly health: Health
+    readonly state: string
+    readonly driver: string
+    readonly units: readonly string[]
+    readonly sinceMs: number
+  }>
+}
+
+export interface KeyItem {
+  readonly key: string
+  readonly version: number
+  readonly modRevision: number
+  readonly lease: string | null
+}
+
+export interface KeysPage {
+  readonly kind: 'keys'
+  readonly keys: readonly KeyItem[]
+  readonly hasMore: boolean
+  /** The key that the query names. A long value is cut. */
+  readonly selected:
+    | (KeyItem & { readonly value: string; readonly isBase64: boolean; readonly isCut: boolean })
+    | undefined
+}
+
+export interface SettingsPage {
+  readonly kind: 'settings'
+  readonly settings: readonly {
+    readonly name: string
+    readonly value: string
+    readonly isDefault: boolean
+    readonly values: string
+    readonly description: string
+  }[]
+}
+
+/** Draws the views. `src/dashboard` implements it, and the node loads that code for the first browser. */
+export interface Renderer {
+  /** A whole HTML document. */
+  renderDocument(screen: Screen): string
+}

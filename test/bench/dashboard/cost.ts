@@ -1,0 +1,86 @@
+/** The processor time that open dashboards cost their node while one unit changes each second. */
+import { spawn } from 'node:child_process'
+import path from 'node:path'
+import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Figure } from '../figures.ts'
+
+const viewers = 100
+const seconds = 20
+
+export interface CostOptions {
+  readonly origin: string
+  readonly token: string
+  /** The dashboards are divided evenly among these pages. */
+  readonly pages: readonly string[]
+  /** The command that runs a program where it can reach `origin`. */
+  readonly prefix: readonly string[]
+  /** The processor time of the node so far. */
+  readonly cpuMs: () => Promise<number>
+  readonly changeUnit: (count: number) => Promise<unknown>
+}
+
+/** In percent of one core. */
+async function cpuWhileChanging({ cpuMs, changeUnit }: CostOptions): Promise<number> {
+  const [startMs, beforeMs] = [performance.now(), await cpuMs()]
+  for (let count = 0; count < seconds; count += 1)
+    await Promise.all([changeUnit(count), sleep(1000)])
+  return (100 * ((await cpuMs()) - beforeMs)) / (performance.now() - startMs)
+}
+
+/** Call this before any dashboard was opened: the node keeps following the cluster for ten minutes after that. */
+export const measureWithoutDashboards = cpuWhileChanging
+
+/** `without`: the result of `measureWithoutDashboards`. */
+export async function measureCost(
+  name: string,
+  options: CostOptions,
+  without: number,
+): Promise<Figure[]> {
+  const { origin, token, pages, prefix } = options
+  const script = path.join(import.meta.dirname, 'viewers.ts')
+  const [command = '', ...args] = [
+    ...prefix,
+    process.execPath,
+    script,
+    origin,
+    token,
+    `${viewers}`,
+    ...pages,
+  ]
+  const child = spawn(command, args, { stdio: ['pipe', 'pipe', 'inherit'] })
+  try {
+    const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()
+    if ((await lines.next()).value !== 'open') throw new Error('the dashboards did not open')
+    // V8 compiles the code of the pages during their first changes.
+    await cpuWhileChanging(options)
+    const used = await cpuWhileChanging(options)
+    child.stdin.end()
+    const deltas = Number((await lines.next()).value)
+    return [
+      {
+        name: `${name}: node without dashboards`,
+        unit: '%',
+        value: without,
+        goal: Infinity,
+        samples: [],
+      },
+      {
+        name: `${name}: ${viewers} dashboards add`,
+        unit: '%',
+        value: used - without,
+        goal: 5,
+        samples: [],
+      },
+      {
+        name: `${name}: changes that they received`,
+        unit: '',
+        value: deltas,
+        goal: Infinity,
+        samples: [],
+      },
+    ]
+  } finally {
+    child.kill()
+  }
+}

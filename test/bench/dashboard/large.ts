@@ -1,0 +1,173 @@
+/**
+ * The dashboard of 2,000 machines and 50,000 units. No computer can run that many, so this process is one node with
+ * its real store, API and listener, and writes the records of the others itself.
+ */
+import { monitorEventLoopDelay } from 'node:perf_hooks'
+import type { Browser, Page } from 'puppeteer-core'
+import * as keyspace from '../../../src/core/records/keyspace.ts'
+import { createApi } from '../../../src/node/api/api.ts'
+import { readClusterWithFiles } from '../../../src/node/cluster-state/cluster-records.ts'
+import { loadRenderer } from '../../../src/platform/dashboard.ts'
+import { openListener } from '../../../src/platform/http-server.ts'
+import { embeddedStaticFiles } from '../../../src/platform/static-files.ts'
+import { seeText } from '../../dashboard/person.ts'
+import { fileOf, runOn, sampleMachines } from '../../node/api/dashboard/sample-cluster.ts'
+import { type Node, silentLog } from '../../node/api/fixture.ts'
+import { launchBrowser, saveScreenshot } from '../../support/browser.ts'
+import { type Figure, medianAndWorst, worst } from '../figures.ts'
+import { type CostOptions, measureCost, measureWithoutDashboards } from './cost.ts'
+
+const machines = 2000
+const units = 50_000
+const services = 250
+const rounds = 5
+const pages = ['/', '/', '/', '/units', '/machines', '/machine?name=n2', '/events', '/members']
+
+/** Half of the units belong to one template, as in a load test. */
+const unitName = (at: number): string =>
+  at % 2 === 0 ? `browser@${at / 2 + 1}.service` : `app-${(at >> 1) % services}@${at}.service`
+
+async function largeCluster(stopSignal: AbortSignal): Promise<Node> {
+  const context = { staticFiles: embeddedStaticFiles() }
+  const node = await sampleMachines({ machines, perRack: 40, stopSignal, context })
+  const file = fileOf('A unit', '-m 256m registry.example/app:1 serve --port 80')
+  for (let at = 0; at < units; at += 1) {
+    const name = unitName(at)
+    const record = { v: 1, name, file, hash: 'h', desired: 'launched', submittedMs: 1 } as const
+    node.store.put(keyspace.units.put(record, name))
+    runOn(
+      node,
+      name,
+      1 + (at % (machines - 1)),
+      at % 9973 === 1 ? { active: 'failed', sub: 'failed' } : {},
+    )
+  }
+  // A member has parsed all unit files in advance.
+  await readClusterWithFiles(node.context)
+  return node
+}
+
+/** From the request until the browser has painted all machines, and its script has taken over. The cache is empty. */
+async function timeFirstView(
+  browser: Browser,
+  origin: string,
+): Promise<{ page: Page; ms: number }> {
+  const page = await (await browser.createBrowserContext()).newPage()
+  await page.goto(`${origin}/`, { waitUntil: 'domcontentloaded' })
+  await page.waitForFunction(`document.querySelectorAll('a.tile').length === ${machines}`)
+  const ms = await page.evaluate(
+    'new Promise((resolve) => requestAnimationFrame(() => setTimeout(() => resolve(performance.now()))))',
+  )
+  return { page, ms: Number(ms) }
+}
+
+/** The longest time between two frames, while the page scrolls up and down for four seconds. */
+const longestFrame = `new Promise((resolve) => {
+  const startMs = performance.now()
+  let [lastMs, longestMs] = [startMs, 0]
+  const frame = () => {
+    const nowMs = performance.now()
+    longestMs = Math.max(longestMs, nowMs - lastMs)
+    lastMs = nowMs
+    scrollTo(0, Math.abs(Math.sin((nowMs - startMs) / 600)) * (document.body.scrollHeight - innerHeight))
+    if (nowMs - startMs < 4000) requestAnimationFrame(frame)
+    else resolve(longestMs)
+  }
+  requestAnimationFrame(frame)
+})`
+
+/** Each round has a new API, which has not read the records yet, like a node that nobody has looked at. */
+async function timeFirstViews(node: Node, browser: Browser): Promise<Figure[]> {
+  const [cold, warm]: [number[], number[]] = [[], []]
+  for (let round = 0; round < rounds; round += 1) {
+    const stop = new AbortController()
+    const api = createApi({ ...node.context, dashboard: { loadRenderer, stopSignal: stop.signal } })
+    const listener = await openListener(
+      api,
+      { kind: 'plain', host: '127.0.0.1', port: 0 },
+      silentLog,
+    )
+    for (const samples of [cold, warm]) {
+      const { page, ms } = await timeFirstView(browser, `http://127.0.0.1:${listener.port}`)
+      samples.push(ms)
+      await page.browserContext().close()
+    }
+    stop.abort()
+    await listener.close()
+  }
+  const goals = { median: 1000, worst: 1000 }
+  return [
+    ...medianAndWorst('large: first view, first browser of a node', 'ms', cold, goals),
+    ...medianAndWorst('large: first view, later browsers', 'ms', warm, goals),
+  ]
+}
+
+async function timeScrolling(
+  browser: Browser,
+  { origin, changeUnit }: CostOptions,
+): Promise<Figure> {
+  const { page } = await timeFirstView(browser, origin)
+  await saveScreenshot(page, 'dashboard-large-desktop')
+  let count = 0
+  const changing = setInterval(() => void changeUnit((count += 1)), 1000)
+  const samples: number[] = []
+  for (const url of ['/', '/machines', '/units', '/unit?name=browser@.service']) {
+    await page.goto(`${origin}${url}`)
+    await seeText(page, 'live')
+    samples.push(Number(await page.evaluate(longestFrame)))
+  }
+  clearInterval(changing)
+  await page.browserContext().close()
+  return {
+    name: 'large: longest frame while scrolling',
+    unit: 'ms',
+    value: worst(samples),
+    goal: 100,
+    samples,
+  }
+}
+
+export async function benchLargeDashboard(progress: (line: string) => void): Promise<Figure[]> {
+  const stop = new AbortController()
+  progress(`writing ${machines} machines and ${units} units`)
+  const node = await largeCluster(stop.signal)
+  const listener = await openListener(
+    node.api,
+    { kind: 'plain', host: '127.0.0.1', port: 0 },
+    silentLog,
+  )
+  const browser = await launchBrowser()
+  const options: CostOptions = {
+    ...{ origin: `http://127.0.0.1:${listener.port}`, token: '', pages, prefix: [] },
+    cpuMs: async () => (process.cpuUsage().user + process.cpuUsage().system) / 1000,
+    changeUnit: async (count) =>
+      runOn(node, unitName(0), 1, count % 2 === 0 ? { active: 'failed', sub: 'failed' } : {}),
+  }
+  try {
+    progress('the node without dashboards')
+    const without = await measureWithoutDashboards(options)
+    const delays = monitorEventLoopDelay({ resolution: 1 })
+    delays.enable()
+    progress('first views and scrolling')
+    const scrolling = await timeScrolling(browser, options)
+    delays.disable()
+    const views = await timeFirstViews(node, browser)
+    progress('the node with dashboards')
+    const delay = {
+      name: 'large: longest delay of the event loop',
+      unit: 'ms',
+      goal: 50,
+      samples: [],
+    } as const
+    return [
+      ...views,
+      scrolling,
+      { ...delay, value: delays.max / 1e6 },
+      ...(await measureCost('large', options, without)),
+    ]
+  } finally {
+    await browser.close()
+    stop.abort()
+    await listener.close()
+  }
+}

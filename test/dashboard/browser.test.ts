@@ -1,0 +1,314 @@
+/**
+ * People use the dashboard in Chromium: every page and every action. The node has its real listeners, API and store,
+ * and the test plays the leader and the agents. The screenshots are in `.cache/screenshots`.
+ */
+import { execFileSync } from 'node:child_process'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import path from 'node:path'
+import t, { type Test } from 'tap'
+import * as keyspace from '../../src/core/records/keyspace.ts'
+import { readLocalRecord } from '../../src/node/cluster-state/record-access.ts'
+import { openListener } from '../../src/platform/http-server.ts'
+import { embeddedStaticFiles } from '../../src/platform/static-files.ts'
+import {
+  idOf,
+  pendingId,
+  runOn,
+  sampleCluster,
+  tokenOf,
+} from '../node/api/dashboard/sample-cluster.ts'
+import { silentLog } from '../node/api/fixture.ts'
+import {
+  accessibilityViolations,
+  launchBrowser,
+  openTab,
+  saveScreenshot,
+} from '../support/browser.ts'
+import { screens, setColorScheme, type Tab } from '../support/browser.ts'
+import { confirm, press, seeText, signIn } from './person.ts'
+
+t.setTimeout(600_000)
+
+execFileSync(process.execPath, [path.join(import.meta.dirname, '../../scripts/dashboard.mjs')])
+const stop = new AbortController()
+const staticFiles = embeddedStaticFiles()
+const node = await sampleCluster(stop.signal, { staticFiles })
+const host = '127.0.0.1'
+const plain = await openListener(node.api, { kind: 'plain', host, port: 0 }, silentLog)
+const tls = await openListener(
+  node.api,
+  { kind: 'tls', host, port: 0, identity: node.init.files },
+  silentLog,
+)
+const [publicOrigin, origin] = [`http://${host}:${plain.port}`, `https://${host}:${tls.port}`]
+const browser = await launchBrowser()
+t.teardown(async () => {
+  await browser.close()
+  stop.abort()
+  await Promise.all([plain.close(), tls.close()])
+})
+
+/** The URL of each page, and a text that shows that all of it has arrived. */
+const pages = {
+  cluster: ['/', 'n12 is lost'],
+  machines: ['/machines', 'DiskPressure'],
+  machine: ['/machine?name=n11', '96 % full'],
+  units: ['/units', 'postgres:17'],
+  service: ['/unit?name=web@.service', 'GET /cart 200 <b>12 ms</b>'],
+  project: ['/unit?name=shop-api@.service', '2 (current)'],
+  unit: ['/unit?name=mail.service', 'Placed on n5'],
+  events: ['/events', 'no heartbeat'],
+  members: ['/members', 'up to date'],
+  boots: ['/boots', '7c3e7c3e'],
+  volumes: ['/volumes', 'db.service'],
+  keys: ['/keys?name=/config/shop/currency', 'EUR'],
+  settings: ['/settings', 'admission'],
+} as const
+
+/** Opens a tab that is closed after the test, which fails if the tab has had a problem. */
+async function tabFor(t: Test, token?: string): Promise<Tab> {
+  const tab = await openTab(browser, token === undefined ? publicOrigin : origin)
+  t.teardown(() => tab.page.browserContext().close())
+  if (token !== undefined) await signIn(tab.page, origin, token)
+  return tab
+}
+
+const desiredOf = async (unit: string): Promise<string | undefined> =>
+  (await readLocalRecord(node.store, keyspace.units, unit))?.value.desired
+
+t.test('every page is accessible, on a desktop in light and on a phone in dark', async (t) => {
+  const { page, problems } = await tabFor(t, node.init.adminToken)
+  for (const [screen, scheme] of [
+    ['desktop', 'light'],
+    ['phone', 'dark'],
+  ] as const) {
+    await page.setViewport(screens[screen])
+    await setColorScheme(page, scheme)
+    for (const [name, [url, text]] of Object.entries(pages)) {
+      await page.goto(`${origin}${url}`)
+      await seeText(page, text)
+      await page.waitForFunction(
+        `document.querySelectorAll('figure').length === document.querySelectorAll('canvas').length`,
+      )
+      await saveScreenshot(page, `dashboard-${name}-${screen}`)
+      t.same(await accessibilityViolations(page), [], `${name} on a ${screen}`)
+      const width = await page.evaluate('document.documentElement.scrollWidth')
+      t.equal(width, screens[screen].width, 'it does not scroll sideways')
+    }
+  }
+  t.same(problems, [])
+})
+
+t.test('the pages can be read and filtered without JavaScript', async (t) => {
+  const { page, problems } = await tabFor(t, node.init.adminToken)
+  await page.setJavaScriptEnabled(false)
+  for (const [name, [url, text]] of Object.entries(pages)) {
+    let shown = ''
+    const expected = name === 'service' ? 'Conflicts=web@*.service' : text
+    // On a busy computer, the first response may leave out the parts that other machines must give.
+    for (let loads = 0; loads < 10 && !shown.includes(expected); loads += 1) {
+      await page.goto(`${origin}${url}`)
+      shown = String(await page.evaluate('document.querySelector("main").innerText'))
+    }
+    t.match(shown, expected, name)
+  }
+  await page.goto(`${origin}/unit?name=web@.service`)
+  await Promise.all([page.waitForNavigation(), page.click('[href^="/logs"]')])
+  t.match(await page.evaluate('document.body.innerText'), 'web@2.service | listening on port 80')
+  await page.goto(`${origin}/machines`)
+  await page.type('[type=search]', 'rack-3')
+  await page.click('[type=checkbox]')
+  await Promise.all([page.waitForNavigation(), page.keyboard.press('Enter')])
+  const names = '[...document.querySelectorAll("td:first-child")].map((cell) => cell.innerText)'
+  t.same(await page.evaluate(names), ['n12', 'n11'])
+  t.same(problems, [])
+})
+
+t.test('the public port follows the cluster, and offers no action', async (t) => {
+  const { page, problems } = await tabFor(t)
+  await page.goto(`${publicOrigin}/status`)
+  await seeText(page, '1 machine is lost, 1 unit is failing')
+  t.same(await accessibilityViolations(page), [])
+  runOn(node, 'db.service', 2, { active: 'failed', sub: 'failed' })
+  await seeText(page, '2 units are failing')
+  runOn(node, 'db.service', 2)
+  await seeText(page, '1 unit is failing')
+
+  const { leadership } = node.store
+  node.store.leadership = { ...leadership, hasQuorum: false, staleForMs: 61_000 }
+  await seeText(page, 'The data is at least 1 min old')
+  node.store.leadership = leadership
+  await page.goto(`${publicOrigin}/unit?name=mail.service`)
+  await seeText(page, 'live')
+  t.equal(await page.evaluate('document.querySelectorAll("button").length'), 0)
+  t.notMatch(await page.content(), 'hunter2')
+  t.same(problems, [])
+})
+
+t.test('a page says when its node is gone, and recovers by itself', async (t) => {
+  const first = await openListener(node.api, { kind: 'plain', host, port: 0 }, silentLog)
+  const { page } = await tabFor(t)
+  await page.goto(`http://${host}:${first.port}/unit?name=db.service`)
+  await first.close()
+  await seeText(page, 'The node did not answer.')
+  runOn(node, 'db.service', 2, { health: 'unhealthy' })
+  const second = await openListener(
+    node.api,
+    { kind: 'plain', host, port: first.port ?? 0 },
+    silentLog,
+  )
+  t.teardown(() => second.close())
+  await seeText(page, 'running, unhealthy')
+  t.notMatch(await page.evaluate('document.body.innerText'), 'not up to date')
+})
+
+t.test('a person stops, starts and scales units', async (t) => {
+  const { page, problems } = await tabFor(t, await tokenOf(node, 'deploy'))
+  await page.goto(`${origin}/unit?name=db.service`)
+  await press(page, 'Stop')
+  await seeText(page, 'Stop db.service?')
+  t.same(await accessibilityViolations(page), [], 'the dialog')
+  await saveScreenshot(page, 'dashboard-dialog-desktop')
+  await page.keyboard.press('Escape')
+  await press(page, 'Stop')
+  t.equal(await desiredOf('db.service'), 'launched', 'nothing happens without a confirmation')
+  await confirm(page, 'Stop db.service?')
+  await seeText(page, 'The cluster stops db.service.')
+  t.equal(await desiredOf('db.service'), 'loaded')
+  await press(page, 'Start')
+  await seeText(page, 'The cluster starts db.service.')
+  t.equal(await desiredOf('db.service'), 'launched')
+
+  await page.goto(`${origin}/unit?name=web@.service`)
+  const instances = () => Promise.all([2, 3, 4].map((at) => desiredOf(`web@${at}.service`)))
+  await page.locator('.scale input').fill('4')
+  await press(page, 'Scale')
+  await seeText(page, '1 waiting, 3 running')
+  t.same(await instances(), ['launched', 'launched', 'launched'])
+  await seeText(page, 'to 4 instances')
+  await page.locator('.scale input').fill('2')
+  await press(page, 'Scale')
+  await confirm(page, 'This stops 2 units.')
+  await seeText(page, 'to 2 instances')
+  t.same(await instances(), ['launched', 'inactive', 'inactive'])
+  await press(page, 'Stop')
+  await confirm(page, 'Stop 2 units?')
+  await seeText(page, 'The cluster stops 2 units.')
+  await page.reload()
+  await press(page, 'Start')
+  await seeText(page, 'The cluster starts 2 units.')
+  t.same(
+    await instances(),
+    ['launched', 'inactive', 'inactive'],
+    'a start does not undo the scaling',
+  )
+  await node.ask('PUT', '/v1/units/web@8080.service', { desired: 'launched' })
+  await page.waitForSelector('.scale', { hidden: true })
+  t.same(problems, [])
+})
+
+t.test('a person starts a unit that has ended, until the token is revoked', async (t) => {
+  const { value: unit } = (await readLocalRecord(node.store, keyspace.units, 'mail.service'))!
+  const ended = { active: 'failed', message: 'exit code 1', atMs: 1, machine: idOf(5) } as const
+  node.store.put(keyspace.units.put({ ...unit, ended }, unit.name))
+  const { token, id } = (await node.ask('POST', '/v1/tokens', { role: 'deploy' })).value
+  const { page } = await tabFor(t, token)
+  await page.goto(`${origin}/unit?name=mail.service`)
+  await press(page, 'Start')
+  await seeText(page, 'The cluster starts mail.service.')
+  const record = (await readLocalRecord(node.store, keyspace.units, unit.name))?.value
+  t.same([record?.desired, record?.ended], ['launched', undefined])
+  await node.ask('DELETE', `/v1/tokens/${id}`)
+  await seeText(page, 'This page is not up to date')
+})
+
+t.test('a person scales a Compose service, and rolls its project back', async (t) => {
+  const { page, problems } = await tabFor(t, await tokenOf(node, 'deploy'))
+  const current = async () => (await node.ask('GET', '/v1/projects/shop/revision')).value
+  await page.goto(`${origin}/unit?name=shop-api@.service`)
+  await seeText(page, '2 (current)')
+  await page.locator('.scale input').fill('3')
+  await press(page, 'Scale')
+  await seeText(page, '3 (current)')
+  t.match(await current(), { services: [{ replicas: 3, file: /shop:2/ }] })
+  await seeText(page, 'to 3 containers')
+  await press(page, 'Roll back to revision 1')
+  await confirm(page, 'Roll shop back to revision 1?')
+  await seeText(page, '4 (current)')
+  t.match(await current(), { services: [{ replicas: 2, file: /shop:1/ }] })
+  t.same(problems, [])
+})
+
+t.test('a person drains a machine with the keyboard alone', async (t) => {
+  const { page, problems } = await tabFor(t, await tokenOf(node, 'deploy'))
+  const tabTo = async (text: string): Promise<void> => {
+    const isFocused = `document.activeElement.innerText.split(/\\s/)[0] === '${text}'`
+    for (let presses = 0; presses < 50 && !(await page.evaluate(isFocused)); presses += 1) {
+      await page.keyboard.press('Tab')
+    }
+  }
+  await page.goto(`${origin}/`)
+  await tabTo('n3')
+  await Promise.all([page.waitForNavigation(), page.keyboard.press('Enter')])
+  await seeText(page, 'Drain')
+  await tabTo('Drain')
+  await page.keyboard.press('Enter')
+  await seeText(page, 'Drain n3?')
+  await tabTo('Drain')
+  await page.keyboard.press('Enter')
+  await seeText(page, 'draining')
+  await seeText(page, 'The units of n3 move')
+  const drainOf = async () =>
+    (await readLocalRecord(node.store, keyspace.machines, idOf(3)))?.value.drain
+  t.ok(await drainOf())
+  t.equal(await page.evaluate('document.activeElement.innerText'), 'End drain', 'the focus returns')
+  await page.keyboard.press('Enter')
+  await seeText(page, 'n3 accepts units again.')
+  t.equal(await drainOf(), undefined)
+  t.same(problems, [])
+})
+
+t.test('an administrator admits a machine, and reads why an action has failed', async (t) => {
+  const { page, problems } = await tabFor(t, node.init.adminToken)
+  await page.goto(`${origin}/boots`)
+  const { leadership } = node.store
+  await press(page, 'Admit n13')
+  node.store.leadership = { ...leadership, hasQuorum: false }
+  await confirm(page, '7c3e'.repeat(16))
+  await seeText(page, 'No leader with a quorum of voters is known.')
+  t.match(problems.splice(0), [/503/], 'Chromium logs the response')
+  node.store.leadership = leadership
+  await press(page, 'Admit n13')
+  await confirm(page, 'Admit n13?')
+  await seeText(page, 'n13 is admitted.')
+  const admission = await readLocalRecord(node.store, keyspace.admissions, pendingId)
+  t.equal(admission?.value.state, 'approved')
+  await page.waitForFunction(`!document.body.innerText.includes('Waiting for admission')`)
+  t.same(problems, [])
+})
+
+t.test('a page of another site cannot act with the password of a signed-in browser', async (t) => {
+  const action = `${origin}/v1/machines/n4/undrain`
+  await node.ask('POST', '/v1/machines/n4/drain', {})
+  const other = createServer((_, response) => response.end()).listen(0, host)
+  t.teardown(() => other.close())
+  const { page } = await tabFor(t, node.init.adminToken)
+  await page.goto(`http://${host}:${(other.address() as AddressInfo).port}`)
+  const [response] = await Promise.all([
+    page.waitForResponse(action),
+    page.evaluate(
+      `fetch('${action}', { method: 'POST', mode: 'no-cors', credentials: 'include' }).catch(() => {})`,
+    ),
+  ])
+  t.equal(response.status(), 403)
+  t.ok((await readLocalRecord(node.store, keyspace.machines, idOf(4)))?.value.drain)
+})
+
+t.test('the script and the style sheet have at most 150 kB when compressed', async (t) => {
+  const sizes = ['dashboard.js', 'dashboard.css', 'icon.svg'].map(
+    (name) => staticFiles.find('dashboard', name)?.gzipped().length ?? Infinity,
+  )
+  const bytes = sizes.reduce((sum, size) => sum + size)
+  t.ok(bytes <= 150_000, `${bytes} bytes`)
+})

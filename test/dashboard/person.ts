@@ -1,0 +1,31 @@
+/** The things that a person does in the dashboard. */
+import type { Page } from 'puppeteer-core'
+
+/** Only a page that hangs takes this long. */
+const timeout = 120_000
+
+/** Answers the browser's question for a password once. The browser must remember it from then on. */
+export async function signIn(page: Page, origin: string, token: string): Promise<void> {
+  await page.authenticate({ username: '', password: token })
+  await page.goto(`${origin}/members`)
+  await page.authenticate(null)
+}
+
+/** Resolves when the page shows the text. Rejects with the text that it shows instead. */
+export async function seeText(page: Page, text: string): Promise<void> {
+  const isShown = `document.body.innerText.includes(${JSON.stringify(text)})`
+  await page.waitForFunction(isShown, { timeout, polling: 20 }).catch(async () => {
+    const shown = String(await page.evaluate('document.body.innerText'))
+    throw new Error(`the page does not show "${text}", but:\n${shown}`)
+  })
+}
+
+/** Presses the button that a screen reader knows by this name. */
+export const press = (page: Page, name: string): Promise<void> =>
+  page.locator(`::-p-aria([name="${name}"][role="button"])`).setTimeout(timeout).click()
+
+/** Confirms the dialog whose title has this text. */
+export async function confirm(page: Page, title: string): Promise<void> {
+  await seeText(page, title)
+  await page.click('dialog .primary')
+}

@@ -1,0 +1,152 @@
+/**
+ * A person looks after a real cluster in Chromium: six hosts in three racks, one of which loses power. Every action
+ * must have its effect on real containers. The screenshots in `.cache/screenshots` are those of the documentation.
+ */
+import type { AddressInfo } from 'node:net'
+import path from 'node:path'
+import t from 'tap'
+import { examplesDirectory, jangada } from '../../src/tools/rack/demo/expected-state.ts'
+import { requestNode } from '../../src/tools/rack/demo/view.ts'
+import { forwardPort } from '../../src/tools/rack/forward.ts'
+import { inNetwork } from '../../src/tools/rack/network.ts'
+import { buildBinary } from '../bench/rack.ts'
+import { confirm, press, seeText, signIn } from '../dashboard/person.ts'
+import { startRack, unitsOn, waitFor } from '../scenarios/rack-fixture.ts'
+import {
+  accessibilityViolations,
+  launchBrowser,
+  openTab,
+  saveScreenshot,
+} from '../support/browser.ts'
+import { screens, setColorScheme } from '../support/browser.ts'
+
+t.setTimeout(1_200_000)
+await buildBinary()
+
+const hosts = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6']
+const metadata = Object.fromEntries(
+  hosts.map((host, at) => [host, { 'failure-domain': `rack-${'abc'[at % 3]}` }]),
+)
+const rack = await startRack(t, { hosts: hosts.length, cluster: { metadata, workers: ['n5'] } })
+const browser = await launchBrowser(inNetwork(rack.spec.switch.pid))
+t.teardown(() => browser.close())
+
+/** It works a little, and writes a line about it. */
+const worker = `[Unit]
+Description=Checks files
+[Service]
+Restart=always
+ExecStart=/usr/bin/docker run --pull never --init -m 64m busybox:jangada sh -c 'while :; do \\
+  n=$$((RANDOM %% 900 + 100)); head -c $\${n}k /dev/urandom >/tmp/f; \\
+  echo "checked $$n KiB: $$(sha256sum /tmp/f | cut -c1-16)"; sleep 2; done'
+`
+const compose = ['compose', '-f', path.join(examplesDirectory, 'compose/compose.yaml')]
+await requestNode(rack, 'n1', 'PUT', '/v1/units/worker@.service', { file: worker })
+await jangada(rack, 'n1', 'submit', path.join(examplesDirectory, 'hello@.service'))
+await jangada(rack, 'n1', 'start', 'hello@{1..8}', 'worker@{1..2}')
+await jangada(rack, 'n1', ...compose, 'up')
+
+const origin = `https://${rack.host('n2').address}:7381`
+const { page, problems } = await openTab(browser, origin)
+const { token } = JSON.parse(await requestNode(rack, 'n1', 'POST', '/v1/tokens', { role: 'admin' }))
+await signIn(page, origin, token)
+const running = async (prefix: string, on = hosts): Promise<number> =>
+  (await Promise.all(on.map((host) => unitsOn(rack, host))))
+    .flat()
+    .filter((unit) => unit.startsWith(prefix)).length
+const waitForRunning = (prefix: string, count: number, on = hosts) =>
+  waitFor(rack, `${count} of ${prefix} run`, async () => (await running(prefix, on)) === count)
+
+await t.test('a template is scaled, stopped and started, and shows its logs', async (t) => {
+  await page.goto(`${origin}/unit?name=worker@.service`)
+  await page.locator('.scale input').fill('4')
+  await press(page, 'Scale')
+  await waitForRunning('worker@', 4)
+  await seeText(page, 'worker@4 checked')
+  await press(page, 'Stop')
+  await confirm(page, 'Stop 4 units?')
+  await waitForRunning('worker@', 0)
+  await press(page, 'Start')
+  await waitForRunning('worker@', 4)
+  await seeText(page, '4 running')
+  t.same(problems, [])
+})
+
+await t.test('a Compose service is scaled, and its project rolled back', async (t) => {
+  await page.goto(`${origin}/unit?name=counter-store@.service`)
+  await seeText(page, '1 (current)')
+  await page.locator('.scale input').fill('2')
+  await press(page, 'Scale')
+  await waitForRunning('counter-store@', 2)
+  await press(page, 'Roll back to revision 1')
+  await confirm(page, 'Roll counter back')
+  await waitForRunning('counter-store@', 1)
+  t.same(problems, [])
+})
+
+await t.test('a machine is drained', async (t) => {
+  await page.goto(`${origin}/machine?name=n5`)
+  await press(page, 'Drain')
+  await confirm(page, 'Drain n5?')
+  await waitForRunning('hello@', 0, ['n5'])
+  await waitForRunning('hello@', 8)
+  await press(page, 'End drain')
+  await seeText(page, 'n5 accepts units again')
+  t.same(problems, [])
+})
+
+await t.test('a restricted worker serves the dashboard on both ports', async (t) => {
+  for (const url of [
+    `http://${rack.host('n5').address}:7380`,
+    `https://${rack.host('n5').address}:7381`,
+  ]) {
+    const tab = await openTab(browser, url)
+    if (url.startsWith('https')) await signIn(tab.page, url, token)
+    await tab.page.goto(`${url}/unit?name=hello@1.service`)
+    await jangada(rack, 'n1', 'stop', 'hello@1')
+    await seeText(tab.page, '1 stopped')
+    if (url.startsWith('https')) await press(tab.page, 'Start')
+    else await jangada(rack, 'n1', 'start', 'hello@1')
+    await seeText(tab.page, '1 running')
+    t.same(tab.problems, [], url)
+    await tab.page.browserContext().close()
+  }
+})
+
+await t.test(
+  'a program outside of the rack reaches the dashboard through a forwarded port',
+  async (t) => {
+    const server = await forwardPort(rack, 'n3', 7380, 0)
+    t.teardown(() => void server.close())
+    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
+    t.match(await (await fetch(url, { headers: { connection: 'close' } })).text(), 'served by n3')
+  },
+)
+
+await t.test('the first page shows a power cut, and its alert', async (t) => {
+  await page.goto(`${origin}/`)
+  const samples = `JSON.parse(document.getElementById('screen').textContent).view.page.details.graphs?.[0].lines[0].values.length`
+  // The graphs of the pictures should have a few minutes to show.
+  while (Number((await page.evaluate(samples)) ?? 0) < 24) {
+    await new Promise((resolve) => setTimeout(resolve, 5000))
+    await page.reload()
+  }
+  await rack.powerOff('n6')
+  await seeText(page, '1 machine is lost')
+  await page.waitForSelector('.alerts', { timeout: 300_000 })
+  const pictures = [
+    ['cluster', '/', 'desktop', 'light'],
+    ['service', '/unit?name=worker@.service', 'desktop', 'dark'],
+    ['phone', '/', 'phone', 'dark'],
+  ] as const
+  for (const [name, url, screen, scheme] of pictures) {
+    await page.setViewport(screens[screen])
+    await setColorScheme(page, scheme)
+    await page.goto(`${origin}${url}`)
+    await page.waitForSelector('canvas')
+    if (name === 'service') await seeText(page, 'KiB: ')
+    await saveScreenshot(page, `rack-${name}`)
+    t.same(await accessibilityViolations(page), [], name)
+  }
+  t.same(problems, [])
+})

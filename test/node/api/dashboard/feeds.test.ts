@@ -1,0 +1,83 @@
+import t from 'tap'
+import { fromUtf8 } from '../../../../src/base/bytes.ts'
+import { Feeds } from '../../../../src/node/api/dashboard/feeds.ts'
+import type { View } from '../../../../src/node/api/dashboard/views.ts'
+import { WorkQueue } from '../../../../src/node/api/dashboard/work-queue.ts'
+import { clock } from '../fixture.ts'
+
+function counterFeeds() {
+  const feeds = new Feeds(clock, new WorkQueue(clock))
+  const counter = { value: 0, builds: 0 }
+  const build = (): View => {
+    counter.builds += 1
+    return { value: counter.value } as never
+  }
+  const open = (key = 'page', client = key) => {
+    const stop = new AbortController()
+    const events = feeds.stream({ key, client, build }, stop.signal)
+    return { stop, next: async () => (await events.next()).value as Uint8Array }
+  }
+  const set = (value: number): void => {
+    counter.value = value
+    feeds.refresh()
+  }
+  return { feeds, counter, open, set }
+}
+
+t.test('a hundred browsers on one page cost one build for each change', async (t) => {
+  const { counter, open, set } = counterFeeds()
+  const browsers = Array.from({ length: 100 }, () => open())
+  const nextEvents = async () => [...new Set(await Promise.all(browsers.map(({ next }) => next())))]
+  t.same((await nextEvents()).map(fromUtf8), ['event: view\ndata: {"value":0}\n\n'])
+  set(1)
+  t.same((await nextEvents()).map(fromUtf8), ['event: delta\ndata: {"value":[1]}\n\n'])
+  t.equal(counter.builds, 2)
+})
+
+t.test('a browser that has missed a change gets the whole view', async (t) => {
+  const { open, set } = counterFeeds()
+  const [fast, slow] = [open(), open()]
+  await Promise.all([fast.next(), slow.next()])
+  for (const value of [1, 2]) {
+    set(value)
+    await fast.next()
+  }
+  t.equal(fromUtf8(await slow.next()), 'event: view\ndata: {"value":2}\n\n')
+})
+
+t.test(
+  'the number of open pages is limited, and a page closes with its last browser',
+  async (t) => {
+    const { feeds, open } = counterFeeds()
+    const browsers = Array.from({ length: 128 }, (_, at) => open(String(at)))
+    for (const { next } of browsers) await next()
+    await t.rejects(open('another').next(), { code: 'JGD_OVERLOADED' })
+    const joined = open('0')
+    t.ok(await joined.next(), 'a page that is open already')
+    for (const { stop } of [...browsers, joined]) stop.abort()
+    t.ok(feeds.isEmpty)
+  },
+)
+
+t.test('one client cannot open all pages', async (t) => {
+  const { open } = counterFeeds()
+  for (let at = 0; at < 32; at += 1) await open(String(at), 'greedy').next()
+  await t.rejects(open('more', 'greedy').next(), { code: 'JGD_OVERLOADED' })
+  t.ok(await open('more', 'other').next())
+})
+
+t.test('long work gets a fifth of the time, and a full queue refuses more', async (t) => {
+  let nowMs = 0
+  const queue = new WorkQueue({
+    ...clock,
+    monotonicMs: () => nowMs,
+    after: (delayMs, fire) => clock.after(0, () => ((nowMs += delayMs), fire())),
+  })
+  const runs = Array.from({ length: 256 }, () => queue.run(() => (nowMs += 20)))
+  await t.rejects(
+    queue.run(() => 0),
+    { code: 'JGD_OVERLOADED' },
+  )
+  await Promise.all(runs)
+  t.equal(((256 * 20) / nowMs).toFixed(1), '0.2')
+})

@@ -1,0 +1,58 @@
+import t from 'tap'
+import { SeededRandom } from '../../../../src/base/random.ts'
+import * as keyspace from '../../../../src/core/records/keyspace.ts'
+import type { Operation } from '../../../../src/core/store/types.ts'
+import { LiveCluster } from '../../../../src/node/api/dashboard/live-cluster.ts'
+import { unitRows } from '../../../../src/node/api/rows.ts'
+import { readClusterWithFiles } from '../../../../src/node/cluster-state/cluster-records.ts'
+import { clock, ids, machine, makeNode, type Node, placement, state, unitFile } from '../fixture.ts'
+
+/** A write or a deletion of any record on which the rows of units depend. */
+function randomChange(node: Node, random: SeededRandom): Operation {
+  const unit = random.pick(['a.service', 'b@1.service', 'data.service'])
+  const [name, id] = random.pick(Object.entries(ids))
+  const file = unitFile(unit === 'data.service' ? '-v data:/data busybox' : 'busybox')
+  const desired = random.pick(['inactive', 'launched'] as const)
+  const needs = { memoryBytes: 0, nanoCpus: 0, ports: [] }
+  const crash = { failures: [], untilMs: 0, startLimitHit: false, message: 'exit code 1' }
+  const put = random.pick([
+    keyspace.units.put({ v: 1, name: unit, file, hash: 'h', desired, submittedMs: 1 }, unit),
+    placement(unit, id),
+    state(node, unit, id, { active: random.pick(['active', 'failed', 'unknown'] as const) }),
+    machine(id, name, { status: random.pick(['ready', 'lost', 'left'] as const) }),
+    keyspace.leavingUnits.put({ v: 1, unit, machine: id, needs, sinceMs: 1 }, id, unit),
+    keyspace.crashes.put({ v: 1, unit, hash: 'h', ...crash }, unit),
+    keyspace.volumes.put(
+      { v: 1, name: 'data', machine: ids.n2, driver: '', unit, sinceMs: 1 },
+      'data',
+      ids.n2,
+    ),
+  ])
+  return put.kind === 'put' && random.pick([true, false]) ? { kind: 'delete', key: put.key } : put
+}
+
+t.test('after any changes, the rows are those of a complete read', async (t) => {
+  const node = await makeNode()
+  const random = new SeededRandom(1)
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  let changed = Promise.withResolvers<void>()
+  const live = new LiveCluster(node.context, stop.signal, () => changed.resolve())
+  await changed.promise
+  const sorted = (rows: readonly object[]): string[] =>
+    rows.map((row) => JSON.stringify(row)).toSorted()
+  const differences: object[] = []
+  for (let step = 0; step < 1000 && differences.length === 0; step += 1) {
+    const before = node.store.store.revision
+    changed = Promise.withResolvers()
+    node.store.put(randomChange(node, random))
+    if (node.store.store.revision === before) continue
+    await changed.promise
+    const expected = sorted(unitRows(await readClusterWithFiles({ store: node.store, clock })))
+    const found = sorted(live.sortedUnits.flatMap(({ rows }) => rows))
+    const names = live.sortedUnits.map(({ name }) => name)
+    if (names.join() !== names.toSorted().join()) differences.push({ step, names })
+    if (found.join() !== expected.join()) differences.push({ step, found, expected })
+  }
+  t.same(differences, [])
+})

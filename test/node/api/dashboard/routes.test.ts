@@ -1,0 +1,146 @@
+/** The things that each viewer may see. `test/dashboard` looks at the pages in a browser. */
+import t, { type Test } from 'tap'
+import { fromUtf8 } from '../../../../src/base/bytes.ts'
+import * as keyspace from '../../../../src/core/records/keyspace.ts'
+import { eventRecord } from '../../../../src/core/records/schemas.ts'
+import { pagePaths, type Screen } from '../../../../src/node/api/dashboard/views.ts'
+import type { Clock } from '../../../../src/ports/clock.ts'
+import { callApi } from '../../../support/call-api.ts'
+import { type AskOptions, clock, machine, type Node } from '../fixture.ts'
+import { idOf, sampleCluster, tokenOf } from './sample-cluster.ts'
+
+const anyone: AskOptions = { listener: 'plain' }
+const withToken = (bearer: string): AskOptions => ({ listener: 'tls', bearer })
+const urls = [
+  ...Object.values(pagePaths),
+  ...['/unit?name=mail.service', '/unit?name=shop-api@.service', '/unit?name=web@1.service'],
+  ...['/machine?name=n5', '/machine?name=n11', '/keys?name=/config/shop/currency'],
+]
+
+/** No time passes on this clock, so a page waits for all its parts, however busy the computer is. */
+const stoppedClock: Clock = {
+  ...clock,
+  monotonicMs: () => 0,
+  after: (delayMs, fire) =>
+    delayMs < 100 ? clock.after(delayMs, fire) : { cancel: () => undefined },
+}
+
+async function clusterFor(t: Test): Promise<Node> {
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  return sampleCluster(stop.signal, { clock: stoppedClock })
+}
+
+async function open(node: Node, url: string, client: AskOptions) {
+  const answer = await node.ask('GET', url, undefined, client)
+  const json = /type="application\/json">(.*)<\/script>/.exec(answer.text)?.[1] ?? 'null'
+  return { ...answer, screen: JSON.parse(json) as Screen }
+}
+
+/** The texts of `secrets` that any page shows to this client. */
+async function shownOf(
+  node: Node,
+  client: AskOptions,
+  secrets: readonly string[],
+): Promise<string[]> {
+  let all = ''
+  for (const url of urls) all += (await open(node, url, client)).text
+  return secrets.filter((secret) => all.includes(secret))
+}
+
+t.test('each scope sees what the API gives to it', async (t) => {
+  const node = await clusterFor(t)
+  const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']
+  t.same(await shownOf(node, anyone, secrets), [])
+  t.same(await shownOf(node, withToken(await tokenOf(node, 'monitor')), secrets), [
+    '/var/lib/docker',
+  ])
+  t.same(await shownOf(node, withToken(await tokenOf(node, 'read')), secrets), secrets)
+  const { screen } = await open(node, '/events?filter=hunter2', anyone)
+  t.match(screen.view.page, { events: { total: 0 } }, 'a filter cannot guess a hidden text')
+  const system = await open(node, '/keys?filter=/jangada/', withToken(node.init.adminToken))
+  t.equal(system.status, 401, 'the records of the system are not shown to anyone')
+})
+
+t.test('a token that is limited to some units sees no others', async (t) => {
+  const node = await clusterFor(t)
+  const client = withToken(await tokenOf(node, 'deploy', { units: ['web@*'] }))
+  const texts = [
+    'web@1.service',
+    'db.service',
+    'browser@',
+    'exim',
+    'shop:2',
+    'hunter2',
+    'EUR',
+    'n13',
+  ]
+  t.same(await shownOf(node, client, texts), ['web@1.service'])
+  t.equal((await open(node, '/unit?name=mail.service', client)).status, 404)
+})
+
+t.test('port 7381 asks a browser for its password', async (t) => {
+  const node = await clusterFor(t)
+  for (const url of ['/', '/live?view=cluster']) {
+    t.match(await node.ask('GET', url, undefined, { listener: 'tls' }), {
+      status: 401,
+      headers: { 'www-authenticate': 'Basic realm="Jangada"' },
+    })
+  }
+})
+
+t.test('the setting status hides the details, also from a page that is open', async (t) => {
+  const node = await clusterFor(t)
+  await open(node, '/', anyone)
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  const client = { ...anyone, disconnectSignal: stop.signal }
+  const { chunks } = await callApi(node.api, { method: 'GET', url: '/live?view=units', client })
+  const events = chunks![Symbol.asyncIterator]()
+  const nextEvent = async (): Promise<string> => fromUtf8((await events.next()).value)
+  t.match(await nextEvent(), 'db.service')
+  await node.ask('PATCH', '/v1/settings', { settings: { status: 'counts' } })
+  t.match(await nextEvent(), 'this page is not public')
+  t.same(await shownOf(node, anyone, ['db.service', 'n12', 'rack-1', '1 machine is lost']), [
+    '1 machine is lost',
+  ])
+  await node.ask('PATCH', '/v1/settings', { settings: { status: 'off' } })
+  t.match(await open(node, '/', anyone), {
+    status: 403,
+    screen: { view: { frame: { node: /^$/, version: /^$/ } } },
+  })
+  t.equal((await open(node, '/', withToken(node.init.adminToken))).status, 200)
+})
+
+t.test('text from records and from the URL is escaped', async (t) => {
+  const node = await clusterFor(t)
+  const name = `</script><i id="x">'&`
+  const event = eventRecord(9e15, { kind: name, severity: 'info', message: name, unit: name })
+  node.store.put(
+    machine(idOf(2), 'n2', { name, metadata: { 'failure-domain': name }, address: name }),
+    keyspace.events.put(event, keyspace.eventKey(9e12, 'x')),
+  )
+  for (const url of ['/', '/machines', '/events', `/unit?name=${encodeURIComponent(name)}`]) {
+    const { text, headers } = await open(node, url, anyone)
+    t.match(text, '&lt;/script>', url)
+    t.notMatch(text, '<i id')
+    t.match(headers, { 'content-security-policy': /default-src 'none'; script-src 'self';/ })
+  }
+})
+
+t.test('a long list has pages, in the order of its numbers', async (t) => {
+  const node = await clusterFor(t)
+  for (let number = 13; number <= 130; number += 1)
+    node.store.put(machine(idOf(number), `n${number}`))
+  const namesOn = async (url: string): Promise<string[]> => {
+    const { page } = (await open(node, url, anyone)).screen.view
+    return page.kind === 'machines' ? page.machines.items.map(({ name }) => name) : []
+  }
+  t.same(
+    (await namesOn('/machines')).slice(0, 4),
+    ['n12', 'n11', 'n1', 'n2'],
+    'problems come first',
+  )
+  t.equal((await namesOn('/machines?page=2'))[0], 'n101')
+  t.equal((await namesOn('/machines?page=9')).length, 30, 'the last page')
+})
