@@ -23,6 +23,9 @@ const tickMs = 10
 const sectorBytes = 512
 /** The number of processes of a container whose I/O is read, where its cgroup does not count it. */
 const processesMax = 64
+/** A container that is not found causes a search of `/proc` in this many calls, and then only in every 30th call. */
+const searchesInARowMax = 3
+const callsPerLaterSearch = 30
 
 /** The directory of a cgroup for one controller. */
 interface Cgroup {
@@ -42,13 +45,15 @@ export class ContainerUsageReader {
   readonly #root: string
   /** The containers of the last call, by id. */
   #known = new Map<string, KnownContainer>()
+  /** The containers that the last call did not find, and in how many calls in a row. */
+  #misses = new Map<string, number>()
 
   /** `root` is `/`, or a directory with a `sys` and a `proc` in it. */
   constructor(root = '/') {
     this.#root = root
   }
 
-  /** Leaves out the containers that have no process. Searches `/proc` only when a container is new. Never rejects. */
+  /** Leaves out the containers that have no process. Searches `/proc` only for containers without a known process. Never rejects. */
   async read(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>> {
     const known = new Map<string, KnownContainer>()
     const usages = new Map<string, ResourceUsage>()
@@ -70,10 +75,15 @@ export class ContainerUsageReader {
       usages.set(id, { ...usage, network, disk: usage.disk ?? processIo?.total })
     }
     for (const [id, { pid }] of this.#known) if (missing.has(id)) await measure(pid)
-    for (const pid of missing.size === 0 ? [] : await namesIn(path.join(this.#root, 'proc'))) {
+    const missesOf = (id: string): number => this.#misses.get(id) ?? 0
+    const isSearchDue = [...missing]
+      .map(missesOf)
+      .some((misses) => misses < searchesInARowMax || misses % callsPerLaterSearch === 0)
+    for (const pid of isSearchDue ? await namesIn(path.join(this.#root, 'proc')) : []) {
       if (missing.size > 0 && /^\d+$/.test(pid)) await measure(pid)
     }
     this.#known = known
+    this.#misses = new Map([...missing].map((id) => [id, missesOf(id) + 1]))
     return usages
   }
 

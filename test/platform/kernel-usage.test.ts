@@ -118,6 +118,17 @@ t.test('a container is found again when its known process has ended', async (t) 
   t.same((await reader.read([id])).get(id)?.network, { receivedBytes: 1, transmittedBytes: 2 })
 })
 
+t.test('a container that is not found several times causes only rare searches', async (t) => {
+  const root = write(t.testdir(), { ...version2Container, 'proc/40/cgroup': '0::/user.slice\n' })
+  const reader = new ContainerUsageReader(root)
+  const isFound = async (): Promise<boolean> => (await reader.read([id])).has(id)
+  for (let call = 0; call < 3; call += 1) await isFound()
+  write(root, version2Container)
+  const results: boolean[] = []
+  for (let call = 3; call <= 30; call += 1) results.push(await isFound())
+  t.equal(results.indexOf(true), results.length - 1)
+})
+
 const machineFiles = {
   'proc/meminfo': 'MemTotal:        8000 kB\nMemFree:         1000 kB\nMemAvailable:    6000 kB\n',
   'proc/stat': 'cpu  100 20 30 9000 700 4 6 50 0 0\ncpu0 100 20 30 9000 700 4 6 50 0 0\n',

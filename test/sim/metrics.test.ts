@@ -173,6 +173,21 @@ t.test('the history survives a restart of all nodes, even on one late member', a
   }
 })
 
+t.test('a member with a wrong clock gives the same answers as the leader', async (t) => {
+  const cluster = await startCluster()
+  const leader = cluster.leader!.machine
+  const members = votersOf(cluster).filter((machine) => machine !== leader)
+  members[0]!.stepWall(600_000)
+  members[1]!.stepWall(-600_000)
+  await cluster.runFor(35_000)
+  // The members copy a frame within two seconds.
+  await cluster.runFor(15_000 - (leader.wallMs % 10_000))
+  for (const path of ['/v1/metrics/loads', '/v1/metrics/history']) {
+    const expected = await get(cluster, leader, path)
+    for (const member of members) t.strictSame(await get(cluster, member, path), expected, path)
+  }
+})
+
 t.test('a restricted worker reads no history, and reports only its own units', async (t) => {
   const cluster = await startCluster()
   const worker = workerOf(cluster)
@@ -187,7 +202,13 @@ t.test('a restricted worker reads no history, and reports only its own units', a
     t.equal(await callLeader(cluster, worker, `metrics.${method}`), 'JGD_FORBIDDEN', method)
   }
   const negative = { ...report, usage: [-1] }
-  t.equal(await callLeader(cluster, worker, 'metrics.report', negative), 'JGD_BAD_REQUEST')
+  const codes: (string | undefined)[] = []
+  for (let round = 0; round < 30; round += 1) {
+    codes.push(await callLeader(cluster, worker, 'metrics.report', negative))
+    await cluster.runFor(100)
+  }
+  const refused = codes.filter((code) => code === 'JGD_BAD_REQUEST').length
+  t.ok(refused >= 1 && refused <= 4, `a member reads one report in a second: ${refused} of 30`)
   for (let round = 0; round < 15; round += 1) {
     t.equal(await callLeader(cluster, worker, 'metrics.report', report), undefined)
     await cluster.runFor(2000)

@@ -46,7 +46,10 @@ export function findRow(table: TableName, rows: Uint8Array, key: RowKey): Values
   return undefined
 }
 
-/** Collects rows, and combines the rows that have the same key. A null does not count. */
+/**
+ * Collects rows, and combines the rows that have the same key. A null does not count. In a table with `absentIsZero`, a
+ * mean counts 0 for each call of `addAll` that lacks the key.
+ */
 export class RowsBuilder {
   readonly #table: TableName
   readonly #combine: 'sum' | 'mean'
@@ -54,6 +57,10 @@ export class RowsBuilder {
   readonly #positions = new Map<RowKey, number>()
   readonly #sums: number[] = []
   readonly #counts: number[] = []
+  /** The number of rows of each key, in the order of `#positions`. */
+  readonly #rowCounts: number[] = []
+  /** The number of calls of `addAll`. */
+  #frameCount = 0
 
   constructor(table: TableName, combine: 'sum' | 'mean') {
     this.#table = table
@@ -69,6 +76,8 @@ export class RowsBuilder {
       position = this.#sums.length
       this.#positions.set(key, position)
     }
+    const row = position / series.length
+    this.#rowCounts[row] = (this.#rowCounts[row] ?? 0) + 1
     for (let column = 0; column < series.length; column += 1) {
       const [at, value] = [position + column, values[column] ?? null]
       this.#sums[at] = (this.#sums[at] ?? 0) + (value ?? 0)
@@ -80,6 +89,7 @@ export class RowsBuilder {
   *addAll(rows: Uint8Array): Generator<undefined> {
     const view = viewOf(rows)
     const rowBytes = rowBytesOf(this.#table)
+    this.#frameCount += 1
     for (let at = 0; at < rows.length; at += rowBytes) {
       this.add(view.getFloat64(at), readValues(this.#table, view, at))
       if (at % (rowsPerPart * rowBytes) === 0) yield undefined
@@ -107,7 +117,10 @@ export class RowsBuilder {
   #combined(at: number): number | null {
     const [sum, count] = [this.#sums[at] ?? 0, this.#counts[at] ?? 0]
     if (count === 0) return null
-    return this.#combine === 'sum' ? sum : sum / count
+    if (this.#combine === 'sum') return sum
+    const { series, absentIsZero } = tables[this.#table]
+    const rowCount = this.#rowCounts[Math.floor(at / series.length)] ?? 0
+    return sum / (count + (absentIsZero ? Math.max(0, this.#frameCount - rowCount) : 0))
   }
 }
 

@@ -125,18 +125,24 @@ export class History {
   }
 }
 
-/** Reads the last of `archives`. A step without a frame, such as the current step, is the mean of the finer frames. */
+/**
+ * Reads the last of `archives`. A step without a frame, such as the current step, is the mean of the finer frames.
+ * Undefined when the step has no frames at all, and empty when they have no row with this key.
+ */
 function valuesAt(archives: readonly Archive[], key: RowKey, atMs: number): Values | undefined {
   const [archive, finer] = [archives.at(-1), archives.at(-2)]
   if (archive === undefined) return undefined
   const frame = archive.get(atMs)
-  if (frame !== undefined) return findRow(archive.table, frame.rows, key)
+  if (frame !== undefined) return findRow(archive.table, frame.rows, key) ?? []
   if (finer === undefined) return undefined
   const parts = Array.from({ length: archive.stepMs / finer.stepMs }, (_, part) =>
     valuesAt(archives.slice(0, -1), key, atMs + part * finer.stepMs),
   ).filter((values) => values !== undefined)
-  return parts[0]?.map((_value, column) => {
-    const known = parts.flatMap((values) => values[column] ?? [])
-    return known.length === 0 ? null : known.reduce((a, b) => a + b) / known.length
+  if (parts.length === 0) return undefined
+  const rows = parts.filter((values) => values.length > 0)
+  const zeros = tables[archive.table].absentIsZero ? parts.length - rows.length : 0
+  return (rows[0] ?? []).map((_value, column) => {
+    const known = rows.flatMap((values) => values[column] ?? [])
+    return known.length === 0 ? null : known.reduce((a, b) => a + b) / (known.length + zeros)
   })
 }

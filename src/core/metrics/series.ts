@@ -33,12 +33,13 @@ export type Values = readonly (number | null)[]
 
 /**
  * A table has a row for each subject. `valueBytes` is the precision: counts must be exact, while usage may be off by
- * 0.05 %. `rowsMax` bounds the size of a frame, and so the memory of the history.
+ * 0.05 %. `rowsMax` bounds the size of a frame, and so the memory of the history. `absentIsZero`: a
+ * subject without a row in a frame used nothing, because it did not run.
  */
 export const tables = {
-  cluster: { series: clusterSeries, valueBytes: 4, rowsMax: 1 },
-  machines: { series: usageSeries, valueBytes: 2, rowsMax: 4096 },
-  units: { series: usageSeries, valueBytes: 2, rowsMax: 65_536 },
+  cluster: { series: clusterSeries, valueBytes: 4, rowsMax: 1, absentIsZero: false },
+  machines: { series: usageSeries, valueBytes: 2, rowsMax: 4096, absentIsZero: false },
+  units: { series: usageSeries, valueBytes: 2, rowsMax: 65_536, absentIsZero: true },
 } as const
 
 export type TableName = keyof typeof tables

@@ -29,6 +29,8 @@ export const checkUsage = checker(usageSchema)
 export interface MeasuredContainer {
   readonly id: string
   readonly unit: string
+  /** On the wall clock. */
+  readonly startedAtMs: number | undefined
   /** Undefined without a limit. */
   readonly memoryLimitBytes: number | undefined
   readonly usage: ResourceUsage
@@ -69,10 +71,10 @@ export class Usage {
     const { containers, clusterId, listedContainers } = this.#context
     const running = (listedContainers() ?? [])
       .flatMap((container) => {
-        const { id, state, memoryLimitBytes } = container
+        const { id, state, startedAtMs, memoryLimitBytes } = container
         const owner = ownerOf(container) ?? hostUnitOf(container)
         const isMeasured = state === 'running' && owner?.clusterId === clusterId
-        return isMeasured ? [{ id, unit: owner.unit, memoryLimitBytes }] : []
+        return isMeasured ? [{ id, unit: owner.unit, startedAtMs, memoryLimitBytes }] : []
       })
       .slice(0, containersMax)
     const usages = await containers.usage(running.map(({ id }) => id))

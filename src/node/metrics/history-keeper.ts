@@ -37,14 +37,16 @@ import {
   type MachineLoads,
   type Report,
 } from './messages.ts'
-import { Recorder, rowKeyOf } from './recorder.ts'
+import { Recorder, reportIntervalMsMin, rowKeyOf } from './recorder.ts'
 
 const callTimeoutMs = 3000
 /** The other members give the leader this long to make its frames. */
 const copyDelayMs = 1000
+/** An answer has up to 1.6 MB, which takes this long at 0.5 Mbit/s. */
+const framesTimeoutMs = 30_000
 /**
- * An answer gets no more frames when it has this size, and the next request follows after a pause. So heartbeats on the
- * same connection do not wait while a new member copies a whole day.
+ * An answer gets no more frames when it has this size, and the next request follows after a pause. So a new member that
+ * copies a whole day does not fill the network.
  */
 const answerBytesMax = 262_144
 const answerPauseMs = 50
@@ -103,6 +105,10 @@ export class HistoryKeeper implements MetricsHistory {
   #loaded: Promise<void> | undefined
   /** The last term in which this machine led; use `#leadingNow`. */
   #leading: Leading | undefined
+  /** The leader's wall clock minus this machine's monotonic clock, as of the last copy. Undefined on the leader. */
+  #leaderClockOffsetMs: number | undefined
+  /** The machines whose reports this member has accepted since `sinceMs` on the monotonic clock. */
+  #reporters = { sinceMs: -Infinity, machines: new Set<string>() }
   #loads: { readonly frame: Frame; readonly answer: Promise<MachineLoads> } | undefined
 
   constructor(options: HistoryKeeperOptions) {
@@ -117,7 +123,7 @@ export class HistoryKeeper implements MetricsHistory {
 
   methods(): CallMethods {
     const calls = new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
-      ['metrics.report', (body, { peer }) => this.#passToLeader(peer.machineId, checkReport(body))],
+      ['metrics.report', (body, { peer }) => this.#acceptReport(peer.machineId, body)],
       ['metrics.relay', async (body) => this.#receive(checkRelay(body))],
       ['metrics.frames', (body) => this.#missingFrames(body)],
       ['metrics.read', async (body) => this.#readHere(checkQuery(body))],
@@ -138,7 +144,7 @@ export class HistoryKeeper implements MetricsHistory {
         this.#history.clear()
         await this.#files.save([])
       }
-      const nowMs = clock.wallMs()
+      const nowMs = this.#nowMs()
       // The margin keeps a timer that runs slightly faster than the wall clock from waking in the old step.
       await sleep(clock, stepStart(nowMs, finestStepMs) + 1.01 * finestStepMs - nowMs, signal)
     }
@@ -164,9 +170,16 @@ export class HistoryKeeper implements MetricsHistory {
     return checkLoads(await this.#callMember('metrics.loads', {}))
   }
 
+  /** The present on the leader's wall clock, which dates the frames. A member uses its own until its first copy. */
+  #nowMs(): number {
+    const { clock } = this.#options
+    const offsetMs = this.#leaderClockOffsetMs
+    return offsetMs === undefined ? clock.wallMs() : clock.monotonicMs() + offsetMs
+  }
+
   #readHere({ scope, rangeMs }: HistoryQuery): Graph {
-    const { clock, newSha256 } = this.#options
-    const nowMs = clock.wallMs()
+    const { newSha256 } = this.#options
+    const nowMs = this.#nowMs()
     switch (scope.kind) {
       case 'cluster':
         return this.#history.read('cluster', clusterKey, rangeMs, nowMs)
@@ -182,7 +195,7 @@ export class HistoryKeeper implements MetricsHistory {
   /** Computes the answer once for each frame. */
   async #loadsHere(): Promise<MachineLoads> {
     const { clock } = this.#options
-    const frame = this.#history.latest('machines', clock.wallMs(), loadsAgeMsMax)
+    const frame = this.#history.latest('machines', this.#nowMs(), loadsAgeMsMax)
     if (frame === undefined) return { atMs: null, machines: [] }
     if (this.#loads?.frame !== frame) {
       this.#loads = { frame, answer: new TimeSlices(clock).runToEnd(this.#loadsIn(frame)) }
@@ -201,9 +214,20 @@ export class HistoryKeeper implements MetricsHistory {
     return { atMs, machines }
   }
 
+  /** Drops all but one report of a machine in each interval, because relayed heartbeats share the connection to the leader. */
+  async #acceptReport(machine: string, body: unknown): Promise<void> {
+    const nowMs = this.#options.clock.monotonicMs()
+    if (nowMs - this.#reporters.sinceMs >= reportIntervalMsMin) {
+      this.#reporters = { sinceMs: nowMs, machines: new Set() }
+    }
+    if (this.#reporters.machines.has(machine)) return
+    this.#reporters.machines.add(machine)
+    await this.#passToLeader(machine, checkReport(body))
+  }
+
   async #passToLeader(machine: string, report: Report): Promise<void> {
     if (this.#leadingNow() !== undefined) return this.#receive({ machine, report })
-    const calls = await this.#connectToLeader()
+    const calls = await this.#options.core().connections.callStreamTo(await this.#otherLeader())
     await calls.call('metrics.relay', { machine, report }, callTimeoutMs)
   }
 
@@ -235,8 +259,7 @@ export class HistoryKeeper implements MetricsHistory {
       const others = members.map((member) => member.machineId).filter((id) => !copied.has(id))
       for (const other of others) {
         await this.#tolerate('copy', async () => {
-          const calls = await core().connections.openTransferTo(other)
-          await this.#copyFrames(calls).finally(() => calls.close())
+          await this.#copyFrames(other)
           copied.add(other)
         })
       }
@@ -251,9 +274,12 @@ export class HistoryKeeper implements MetricsHistory {
     const leading = this.#leadingNow()
     if (leading === undefined) {
       await sleep(clock, copyDelayMs, signal)
-      await this.#copyFrames(await this.#connectToLeader())
+      await this.#copyFrames(await this.#otherLeader(), (leaderMs) => {
+        this.#leaderClockOffsetMs = leaderMs - clock.monotonicMs()
+      })
       return
     }
+    this.#leaderClockOffsetMs = undefined
     const nowMs = clock.wallMs()
     const slices = new TimeSlices(clock)
     const recording = leading.recorder.record(stepStart(nowMs, finestStepMs), {
@@ -267,22 +293,40 @@ export class HistoryKeeper implements MetricsHistory {
     await this.#files.save(await slices.runToEnd(this.#history.downsample(nowMs)))
   }
 
-  async #copyFrames(calls: CallStream): Promise<void> {
-    const { clock, signal } = this.#options
-    while (!signal.aborted) {
-      const request = { contents: this.#history.contents }
-      const answer = checkFramesAnswer(await calls.call('metrics.frames', request, callTimeoutMs))
-      // The rows are copied, so that a frame does not keep the buffer of the connection in memory.
-      const frames = answer.frames.map((frame) => ({ ...frame, rows: new Uint8Array(frame.rows) }))
-      if ((await this.#add(frames)) === 0 || !answer.hasMore) return
-      await sleep(clock, answerPauseMs, signal)
+  /**
+   * Uses a connection of its own, so that no heartbeat waits behind a frame. `onTime` gets the present of `machine` with
+   * each answer.
+   */
+  async #copyFrames(machine: string, onTime?: (nowMs: number) => void): Promise<void> {
+    const { clock, core, signal } = this.#options
+    const calls = await core().connections.openTransferTo(machine, callTimeoutMs)
+    try {
+      while (!signal.aborted) {
+        const request = { contents: this.#history.contents }
+        const answer = checkFramesAnswer(
+          await calls.call('metrics.frames', request, framesTimeoutMs),
+        )
+        onTime?.(answer.nowMs)
+        // The rows are copied, so that a frame does not keep the buffer of the connection in memory.
+        const frames = answer.frames.map((frame) => ({
+          ...frame,
+          rows: new Uint8Array(frame.rows),
+        }))
+        if ((await this.#add(frames)) === 0 || !answer.hasMore) return
+        await sleep(clock, answerPauseMs, signal)
+      }
+    } finally {
+      calls.close()
     }
   }
 
-  async #missingFrames(body: unknown): Promise<{ frames: readonly Frame[]; hasMore: boolean }> {
+  async #missingFrames(
+    body: unknown,
+  ): Promise<{ frames: readonly Frame[]; hasMore: boolean; nowMs: number }> {
     const { contents } = checkFramesRequest(body)
     await this.#load()
-    const missing = this.#history.missingFrom(contents, this.#options.clock.wallMs())
+    const nowMs = this.#nowMs()
+    const missing = this.#history.missingFrom(contents, nowMs)
     const frames: Frame[] = []
     let bytes = 0
     for (const frame of missing) {
@@ -290,12 +334,12 @@ export class HistoryKeeper implements MetricsHistory {
       frames.push(frame)
       bytes += frame.rows.length
     }
-    return { frames, hasMore: frames.length < missing.length }
+    return { frames, hasMore: frames.length < missing.length, nowMs }
   }
 
   /** Resolves with the number of frames that the history has kept. */
   async #add(frames: readonly Frame[]): Promise<number> {
-    const nowMs = this.#options.clock.wallMs()
+    const nowMs = this.#nowMs()
     const added = frames.filter((frame) => this.#history.add(frame, nowMs))
     await this.#files.save(added)
     return added.length
@@ -306,12 +350,13 @@ export class HistoryKeeper implements MetricsHistory {
     return this.#loaded
   }
 
-  async #connectToLeader(): Promise<CallStream> {
+  /** The id of the leader's machine, which is not this one. */
+  async #otherLeader(): Promise<string> {
     const { core, machineId } = this.#options
     const leader = await core().leaderMachine()
     // This machine was elected in the meantime, or has just been deposed.
     if (leader === machineId) throw notLeaderError()
-    return core().connections.callStreamTo(leader)
+    return leader
   }
 
   async #callMember(method: string, body: unknown): Promise<unknown> {

@@ -54,6 +54,8 @@ export const checkFramesAnswer = checker(
   Type.Object({
     frames: Type.Array(Type.Object({ ...archiveFields, atMs: timeMs, rows: bytes })),
     hasMore: Type.Boolean(),
+    /** The present on the clock that dates the frames. */
+    nowMs: timeMs,
   }),
 )
 

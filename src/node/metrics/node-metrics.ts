@@ -30,7 +30,7 @@ const firstReportMs = 2000
 const scrapeTimeoutMs = 5000
 const checkText = checker(Type.String())
 
-/** The values of the setting `status`: `counts` hides the names of units, and `off` also their numbers. */
+/** The values of the setting `status`: `counts` hides the names of units, and `off` also their numbers by state. */
 type Detail = ClusterSettingsRecord['status']
 
 export interface NodeMetricsOptions extends HistoryKeeperOptions {
@@ -47,6 +47,8 @@ export class NodeMetrics {
   readonly #settings = new RecordView(clusterSettings, () => undefined)
   readonly #measure: () => Promise<Measurement>
   readonly #texts: Readonly<Record<Detail, () => Promise<string>>>
+  /** The running calls for the texts of other machines, by id. Callers share them, so each machine has at most one. */
+  readonly #fetches = new Map<string, Promise<string>>()
 
   constructor(options: NodeMetricsOptions) {
     const { clock, render } = options
@@ -80,9 +82,10 @@ export class NodeMetrics {
   async textOf({ id, name }: { readonly id: string; readonly name: string }): Promise<string> {
     if (id === this.#options.machineId) return this.#texts.full()
     try {
-      const calls = await this.#options.core().connections.openTransferTo(id)
-      const text = calls.call('metrics.text', {}, scrapeTimeoutMs)
-      return checkText(await text.finally(() => calls.close()))
+      const text =
+        this.#fetches.get(id) ?? this.#fetchText(id).finally(() => this.#fetches.delete(id))
+      this.#fetches.set(id, text)
+      return await text
     } catch (cause) {
       if (!isJangadaError(cause)) throw cause
       throw new JangadaError('JGD_MACHINE_UNREACHABLE', `${name} does not send its metrics`, {
@@ -90,6 +93,12 @@ export class NodeMetrics {
         cause,
       })
     }
+  }
+
+  async #fetchText(machine: string): Promise<string> {
+    const calls = await this.#options.core().connections.openTransferTo(machine)
+    const text = calls.call('metrics.text', {}, scrapeTimeoutMs)
+    return checkText(await text.finally(() => calls.close()))
   }
 
   async #samples(detail: Detail): Promise<readonly Sample[]> {
@@ -110,10 +119,10 @@ export class NodeMetrics {
 
   async #measureNow(): Promise<Measurement> {
     const { agent, host, clock } = this.#options
-    const atMs = clock.monotonicMs()
+    const [atMs, wallMs] = [clock.monotonicMs(), clock.wallMs()]
     const machine = await host.usage()
     const containers = await agent().usage.containers()
-    return { atMs, machine, containers, unitCounts: countUnits(agent().unitStates()) }
+    return { atMs, wallMs, machine, containers, unitCounts: countUnits(agent().unitStates()) }
   }
 
   async #sendReports(): Promise<void> {

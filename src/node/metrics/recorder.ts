@@ -23,7 +23,7 @@ const reportAgeMsMax = 2.5 * finestStepMs
 /** A new leader waits this long for the reports of all machines. Without them, its sums would be too low. */
 const firstReportsMs = 1.2 * finestStepMs
 /** The leader ignores a report that follows another one of its machine sooner than this. */
-const reportIntervalMsMin = 1000
+export const reportIntervalMsMin = 1000
 
 /**
  * The key of the row of a machine's id or a unit's name: 52 bits of its SHA-256. Two of 100,000 names have the same key

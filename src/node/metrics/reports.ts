@@ -8,6 +8,8 @@ import type { Report, UnitCounts } from './messages.ts'
 export interface Measurement {
   /** On the monotonic clock. */
   readonly atMs: number
+  /** The same moment on the wall clock. */
+  readonly wallMs: number
   readonly machine: MachineUsage | undefined
   readonly containers: readonly MeasuredContainer[]
   readonly unitCounts: UnitCounts
@@ -19,20 +21,32 @@ export function countUnits(states: readonly Pick<UnitStateRecord, 'active'>[]): 
   return counts
 }
 
+/** The counters of a container at its start. Its network may be that of an older container, so it has none here. */
+const usageAtStart: ResourceUsage = {
+  cpuMs: 0,
+  memoryBytes: 0,
+  disk: { readBytes: 0, writtenBytes: 0 },
+  network: undefined,
+}
+
 export function reportOf(before: Measurement, now: Measurement): Report {
   const seconds = Math.max(1, now.atMs - before.atMs) / 1000
   const earlier = new Map(before.containers.map(({ id, usage }) => [id, usage]))
   return {
     usage: now.machine === undefined ? [] : ratesOf(before.machine, now.machine, seconds),
-    containers: now.containers.map(({ id, unit, usage }) => ({
+    containers: now.containers.map(({ id, unit, startedAtMs = 0, usage }) => ({
       unit,
-      usage: ratesOf(earlier.get(id), usage, seconds),
+      usage: ratesOf(
+        earlier.get(id) ?? (startedAtMs >= before.wallMs ? usageAtStart : undefined),
+        usage,
+        seconds,
+      ),
     })),
     unitCounts: now.unitCounts,
   }
 }
 
-/** A rate is null for a container that is new, and for a counter that has begun again. */
+/** A rate is null without an earlier counter, and for a counter that has begun again. */
 function ratesOf(
   before: ResourceUsage | undefined,
   now: ResourceUsage,

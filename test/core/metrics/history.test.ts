@@ -49,6 +49,19 @@ t.test('an outage is a gap, and the last minutes before it are not lost', async 
   t.strictSame(cores.slice(0, 91), [0, 0, 0, ...Array<null>(87).fill(null), 3])
 })
 
+t.test('a unit that runs for a quarter of a step has a quarter of its usage', async (t) => {
+  const history = new History()
+  for (let step = 0; step < 24; step += 1) {
+    const frame = frameOf(midnightMs + step * stepMs, 4)
+    history.add(step < 3 ? frame : { ...frame, rows: new Uint8Array(0) }, frame.atMs)
+  }
+  const nowMs = midnightMs + 3 * hourMs
+  const firstPoints = () => read(history, historyMs, nowMs).cores.slice(0, 2)
+  t.strictSame(firstPoints(), [1, null], 'from the finer frames')
+  runWithoutPause(history.downsample(nowMs))
+  t.strictSame(firstPoints(), [1, null], 'from the coarse frames')
+})
+
 t.test('an empty history has one point without a value', async (t) => {
   t.strictSame(read(new History(), historyMs, midnightMs), {
     startMs: midnightMs,

@@ -238,6 +238,8 @@ t.test('a limited token reads the metrics of its own units and machines only', a
   t.same(await readableWith({ units: ['web@.service'] }), machines, 'not the instances')
   t.same(await readableWith({ machines: { disk: ['ssd'] } }), ['/machines/n1', '/units/db.service'])
   const client = await clientWith(node, 'monitor', { machines: { disk: ['ssd'] } })
+  t.equal((await client('GET', `/v1/machines/${ids.n1}/metrics/history`)).status, 200)
+  t.equal((await client('GET', `/v1/machines/${ids.n2}/metrics/history`)).status, 404)
   t.same((await client('GET', '/v1/metrics/loads')).value.machines, [
     { machine: ids.n1, cpuCores: 1, memoryBytes: 1 },
   ])

@@ -146,12 +146,21 @@ function unitScope(name: string): HistoryScope {
   throw new JangadaError('JGD_BAD_REQUEST', `the name of the unit is not valid: ${parsed.reason}`)
 }
 
-const findVisibleMachine = async (
+async function findVisibleMachine(
   context: ApiContext,
   caller: Caller,
   idOrName: string,
-): Promise<MachineRecord> =>
-  findMachine({ machines: await visibleMachines(context, rightsOf(caller)) }, idOrName)
+): Promise<MachineRecord> {
+  const rights = rightsOf(caller)
+  const isId = /^[0-9a-f]{32}$/.test(idOrName)
+  const record = isId ? await readLocalRecord(context.store, machines, idOrName) : undefined
+  // A full id spares reading the records of all machines.
+  const visible =
+    record !== undefined && coversMachine(rights.limits ?? {}, record.value.metadata)
+      ? new Map([[idOrName, record.value]])
+      : await visibleMachines(context, rights)
+  return findMachine({ machines: visible }, idOrName)
+}
 
 /** By id. */
 async function visibleMachines(
