@@ -212,4 +212,5 @@ t.test('the last voter reports the loss of the quorum by itself', async (t) => {
   for (const machine of others) machine.restorePower()
   await cluster.runFor(90_000)
   t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`, `resolved ${problem}`])
+  t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1)
 })

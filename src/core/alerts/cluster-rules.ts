@@ -63,7 +63,7 @@ export const certificateExpiring: Rule = {
     const isNear = (expiresMs: number): boolean => expiresMs - commonWallMs < expiryWarningMs
     for (const machine of machines) {
       const { status, certificateExpiresMs = Infinity } = machine
-      yield status === 'ready' && isNear(certificateExpiresMs)
+      yield status !== 'left' && isNear(certificateExpiresMs)
         ? machineCertificate(machine, certificateExpiresMs)
         : undefined
     }
@@ -79,6 +79,7 @@ const dayOf = (ms: number): string => new Date(Math.min(ms, 8e15)).toISOString()
 const machineCertificate = (machine: MachineRecord, expiresMs: number): Problem => ({
   subject: machine.id,
   machine,
+  isOutdated: machine.status === 'lost',
   summary: `the certificate of ${machine.name} expires soon`,
   description:
     `The certificate of ${machine.name} is valid until ${dayOf(expiresMs)}, and its renewal fails. After that day, browsers ` +

@@ -66,6 +66,7 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
   let longestDueMs = -Infinity
   yield* inParts(input.problems, (problem) => {
     if (problem === undefined || presentSinceMs.has(problem.subject)) return
+    if (problem.isOutdated === true && !firing.has(problem.subject)) return
     const sinceMs = timers.presentSinceMs.get(problem.subject) ?? nowMs
     presentSinceMs.set(problem.subject, sinceMs)
     const dueForMs = nowMs - sinceMs - (problem.forMs ?? rule.forMs)
@@ -116,7 +117,8 @@ function admit(
   const count = candidates - admitted.length
   const overflow = {
     subject: overflowSubject,
-    summary: `${count} more ${rule.plural}`,
+    // This is true exactly while the alert fires, so its resolution does not claim that the problems are over.
+    summary: `more than ${alertsMax - 1} ${rule.plural}`,
     description: `${count} more ${rule.plural}, too many for an alert each. Next: ${rule.command}`,
   }
   return { admitted, overflow }
@@ -169,5 +171,8 @@ export const alertOf = (
 /** The title of a notification about these alerts. `problems`: the number of problems that they stand for. */
 export function titleOf(rule: Rule, alerts: readonly AlertRecord[], problems: number): string {
   const [first] = alerts
+  const overflow = alerts.find(({ subject }) => subject === overflowSubject)
+  // A resolved overflow no longer knows how many problems it stood for.
+  if (overflow !== undefined && problems === alerts.length) return overflow.summary
   return first !== undefined && alerts.length === 1 ? first.summary : `${problems} ${rule.plural}`
 }

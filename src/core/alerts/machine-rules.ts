@@ -28,8 +28,8 @@ const lossOf = (machine: MachineRecord): Problem => ({
 })
 
 /**
- * Yields a problem for each ready machine with one of these conditions. The message of a condition has the
- * measurement and the next step. The conditions of a lost machine are outdated.
+ * Yields a problem for each machine with one of these conditions. The message of a condition has the
+ * measurement and the next step.
  */
 function* conditionProblems(
   { machines }: ClusterFacts,
@@ -40,8 +40,14 @@ function* conditionProblems(
     const { id, name, status, conditions = [] } = machine
     const found = conditions.filter(({ type }) => types.some((each) => each === type))
     const description = found.map(({ message }) => message).join('. ')
-    yield status === 'ready' && found.length > 0
-      ? { subject: id, machine, summary: summaryOf(name), description }
+    yield status !== 'left' && found.length > 0
+      ? {
+          subject: id,
+          machine,
+          summary: summaryOf(name),
+          description,
+          isOutdated: status === 'lost',
+        }
       : undefined
   }
 }

@@ -16,8 +16,10 @@ export interface ClusterFacts {
   readonly unplacedUnits: Iterable<{ readonly unit: string; readonly reason: string }>
   /** The crash records of the current files of units that should run. */
   readonly crashes: Iterable<CrashRecord>
-  /** The states of current placements on ready machines. States for which `mayBeFailing` is false may be missing. */
-  readonly unitStates: Iterable<UnitStateRecord & { readonly machineName: string }>
+  /** The states of current placements on ready or lost machines. States for which `mayBeFailing` is false may be missing. */
+  readonly unitStates: Iterable<
+    UnitStateRecord & { readonly machineName: string; readonly isMachineLost: boolean }
+  >
 }
 
 /**
@@ -29,6 +31,8 @@ export interface Problem extends Pick<AlertRecord, 'subject' | 'summary' | 'desc
   readonly unit?: string
   /** Replaces the `forMs` of the rule. */
   readonly forMs?: number
+  /** The problem was last seen on a machine that is now lost. It keeps an alert firing, but fires none. */
+  readonly isOutdated?: boolean
 }
 
 export interface Rule {

@@ -39,7 +39,10 @@ export const unitFailing: Rule = {
       const fault = faultOf(state) ?? (hasRestarted ? restartsText : undefined)
       yield fault === undefined
         ? undefined
-        : failure(state.unit, `${fault} (on ${state.machineName})`)
+        : {
+            ...failure(state.unit, `${fault} (on ${state.machineName})`),
+            isOutdated: state.isMachineLost,
+          }
     }
   },
 }

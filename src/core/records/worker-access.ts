@@ -191,11 +191,13 @@ interface Changed<T> {
 
 /**
  * An event about a refused request names the machine that sent the request. All other events of a worker name
- * the worker itself. A worker cannot write an event in the name of a user or of the leader.
+ * the worker itself. A worker cannot write an event in the name of a user or of the leader, nor about alerts or access.
  */
 const mayReport = (machine: MachineId, event: EventRecord): boolean =>
   (event.machine === machine || event.kind === keyspace.refusalKind) &&
-  (event.author === undefined || event.author.kind === 'node')
+  (event.author === undefined || event.author.kind === 'node') &&
+  (event.fromMachine ?? event.units) === undefined &&
+  !/^(alert|receiver|quorum|user|token)\./.test(event.kind)
 
 /** Whether the machine's record keeps the fields that only operators and the leader may change. */
 function mayRegister(

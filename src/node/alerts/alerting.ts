@@ -3,7 +3,6 @@ import * as Type from 'typebox'
 import { alertOf } from '../../core/alerts/evaluate.ts'
 import { sleep } from '../../ports/clock.ts'
 import { type SendResult, sendTimeoutMs } from '../../ports/notifier.ts'
-import type { RecordReader } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
 import type { AlertSources } from '../leader/leader-controllers.ts'
 import { checker } from '../replica/wire-schemas.ts'
@@ -32,7 +31,6 @@ const checkTestResult = checker(
 )
 
 export interface AlertingOptions extends SenderOptions, Omit<QuorumWatchOptions, 'send'> {
-  readonly store: RecordReader
   /** Rejects with JGD_NO_QUORUM. */
   readonly leaderMachine: () => Promise<string>
   readonly connections: () => Pick<PeerConnections, 'callStreamTo'>

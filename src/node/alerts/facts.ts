@@ -92,7 +92,8 @@ export class FactSource {
       const machine = machines.get(state.machine)?.value
       const isCurrent =
         placement?.value.desired === 'launched' && generationOf(placement) === state.generation
-      if (isCurrent && machine?.status === 'ready') yield { ...state, machineName: machine.name }
+      if (!isCurrent || machine === undefined || machine.status === 'left') continue
+      yield { ...state, machineName: machine.name, isMachineLost: machine.status === 'lost' }
     }
   }
 }

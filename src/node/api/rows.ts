@@ -495,13 +495,24 @@ const publicTexts: ReadonlyMap<string, string> = new Map([
   ['unit.exec', 'had a command executed in its container'],
 ])
 
+/** The public messages by the first word of the kind. The full messages name what only an admin may list. */
+const publicMessages: ReadonlyMap<string, string> = new Map([
+  ['user', 'a user was added, changed or removed'],
+  ['token', 'a token was created or revoked'],
+  ['secret', 'a secret was stored or removed'],
+  ['registry', 'the credentials for a registry were stored or removed'],
+  ['receiver', 'a receiver of alerts was changed, or has missed a notification'],
+])
+
 /** The public form of an event. It says that a user or token has acted, but not which one. */
 export function publicEventRow(event: PublicEvent): PublicEvent {
   const text = publicTexts.get(event.kind)
+  const message = publicMessages.get(event.kind.split('.')[0] ?? '')
   const { author } = event
   const isClient = author?.kind === 'user' || author?.kind === 'token'
   return {
     ...event,
+    ...(message !== undefined && { message }),
     ...(text !== undefined && { message: `${event.unit} ${text}` }),
     ...(isClient && { author: { kind: author.kind, name: '' } }),
   }

@@ -18,6 +18,8 @@ import type { RecordReader } from './record-access.ts'
 
 /** Parsing this many events takes about one time slice. */
 const eventsPerPage = 1000
+/** With the longest messages, this many events are about one megabyte. */
+const eventsPerBatch = 250
 const retryAfterMs = 200
 
 export interface EventWriter {
@@ -90,9 +92,10 @@ export async function* followEvents(
   let position = after
   do {
     try {
-      const missed = await readEventsAfter(store, position, new TimeSlices(clock))
-      position = missed.revision
-      yield missed
+      for await (const missed of readEventsAfter(store, position, new TimeSlices(clock))) {
+        position = missed.revision
+        yield missed
+      }
       const request = { ...events.range, fromRevision: revision(position + 1) }
       for await (const batch of store.watch(request, signal)) {
         if (batch.revision <= position) continue
@@ -107,20 +110,28 @@ export async function* followEvents(
   } while (!signal.aborted)
 }
 
-async function readEventsAfter(
+/** Yields batches of about `eventsPerBatch` events. The events of one revision stay together. */
+async function* readEventsAfter(
   store: RecordReader,
   after: Revision,
   slices: TimeSlices,
-): Promise<NewEvents> {
+): AsyncGenerator<NewEvents> {
   const keys = await listAll(store, events.range, 'local', { keysOnly: true })
   const count = keys.items.filter(({ createRevision }) => createRevision > after).length
-  let found: EventRecord[] = []
-  for (const page of latestPages(keys.items, count, eventsPerPage)) {
-    if (slices.isSliceOver) await slices.yieldToEventLoop()
-    found = [...recordsOf(await readPage(store, page, keys.revision)), ...found]
+  let batch: KeyValue[] = []
+  for (const page of [...latestPages(keys.items, count, eventsPerPage)].toReversed()) {
+    for (const item of await readPage(store, page, keys.revision)) {
+      const last = batch.at(-1)?.createRevision ?? after
+      if (batch.length >= eventsPerBatch && item.createRevision > last) {
+        yield { events: recordsOf(batch), revision: last }
+        batch = []
+        if (slices.isSliceOver) await slices.yieldToEventLoop()
+      }
+      batch.push(item)
+    }
   }
   // This node's copy may be older than the copy of the node that the reader has asked before.
-  return { events: found, revision: revision(Math.max(after, keys.revision)) }
+  yield { events: recordsOf(batch), revision: revision(Math.max(after, keys.revision)) }
 }
 
 async function readPage(

@@ -26,8 +26,18 @@ class Leader {
   }
 
   /** Returns the notifications of this time. */
-  run(seconds: number, subjects: readonly string[], description = ''): string[] {
-    const problems = subjects.map((subject) => ({ subject, summary: subject, description }))
+  run(
+    seconds: number,
+    subjects: readonly string[],
+    description = '',
+    isOutdated = false,
+  ): string[] {
+    const problems = subjects.map((subject) => ({
+      subject,
+      summary: subject,
+      description,
+      isOutdated,
+    }))
     const before = this.notifications.length
     for (const endMs = this.#nowMs + seconds * 1000; this.#nowMs < endMs; this.#nowMs += stepMs) {
       const times = { nowMs: this.#nowMs, wallMs: this.#nowMs, lastGroupMs: this.#lastGroupMs }
@@ -91,13 +101,13 @@ t.test('ten thousand problems that end slowly cause a few notifications', async 
   const all = names(10_000)
   t.same(leader.run(80, all), ['firing: 10000 units are not placed'])
   t.equal(leader.firing.size, alertsPerRuleMax)
-  t.equal(leader.firing.get(overflowSubject)?.summary, '9745 more units are not placed')
+  t.match(leader.firing.get(overflowSubject)?.description, '9745 more units are not placed')
   leader.replace()
   t.same(leader.run(80, all), [], 'a new leader does not end the overflow')
   for (let placed = 1000; placed <= 10_000; placed += 1000) leader.run(80, all.slice(placed))
   t.same(leader.notifications.slice(1), [
     'resolved: 255 units are not placed',
-    'resolved: 1000 more units are not placed',
+    'resolved: more than 255 units are not placed',
   ])
   t.equal(leader.firing.size, 0)
 })
@@ -116,4 +126,11 @@ t.test('neither a new leader nor a new text repeats a notification', async (t) =
   t.same(leader.run(10, []), [], 'a new leader may not see the problem at once')
   t.same(leader.run(600, ['a'], 'second cause'), [])
   t.match(leader.firing.get('a'), { description: 'second cause', sinceMs: 0 })
+})
+
+t.test('a problem on a lost machine keeps its alert, but fires none', async (t) => {
+  const leader = new Leader()
+  leader.run(80, ['a'])
+  t.same(leader.run(600, ['a', 'b'], '', true), [])
+  t.same([...leader.firing.keys()], ['a'])
 })

@@ -65,14 +65,17 @@ t.test('the quorum is at risk only when a silent voter leaves no reserve', async
   t.same([isAtRisk(3, 1), isAtRisk(5, 2)], [true, true])
 })
 
-t.test('a full store counts as a disk, and the conditions of a lost machine do not', async (t) => {
-  const conditions = [{ type: 'DiskPressure', status: true, reason: '', message: '', sinceMs: 1 }]
-  const machines = [machine({ status: 'lost', conditions })]
-  t.match(problemsOf(diskFillingUp, { machines, isStoreFull: true }), {
-    length: 1,
-    0: { subject: 'store' },
-  })
-})
+t.test(
+  'a full store counts as a disk, and the conditions of a lost machine are outdated',
+  async (t) => {
+    const conditions = [{ type: 'DiskPressure', status: true, reason: '', message: '', sinceMs: 1 }]
+    const machines = [machine({ status: 'lost', conditions })]
+    t.match(problemsOf(diskFillingUp, { machines, isStoreFull: true }), {
+      0: { subject: 'store' },
+      1: { isOutdated: true },
+    })
+  },
+)
 
 t.test('a certificate is reported two weeks before it expires', async (t) => {
   const user = (name: string, daysLeft: number, lifetimeDays: number): UserRecord => {

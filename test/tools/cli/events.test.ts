@@ -24,6 +24,7 @@ t.test('an event names the token that caused it, but not on the public page', as
   const [, id = 'none'] = /token (\w+) +web.service was submitted\n/.exec(out) ?? []
   t.match(out, new RegExp(`root on n1 +token ${id} was created`))
   t.match(out, /root on n1 +n2 is being drained/)
+  t.notMatch((await node.ask('GET', '/status', undefined, { listener: 'plain' })).text, id)
   const { events } = (await node.ask('GET', '/status', undefined, { listener: 'plain' })).value
   t.same(events.find(({ unit }: { unit: string }) => unit !== '').author, {
     kind: 'token',
@@ -88,7 +89,9 @@ t.test('following continues after an interruption, even if the history is gone',
   write(cluster, 'two', about)
   await command.waitFor('two')
   command.disconnect()
-  for (const message of ['three', 'four']) write(cluster, message, about)
+  write(cluster, 'three', about)
+  for (let at = 0; at < 1200; at += 1) write(cluster, 'other', { unit: 'db.service' })
+  write(cluster, 'four', about)
   await cluster.node.store.compact(revision(cluster.node.store.store.revision))
   command.reconnect()
   await command.waitFor('four')
