@@ -8,8 +8,8 @@ import { tags } from './html.ts'
 const { body, div, head, html, link, meta, noscript, script, title } = tags
 
 export const renderDocument: Renderer['renderDocument'] = (screen) => {
-  const { page } = screen.view
-  const isLoading = page.kind === 'notice' && page.status === 202
+  const { page, frame } = screen.view
+  const isLoading = frame.isCounting || (page.kind === 'notice' && page.status === 202)
   // No text of the cluster may end the element that holds the data.
   const data = { __html: JSON.stringify(screen).replaceAll('<', '\\u003c') }
   const document = html(

@@ -24,12 +24,13 @@ export function clusterPage(page: ClusterPage, frame: Frame): Markup {
     header({ class: 'verdict' }, h1(mark(health), verdict), numbersOf(page, frame)),
     details === undefined
       ? empty('The details of this cluster are not public. Sign in to see them.')
-      : detailsOf(details, sumOf(page.machines)),
+      : detailsOf(details, sumOf(page.machines), frame),
   )
 }
 
 function verdictOf({ machines, units, firing }: ClusterPage, frame: Frame): [Health, string] {
   if (frame.staleForS !== null) return ['bad', 'This node has no quorum']
+  if (frame.isCounting) return ['off', 'Counting the units…']
   const is = (count: number, noun: string, state: string): string[] =>
     count === 0 ? [] : [`${countText(count, noun)} ${count === 1 ? 'is' : 'are'} ${state}`]
   const failures = [...is(machines.bad, 'machine', 'lost'), ...is(units.bad, 'unit', 'failing')]
@@ -43,7 +44,10 @@ function verdictOf({ machines, units, firing }: ClusterPage, frame: Frame): [Hea
   return warning === undefined ? ['good', healthy] : ['waiting', warning]
 }
 
-function numbersOf({ machines, units, voters, store }: ClusterPage, { isLimited }: Frame): Markup {
+function numbersOf(
+  { machines, units, voters, store }: ClusterPage,
+  { isLimited, isCounting }: Frame,
+): Markup {
   const number = (href: string, title: string, value: ComponentChild, note: string): Markup =>
     li(a({ href }, span(title), b({}, value), span(note)))
   const part = (some: number, all: number): Markup =>
@@ -61,14 +65,20 @@ function numbersOf({ machines, units, voters, store }: ClusterPage, { isLimited 
       part(machineCount - machines.bad, machineCount),
       machinesNote,
     ),
-    number(urlOf('units'), 'Units', part(units.good, sumOf(units)), unitsNote),
+    isCounting
+      ? number(urlOf('units'), 'Units', '…', 'counting')
+      : number(urlOf('units'), 'Units', part(units.good, sumOf(units)), unitsNote),
     !isLimited && number(urlOf('members'), 'Voters', part(voters.ready, voters.all), leaderNote),
     store &&
       number(urlOf('keys'), 'Store', sizeText(store.usedBytes), `of ${sizeText(store.quotaBytes)}`),
   )
 }
 
-function detailsOf({ alerts, racks, services, events, graphs }: Details, machines: number): Markup {
+function detailsOf(
+  { alerts, racks, services, events, graphs }: Details,
+  machines: number,
+  { isCounting }: Frame,
+): Markup {
   const isDense = machines > slabsMax
   return join(
     alerts.total > 0 && alertList(alerts),
@@ -87,7 +97,11 @@ function detailsOf({ alerts, racks, services, events, graphs }: Details, machine
         'Units',
         services.pages > 1 && a({ href: urlOf('units') }, `All ${numberText(services.total)}`),
         services.total === 0
-          ? empty(join('No units yet. Start one with ', code('jangada compose up'), '.'))
+          ? empty(
+              isCounting
+                ? 'Counting…'
+                : join('No units yet. Start one with ', code('jangada compose up'), '.'),
+            )
           : serviceTable(services.items, false),
       ),
       card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),

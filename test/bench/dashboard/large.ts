@@ -51,14 +51,15 @@ async function largeCluster(stopSignal: AbortSignal): Promise<Node> {
 async function timeFirstView(
   browser: Browser,
   origin: string,
-): Promise<{ page: Page; ms: number }> {
+): Promise<{ page: Page; ms: number; countedMs: number }> {
   const page = await (await browser.createBrowserContext()).newPage()
   await page.goto(`${origin}/`, { waitUntil: 'domcontentloaded' })
   await page.waitForFunction(`document.querySelectorAll('a.tile').length === ${machines}`)
   const ms = await page.evaluate(
     'new Promise((resolve) => requestAnimationFrame(() => setTimeout(() => resolve(performance.now()))))',
   )
-  return { page, ms: Number(ms) }
+  await seeText(page, '/ 50,000')
+  return { page, ms: Number(ms), countedMs: Number(await page.evaluate('performance.now()')) }
 }
 
 /** The longest time between two frames, while the page scrolls up and down for four seconds. */
@@ -78,7 +79,7 @@ const longestFrame = `new Promise((resolve) => {
 
 /** Each round has a new API, which has not read the records yet, like a node that nobody has looked at. */
 async function timeFirstViews(node: Node, browser: Browser): Promise<Figure[]> {
-  const [cold, warm]: [number[], number[]] = [[], []]
+  const [cold, counted, warm]: [number[], number[], number[]] = [[], [], []]
   for (let round = 0; round < rounds; round += 1) {
     const stop = new AbortController()
     const api = createApi({ ...node.context, dashboard: { loadRenderer, stopSignal: stop.signal } })
@@ -88,8 +89,12 @@ async function timeFirstViews(node: Node, browser: Browser): Promise<Figure[]> {
       silentLog,
     )
     for (const samples of [cold, warm]) {
-      const { page, ms } = await timeFirstView(browser, `http://127.0.0.1:${listener.port}`)
+      const { page, ms, countedMs } = await timeFirstView(
+        browser,
+        `http://127.0.0.1:${listener.port}`,
+      )
       samples.push(ms)
+      if (samples === cold) counted.push(countedMs)
       await page.browserContext().close()
     }
     stop.abort()
@@ -98,6 +103,10 @@ async function timeFirstViews(node: Node, browser: Browser): Promise<Figure[]> {
   const goals = { median: 1000, worst: 1000 }
   return [
     ...medianAndWorst('large: first view, first browser of a node', 'ms', cold, goals),
+    ...medianAndWorst('large: until it has counted all units', 'ms', counted, {
+      median: Infinity,
+      worst: Infinity,
+    }),
     ...medianAndWorst('large: first view, later browsers', 'ms', warm, goals),
   ]
 }

@@ -23,9 +23,9 @@ import { WorkQueue } from './work-queue.ts'
 /** Some parts of a view have no watch: the quorum, the load of machines, keys. They are checked at this interval. */
 const tickMs = 1000
 const keepFollowingMs = 600_000
-/** A first response waits this long for the records. After that it says that they are loading. */
+/** A first response waits this long for the records that its page needs. After that it says that they are loading. */
 const recordsWaitMs = 3000
-/** It then waits this long for the answers of other machines. Later answers reach the browser as changes. */
+/** It then waits this long for the rest, such as the answers of other machines. Later parts reach the browser as changes. */
 const answersWaitMs = 250
 
 /** The public port shows what the API gives to this scope, without the fields that the pages leave out. */
@@ -89,7 +89,7 @@ export class Dashboard {
     const { queue } = this.#laneOf(request)
     if (await this.#isHidden(request)) return queue.run(() => render(hiddenView))
     const { live } = this.#follow()
-    await this.#waitUntil(recordsWaitMs, async () => live.changeCount > 0)
+    await this.#waitUntil(recordsWaitMs, async () => canBuild(live, request.name))
     let view: View | undefined
     await this.#waitUntil(answersWaitMs, async () => {
       const built = await queue.run(() => this.#build(request))
@@ -142,10 +142,11 @@ export class Dashboard {
     if (detailFor({ live, scope: audience.scope }) === 'off')
       return { view: hiddenView, isComplete: true }
     const frame = frameOf(this.#context, audience, member)
-    if (live.changeCount === 0 || member === undefined) {
+    if (!canBuild(live, name) || member === undefined) {
       return { view: { frame, page: loadingNotice }, isComplete: false }
     }
-    let isComplete = true
+    const isCounting = live.progress !== 'all'
+    let isComplete = !isCounting
     try {
       const source: PageSource = {
         ...{ query, live, member, scope: audience.scope },
@@ -158,7 +159,10 @@ export class Dashboard {
       }
       if (detailFor(source) === 'counts' && name !== 'cluster') throw notPublicError('counts')
       const problems = problemCounts(source)
-      return { view: { frame: { ...frame, problems }, page: buildPage(name, source) }, isComplete }
+      return {
+        view: { frame: { ...frame, problems, isCounting }, page: buildPage(name, source) },
+        isComplete,
+      }
     } catch (error) {
       const page = noticeOf(codedError(this.#context, { method: 'GET' }, error))
       return { view: { frame, page }, isComplete }
@@ -200,6 +204,9 @@ export class Dashboard {
   }
 }
 
+const canBuild = ({ progress }: LiveCluster, name: PageName): boolean =>
+  progress === 'all' || (progress === 'machines' && !['units', 'unit', 'machine'].includes(name))
+
 /** A node that reaches no member keeps its last view of them. */
 const olderView = (view: MemberView | undefined): MemberView | undefined =>
   view && { ...view, hasQuorum: false, staleForMs: view.staleForMs + tickMs }
@@ -234,6 +241,7 @@ const frameOf = (
   isLimited: rights.limits !== undefined,
   staleForS: member === undefined || member.hasQuorum ? null : Math.round(member.staleForMs / 1000),
   problems: {},
+  isCounting: false,
 })
 
 const notPublicError = (setting: string): JangadaError =>
@@ -245,7 +253,7 @@ const notPublicError = (setting: string): JangadaError =>
 const hiddenView: View = {
   frame: {
     ...{ cluster: '', node: '', version: '', scope: 'public' },
-    ...{ isLimited: false, staleForS: null, problems: {} },
+    ...{ isLimited: false, staleForS: null, problems: {}, isCounting: false },
   },
   page: noticeOf(notPublicError('off')),
 }

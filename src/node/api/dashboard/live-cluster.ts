@@ -1,66 +1,43 @@
 /**
- * The records that the dashboard shows, and the rows of all units, kept up to date by watches. Reading the whole
- * cluster takes about a second with 50,000 units. Here, a change costs only the rows of the units that it concerns.
+ * The records that the dashboard shows, kept up to date by watches. Reading the whole cluster takes about a second with
+ * 50,000 units, so the dashboard does that only once.
  */
 import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import { revision } from '../../../base/ids.ts'
-import { Pairs } from '../../../base/pairs.ts'
-import { filterInParts, mergeInParts, sortInParts } from '../../../base/parts.ts'
+import { inParts, runWithoutPause } from '../../../base/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
-import type { UnitRecord } from '../../../core/records/schemas.ts'
+import type { KeyValue } from '../../../core/store/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { type ClusterRecords, slicedReader } from '../../cluster-state/cluster-records.ts'
-import { startFollowing } from '../../cluster-state/follow.ts'
+import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { type KeyRange, type RangeCopy, startFollowing } from '../../cluster-state/follow.ts'
 import { ChangeTrackingView, RecordView } from '../../cluster-state/record-view.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { UnitRow } from '../answers.ts'
+import type { PublicEvent } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
-import { unitRows } from '../rows.ts'
-import { byName, compareNames, serviceOf } from './names.ts'
-
-/** The number of units whose rows are built in one part of a time slice. */
-const unitsPerPart = 128
-
-type SharedRecords = Omit<ClusterRecords, 'units' | 'placements' | 'states' | 'leaving' | 'crashes'>
-
-/** A unit or template, or a destroyed unit that may still run. */
-export interface LiveUnit {
-  readonly name: string
-  readonly service: string
-  record: UnitRecord | undefined
-  /** By the name of the machine. A template has none. */
-  rows: readonly UnitRow[]
-}
+import { eventRow } from '../rows.ts'
+import { LiveUnits, type SharedRecords, type UnitKind, unitKinds } from './live-units.ts'
+import { byName } from './names.ts'
 
 export class LiveCluster {
   readonly #views: RecordView<unknown, readonly string[]>[] = []
   readonly #update = new CoalescedTask(() => this.#applyChanges())
-  readonly units = this.#tracked(keyspace.units)
-  readonly #placements = this.#tracked(keyspace.placements)
-  readonly #states = this.#tracked(keyspace.states)
-  readonly #leaving = this.#tracked(keyspace.leavingUnits)
-  readonly #crashes = this.#tracked(keyspace.crashes)
-  readonly #machines = this.#tracked(keyspace.machines)
-  readonly volumes = this.#tracked(keyspace.volumes)
-  readonly #members = this.#followed(keyspace.members)
-  readonly settings = this.#followed(keyspace.clusterSettings)
-  readonly events = this.#followed(keyspace.events)
-  readonly alerts = this.#followed(keyspace.alerts)
-  readonly projects = this.#followed(keyspace.projects)
-  readonly admissions = this.#followed(keyspace.admissions)
+  readonly #machines = this.#track(keyspace.machines)
+  readonly volumes = this.#track(keyspace.volumes)
+  readonly #members = this.#follow(keyspace.members)
+  readonly #events = this.#follow(keyspace.events)
+  readonly settings = this.#follow(keyspace.clusterSettings)
+  readonly alerts = this.#follow(keyspace.alerts)
+  readonly projects = this.#follow(keyspace.projects)
+  readonly admissions = this.#follow(keyspace.admissions)
+  readonly units = new LiveUnits()
+  /** The kinds of which `units` has all records, with the revision of their last change. */
+  readonly #unitRevisions = new Map<UnitKind, number>()
 
-  /** Pairs of unit and machine that have a placement, a state or a leaving unit. */
-  readonly #presence = new Pairs()
-  /** The rows of these units name their volume and its machine. */
-  readonly #unitsWithVolumes = new Set<string>()
-  readonly #byName = new Map<string, LiveUnit>()
-  /** Invariant: after `#updateRows`, these are the values of `#byName`. */
-  #sorted: readonly LiveUnit[] = []
   readonly #slices: TimeSlices
   readonly #onChange: () => void
   #shared: SharedRecords | undefined
-  #changeCount = 0
+  #newestEvents: { readonly at: unknown; readonly rows: readonly PublicEvent[] } | undefined
+  #progress: LiveCluster['progress'] = 'nothing'
 
   /** Follows the records until `signal` aborts. `onChange` is called when the rows match the records again. */
   constructor(
@@ -71,148 +48,107 @@ export class LiveCluster {
     this.#slices = new TimeSlices(clock)
     this.#onChange = onChange
     const reader = { ...slicedReader({ store, clock }), watch: store.watch.bind(store) }
-    for (const copy of this.#views) {
-      startFollowing({ store: reader, clock, log, range: copy.kind.range, copy, signal })
-    }
+    const start = (range: KeyRange, copy: RangeCopy): Promise<void> =>
+      startFollowing({ store: reader, clock, log, range, copy, signal }).listed
+    // The units come last, because they take the longest, and most pages can be shown without them.
+    void Promise.all(this.#views.map((view) => start(view.kind.range, view))).then(() => {
+      this.#progress = 'machines'
+      onChange()
+      for (const kind of Object.keys(unitKinds) as UnitKind[]) {
+        void start(unitKinds[kind].range, this.#copyForUnits(kind))
+      }
+    })
   }
 
-  /** Increases with each call of `onChange`. 0 until all records have been read. */
-  get changeCount(): number {
-    return this.#changeCount
+  /** `machines`: all records except those of `units` have been read. */
+  get progress(): 'nothing' | 'machines' | 'all' {
+    return this.#progress
   }
 
   get machinesRevision(): number | undefined {
     return this.#machines.revision
   }
 
-  /** By name. Sorting 50,000 names at each change would take too long. */
-  get sortedUnits(): readonly LiveUnit[] {
-    return this.#sorted
+  get unitsRevision(): number | undefined {
+    return this.#unitRevisions.get('units')
   }
 
-  unit(name: string): LiveUnit | undefined {
-    return this.#byName.get(name)
-  }
-
-  /** The records of these units and all records that belong to no unit, as of now. */
-  recordsOf(names: readonly string[]): ClusterRecords {
-    const pairs = names.flatMap((unit) =>
-      Array.from(this.#presence.secondsOf(unit), (machine) => [machine, unit] as const),
-    )
-    const units = names.flatMap((name) => this.units.get(name)?.value ?? [])
-    const crashes = names.flatMap((name) => this.#crashes.get(name)?.value ?? [])
-    const states = pairs.flatMap((pair) => this.#states.get(...pair)?.value ?? [])
-    return {
-      ...(this.#shared ??= this.#readShared()),
-      units: new Map(units.map((unit) => [unit.name, unit])),
-      crashes: new Map(crashes.map((crash) => [crash.unit, crash])),
-      placements: pairs.flatMap((pair) => this.#placements.get(...pair) ?? []),
-      leaving: pairs.flatMap((pair) => this.#leaving.get(...pair)?.value ?? []),
-      states: new Map(states.map((state) => [`${state.machine}/${state.unit}`, state])),
-    }
-  }
-
-  #readShared(): SharedRecords {
-    return {
-      revision: revision(Math.max(...this.#views.map((view) => view.revision ?? 0))),
+  /** The machines are sorted by name. */
+  get shared(): SharedRecords {
+    const machines =
+      this.#shared?.machines ??
+      new Map(this.#machines.values.toSorted(byName).map((machine) => [machine.id, machine]))
+    return (this.#shared = {
+      ...{
+        machines,
+        members: this.#members.values,
+        volumes: this.#shared?.volumes ?? this.volumes.values,
+      },
       settings: this.settings.get('cluster')?.value,
-      machines: new Map(this.#machines.values.map((machine) => [machine.id, machine])),
-      members: this.#members.values,
-      volumes: this.volumes.values,
-      // The dashboard shows neither of these.
-      storeFull: undefined,
-      overlaySubnets: new Map(),
+      // The dashboard uses none of these.
+      ...{ revision: revision(0), storeFull: undefined, overlaySubnets: new Map() },
+    })
+  }
+
+  get newestEvents(): readonly PublicEvent[] {
+    const { revision: at, items } = this.#events
+    if (this.#newestEvents === undefined || this.#newestEvents.at !== at) {
+      const sorted = [...items.values()].toSorted((a, b) => a.createRevision - b.createRevision)
+      this.#newestEvents = { at, rows: sorted.map(({ value }) => eventRow(value)).toReversed() }
     }
+    return this.#newestEvents.rows
   }
 
-  #tracked<T, Parts extends readonly string[]>(kind: RecordKind<T, Parts>) {
-    const view = new ChangeTrackingView(kind, () => this.#update.request())
+  #track<T, Parts extends readonly string[]>(kind: RecordKind<T, Parts>) {
+    return this.#add(new ChangeTrackingView(kind, () => this.#update.request()))
+  }
+
+  #follow<T, Parts extends readonly string[]>(kind: RecordKind<T, Parts>) {
+    return this.#add(new RecordView(kind, () => this.#update.request()))
+  }
+
+  #add<View extends RecordView<unknown, readonly string[]>>(view: View): View {
     this.#views.push(view)
     return view
   }
 
-  #followed<T, Parts extends readonly string[]>(kind: RecordKind<T, Parts>) {
-    const view = new RecordView(kind, () => this.#update.request())
-    this.#views.push(view)
-    return view
+  #copyForUnits(kind: UnitKind): RangeCopy {
+    const [units, revisions, update] = [this.units, this.#unitRevisions, this.#update]
+    const put = (item: KeyValue): void => units.set(kind, item.key, unitKinds[kind].read(item))
+    function* resetInParts(items: readonly KeyValue[], at: number): Generator<undefined> {
+      if (revisions.delete(kind)) yield* units.clear(kind)
+      yield* inParts(items, put)
+      revisions.set(kind, at)
+      update.request()
+    }
+    return {
+      resetInParts,
+      reset: (items, at) => runWithoutPause(resetInParts(items, at)),
+      change: (events, at) => {
+        for (const event of events) {
+          if (event.kind === 'put') put(event.item)
+          else units.set(kind, event.key, undefined)
+        }
+        revisions.set(kind, at)
+        update.request()
+      },
+    }
   }
 
   async #applyChanges(): Promise<void> {
-    if (this.#views.some((view) => view.revision === undefined)) return
-    // The views of one transaction change in the same turn, and should appear together.
+    // The records of one transaction arrive in the same turn, and should appear together.
     await this.#slices.yieldToEventLoop()
-    await this.#slices.runToEnd(this.#updateRows())
-    this.#changeCount += 1
+    if (this.#unitRevisions.size < Object.keys(unitKinds).length) return
+    const machines = this.#machines
+      .takeChangedKeys()
+      .map((key) => keyspace.machines.partsOf(key)[0])
+    if (machines.length + this.volumes.takeChangedKeys().length > 0) {
+      this.#shared = undefined
+      if (this.#progress === 'all')
+        await this.#slices.runToEnd(this.units.noteChanged(new Set(machines)))
+    }
+    await this.#slices.runToEnd(this.units.update(this.shared))
+    this.#progress = 'all'
     this.#onChange()
-  }
-
-  *#updateRows(): Generator<undefined> {
-    this.#shared = undefined
-    const names = [...(yield* this.#takeChangedUnits())]
-    const added: LiveUnit[] = []
-    for (let at = 0; at < names.length; at += unitsPerPart) {
-      const part = names.slice(at, at + unitsPerPart)
-      const records = this.recordsOf(part)
-      const rows = Map.groupBy(unitRows(records), ({ name }) => name)
-      for (const name of part) this.#set(name, records.units.get(name), rows.get(name) ?? [], added)
-      yield undefined
-    }
-    if (added.length === 0 && this.#byName.size === this.#sorted.length) return
-    const kept = yield* filterInParts(this.#sorted, ({ name }) => this.#byName.has(name))
-    this.#sorted = yield* mergeInParts(kept, yield* sortInParts(added, byName), byName)
-  }
-
-  /** Appends the unit to `added` if it is new. */
-  #set(name: string, record: UnitRecord | undefined, unsorted: UnitRow[], added: LiveUnit[]): void {
-    if (record && unitFileOf(record).needs.volumes) this.#unitsWithVolumes.add(name)
-    else this.#unitsWithVolumes.delete(name)
-    const rows = unsorted.toSorted((a, b) => compareNames(a.machineName ?? '', b.machineName ?? ''))
-    const known = this.#byName.get(name)
-    if (record === undefined && rows.length === 0) this.#byName.delete(name)
-    else if (known !== undefined) Object.assign(known, { record, rows })
-    else {
-      const unit = { name, service: serviceOf(name), record, rows }
-      this.#byName.set(name, unit)
-      added.push(unit)
-    }
-  }
-
-  /** The units whose rows may have changed. */
-  *#takeChangedUnits(): Generator<undefined, Set<string>> {
-    const names = new Set<string>()
-    const machines = this.#machines.takeChangedKeys()
-    if (this.volumes.takeChangedKeys().length + machines.length > 0) {
-      for (const name of this.#unitsWithVolumes) names.add(name)
-    }
-    for (const key of machines) {
-      const [machine] = keyspace.machines.partsOf(key)
-      for (const name of this.#presence.firstsOf(machine)) names.add(name)
-    }
-    for (const view of [this.units, this.#crashes]) {
-      yield* eachChangedKey(view, (key) => names.add(key.slice(view.kind.prefix.length)))
-    }
-    const byMachineAndUnit = [this.#placements, this.#states, this.#leaving]
-    for (const view of byMachineAndUnit) {
-      yield* eachChangedKey(view, (key) => {
-        const [machine, unit] = view.kind.partsOf(key)
-        const isPresent =
-          view.items.has(key) || byMachineAndUnit.some((each) => each.get(machine, unit))
-        this.#presence.set(unit, machine, isPresent)
-        names.add(unit)
-      })
-    }
-    return names
-  }
-}
-
-function* eachChangedKey(
-  view: { takeChangedKeys(max: number): readonly string[] },
-  work: (key: string) => void,
-): Generator<undefined> {
-  for (;;) {
-    const keys = view.takeChangedKeys(unitsPerPart)
-    keys.forEach(work)
-    if (keys.length < unitsPerPart) return
-    yield undefined
   }
 }

@@ -66,6 +66,8 @@ export interface Frame {
   readonly isLimited: boolean
   /** Null while this node has a quorum. */
   readonly staleForS: number | null
+  /** The node has not read all units yet, so their numbers are too low. */
+  readonly isCounting: boolean
   /** The number of items on a page that need attention. */
   readonly problems: Readonly<Partial<Record<PageName, number>>>
 }

@@ -1,7 +1,9 @@
 import t from 'tap'
 import { SeededRandom } from '../../../../src/base/random.ts'
+import { sameJson } from '../../../../src/base/same-json.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import type { Operation } from '../../../../src/core/store/types.ts'
+import { countHealths, healthOf } from '../../../../src/node/api/dashboard/health.ts'
 import { LiveCluster } from '../../../../src/node/api/dashboard/live-cluster.ts'
 import { unitRows } from '../../../../src/node/api/rows.ts'
 import { readClusterWithFiles } from '../../../../src/node/cluster-state/cluster-records.ts'
@@ -37,7 +39,9 @@ t.test('after any changes, the rows are those of a complete read', async (t) => 
   const stop = new AbortController()
   t.teardown(() => stop.abort())
   let changed = Promise.withResolvers<void>()
-  const live = new LiveCluster(node.context, stop.signal, () => changed.resolve())
+  const live: LiveCluster = new LiveCluster(node.context, stop.signal, () => {
+    if (live.progress === 'all') changed.resolve()
+  })
   await changed.promise
   const sorted = (rows: readonly object[]): string[] =>
     rows.map((row) => JSON.stringify(row)).toSorted()
@@ -49,9 +53,19 @@ t.test('after any changes, the rows are those of a complete read', async (t) => 
     if (node.store.store.revision === before) continue
     await changed.promise
     const expected = sorted(unitRows(await readClusterWithFiles({ store: node.store, clock })))
-    const found = sorted(live.sortedUnits.flatMap(({ rows }) => rows))
-    const names = live.sortedUnits.map(({ name }) => name)
-    if (names.join() !== names.toSorted().join()) differences.push({ step, names })
+    const rows = live.units.sorted.flatMap((unit) => unit.rows)
+    const found = sorted(rows)
+    const { total, services } = live.units.groups
+    if (!sameJson(total, countHealths(rows, healthOf))) differences.push({ step, total })
+    const names = [...services.values()].flat().map(({ name }) => name)
+    if (
+      names.join() !==
+      live.units.sorted
+        .map(({ name }) => name)
+        .toSorted()
+        .join()
+    )
+      differences.push({ step, names })
     if (found.join() !== expected.join()) differences.push({ step, found, expected })
   }
   t.same(differences, [])

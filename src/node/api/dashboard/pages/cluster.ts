@@ -3,7 +3,7 @@ import { failureDomainLabel } from '../../../../core/voters/domain.ts'
 import type { AlertRow, AlertsAnswer } from '../../alerts/answers.ts'
 import { publicAlertRow } from '../../alerts/rows.ts'
 import { memberRows } from '../../rows.ts'
-import { emptyGroup, machineHealthOf } from '../overview.ts'
+import { countHealths, machineHealthOf } from '../health.ts'
 import { byName } from '../names.ts'
 import type { AlertItem, ClusterPage, Paged } from '../views.ts'
 import { graphsOf } from './graphs.ts'
@@ -17,8 +17,7 @@ const alertsMax = 5
 export function clusterPage(source: PageSource): ClusterPage {
   const { overview, member } = source
   const { records } = overview
-  const { counts: machines } = emptyGroup()
-  for (const machine of overview.machines) machines[machineHealthOf(machine)] += 1
+  const machines = countHealths(overview.machines, machineHealthOf)
   const voters = memberRows(records, member).filter(({ role }) => role === 'voter')
   const ready = voters.filter(
     ({ machineId }) => records.machines.get(machineId)?.status === 'ready',
@@ -29,7 +28,7 @@ export function clusterPage(source: PageSource): ClusterPage {
   return {
     kind: 'cluster',
     machines,
-    units: overview.unitCounts,
+    units: overview.groups.total,
     firing: overview.isLimited ? alertsOf(source).total : source.live.alerts.items.size,
     voters: { all: voters.length, ready: ready.length, leader },
     store:
@@ -54,12 +53,7 @@ function detailsOf(source: PageSource): NonNullable<ClusterPage['details']> {
   return {
     alerts: alertsOf(source),
     racks: racks.toSorted(byName),
-    services: pageOf(
-      servicesOf(overview),
-      1,
-      (each) => serviceItem(each.name, each.group),
-      servicesMax,
-    ),
+    services: pageOf(servicesOf(overview), 1, serviceItem, servicesMax),
     events: latestEvents(source, () => true),
     graphs: graphsOf(source, '/v1'),
   }

@@ -2,9 +2,10 @@
 import type { BootRow, BootsAnswer, PendingMachine, VolumesAnswer } from '../../answers.ts'
 import type { KvGetAnswer, KvItem, KvListAnswer } from '../../kv/answers.ts'
 import type { SettingsAnswer } from '../../operation-answers.ts'
+import { problemsFirst } from '../health.ts'
 import type { BootItem, Health, KeyItem, KeysPage, Page } from '../views.ts'
 import { askOrThrow, eventItem, eventsFor, loadingNotice, matches, pageOf } from './source.ts'
-import { type PageSource, problemsFirst, readableEvent } from './source.ts'
+import { type PageSource, readableEvent } from './source.ts'
 
 const keysPerPage = 100
 /** Longer values are cut. */
@@ -67,7 +68,7 @@ export function volumesPage(source: PageSource): Page {
   const { value: answer } = askOrThrow<VolumesAnswer>(source, {
     url: '/v1/volumes',
     freshMs: 30_000,
-    dependsOn: `${live.volumes.revision} ${live.units.revision} ${live.machinesRevision}`,
+    dependsOn: `${live.volumes.revision} ${live.unitsRevision} ${live.machinesRevision}`,
   })
   if (answer === undefined) return loadingNotice
   const healthOf = ({ status }: { status: string }): Health => (status === 'ready' ? 'good' : 'bad')

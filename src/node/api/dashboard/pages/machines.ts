@@ -4,11 +4,10 @@ import type { MachineRecord } from '../../../../core/records/schemas.ts'
 import type { MachineLoads } from '../../../metrics/messages.ts'
 import type { QuorumAnswer, QuorumRow } from '../../answers.ts'
 import { memberRows } from '../../rows.ts'
-import { emptyGroup, machineHealthOf } from '../overview.ts'
+import { healthOf, machineHealthOf, problemsFirst } from '../health.ts'
 import type { MachineItem, MachinePage, MachineSlot, MachinesPage, MembersPage } from '../views.ts'
 import { graphsOf, metricsFreshMs } from './graphs.ts'
 import { instancesOf, latestEvents, matches, pageOf, type PageSource } from './source.ts'
-import { problemsFirst } from './source.ts'
 
 type Loads = ReadonlyMap<string, MachineLoads['machines'][number]>
 const loadsByAnswer = new WeakMap<MachineLoads, Loads>()
@@ -55,7 +54,7 @@ export function slotsOf(source: PageSource): (machine: MachineRecord) => Machine
       role: roles.get(id) ?? 'worker',
       cpu: percentOf(load?.cpuCores, cpus),
       memory: percentOf(load?.memoryBytes, memoryBytes),
-      units: (source.overview.byMachine.get(id) ?? emptyGroup()).counts,
+      units: source.overview.groups.onMachine(id),
     }
   }
 }
@@ -94,6 +93,7 @@ export function machinePage(source: PageSource): MachinePage {
     })
   }
   const { id, version, cpus, memoryBytes, durable, statusSinceMs, conditions = [] } = machine
+  const rows = overview.groups.rowsOn(id)
   const isPublic = scope === 'public'
   return {
     kind: 'machine',
@@ -106,7 +106,7 @@ export function machinePage(source: PageSource): MachinePage {
     system: isPublic
       ? undefined
       : { version, cpus, memoryBytes, hasDisk: durable, sinceMs: statusSinceMs },
-    instances: instancesOf(source, overview.byMachine.get(id)?.rows ?? []),
+    instances: instancesOf(source, problemsFirst(rows, healthOf)),
     events: latestEvents(source, (event) => event.machine === id),
     graphs: graphsOf(source, '/v1/machines/:machine', { machine: id }),
   }

@@ -1,6 +1,6 @@
 /** All pages by name. A page is a function of its source, without waiting. It throws coded errors. */
 import { isWaiting } from '../../../../core/trust/admission.ts'
-import { machineHealthOf } from '../overview.ts'
+import { machineHealthOf } from '../health.ts'
 import type { Frame, Page, PageName } from '../views.ts'
 import { clusterPage } from './cluster.ts'
 import { bootsPage, eventsPage, keysPage, settingsPage, volumesPage } from './lists.ts'
@@ -29,7 +29,7 @@ export function problemCounts(source: PageSource): Frame['problems'] {
   const admissions = mayRead(source) && !overview.isLimited ? live.admissions.values : []
   return {
     machines: overview.machines.filter((machine) => machineHealthOf(machine) === 'bad').length,
-    units: overview.unitCounts.bad,
+    units: overview.groups.total.bad,
     boots: admissions.filter(isWaiting).length,
   }
 }

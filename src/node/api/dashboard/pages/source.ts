@@ -6,8 +6,9 @@ import type { PublicEvent, UnitRow } from '../../answers.ts'
 import { publicEventRow } from '../../rows.ts'
 import { eventsInStatus } from '../../status/status.ts'
 import type { Answer, Question } from '../api-cache.ts'
+import { healthOf, stateTextOf } from '../health.ts'
 import type { LiveCluster } from '../live-cluster.ts'
-import { healthOf, type Overview, stateTextOf } from '../overview.ts'
+import type { Overview } from '../overview.ts'
 import type { EventItem, Frame, Health, Instance, MachineLink } from '../views.ts'
 import type { NoticePage, Paged, PageQuery } from '../views.ts'
 
@@ -93,28 +94,6 @@ export function matches(
   return wanted === undefined || texts().some((text) => text.toLowerCase().includes(wanted))
 }
 
-export const healthOrder: readonly Health[] = ['bad', 'waiting', 'good', 'off']
-
-/** `items` are sorted by name. The result has the problems first, and keeps that order otherwise. */
-export function problemsFirst<Item>(
-  items: readonly Item[],
-  health: (item: Item) => Health,
-): Item[] {
-  const byHealth = Map.groupBy(items, (item) => (health(item) === 'off' ? 'good' : health(item)))
-  return healthOrder.flatMap((each) => byHealth.get(each as 'good') ?? [])
-}
-
-const sortedRows = new WeakMap<readonly UnitRow[], readonly UnitRow[]>()
-
-/** The rows of a group, with the problems first. All viewers share the result. */
-export function sortRows(rows: readonly UnitRow[]): readonly UnitRow[] {
-  const known = sortedRows.get(rows)
-  if (known !== undefined) return known
-  const sorted = problemsFirst(rows, healthOf)
-  sortedRows.set(rows, sorted)
-  return sorted
-}
-
 export function instancesOf(source: PageSource, rows: readonly UnitRow[]): Paged<Instance> {
   const convert = (row: UnitRow): Instance => ({
     name: row.name,
@@ -127,7 +106,7 @@ export function instancesOf(source: PageSource, rows: readonly UnitRow[]): Paged
     sinceMs: mayRead(source) ? (row.sinceMs ?? null) : null,
     message: mayRead(source) && row.sub !== 'unplaced' ? row.message : '',
   })
-  return pageOf(sortRows(rows), source.query.page, convert, instancesPerPage)
+  return pageOf(rows, source.query.page, convert, instancesPerPage)
 }
 
 export const machineLink = ({ overview }: PageSource, id: string): MachineLink => ({

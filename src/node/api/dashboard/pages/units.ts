@@ -7,83 +7,88 @@ import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { UnitRow, WhyAnswer } from '../../answers.ts'
 import type { RevisionAnswer } from '../../projects/answers.ts'
 import { isTemplate } from '../../rows.ts'
+import { countHealths, healthOf, problemsFirst, stateTextOf, worstOf } from '../health.ts'
 import { serviceOf } from '../names.ts'
-import { emptyGroup, type Group, healthOf, type Overview } from '../overview.ts'
-import { stateTextOf } from '../overview.ts'
-import type { Health, PlacementReason, ProjectService, ServiceItem } from '../views.ts'
+import type { Overview } from '../overview.ts'
+import type { ListedUnit } from '../unit-groups.ts'
+import type { HealthCounts, PlacementReason, ProjectService, ServiceItem } from '../views.ts'
 import type { UnitPage, UnitsPage } from '../views.ts'
 import { graphsOf } from './graphs.ts'
-import { healthOrder, instancesOf, latestEvents, matches, mayRead, pageOf } from './source.ts'
-import { type PageSource, problemsFirst, sortRows } from './source.ts'
+import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 
 /** The browser sends a request for each unit of an action. */
 const targetsMax = 500
 const refusalsMax = 3
 const machinesPerReasonMax = 4
 
-export const worstOf = ({ counts }: Group): Health =>
-  healthOrder.find((health) => counts[health] > 0) ?? 'off'
-
-export function serviceItem(name: string, group: Group): ServiceItem {
-  const health = worstOf(group)
-  const worst = group.rows.find((row) => healthOf(row) === health)
-  return {
-    ...{ name, health, counts: group.counts },
-    image: group.rows.find(({ image }) => image !== undefined)?.image ?? '',
-    state: worst === undefined ? 'no instances' : stateTextOf(worst),
-  }
+/** A template with its instances, or one unit. */
+interface Service {
+  readonly name: string
+  readonly units: readonly ListedUnit[]
+  readonly counts: HealthCounts
 }
 
-type Services = readonly { readonly name: string; readonly group: Group }[]
-const sortedServices = new WeakMap<Overview, Services>()
+const imageOf = ({ units }: Service): string =>
+  units.find(({ rows }) => rows[0]?.image !== undefined)?.rows[0]?.image ?? ''
+
+export function serviceItem(service: Service): ServiceItem {
+  const { name, units, counts } = service
+  const health = worstOf(counts)
+  const worst = units.find((unit) => unit.health === health && unit.rows.length > 0)
+  const row = worst?.rows.find((each) => healthOf(each) === health)
+  const state = row === undefined ? 'no instances' : stateTextOf(row)
+  return { name, health, counts, state, image: imageOf(service) }
+}
+
+const sortedServices = new WeakMap<Overview, readonly Service[]>()
 
 /** By name, with the problems first. All viewers share the result. */
-export function servicesOf(overview: Overview): Services {
+export function servicesOf(overview: Overview): readonly Service[] {
   const known = sortedServices.get(overview)
   if (known !== undefined) return known
-  const all = Array.from(overview.byService, ([name, group]) => ({ name, group }))
-  const services = problemsFirst(all, ({ group }) => worstOf(group))
+  const { groups } = overview
+  const all = Array.from(groups.services, ([name, units]) => ({
+    name,
+    units,
+    counts: groups.ofService(name),
+  }))
+  const services = problemsFirst(all, ({ counts }) => worstOf(counts))
   sortedServices.set(overview, services)
   return services
 }
 
 export function unitsPage({ overview, query }: PageSource): UnitsPage {
-  const listed = servicesOf(overview).filter(({ name, group }) =>
-    matches(query, worstOf(group), () => [name, group.rows[0]?.image ?? '']),
+  const listed = servicesOf(overview).filter((service) =>
+    matches(query, worstOf(service.counts), () => [service.name, imageOf(service)]),
   )
-  return {
-    kind: 'units',
-    services: pageOf(listed, query.page, ({ name, group }) => serviceItem(name, group)),
-  }
+  return { kind: 'units', services: pageOf(listed, query.page, serviceItem) }
 }
 
-function groupOf({ overview }: PageSource, name: string): Group {
-  const service = overview.byService.get(name)
-  if (service !== undefined) return service
-  const rows = overview.unit(name)?.rows
-  if (rows === undefined) {
-    throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
-      hint: 'it may have been destroyed',
-    })
-  }
-  const { counts } = emptyGroup()
-  for (const row of rows) counts[healthOf(row)] += 1
-  return { rows: [...rows], counts }
+function findService(overview: Overview, name: string): Service {
+  const units = overview.groups.services.get(name)
+  if (units !== undefined) return { name, units, counts: overview.groups.ofService(name) }
+  const unit = overview.unit(name)
+  if (unit !== undefined) return { name, units: [unit], counts: countHealths(unit.rows, healthOf) }
+  throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
+    hint: 'it may have been destroyed',
+  })
 }
 
 export function unitPage(source: PageSource): UnitPage {
-  const { name = '' } = source.query
-  const group = groupOf(source, name)
-  const [first] = sortRows(group.rows)
-  const record =
-    source.overview.unit(name)?.record ?? source.overview.unit(first?.name ?? '')?.record
+  const { overview, query } = source
+  const { name = '' } = query
+  const service = findService(overview, name)
+  const rows: UnitRow[] = []
+  for (const unit of problemsFirst(service.units, ({ health }) => health)) rows.push(...unit.rows)
+  const [first] = rows
+  const record = overview.unit(name)?.record ?? overview.unit(first?.name ?? '')?.record
   return {
     kind: 'unit',
-    service: serviceItem(name, group),
+    service: serviceItem(service),
     isTemplate: isTemplate(name),
     template: serviceOf(name) === name ? null : serviceOf(name),
-    instances: instancesOf(source, group.rows),
-    targets: mayRead(source) ? targetsOf(source, group.rows) : undefined,
+    instances: instancesOf(source, rows),
+    targets: mayRead(source) ? targetsOf(service) : undefined,
     file:
       record && mayRead(source)
         ? { name: record.name, description: unitFileOf(record).description, text: record.file }
@@ -95,14 +100,14 @@ export function unitPage(source: PageSource): UnitPage {
   }
 }
 
-/** Leaves out destroyed units, which have rows while they stop. */
-function targetsOf({ overview }: PageSource, rows: readonly UnitRow[]): UnitPage['targets'] {
-  const names = new Set<string>()
-  for (const { name } of rows) if (names.add(name).size > targetsMax) return undefined
-  return [...names].flatMap((name) => {
-    const { record, rows: own = [] } = overview.unit(name) ?? {}
-    const hasEnded = own.every(({ ended, active }) => ended === true || active === 'failed')
-    return record === undefined ? [] : { name, desired: record.desired, hasEnded }
+/** Leaves out the template, and destroyed units, which have rows while they stop. */
+function targetsOf({ units }: Service): UnitPage['targets'] {
+  if (units.length > targetsMax + 1) return undefined
+  return units.flatMap(({ name, record, rows }) => {
+    const hasEnded = rows.every(({ ended, active }) => ended === true || active === 'failed')
+    return record === undefined || rows.length === 0
+      ? []
+      : { name, desired: record.desired, hasEnded }
   })
 }
 

@@ -1,0 +1,51 @@
+/** Reduces the states of units and machines to the four that the dashboard draws. */
+import { subStateText } from '../../../base/sub-state.ts'
+import type { MachineRecord } from '../../../core/records/schemas.ts'
+import type { UnitRow } from '../answers.ts'
+import type { Health, HealthCounts } from './views.ts'
+
+export const noCounts: HealthCounts = { good: 0, waiting: 0, bad: 0, off: 0 }
+
+export function healthOf({ active, sub, health, desired }: UnitRow): Health {
+  if (active === 'failed' || active === 'unknown' || health === 'unhealthy') return 'bad'
+  if (sub === 'auto-restart' || sub === 'crash-pause') return 'bad'
+  if (active === 'active') return health === 'starting' ? 'waiting' : 'good'
+  if (active !== 'inactive') return 'waiting'
+  return desired === 'launched' && sub !== 'dead' ? 'waiting' : 'off'
+}
+
+export function stateTextOf(row: UnitRow): string {
+  if (row.sub === 'dead') return row.desired === 'launched' && row.ended ? 'finished' : 'stopped'
+  if (row.sub === 'unplaced') return 'not placed'
+  if (row.sub === 'lost') return 'machine lost'
+  return subStateText(row).replaceAll(',', ', ')
+}
+
+export function machineHealthOf({ status, drain, conditions = [] }: MachineRecord): Health {
+  if (status !== 'ready') return 'bad'
+  if (conditions.length > 0) return 'waiting'
+  return drain === undefined ? 'good' : 'off'
+}
+
+export const worstOf = ({ bad, waiting, good }: HealthCounts): Health =>
+  bad > 0 ? 'bad' : waiting > 0 ? 'waiting' : good > 0 ? 'good' : 'off'
+
+export function countHealths<Item>(
+  items: Iterable<Item>,
+  health: (item: Item) => Health,
+): HealthCounts {
+  const counts = { ...noCounts }
+  for (const item of items) counts[health(item)] += 1
+  return counts
+}
+
+/** Moves the items that need attention to the front, and otherwise keeps the order. */
+export function problemsFirst<Item>(
+  items: readonly Item[],
+  health: (item: Item) => Health,
+): Item[] {
+  const [bad, waiting, rest]: [Item[], Item[], Item[]] = [[], [], []]
+  const lists = { bad, waiting, good: rest, off: rest }
+  for (const item of items) lists[health(item)].push(item)
+  return bad.concat(waiting, rest)
+}

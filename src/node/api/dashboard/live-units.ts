@@ -1,0 +1,173 @@
+/** The records of each unit, and the rows that they give. A change builds only the rows of the units that it concerns. */
+import { filterInParts, inParts, mergeInParts, sortInParts } from '../../../base/parts.ts'
+import * as keyspace from '../../../core/records/keyspace.ts'
+import type { RecordKind, Stored } from '../../../core/records/record.ts'
+import type { CrashRecord, LeavingRecord, PlacementRecord } from '../../../core/records/schemas.ts'
+import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas.ts'
+import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { UnitRow } from '../answers.ts'
+import { unitRows } from '../rows.ts'
+import { countHealths, healthOf, problemsFirst, worstOf } from './health.ts'
+import { byName, compareNames, serviceOf } from './names.ts'
+import { type ListedUnit, UnitGroups } from './unit-groups.ts'
+import type { Health } from './views.ts'
+
+/** The number of units whose rows are built in one part of a time slice. */
+const unitsPerPart = 128
+
+/** The records whose keys end with the name of a unit. */
+interface Records {
+  readonly units: UnitRecord
+  readonly crashes: CrashRecord
+  readonly placements: PlacementRecord
+  readonly states: UnitStateRecord
+  readonly leaving: LeavingRecord
+}
+export type UnitKind = keyof Records
+
+export const unitKinds: {
+  readonly [Kind in UnitKind]: Pick<RecordKind<Records[Kind], []>, 'range' | 'read'>
+} = {
+  units: keyspace.units,
+  crashes: keyspace.crashes,
+  placements: keyspace.placements,
+  states: keyspace.states,
+  leaving: keyspace.leavingUnits,
+}
+
+/** The records that belong to no unit. */
+export type SharedRecords = Omit<ClusterRecords, UnitKind>
+
+type OwnRecords = { [Kind in UnitKind]: readonly Stored<Records[Kind]>[] }
+const none: readonly never[] = []
+
+class LiveUnit implements ListedUnit {
+  readonly name: string
+  readonly service: string
+  readonly own: OwnRecords = {
+    units: none,
+    crashes: none,
+    placements: none,
+    states: none,
+    leaving: none,
+  }
+  record: UnitRecord | undefined
+  rows: readonly UnitRow[] = none
+  health: Health = 'off'
+  isListed = false
+
+  constructor(name: string) {
+    this.name = name
+    this.service = serviceOf(name)
+  }
+}
+
+export class LiveUnits {
+  readonly groups = new UnitGroups()
+  /** Has each unit with any record. */
+  readonly #byName = new Map<string, LiveUnit>()
+  /** Invariant: after `update`, these are the units with `isListed`. */
+  #sorted: readonly LiveUnit[] = []
+  #changed = new Set<LiveUnit>()
+
+  /** By name. They stay sorted, because sorting 50,000 names at each change would take too long. */
+  get sorted(): readonly ListedUnit[] {
+    return this.#sorted
+  }
+
+  get(name: string): ListedUnit | undefined {
+    const unit = this.#byName.get(name)
+    return unit?.isListed === true ? unit : undefined
+  }
+
+  /** Notes a new or changed record, or with `undefined` a deleted one. */
+  set<Kind extends UnitKind>(
+    kind: Kind,
+    key: string,
+    stored: Stored<Records[Kind]> | undefined,
+  ): void {
+    const name = key.slice(key.lastIndexOf('/') + 1)
+    let unit = this.#byName.get(name)
+    if (unit === undefined) this.#byName.set(name, (unit = new LiveUnit(name)))
+    const before: readonly Stored<Records[Kind]>[] = unit.own[kind]
+    const others = before.length === 0 ? before : before.filter((each) => each.key !== key)
+    unit.own[kind] = (stored === undefined ? others : others.concat([stored])) as OwnRecords[Kind]
+    this.#changed.add(unit)
+  }
+
+  *clear(kind: UnitKind): Generator<undefined> {
+    yield* inParts(this.#byName.values(), (unit) => {
+      unit.own[kind] = none
+      this.#changed.add(unit)
+    })
+  }
+
+  /** The rows of a unit also depend on its machines. Those of a unit with a volume depend on any machine or volume. */
+  *noteChanged(machines: ReadonlySet<string>): Generator<undefined> {
+    const isConcerned = ({ value }: Stored<{ machine: string }>): boolean =>
+      machines.has(value.machine)
+    yield* inParts(this.#byName.values(), (unit) => {
+      const { own, record } = unit
+      if (
+        [own.placements, own.states, own.leaving].some((records) => records.some(isConcerned)) ||
+        (record !== undefined && unitFileOf(record).needs.volumes !== undefined)
+      ) {
+        this.#changed.add(unit)
+      }
+    })
+  }
+
+  /** Builds the rows of the changed units. */
+  *update(shared: SharedRecords): Generator<undefined> {
+    const changed = [...this.#changed]
+    this.#changed = new Set()
+    const added: LiveUnit[] = []
+    let hasRemoved = false
+    for (let at = 0; at < changed.length; at += unitsPerPart) {
+      const part = changed.slice(at, at + unitsPerPart)
+      const rows = Map.groupBy(unitRows(recordsOf(part, shared)), ({ name }) => name)
+      for (const unit of part) {
+        const { isListed: wasListed } = unit
+        this.#setRows(unit, rows.get(unit.name) ?? none)
+        if (unit.isListed && !wasListed) added.push(unit)
+        hasRemoved ||= wasListed && !unit.isListed
+      }
+      yield undefined
+    }
+    if (added.length === 0 && !hasRemoved) return
+    const kept = yield* filterInParts(this.#sorted, ({ isListed }) => isListed)
+    this.#sorted = yield* mergeInParts(kept, yield* sortInParts(added, byName), byName)
+    yield* this.groups.regroup(this.#sorted)
+  }
+
+  #setRows(unit: LiveUnit, rows: readonly UnitRow[]): void {
+    this.groups.count(unit, -1)
+    unit.record = unit.own.units[0]?.value
+    unit.rows = rows.length < 2 ? rows : problemsFirst(rows.toSorted(byMachineName), healthOf)
+    unit.health = worstOf(countHealths(rows, healthOf))
+    unit.isListed = unit.record !== undefined || rows.length > 0
+    this.groups.count(unit, 1)
+    const hasRecords = unit.isListed || Object.values(unit.own).some(({ length }) => length > 0)
+    // A unit that has changed again is needed for the next update, which removes it.
+    if (!hasRecords && !this.#changed.has(unit)) this.#byName.delete(unit.name)
+  }
+}
+
+const byMachineName = (a: UnitRow, b: UnitRow): number =>
+  compareNames(a.machineName ?? '', b.machineName ?? '')
+
+function recordsOf(part: readonly LiveUnit[], shared: SharedRecords): ClusterRecords {
+  const [units, crashes] = [new Map<string, UnitRecord>(), new Map<string, CrashRecord>()]
+  const states = new Map<string, UnitStateRecord>()
+  const [placements, leaving]: [Stored<PlacementRecord>[], LeavingRecord[]] = [[], []]
+  for (const { name, own } of part) {
+    for (const { value } of own.units) units.set(name, value)
+    for (const { value } of own.crashes) crashes.set(name, value)
+    for (const { key, value } of own.states)
+      states.set(key.slice(keyspace.states.prefix.length), value)
+    for (const { value } of own.leaving) leaving.push(value)
+    for (const placement of own.placements) placements.push(placement)
+  }
+  return { ...shared, units, crashes, states, placements, leaving }
+}

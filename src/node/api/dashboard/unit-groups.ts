@@ -1,0 +1,88 @@
+/** Units by service, and the counts of their rows by service and by machine. */
+import { inParts } from '../../../base/parts.ts'
+import type { UnitRecord } from '../../../core/records/schemas.ts'
+import type { UnitRow } from '../answers.ts'
+import { healthOf, noCounts } from './health.ts'
+import { byName } from './names.ts'
+import type { Health, HealthCounts } from './views.ts'
+
+/** A unit or template, or a destroyed unit that may still run. */
+export interface ListedUnit {
+  readonly name: string
+  /** See `serviceOf`. */
+  readonly service: string
+  readonly record: UnitRecord | undefined
+  /** The problems first, then by the name of the machine. A template has no rows. */
+  readonly rows: readonly UnitRow[]
+  /** The health of the worst row. */
+  readonly health: Health
+}
+
+/** The counts are never changed, only replaced, so that views may keep them. */
+export class UnitGroups {
+  #total = noCounts
+  readonly #byService = new Map<string, HealthCounts>()
+  readonly #byMachine = new Map<string, HealthCounts>()
+  readonly #rowsByMachine = new Map<string, Set<UnitRow>>()
+  #services: ReadonlyMap<string, readonly ListedUnit[]> = new Map()
+
+  get total(): HealthCounts {
+    return this.#total
+  }
+
+  /** In the order of the last `regroup`. */
+  get services(): ReadonlyMap<string, readonly ListedUnit[]> {
+    return this.#services
+  }
+
+  ofService(name: string): HealthCounts {
+    return this.#byService.get(name) ?? noCounts
+  }
+
+  onMachine(id: string): HealthCounts {
+    return this.#byMachine.get(id) ?? noCounts
+  }
+
+  /** By name. */
+  rowsOn(id: string): UnitRow[] {
+    return [...(this.#rowsByMachine.get(id) ?? [])].toSorted(byName)
+  }
+
+  /** Adds the rows of a unit to the counts, or takes them away. */
+  count({ service, rows }: ListedUnit, by: 1 | -1): void {
+    for (const row of rows) {
+      const health = healthOf(row)
+      this.#total = added(this.#total, health, by)
+      addTo(this.#byService, service, health, by)
+      if (row.machine === null) continue
+      addTo(this.#byMachine, row.machine, health, by)
+      const onMachine = this.#rowsByMachine.get(row.machine) ?? new Set()
+      if (by === 1) this.#rowsByMachine.set(row.machine, onMachine.add(row))
+      else onMachine.delete(row)
+    }
+  }
+
+  /** Call this when units have appeared or disappeared. */
+  *regroup(sorted: readonly ListedUnit[]): Generator<undefined> {
+    const services = new Map<string, ListedUnit[]>()
+    yield* inParts(sorted, (unit) => {
+      const units = services.get(unit.service)
+      if (units === undefined) services.set(unit.service, [unit])
+      else units.push(unit)
+    })
+    this.#services = services
+  }
+}
+
+function added(counts: HealthCounts, health: Health, by: number): HealthCounts {
+  const { good, waiting, bad, off } = counts
+  const sums = { good, waiting, bad, off }
+  sums[health] += by
+  return sums
+}
+
+function addTo(all: Map<string, HealthCounts>, key: string, health: Health, by: number): void {
+  const counts = added(all.get(key) ?? noCounts, health, by)
+  if (counts.good + counts.waiting + counts.bad + counts.off === 0) all.delete(key)
+  else all.set(key, counts)
+}
