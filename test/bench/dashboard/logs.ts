@@ -52,6 +52,8 @@ const readers: readonly Reader[] = [
 export function benchLogs(runs: number, progress: (line: string) => void): Promise<Figure[]> {
   return withRack({ hosts: 2, metadata: { n1: { engine: 'flood' } } }, async (rack) => {
     const pids = await startContainers(rack)
+    // The first flood after the start takes several times as long as later ones, which would favour the other readers.
+    await measure(rack, readers[0] as Reader, pids)
     const seconds = readers.map((): number[] => [])
     for (let run = 1; run <= runs; run += 1) {
       for (const [at, reader] of readers.entries()) {
