@@ -103,7 +103,7 @@ let readBuffer: Buffer | undefined
  * Yields the body of the response to a GET request, and ends when `signal` aborts. Rejects like dockerode.
  *
  * The engine writes each line separately. Node's HTTP client would wake up for each one, and parse it as a chunk of its
- * own, which took most of the time for a line (`docs/bench/dashboard.md`). So this function uses HTTP/1.0, which has no
+ * own. So this function uses HTTP/1.0, which has no
  * chunks, and reads the socket only when the caller wants more. Lines collect in the kernel meanwhile.
  */
 async function* readBody(

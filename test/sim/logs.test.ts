@@ -99,6 +99,9 @@ function print(machine: SimulatedMachine, unit: string, ...texts: readonly strin
   for (const text of texts) machine.engine.print(id, text)
 }
 
+const engineReads = ({ counters }: SimulatedMachine): number | undefined =>
+  counters.countsOf('jangada_engine_calls_total').get('logs')
+
 const numbered = (first: number, last: number): string[] =>
   Array.from({ length: last - first + 1 }, (_, at) => `line ${first + at}`)
 
@@ -301,8 +304,11 @@ for (const role of ['leader', 'follower'] as const) {
     await startOn(cluster, others[0]!, db)
     await allow(cluster, others[1]!, web)
     const revision = cluster.leader!.store.member.store.revision
+    // The worst moment for a line is just after a round of copying.
+    const readsBefore = engineReads(victim)
     print(victim, web, ...numbered(1, 50))
-    await cluster.runFor(4000)
+    await cluster.runUntil(() => engineReads(victim) !== readsBefore, timeoutMs)
+    await cluster.runFor(50)
     print(victim, web, ...numbered(51, 250))
     print(others[0]!, db, 'db is up')
     await cluster.runFor(5000)
@@ -349,15 +355,13 @@ t.test(
     await startOn(cluster, runner, web)
     print(runner, web, 'the only line')
     await cluster.runFor(5000)
-    const reads = (): number | undefined =>
-      runner.counters.countsOf('jangada_engine_calls_total').get('logs')
-    const before = reads()
+    const before = engineReads(runner)
     for (const holder of holders) {
       holder.crash()
       holder.startIfStopped()
       await cluster.runFor(8000)
     }
-    t.equal(reads(), before)
+    t.equal(engineReads(runner), before)
     runner.losePower()
     await cluster.runFor(3000)
     t.same((await read(cluster, holders[0]!, 'unit=web.service')).texts, ['the only line'])

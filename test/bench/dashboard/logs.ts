@@ -52,7 +52,7 @@ const readers: readonly Reader[] = [
 export function benchLogs(runs: number, progress: (line: string) => void): Promise<Figure[]> {
   return withRack({ hosts: 2, metadata: { n1: { engine: 'flood' } } }, async (rack) => {
     const pids = await startContainers(rack)
-    // The first flood after the start takes several times as long as later ones, which would favour the other readers.
+    // The first flood is not counted, so that the first reader has no colder start than the others.
     await measure(rack, readers[0] as Reader, pids)
     const seconds = readers.map((): number[] => [])
     for (let run = 1; run <= runs; run += 1) {
