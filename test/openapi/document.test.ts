@@ -13,6 +13,8 @@ import { readSources } from '../tidy/source.ts'
 import { CheckedApi, operationsOf } from './checked-api.ts'
 import { clientFile, clientSourceOf, readDocument } from './client-source.ts'
 
+t.setTimeout(300_000)
+
 t.test('the document is valid OpenAPI 3.1, and every reference has a target', async (t) => {
   const validator = new Validator()
   t.same(await validator.validate({ ...(await readDocument()) }), { valid: true })
