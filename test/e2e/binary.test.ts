@@ -14,9 +14,9 @@ const cache = '/var/cache/jangada-build'
 const startFactorMax = 2
 /**
  * The limit for the binary after `zstd -3`, which is fast. `npm run bench -- footprint` measures the size
- * after `zstd -19`. The signed UEFI boot loaders and the documentation account for 2 MB.
+ * after `zstd -19`. The signed UEFI boot loaders, the documentation with its site, and the dashboard account for 3 MB.
  */
-const compressedBytesMax = 43e6
+const compressedBytesMax = 44.5e6
 const startCount = 21
 
 /**
