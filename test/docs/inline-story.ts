@@ -8,7 +8,7 @@ import type { Story } from './story.ts'
 
 /** These need a machine outside of a cluster, or one that has failed, boots or is being upgraded. Scenarios run them. */
 const needsAnotherSituation = new RegExp(
-  '^dist/|wal\\.aside|^jangada (init|up|join|leave|recover|accept-hardware|admit|power|upgrade|' +
+  '^dist/|wal\\.aside|^jangada (rack|init|up|join|leave|recover|accept-hardware|admit|power|upgrade|' +
     'image (build|import)|snapshot restore|volumes forget)\\b',
 )
 
@@ -60,6 +60,12 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
     'jangada members demote n3': { before: 'jangada members pin n2 --off', isRepeated: true },
     'jangada context use NAME': { fill: { NAME: 'local' } },
     'jangada leader transfer': { before: 'jangada members promote n2', isRepeated: true },
+    'jangada alerts receivers test': {
+      before: `mkdir -p www/cgi-bin; printf '%s\\n' '#!/bin/sh' 'echo Content-Type: text/plain; echo' >www/cgi-bin/hook
+        chmod +x www/cgi-bin/hook; busybox httpd -p 9093 -h www
+        echo http://10.77.0.1:9093/cgi-bin/hook | jangada alerts receivers add alice --type webhook`,
+    },
+    'jangada events -f': { followsWhile: 'true' },
     'jangada logs -f': { followsWhile: 'true' },
     'jangada logs --previous': {
       before: `jangada exec web -- kill 1`,
