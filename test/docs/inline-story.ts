@@ -50,6 +50,7 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
   steps: {
     'jangada compose': inProject,
     'jangada compose rollback': { before: 'jangada compose scale store=2' },
+    'jangada compose rollback --to': { fill: { ' N': ' 2' } },
     'jangada registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
     'jangada secret set': { answers: { alice: 'secret' } },
     'jangada secret allow db-password': { before: 'echo secret | jangada secret set db-password' },
@@ -61,7 +62,8 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
     'jangada context use NAME': { fill: { NAME: 'local' } },
     'jangada leader transfer': { before: 'jangada members promote n2', isRepeated: true },
     'jangada alerts receivers test': {
-      before: `mkdir -p www/cgi-bin; printf '%s\\n' '#!/bin/sh' 'echo Content-Type: text/plain; echo' >www/cgi-bin/hook
+      before: `mkdir -p www/cgi-bin
+        printf '%s\\n' '#!/bin/sh' 'printf "Content-Length: 0\\r\\n\\r\\n"' >www/cgi-bin/hook
         chmod +x www/cgi-bin/hook; busybox httpd -p 9093 -h www
         echo http://10.77.0.1:9093/cgi-bin/hook | jangada alerts receivers add alice --type webhook`,
     },
