@@ -7,6 +7,7 @@ import { createParser } from '../../src/tools/cli/main.ts'
 /** Values for the placeholders whose form the parser checks. */
 const examples: Readonly<Record<string, string>> = {
   COMMAND: 'start',
+  N: '1',
   PAGE: 'units',
   POLICY: 'sticky',
   SIZE: '2GiB',
