@@ -14,7 +14,7 @@ export const graphsCard = (graphs: readonly Graph[] | undefined): Markup | undef
   card(
     'Usage',
     h(Ranges, null),
-    div({ class: 'graphs' }, ...graphs.map((graph) => h(Figure, { graph }))),
+    div({ class: 'graphs' }, ...graphs.map((graph) => h(Figure, { key: graph.title, graph }))),
   )
 
 function Ranges(): Markup {

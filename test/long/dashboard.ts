@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net'
 import path from 'node:path'
 import t from 'tap'
 import { examplesDirectory, jangada } from '../../src/tools/rack/demo/expected-state.ts'
-import { requestNode } from '../../src/tools/rack/demo/view.ts'
+import { containersOn, isRunning, requestNode } from '../../src/tools/rack/demo/view.ts'
 import { forwardPort } from '../../src/tools/rack/forward.ts'
 import { inNetwork } from '../../src/tools/rack/network.ts'
 import { buildBinary } from '../bench/rack.ts'
@@ -131,9 +131,18 @@ await t.test('the first page shows a power cut, and its alert', async (t) => {
     await new Promise((resolve) => setTimeout(resolve, 5000))
     await page.reload()
   }
+  const containers = async (): Promise<string[]> =>
+    (await containersOn(rack, hosts.slice(0, -1))).filter(isRunning).map(({ id }) => id)
+  const before = await containers()
   await rack.powerOff('n6')
   await seeText(page, '1 machine is lost')
   await page.waitForSelector('.alerts', { timeout: 300_000 })
+  const after = await containers()
+  t.same(
+    before.filter((id) => !after.includes(id)),
+    [],
+    'the other containers keep running',
+  )
   const pictures = [
     ['cluster', '/', 'desktop', 'light'],
     ['service', '/unit?name=worker@.service', 'desktop', 'dark'],

@@ -40,7 +40,16 @@ export function graphsOf(
   return built
 }
 
-const buildGraphs = ({ startMs, stepMs, series }: History): Graph[] =>
+/** Leaves out a graph without samples if others have some: not every kernel counts everything. */
+function buildGraphs(history: History): Graph[] {
+  const all = allGraphs(history)
+  const measured = all.filter(({ lines }) =>
+    lines.some(({ values }) => values.some((value) => value !== null)),
+  )
+  return measured.length > 0 ? measured : all
+}
+
+const allGraphs = ({ startMs, stepMs, series }: History): Graph[] =>
   graphs.map(([title, unit, lines]) => ({
     ...{ title, unit, startMs, stepMs },
     lines: Object.entries(lines).map(([label, name]) => ({
