@@ -3812,7 +3812,7 @@ export abstract class Operations {
     return this.requestStream({ method: 'GET', path: `/metrics` })
   }
 
-  /** The status of the cluster, for a browser as a page. */
+  /** The public status of the cluster; a browser is sent to the dashboard. */
   getPublicStatus(): Promise<PublicStatusReport | StatusCounts> {
     return this.requestJson({ method: 'GET', path: `/status` })
   }
