@@ -14,6 +14,7 @@ interface Property {
   readonly enum?: readonly string[]
   readonly minimum?: number
   readonly maximum?: number
+  readonly allOf?: readonly Property[]
 }
 
 /** Returns a function that checks a body that a handler has parsed itself. It throws JGD_BAD_REQUEST. */
@@ -81,8 +82,11 @@ const messageOf = (
     ? 'must not contain control characters or line breaks'
     : error?.message
 
+/** A property that `described` has wrapped has its type in `allOf`. */
 const propertiesOf = (schema: TSchema): readonly (readonly [string, Property])[] =>
-  Object.entries((schema as { readonly properties?: Record<string, Property> }).properties ?? {})
+  Object.entries(
+    (schema as { readonly properties?: Record<string, Property> }).properties ?? {},
+  ).map(([name, property]) => [name, { ...property.allOf?.[0], ...property }])
 
 /**
  * Converts query string values into numbers and booleans, and adds the defaults. `?follow`, `?follow=1` and

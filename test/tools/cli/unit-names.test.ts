@@ -2,6 +2,7 @@
 import t from 'tap'
 import { commands } from '../../../src/tools/cli/commands.ts'
 import { unitFile } from '../../node/api/fixture.ts'
+import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
 
 /** The names of all commands that accept units. */
@@ -28,6 +29,7 @@ t.test('the list has every command that takes unit names', async (t) => {
 /** Runs the command with `word` as its unit. Returns the result, and the units that its output names. */
 async function runCommandOn(t: Parameters<typeof makeTestCluster>[0], name: string, word: string) {
   const { node, files, jangada } = await makeTestCluster(t, {
+    logs: fixedLogs({ past: (unit) => linesOf([`output of ${unit}`]) }),
     unitExec: async function* () {
       yield { kind: 'exit', code: 0 }
     },
