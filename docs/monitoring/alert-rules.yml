@@ -113,6 +113,14 @@ groups:
           severity: warning
         annotations:
           summary: 'Units have failed on {{ $labels.instance }}. See "jangada units".'
+      # A unit in a crash loop is on no machine for most of the time, so only the leader knows about it.
+      - alert: JangadaUnitInCrashLoop
+        expr: jangada_alerts_firing{rule="JangadaUnitFailing"} > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Units keep failing. See "jangada alerts".'
       - alert: JangadaUnitsUnhealthy
         expr: jangada_agent_unhealthy_units > 0
         for: 10m

@@ -182,7 +182,11 @@ export function instanceTable(
         style: 'optional number',
         cell: ({ sinceMs }) => (sinceMs === null ? '' : age(sinceMs)),
       },
-      { title: 'Restarts', style: 'optional number', cell: ({ restarts }) => restarts },
+      {
+        title: 'Restarts',
+        style: 'optional number',
+        cell: ({ restarts, machine }) => (machine === null ? '–' : restarts),
+      },
       hidden === 'machine' && {
         title: 'Image',
         style: 'optional quiet',

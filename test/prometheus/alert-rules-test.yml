@@ -218,6 +218,18 @@ tests:
               summary: 'Units have failed on n1. See "jangada units".'
   - interval: 1m
     input_series:
+      - series: 'jangada_alerts_firing{job="jangada",instance="n1",rule="JangadaUnitFailing"}'
+        values: '1x30'
+    alert_rule_test:
+      - { alertname: JangadaUnitInCrashLoop, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaUnitInCrashLoop
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: jangada, severity: warning, instance: n1, rule: JangadaUnitFailing }
+            exp_annotations:
+              summary: 'Units keep failing. See "jangada alerts".'
+  - interval: 1m
+    input_series:
       - series: 'jangada_agent_unhealthy_units{job="jangada",instance="n1"}'
         values: 0x5 1x30
     alert_rule_test:

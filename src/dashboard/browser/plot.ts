@@ -42,7 +42,7 @@ export const drawGraph: Browser['drawGraph'] = (element, graph, onCursor) => {
   }))
   const options: UPlot.Options = {
     ...size(),
-    padding: [8, 12, 0, 0],
+    padding: [8, 26, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false } },
     scales: { y: { range: (_, _min, max) => [0, 1.1 * Math.max(max, floors[graph.unit])] } },

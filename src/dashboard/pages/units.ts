@@ -138,7 +138,7 @@ const reasonList = (reasons: readonly PlacementReason[]): Markup =>
           machines.map((machine, at) => join(at === 0 ? ' ' : ', ', machineLink(machine))),
           count > machines.length && ` and ${numberText(count - machines.length)} more`,
         ),
-        p({ class: 'note' }, sentence(reason), remedy !== '' && ` ${sentence(remedy)}`),
+        p({ class: 'note' }, sentence(reason), remedy !== '' && ` Next: ${remedy}`),
       ),
     ),
   )

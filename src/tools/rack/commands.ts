@@ -2,9 +2,9 @@
  * The actions of `jangada rack …`. The CLI parses the arguments and calls these functions. Each one
  * resolves with the exit code.
  */
-import { once } from 'node:events'
 import { JangadaError } from '../../base/errors.ts'
 import { isBinary } from '../../platform/assets.ts'
+import { sleep } from '../../ports/clock.ts'
 import { bringUpCluster } from './cluster.ts'
 import type { Firmware } from './firmware.ts'
 import { forwardPort } from './forward.ts'
@@ -18,6 +18,7 @@ import {
   rackUp,
 } from './lifecycle.ts'
 import { defaultRackName } from './names.ts'
+import { isAlive } from './processes.ts'
 import type { RackStatus } from './status.ts'
 import type { RackDependencies } from './until.ts'
 
@@ -215,21 +216,25 @@ export interface MachineArguments extends RackLocation {
   readonly machine: string
 }
 
-/** Forwards the two ports of a node's dashboard, until the process is interrupted. */
+/** Forwards the two ports of a node's dashboard, until the process is interrupted or the rack is removed. */
 export async function dashboard(
   context: RackCommandContext,
   args: MachineArguments,
 ): Promise<number> {
   const rack = await openRack(context.deps, args)
   const servers = []
+  // The end of the process closes all connections.
+  const removeHandlers = onInterrupt(rack.clock, async () => undefined)
   try {
     for (const port of [7380, 7381]) servers.push(await forwardPort(rack, args.machine, port))
     context.print(
       `the dashboard of ${args.machine} is at http://127.0.0.1:7380/ until you press Ctrl-C`,
     )
-    await Promise.all(servers.map((server) => once(server, 'close')))
+    while (await isAlive(rack.spec.switch)) await sleep(rack.clock, 1000)
+    context.print('the rack was removed')
     return 0
   } finally {
+    removeHandlers()
     for (const server of servers) server.close()
   }
 }

@@ -30,6 +30,15 @@ t.test('the lines of several units are merged, each after a label', async (t) =>
   t.equal((await jangada('logs post* -t')).out, 'postgres n2 | 1970-01-01T00:00:00.002Z ready\n')
 })
 
+t.test('a template stands for its instances', async (t) => {
+  const { node, jangada } = await startUnits(t)
+  await node.ask('PUT', '/v1/units/tick@.service', { file: unitFile() })
+  await node.ask('PUT', '/v1/units/tick@1.service', { desired: 'launched' })
+  node.store.put(placement('tick@1.service', ids.n1))
+  t.equal((await jangada('logs tick@')).out, 'tick@1 n1 | ready\n')
+  t.match(await jangada('logs tick@ --since 1h --until 2h'), { code: 2, err: /later than --until/ })
+})
+
 t.test('only a terminal without NO_COLOR gets colours', async (t) => {
   const { jangada } = await startUnits(t)
   const { out } = await jangada('logs web postgres', { isOutputTty: true })

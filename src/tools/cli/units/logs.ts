@@ -51,7 +51,8 @@ export const logs = defineCommand({
     if (follow === true && (previous === true || args.until !== undefined)) {
       throw usageError(`--follow and --${previous ? 'previous' : 'until'} exclude each other`)
     }
-    const unit = fullNames(args.units)
+    // A template never runs, so its name stands for its instances.
+    const unit = fullNames(args.units).map((name) => name.replace(/@(\.\w+)$/, '@*$1'))
     if (unit.length > namesMax) {
       throw usageError(`at most ${namesMax} units may be named`, "use a pattern such as 'web@*'")
     }
@@ -60,6 +61,9 @@ export const logs = defineCommand({
       timeOf('--since', args.since, nowMs),
       timeOf('--until', args.until, nowMs),
     ]
+    if (since !== undefined && until !== undefined && since > until) {
+      throw usageError('--since is later than --until')
+    }
     const query = { unit, machine, tail: args.lines, since, until, grep, follow, previous }
     await printLogs(environment, openNode(args), query, {
       labelOf: labels(unit),

@@ -33,7 +33,10 @@ export function clusterPage(source: PageSource): ClusterPage {
     voters: { all: voters.length, ready: ready.length, leader },
     store:
       quotaUsage && hasDetails
-        ? { usedBytes: roughly(quotaUsage.usedBytes), quotaBytes: quotaUsage.quotaBytes }
+        ? {
+            usedBytes: roughly(quotaUsage.usedBytes),
+            quotaBytes: quotaUsage.quotaBytes - quotaUsage.reserveBytes,
+          }
         : null,
     details: hasDetails ? detailsOf(source) : undefined,
   }
