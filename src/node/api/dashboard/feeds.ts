@@ -17,8 +17,8 @@ import type { WorkQueue } from './work-queue.ts'
 const feedsMax = 128
 /** The part of these that one address or one token may open. */
 const feedsPerClientMax = 32
-/** The pause between two refreshes. Changes that arrive meanwhile are sent together. */
-const pauseMs = 30
+/** The pause after a refresh that has sent something, and after any other. Changes that arrive meanwhile are sent together. */
+const pauseMs = { sent: 100, quiet: 20 }
 /** A browser that gets no event for much longer than this knows that its connection is dead. */
 const pingEveryMs = 10_000
 
@@ -133,10 +133,13 @@ export class Feeds {
   }
 
   async #refreshAll(): Promise<void> {
+    let hasSent = false
     for (const feed of [...this.#feeds.values()]) {
+      const { count } = feed
       // A full queue only delays this feed until the next refresh. `build` turns its own errors into notices.
       await this.#queue.run(() => feed.refresh(this.#clock.monotonicMs())).catch(() => undefined)
+      hasSent ||= feed.count > count
     }
-    await sleep(this.#clock, pauseMs)
+    await sleep(this.#clock, hasSent ? pauseMs.sent : pauseMs.quiet)
   }
 }

@@ -22,7 +22,7 @@ const stoppedClock: Clock = {
   ...clock,
   monotonicMs: () => 0,
   after: (delayMs, fire) =>
-    delayMs < 100 ? clock.after(delayMs, fire) : { cancel: () => undefined },
+    delayMs <= 100 ? clock.after(delayMs, fire) : { cancel: () => undefined },
 }
 
 async function clusterFor(t: Test): Promise<Node> {
