@@ -2,7 +2,7 @@
 
 interface Cursor<T> {
   readonly items: readonly T[]
-  /** Of two items with the same time, the one from the earlier sequence comes first. */
+  /** The earlier sequence comes first when two items have the same time. */
   readonly sequence: number
   at: number
   /** The time of `items[at]`; `Infinity` after the last item. */

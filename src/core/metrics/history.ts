@@ -1,4 +1,4 @@
-/** One day of metrics in memory: an archive for each table and resolution. All times are on the wall clock. */
+/** Keeps a day of metrics in memory, in an archive for each table and resolution. All times are on the wall clock. */
 import { assertPresent } from '../../base/assert.ts'
 import { Archive, type ArchiveContents } from './archive.ts'
 import { findRow, type Frame, hasValidLength, type RowKey, RowsBuilder } from './frame.ts'

@@ -121,7 +121,7 @@ export class PreviousRuns {
     const timer = clock.after(outputTimeoutMs, () => timeout.abort())
     const last = new LastLines(linesMax, sizeMax)
     try {
-      // One more line shows whether there are more.
+      // An extra line shows whether the output is longer.
       const options = { tail: linesMax + 1, follow: false }
       for await (const lines of containers.logs(containerId, options, timeout.signal)) {
         last.add(lines.map((line) => ({ ...line, text: cutText(line.text, lineLengthMax) })))

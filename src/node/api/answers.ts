@@ -155,7 +155,7 @@ export const publicEventSchema = component('PublicEvent', 'An event of the clust
         "The user's name, the token's id, or a machine's name. The first two are empty for the scope `monitor`.",
       ),
     }),
-    { description: 'Who caused the event; null if that is not known.' },
+    { description: 'The author of the event; null if it is not known.' },
   ),
 })
 export type PublicEvent = Shape<typeof publicEventSchema>

@@ -62,7 +62,7 @@ export async function* readLocalLogs(
   const { filter, tail, sizeMax } = request
   const select = await compileFilter(filter, clock)
   const slices = new TimeSlices(clock)
-  // One more line shows whether there are more, and gives a position even if no line is wanted.
+  // An extra line shows whether the output is longer, and gives a position even if no line is wanted.
   const isSearch = filter.grep !== undefined || filter.untilUs !== undefined
   const options = { follow: false, ...(!isSearch && { tail: tail + 1 }) }
   const found = new LastLines(tail, sizeMax)

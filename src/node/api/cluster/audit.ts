@@ -39,7 +39,7 @@ export const auditRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'readAuditLog',
-      summary: 'Who changed what, and who was refused',
+      summary: 'Lists the changes and the refused requests, with their senders',
       querystring: querySchema,
       responses: { 200: auditAnswerSchema },
     },

@@ -95,11 +95,11 @@ export interface NoticePage {
   readonly hint: string
 }
 
-/** One word for the state of a unit or machine. Each has a colour and a shape. */
+/** The health of a unit or machine. Each value has a colour and a shape. */
 export type Health = 'good' | 'waiting' | 'bad' | 'off'
 export type HealthCounts = Readonly<Record<Health, number>>
 
-/** One page of a list. */
+/** A page of a long list. */
 export interface Paged<Item> {
   readonly items: readonly Item[]
   readonly total: number

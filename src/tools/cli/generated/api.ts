@@ -1646,7 +1646,7 @@ export interface PublicEvent {
   machine: string
   /** The unit that the event concerns; may be empty. */
   unit: string
-  /** Who caused the event; null if that is not known. */
+  /** The author of the event; null if it is not known. */
   author: {
     kind: 'user' | 'token' | 'root' | 'leader' | 'node'
     /** The user's name, the token's id, or a machine's name. The first two are empty for the scope `monitor`. */
@@ -3439,7 +3439,7 @@ export abstract class Operations {
     })
   }
 
-  /** Who changed what, and who was refused. */
+  /** Lists the changes and the refused requests, with their senders. */
   readAuditLog(
     query?: Loose<{
       /**

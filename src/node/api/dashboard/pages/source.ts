@@ -66,7 +66,7 @@ export function askOrThrow<T>(source: PageSource, question: Question): Pick<Answ
   return answer
 }
 
-/** One page of `all`. A number beyond the end gives the last page. */
+/** Returns the page `wanted` of `all`. A number beyond the end gives the last page. */
 export function pageOf<From, Item>(
   all: readonly From[],
   wanted: number | undefined,
