@@ -59,8 +59,8 @@ const avoidMs = 3_000
  */
 const unansweredMax = 4
 /**
- * A change triggers an early heartbeat. This short delay combines several changes into
- * one heartbeat.
+ * A change triggers an early heartbeat, but not sooner than this after the previous heartbeat. So the first change
+ * leaves at once, and the changes that follow it share a heartbeat.
  */
 const combineChangesMs = 20
 /** The minimum timeout for the voters to acknowledge that the agent is stopping. */
@@ -120,11 +120,13 @@ export class HeartbeatLoop {
     this.#bootId = await this.#options.bootId()
     signal.addEventListener('abort', () => this.#wake.abort(), { once: true })
     while (!signal.aborted && !this.#isStopping) {
+      const sentMs = clock.monotonicMs()
       void this.#sendAll(this.#targets(), {})
       const { agentHeartbeatMs } = deadlines(machineCount())
       this.#wake = new AbortController()
       await sleep(clock, agentHeartbeatMs, this.#wake.signal)
-      if (this.#wake.signal.aborted) await sleep(clock, combineChangesMs, signal)
+      if (!this.#wake.signal.aborted) continue
+      await sleep(clock, Math.max(0, sentMs + combineChangesMs - clock.monotonicMs()), signal)
     }
   }
 

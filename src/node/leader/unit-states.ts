@@ -1,7 +1,8 @@
 /**
  * Writes the unit states that agents report, in batches: at most one log entry every 50 ms, however many agents
- * report. A report is skipped if a newer report of the same unit replaces it, or if the store already has
- * the same state. Agents repeat all reports every ten seconds, so a cluster at rest writes nothing.
+ * report. The first report after a quiet time is written at once. A report is skipped if a newer report of the same
+ * unit replaces it, or if the store already has the same state. Agents repeat all reports every ten seconds, so a
+ * cluster at rest writes nothing.
  */
 import { bytesEqual } from '../../base/bytes.ts'
 import { describeError } from '../../base/errors.ts'
@@ -32,6 +33,8 @@ export class UnitStates {
   readonly #waiting = new Map<string, Report>()
   #timer: Timer | undefined
   #writing = false
+  /** The next batch does not begin before this time, on the monotonic clock. */
+  #pausedUntilMs = -Infinity
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
@@ -58,7 +61,8 @@ export class UnitStates {
 
   #schedule(): void {
     if (this.#writing || this.#timer !== undefined || this.#waiting.size === 0) return
-    this.#timer = this.#context.clock.after(batchEveryMs, () => {
+    const { clock } = this.#context
+    this.#timer = clock.after(Math.max(0, this.#pausedUntilMs - clock.monotonicMs()), () => {
       this.#timer = undefined
       void this.#write()
     })
@@ -68,8 +72,8 @@ export class UnitStates {
     this.#writing = true
     const batch = [...this.#waiting.values()].slice(0, reportsPerTransaction)
     for (const { key } of batch) this.#waiting.delete(key)
+    const then: Operation[] = []
     try {
-      const then: Operation[] = []
       for (const report of batch)
         if (await this.#differsFromStore(report)) then.push(operationOf(report))
       const { term } = this.#leaderTerm
@@ -79,6 +83,10 @@ export class UnitStates {
     } catch (error) {
       // The next leader gets every state again, because agents repeat all reports when the term changes.
       this.#context.log.debug('cannot write unit states', { cause: describeError(error) })
+    }
+    // A few repeated reports cost almost nothing, and must not delay a change that follows them.
+    if (then.length > 0 || batch.length === reportsPerTransaction) {
+      this.#pausedUntilMs = this.#context.clock.monotonicMs() + batchEveryMs
     }
     this.#writing = false
     if (!this.#leaderTerm.signal.aborted) this.#schedule()

@@ -1,7 +1,7 @@
 /**
  * Relays heartbeats on a voter. The relay receives heartbeats from agents and keeps a table of them. It
  * forwards them to the leader in one frame every 50 ms, and returns the leader's verdicts to the
- * agents.
+ * agents. A heartbeat with unit states does not wait, unless other states have left within the last 50 ms.
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { isMachineId, type MachineId, noMember } from '../../base/ids.ts'
@@ -90,7 +90,10 @@ export class HeartbeatRelay {
   #waiting: PendingHeartbeat[] = []
   /** The last heartbeat of each agent that has not announced its stop. */
   readonly #lastHeartbeats = new Map<MachineId, LastHeartbeat>()
-  #timer: Timer | undefined
+  /** Sends the next frame. Invariant: it is defined exactly while heartbeats wait. */
+  #next: { readonly timer: Timer; readonly dueMs: number } | undefined
+  /** When the last frame with unit states was sent. */
+  #reportsRelayedMs = -Infinity
 
   constructor(options: HeartbeatRelayOptions) {
     this.#options = options
@@ -127,12 +130,8 @@ export class HeartbeatRelay {
     this.table.record(machine, receivedAtMs, heartbeatStatus(heartbeat, receivedAtMs))
     this.#rememberLast(machine, { heartbeat, atMs: receivedAtMs, peer })
     this.bootIdentities.check(machine, toBootIdentity(heartbeat, receivedAtMs, from))
-    if (this.#timer === undefined) {
-      this.#timer = this.#options.clock.after(relayIntervalMs, () => {
-        this.#timer = undefined
-        void this.#relay()
-      })
-    }
+    const waitsFromMs = hasReports(heartbeat) ? this.#reportsRelayedMs : receivedAtMs
+    this.#relayBy(waitsFromMs + relayIntervalMs)
     return new Promise((resolve, reject) => {
       this.#waiting.push({ machine, receivedAtMs, from, heartbeat, resolve, reject })
     })
@@ -188,10 +187,21 @@ export class HeartbeatRelay {
     return { machines: machines.filter((_, at) => answers[at] === true) }
   }
 
+  /** Sends the next frame at `dueMs`, unless it is due earlier. */
+  #relayBy(dueMs: number): void {
+    if (this.#next !== undefined && this.#next.dueMs <= dueMs) return
+    const { clock } = this.#options
+    this.#next?.timer.cancel()
+    const timer = clock.after(Math.max(0, dueMs - clock.monotonicMs()), () => void this.#relay())
+    this.#next = { timer, dueMs }
+  }
+
   async #relay(): Promise<void> {
     const waiting = this.#waiting
     this.#waiting = []
+    this.#next = undefined
     const nowMs = this.#options.clock.monotonicMs()
+    if (waiting.some(({ heartbeat }) => hasReports(heartbeat))) this.#reportsRelayedMs = nowMs
     const heartbeats = waiting.map(({ machine, receivedAtMs, from, heartbeat }) => ({
       machine,
       ageMs: nowMs - receivedAtMs,
@@ -247,6 +257,8 @@ export class HeartbeatRelay {
     return handle(heartbeats)
   }
 }
+
+const hasReports = ({ reports }: Heartbeat): boolean => reports.length > 0
 
 const notMemberError = (): JangadaError =>
   new JangadaError('JGD_UNREACHABLE', 'this machine is not a member; send heartbeats to voters')
