@@ -18,6 +18,7 @@ import { dockerContainers } from '../platform/docker.ts'
 import { HostUnitRecords } from '../platform/host-units/records.ts'
 import { SystemdHostUnits } from '../platform/host-units/systemd-host-units.ts'
 import { KernelOverlay } from '../platform/overlay-device.ts'
+import { resultDirectories } from '../platform/result-directories.ts'
 import type { SocketServer } from '../ports/cluster-socket.ts'
 import type { Containers } from '../ports/containers.ts'
 import type { HostUnits } from '../ports/host-units.ts'
@@ -25,6 +26,7 @@ import type { Networks } from '../ports/networks.ts'
 import type { Volumes } from '../ports/volumes.ts'
 import type { OverlayDevice } from '../ports/overlay.ts'
 import type { RegistryCredentials } from '../ports/registry-auth.ts'
+import type { ResultDirectories } from '../ports/result-directories.ts'
 import type { UpConfig } from './config.ts'
 
 export interface EngineAccess {
@@ -34,6 +36,7 @@ export interface EngineAccess {
   readonly volumes: Volumes
   readonly socketServer: SocketServer
   readonly overlay: OverlayDevice
+  readonly resultDirectories: ResultDirectories
   readonly agentBlobs: AgentBlobs
   readonly builds: Builds
   readonly peerImages: PeerImages
@@ -48,13 +51,7 @@ export const openBlobs = (
     ...options,
     newSha256,
     store: () => core().store,
-    members: () => [
-      ...new Set(
-        core()
-          .knownMembers()
-          .map(({ machineId }) => machineId),
-      ),
-    ],
+    members: () => core().membersByReadiness(),
     isRestrictedWorker: (peer) => core().isRestrictedWorker(peer),
     connect: (machine) => core().connections.openTransferTo(machine),
   })
@@ -97,6 +94,7 @@ export function openEngine(
       connection,
     ),
     overlay: new KernelOverlay(),
+    resultDirectories: resultDirectories(path.resolve(stateDirectory, 'results')),
     agentBlobs: {
       read: (...args) => blobs.read(...args),
       directories: blobDirectories(path.resolve(stateDirectory, 'files')),

@@ -212,14 +212,11 @@ export class RunningNode {
     const nodeMetrics = this.#createNodeMetrics(disk, metricsRegistry)
     const core = new ClusterCore({
       ...this.#identityAndPorts(),
-      bootId,
-      key,
+      ...{ bootId, key, disk, streams, blobs },
       listen: { host: '0.0.0.0', port: this.#config.ports.peer },
       address: this.#addressSource(await readSavedAddress(disk)),
       onAddressChange: () => this.#agent?.factsChanged(),
       peers: await readPeers(disk),
-      disk,
-      streams,
       metrics: metricsRegistry.metrics,
       methods: this.#methods([nodeForwarder, blobs, engine.peerImages, nodeMetrics]),
       ...this.#ownUpgrades(),
@@ -551,6 +548,7 @@ export class RunningNode {
       bootAddresses: () => this.#bootLinks.flatMap((name) => findLink(name)?.address ?? []),
       dhcpSubnets: () => dhcpSubnetsOf(this.#bootLinks, this.#networkOf),
       heartbeats: core.heartbeatTransport(),
+      jobReports: core.jobs,
       openSecret: (request) => core.openSecret(request),
       secretFiles: directorySecretFiles(
         path.join(path.dirname(this.#config.socketPath), 'secrets'),

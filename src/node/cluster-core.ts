@@ -34,10 +34,14 @@ import { follow, listAll } from './cluster-state/follow.ts'
 import { decideAndCommit } from './cluster-state/record-access.ts'
 import { RecordView } from './cluster-state/record-view.ts'
 import { parseUnitFilesAhead } from './cluster-state/unit-files.ts'
+import type { JobBlobs } from './jobs/context.ts'
+import { Jobs } from './jobs/jobs.ts'
+import type { ControllerContext, LeaderTerm } from './leader/context.ts'
 import { type QuorumReport, quorumReportSchema } from './leader/quorum-report.ts'
 import { LeaderControllers } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
 import { startAutomaticRollbacks } from './api/projects/automatic-rollback.ts'
+import { requireMaySubmit } from './api/rights.ts'
 import { writePeers } from './enrol/identity-files.ts'
 import { ListedKeys } from './enrol/listed-keys.ts'
 import type { Peer } from './enrol/messages.ts'
@@ -137,6 +141,8 @@ export interface ClusterCoreOptions {
   readonly log: Log
   readonly metrics: Metrics
   readonly notifier: Notifier
+  /** The blobs that hold the tables and results of jobs. */
+  readonly blobs: JobBlobs
   /** The port of this node's web pages, to which notifications link. */
   readonly webPort: number
   /** Upgrades this machine while it leads the cluster. Only some tests leave this out. */
@@ -156,6 +162,7 @@ export class ClusterCore {
   readonly store: SwitchingStore
   readonly enrol: EnrolContext
   readonly alerting: Alerting
+  readonly jobs: Jobs
   readonly relay: HeartbeatRelay
   readonly connections: PeerConnections
   readonly #options: ClusterCoreOptions
@@ -211,6 +218,8 @@ export class ClusterCore {
     })
     const clusterKeys = new ClusterKeys({ machineId: ownMachineId, key, store: this.store, crypto })
     this.alerting = this.#createAlerting(clusterKeys)
+    const leaderMachine = (): Promise<string> => this.leaderMachine()
+    this.jobs = new Jobs({ machineId: ownMachineId, leaderMachine, connections })
     this.connections = this.#createConnections()
     const refusals = new RefusalLog({ store: this.store, clock, entropy, log })
     const shared = { clusterId, machineId: ownMachineId, store: this.store, crypto, clock, entropy }
@@ -304,6 +313,7 @@ export class ClusterCore {
           this.relay.methods(),
           this.#methods(),
           this.alerting.methods(),
+          this.jobs.methods(),
           secretMethods(() => this.enrol),
           ...options.methods,
         ]),
@@ -667,10 +677,35 @@ export class ClusterCore {
       sealSecretsFor: (machine) => this.#sealSecretsFor(machine),
       startRollbacks: startAutomaticRollbacks,
       startAlerts: (...args) => void this.alerting.lead(...args),
+      startJobs: (...args) => this.#startJobs(...args),
       encryptSecretsAgain: () => encryptSecretsAgain(this.enrol),
       upgradeMachine: (machine, request) => this.#upgradeMachine(machine, request),
       sendImageRequest: (machine, request) => this.#sendImageRequest(machine, request),
     })
+  }
+
+  #startJobs(context: ControllerContext, leaderTerm: LeaderTerm): void {
+    const isReady = (machine?: MachineRecord): boolean => machine?.status === 'ready'
+    this.jobs.lead({
+      ...{ ...context, leaderTerm, blobs: this.#options.blobs, machineId: this.#options.machineId },
+      machine: (id) => this.machine(id),
+      processors: () =>
+        this.machineRecords
+          .filter((machine) => isReady(machine) && machine.drain === undefined)
+          .reduce((sum, { cpus }) => sum + cpus, 0),
+      readyMembers: () => this.#memberMachines().filter((id) => isReady(this.machine(id))).length,
+      requireMaySubmit: ({ isPrivileged, limits }, parsed) => {
+        const rights = { isPrivileged, limits, mayUseHostUnits: false, isMonitor: false }
+        requireMaySubmit(rights, parsed, parsed.spec.name)
+      },
+    })
+  }
+
+  /** The machines with a member, those that are ready first. */
+  membersByReadiness(): readonly string[] {
+    const rank = (id: string): number => (this.machine(id)?.status === 'ready' ? 0 : 1)
+    const all = new Set(this.#knownMembers().map((member) => member.machineId))
+    return [...all].toSorted((a, b) => rank(a) - rank(b))
   }
 
   async #upgradeMachine(machine: MachineId, request: UpgradeRequest): Promise<UpgradeAnswer> {

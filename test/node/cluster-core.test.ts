@@ -1,4 +1,5 @@
 import t from 'tap'
+import { memoryBlobs } from './jobs/memory-blobs.ts'
 import { toHex, utf8 } from '../../src/base/bytes.ts'
 import { machineId } from '../../src/base/ids.ts'
 import { SeededRandom } from '../../src/base/random.ts'
@@ -44,6 +45,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
     const keyStatusOf: ClusterCore['keyStatusOf'] = (peer) => core.keyStatusOf(peer)
     const core: ClusterCore = new ClusterCore({
       notifier: networkNotifier(),
+      blobs: memoryBlobs(),
       webPort: 7380,
       clusterId: cluster.clusterId,
       roleCeiling: 'voter',

@@ -43,6 +43,7 @@ t.test('cancelling a start just as it begins to wait causes no unhandled rejecti
     blobs: { addTo: (container) => Promise.resolve(container), unpack: async () => undefined },
     addresses: { addTo: async (container) => container, waitUntilWithdrawn: async () => {} },
     clusterSocket: { addTo: (container) => container, link: async () => undefined },
+    jobInstances: { addTo: async (container) => container },
     keptVolumes: { addTo: async (container) => container },
     networks: { create: () => Promise.resolve() },
     isStoppingContainers: () => false,

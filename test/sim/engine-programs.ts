@@ -3,6 +3,7 @@
 export type ProgramStep =
   | { readonly kind: 'sleep'; readonly ms: number }
   | { readonly kind: 'echo'; readonly text: string }
+  | { readonly kind: 'write'; readonly path: string; readonly text: string }
   | { readonly kind: 'exit'; readonly code: number }
 
 /**
@@ -24,7 +25,9 @@ function readStep([program, ...rest]: readonly string[]): ProgramStep | undefine
     case 'sleep':
       return { kind: 'sleep', ms: Number(rest[0]) * 1000 }
     case 'echo':
-      return { kind: 'echo', text: rest.join(' ') }
+      return rest.at(-2) === '>'
+        ? { kind: 'write', path: rest.at(-1) ?? '', text: `${rest.slice(0, -2).join(' ')}\n` }
+        : { kind: 'echo', text: rest.join(' ') }
     case 'exit':
       return { kind: 'exit', code: Number(rest[0]) }
     case 'true':

@@ -22,6 +22,7 @@ import { localVolumesOf } from '../../src/core/units/docker-volumes.ts'
 import type { Timer } from '../../src/ports/clock.ts'
 import type { SimulatedTime } from './clock.ts'
 import { SimulatedImages } from './engine-images.ts'
+import { SimulatedResultDirectories } from './result-directories.ts'
 import { SimulatedOutput } from './output.ts'
 import { requirePorts } from './published-ports.ts'
 import { readProgram, type ProgramStep } from './engine-programs.ts'
@@ -77,6 +78,9 @@ export class SimulatedEngine implements Containers {
   readonly #info: EngineInfo
   /** The images of the engine, and the disk that holds them. */
   readonly imageStore: SimulatedImages
+  readonly resultDirectories = new SimulatedResultDirectories()
+  /** Replaces the program of containers for which it returns one. */
+  programOf: (spec: ContainerSpec) => readonly ProgramStep[] | undefined = () => undefined
   readonly #containers = new Map<string, SimulatedContainer>()
   /** Running containers that the engine does not list, because they belong to another storage driver. */
   readonly #hiddenContainers = new Map<string, SimulatedContainer>()
@@ -360,7 +364,7 @@ export class SimulatedEngine implements Containers {
       const container = this.#find(id)
       if (container.state === 'running') return
       const { Entrypoint = [], Cmd = [] } = container.spec
-      const program = readProgram([...Entrypoint, ...Cmd])
+      const program = this.programOf(container.spec) ?? readProgram([...Entrypoint, ...Cmd])
       if (program === undefined) {
         throw new JangadaError('JGD_BAD_REQUEST', `no such program: ${Cmd[0] ?? ''}`)
       }
@@ -625,6 +629,9 @@ export class SimulatedEngine implements Containers {
     else if (step.kind === 'exit') this.#end(container, step.code, this.#reportsEvents)
     else if (step.kind === 'echo') {
       this.print(container.id, step.text)
+      this.#run(container, rest)
+    } else if (step.kind === 'write') {
+      this.resultDirectories.write(container.spec, step.path, step.text)
       this.#run(container, rest)
     } else {
       container.timer = this.#time.after(step.ms, () => this.#run(container, rest))

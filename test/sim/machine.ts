@@ -238,6 +238,7 @@ export class SimulatedMachine {
       overlay: this.overlay,
       socketServer: this.socketServer,
       secretFiles: this.secretFiles,
+      resultDirectories: this.engine.resultDirectories,
       endpoints,
       address: () => this.address,
       configuredAddress: () => this.configuredAddress,

@@ -14,6 +14,7 @@ import { ApiForwarder } from '../../src/node/api/forward.ts'
 import { Assets } from '../../src/node/assets/assets.ts'
 import { bootFileMethods, ImageCopies } from '../../src/node/assets/image-copies.ts'
 import { AuditLog } from '../../src/node/audit/audit-log.ts'
+import { Blobs } from '../../src/node/blobs/blobs.ts'
 import { ClusterCore } from '../../src/node/cluster-core.ts'
 import { ownImageMethods } from '../../src/node/disk-boot/worker-images.ts'
 import { type IdentityFiles, readPeers } from '../../src/node/enrol/identity-files.ts'
@@ -35,6 +36,7 @@ import type { Log } from '../../src/ports/log.ts'
 import type { Metrics } from '../../src/ports/metrics.ts'
 import type { Notifier } from '../../src/ports/notifier.ts'
 import type { Program } from '../../src/ports/program.ts'
+import type { ResultDirectories } from '../../src/ports/result-directories.ts'
 import type { SecretFiles } from '../../src/ports/secret-files.ts'
 import type { SimulatedClock } from './clock.ts'
 import type { MachineSpec } from './machine.ts'
@@ -73,6 +75,7 @@ export interface ProcessOptions {
   readonly socketServer: SocketServer
   readonly overlay: SimulatedOverlay
   readonly secretFiles: SecretFiles
+  readonly resultDirectories: ResultDirectories
   readonly endpoints: SimulatedEndpoints
   /** The machine's current address. */
   readonly address: () => string
@@ -110,6 +113,8 @@ export interface ProcessOptions {
 export class SimulatedProcess {
   readonly clock: SimulatedClock
   readonly entropy: Entropy
+  /** No loop copies or removes blobs, unless a test calls `run`. */
+  readonly blobs: Blobs
   readonly #options: ProcessOptions
   readonly #log: Log
   readonly #audit: AuditLog
@@ -135,6 +140,7 @@ export class SimulatedProcess {
       if (this.#isAlive) options.log(level, message, fields)
     })
     this.#audit = new AuditLog({ disk: options.disk, clock: this.clock, log: this.#log })
+    this.blobs = this.#createBlobs()
     this.#peerImages = new PeerImages({
       ...options,
       machineId: options.machine.id,
@@ -165,6 +171,18 @@ export class SimulatedProcess {
     const { system, bootId, clock } = options
     const shared = { bootId, clock, log: this.#log, signal: new AbortController().signal }
     this.#reboot = system && new MachineReboot({ ...shared, system, agent: () => this.#agent })
+  }
+
+  #createBlobs(): Blobs {
+    const { machine, disk, clock } = this.#options
+    return new Blobs({
+      ...{ machineId: machine.id, disk, clock, newSha256, log: this.#log },
+      store: () => this.#core!.store,
+      members: () => this.#core!.membersByReadiness(),
+      isRestrictedWorker: (peer) => this.#core!.isRestrictedWorker(peer),
+      connect: (to) => this.#core!.connections.openTransferTo(to),
+      signal: new AbortController().signal,
+    })
   }
 
   #createUpgrade(program: Program): MachineUpgrade {
@@ -350,6 +368,7 @@ export class SimulatedProcess {
       memberSizes,
       streams: this.#streams,
       notifier: this.#options.notifier,
+      blobs: this.blobs,
       webPort: 7380,
       broadcasts: simulatedBroadcasts(endpoints, machine.host, () => this.#isAlive),
       clock,
@@ -361,6 +380,7 @@ export class SimulatedProcess {
       methods: [
         nodeForwarder.methods(),
         this.#apiForwarder.methods(),
+        this.blobs.methods(),
         this.#peerImages.methods(),
         this.#logs.methods(),
         this.#metrics.methods(),
@@ -440,6 +460,8 @@ export class SimulatedProcess {
       heartbeats: core.heartbeatTransport(),
       openSecret: (request) => core.openSecret(request),
       secretFiles: this.#options.secretFiles,
+      resultDirectories: this.#options.resultDirectories,
+      jobReports: core.jobs,
       onDuplicateIdentity: () =>
         this.#end('another machine runs with the same identity as this one'),
       memberId: () => core.memberId,
@@ -485,6 +507,7 @@ export class SimulatedProcess {
       transferLeader: (to) => nodeForwarder.transferLeader(to),
       quorum: () => core.quorum(),
       logs: this.#logs,
+      blobs: this.blobs,
       unitExec: () => {
         throw new Error('the simulation runs no commands')
       },

@@ -19,6 +19,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
   'core/store': { folders: ['base'], packages: ['typebox', 'yaml'] },
   'core/records': { folders: ['base', 'core/store'], packages: ['typebox', 'yaml'] },
   'core/compose': { folders: ['base', 'core/units'], packages: ['yaml'] },
+  'core/jobs': { folders: ['base', 'core/units'], packages: ['typebox'], types: ['core/records'] },
   'core/*': { folders: ['base'], packages: ['typebox', 'yaml'], types: ['core/records'] },
   // node:zlib is for `crc32` and for copies of output, and node:async_hooks for `AsyncLocalStorage`.
   'node/*': {

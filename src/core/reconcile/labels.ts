@@ -40,6 +40,9 @@ export const engineInstanceLabel = 'jangada.engine-instance'
 /** The label with the `--name` of a container unit. Host units find the container by it. */
 export const givenNameLabel = 'jangada.name'
 
+/** The label with the name of the job whose instance a container is. */
+export const jobLabel = 'jangada.job'
+
 /**
  * Writes all labels, even empty ones. Otherwise a container could inherit the omitted label from an image made with
  * `docker commit`.

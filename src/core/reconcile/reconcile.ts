@@ -10,7 +10,8 @@
  * - It is a duplicate: another running container of the same unit is the current one.
  * - It was fenced, or the agent has already tried to stop it, and it is still running.
  *
- * With `RestartUnhealthy=true`, a container that has become unhealthy is stopped too (`history.ts`).
+ * With `RestartUnhealthy=true`, a container that has become unhealthy is stopped too (`history.ts`). The agent also stops the
+ * instance of a job that exceeds the job's limits (`node/agent/job-instances.ts`).
  *
  * The caller makes sure that the placements are at least as new as any that it has seen before.
  */
@@ -446,7 +447,8 @@ function decideAfterEnd(
   nowMs: number,
 ): Decision {
   const unitState = unitStates.ended(view, rules)
-  if (result.kind !== 'exited' || engineWasDown === true) return { unitState }
+  if (result.kind !== 'exited' || engineWasDown === true || rules.isJobInstance === true)
+    return { unitState }
   const finalAtMs = atMs + finalAfterMs
   if (nowMs < finalAtMs) return { unitState, reconcileAtMs: finalAtMs }
   return { unitState: { ...unitState, final: true } }

@@ -51,6 +51,8 @@ export interface UnitRules {
   readonly remainsAfterExit?: boolean
   /** A container that has been healthy is replaced when it becomes unhealthy. */
   readonly restartsUnhealthy?: boolean
+  /** The job records the end of the unit together with its result. Until then, the unit can move. */
+  readonly isJobInstance?: boolean
 }
 
 /** The final state of a unit, as recorded in the store. */

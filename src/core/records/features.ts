@@ -78,6 +78,8 @@ export const features = {
   hostUnits: 5,
   /** `/jangada/alerts/RULE/SUBJECT` and the receivers. A leader of an earlier release would never resolve an alert. */
   alerts: 5,
+  /** `/jangada/jobs/NAME`, and the section `[X-JobInstance]` in unit files. */
+  jobs: 5,
 } as const
 export type Feature = keyof typeof features
 

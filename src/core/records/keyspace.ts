@@ -3,6 +3,7 @@ import { generation, type Generation } from '../../base/ids.ts'
 import { recordKind, type Stored } from './record.ts'
 import { alertSchema, deliverySchema, notificationSchema, receiverSchema } from './alert-schemas.ts'
 import { etcdV2NodeSchema } from './etcd-v2-schemas.ts'
+import * as jobSchemas from './job-schemas.ts'
 import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
 import * as schemas from './schemas.ts'
 import {
@@ -40,6 +41,26 @@ export const projectRevisions = defineRecords<
   typeof projectRevisionSchema,
   [project: string, number: string]
 >('project-revisions', projectRevisionSchema)
+export const jobs = defineRecords<typeof jobSchemas.jobSchema, [name: string]>(
+  'jobs',
+  jobSchemas.jobSchema,
+)
+export const jobStatuses = defineRecords<typeof jobSchemas.jobStatusSchema, [job: string]>(
+  'job-status',
+  jobSchemas.jobStatusSchema,
+)
+export const jobHistories = defineRecords<typeof jobSchemas.jobHistorySchema, [job: string]>(
+  'job-history',
+  jobSchemas.jobHistorySchema,
+)
+export const jobPacks = defineRecords<
+  typeof jobSchemas.jobPackSchema,
+  [job: string, digest: string]
+>('job-packs', jobSchemas.jobPackSchema)
+export const jobInterruptions = defineRecords<
+  typeof jobSchemas.jobInterruptionSchema,
+  [job: string, number: string]
+>('job-interruptions', jobSchemas.jobInterruptionSchema)
 export const placements = defineRecords<
   typeof schemas.placementSchema,
   [machineId: string, unit: string]

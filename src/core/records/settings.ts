@@ -15,6 +15,8 @@ export const defaults = {
   imageGcFloorPercent: 75,
   /** Large enough for the subnets of 4,096 machines. The lowest subnets are used first. */
   overlayRange: '10.192.0.0/10',
+  /** Every member keeps all results, and a member without a disk keeps them in memory. */
+  resultsQuotaMib: 2048,
 } as const
 
 /**
@@ -23,6 +25,8 @@ export const defaults = {
  */
 const rateMin = 0.1
 const rateMax = 10_000
+/** The store has a key for each pack of results, and a pack may be as small as 128 KiB. */
+const resultsQuotaMibMax = 16_384
 
 export interface Setting {
   readonly name: string
@@ -206,6 +210,18 @@ export const settingsList: readonly Setting[] = [
       const rate = /^\d{1,6}(\.\d{1,3})?$/.test(text) ? Number(text) : NaN
       return rate >= rateMin && rate <= rateMax
         ? { ...settings, replacementsPerSecond: rate }
+        : undefined
+    },
+  },
+  {
+    name: 'results-quota-mib',
+    values: `1 to ${resultsQuotaMibMax}`,
+    description: 'MiB that the results of all jobs may take on the disk of each member',
+    read: ({ resultsQuotaMib = defaults.resultsQuotaMib }) => String(resultsQuotaMib),
+    withValue: (settings, text) => {
+      const mib = text === '' ? defaults.resultsQuotaMib : /^\d+$/.test(text) ? Number(text) : 0
+      return mib >= 1 && mib <= resultsQuotaMibMax
+        ? { ...settings, resultsQuotaMib: mib }
         : undefined
     },
   },

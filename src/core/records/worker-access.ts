@@ -249,6 +249,8 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'secret.open',
   'blob.read',
   'logs.keep',
+  'job.report',
+  'job.needsReport',
   'image.locate',
   'image.read',
   'upgrade.read',

@@ -7,6 +7,7 @@ import type { OwnContainer } from './commands.ts'
 import { checkAtSubmit } from './container.ts'
 import { Diagnostics } from './diagnostics.ts'
 import { isSystemdKey } from './host/systemd-keys.ts'
+import { instanceSettings, readJobInstance } from './job-instance.ts'
 import { keyRefusal } from './keys.ts'
 import { withCurrentKeyNames, reasonIgnored } from './ignored-keys.ts'
 import { wordBudget } from './budget.ts'
@@ -207,6 +208,8 @@ function readSettings(
   const timeoutStopMs = service.readTimeout(options, 'TimeoutStopSec', report)
   const fleetOptions = options.filter((option) => option.section === 'X-Fleet')
   const rules = readPlacement(fleetOptions, name, report)
+  const job = readJobInstance(options, report)
+  if (job !== undefined && rules.global) report(0, 'a job cannot be global: remove Global=')
   return {
     ...name,
     description: service.readDescription(options, name),
@@ -229,6 +232,7 @@ function readSettings(
     overlay: readOverlay(options, name, report),
     environment,
     environmentFiles,
+    ...(job && instanceSettings(job, environment)),
     placement: {
       ...rules,
       ...readExclusions(options, name, report),

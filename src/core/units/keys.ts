@@ -7,6 +7,7 @@ import { preferenceKeys } from './preferences.ts'
 import { exclusionKeys } from './exclusions.ts'
 import { fencingKeys } from './fencing.ts'
 import { groupKeys } from './group.ts'
+import { jobKeys, jobSection } from './job-instance.ts'
 import { overlayKeys } from './overlay.ts'
 import { fleetKeys } from './placement.ts'
 import { containerKeyAdvice, containerKeys } from './quadlet.ts'
@@ -118,6 +119,7 @@ const adviceForKey: Readonly<Record<string, string>> = {
 
 /** The reason why the key is refused. Undefined when it is accepted. */
 export function keyRefusal(section: string, key: string): string | undefined {
+  if (section === jobSection && jobKeys.some((each) => each === key)) return undefined
   const keys = Object.hasOwn(acceptedKeys, section) ? acceptedKeys[section] : undefined
   if (keys === undefined) {
     if (section === 'Timer')

@@ -4,6 +4,7 @@
  * container have the same checks. Specifiers and variables are expanded as in an `ExecStart=` line, because
  * Quadlet writes such a line. Where Podman's defaults differ from Docker's, Podman's apply.
  */
+import { instanceVariables, readJobInstance } from './job-instance.ts'
 import { machineVariables } from './environment.ts'
 import { readBoolean } from './placement.ts'
 import type { Diagnostics, Report } from './diagnostics.ts'
@@ -210,7 +211,8 @@ export function variablesOf(options: readonly LocatedOption[]): ReadonlySet<stri
     const split = splitWords(value)
     return split.ok ? split.words.map((word) => word.replace(/=.*$/s, '')) : []
   })
-  return new Set([...machineVariables, ...names])
+  const job = readJobInstance(options, () => undefined)
+  return new Set([...machineVariables, ...names, ...Object.keys(job ? instanceVariables(job) : {})])
 }
 
 class SectionReader {

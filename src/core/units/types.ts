@@ -4,6 +4,7 @@ import type { BlobMount } from '../../base/blobs.ts'
 import type { ContainerSpec, NetworkSpec } from '../../base/container-spec.ts'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
+import type { JobInstance } from '../../base/jobs.ts'
 import type {
   PlacementRules,
   OrderScope,
@@ -252,6 +253,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit mounts, and of the blob that holds its image. */
   readonly blobs: readonly string[]
+  /** Set if the unit is an instance of a job. */
+  readonly job?: JobInstance
   /**
    * Set when an earlier release accepted the file. The unit may then start even if an empty variable makes a
    * flag more permissive than intended. Without this field, such a unit is refused.

@@ -14,9 +14,11 @@ import type { SocketServer } from '../../ports/cluster-socket.ts'
 import type { Networks } from '../../ports/networks.ts'
 import type { Volumes } from '../../ports/volumes.ts'
 import type { OverlayDevice } from '../../ports/overlay.ts'
+import type { ResultDirectories } from '../../ports/result-directories.ts'
 import type { SecretFiles } from '../../ports/secret-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { HeartbeatTransport } from './heartbeat.ts'
+import type { JobReports } from './job-instances.ts'
 import type { DhcpSubnetRecord } from '../../core/records/schemas.ts'
 import type { MachineConditionsOptions } from './machine-conditions.ts'
 import type { MachineFacts } from './register.ts'
@@ -77,6 +79,8 @@ export interface AgentOptions extends Pick<
   /** Asks the voters for a secret of a unit. */
   readonly openSecret: UnitSecretsOptions['openSecret']
   readonly secretFiles: SecretFiles
+  readonly resultDirectories: ResultDirectories
+  readonly jobReports: JobReports
   /** Another machine runs with this machine's identity: this process must end. */
   readonly onDuplicateIdentity: () => void
   readonly fencer: Fencer

@@ -11,7 +11,7 @@ import { toHex } from '../../base/bytes.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/coalesced-task.ts'
-import { hostUnitOf, ownerOf } from '../../core/reconcile/labels.ts'
+import { hostUnitOf, jobLabel, ownerOf } from '../../core/reconcile/labels.ts'
 import { recordImagePull } from '../../core/reconcile/history.ts'
 import { hostDependencies } from '../../core/reconcile/host-units.ts'
 import { reconcile } from '../../core/reconcile/reconcile.ts'
@@ -33,6 +33,7 @@ import { Fence, fencedEvent } from './fence.ts'
 import { ForeignContainers } from './foreign-containers.ts'
 import { HostUnitRunner } from './host-unit-runner.ts'
 import { ImageGc } from './image-gc.ts'
+import { JobInstances } from './job-instances.ts'
 import { LastOutputLines } from './last-output-lines.ts'
 import { UnlistedContainers } from './unlisted-containers.ts'
 import { UnitRuns } from './unit-runs.ts'
@@ -80,6 +81,7 @@ interface UnitResources {
   readonly addresses: UnitAddresses
   readonly clusterSocket: ClusterSocket
   readonly permits: Permits
+  readonly jobInstances: JobInstances
   readonly unused: UnusedResources
 }
 
@@ -316,6 +318,10 @@ export class Agent {
       }),
       clusterSocket: new ClusterSocket(options),
       permits: new Permits({ ...options, onChange: () => this.#reconcile('placements') }),
+      jobInstances: new JobInstances({
+        ...options,
+        hide: (...args) => this.#unitSecrets.hide(...args),
+      }),
       unused: new UnusedResources({ ...options, removeUnused }),
     }
   }
@@ -480,11 +486,7 @@ export class Agent {
         await this.#volumeGuard.requireVolumes(unit, container)
       },
       secrets: this.#unitSecrets,
-      blobs: this.#resources.blobs,
-      networks: this.#resources.networks,
-      keptVolumes: this.#resources.keptVolumes,
-      addresses: this.#resources.addresses,
-      clusterSocket: this.#resources.clusterSocket,
+      ...this.#resources,
       refresh: () => this.#engineWatch.refresh(),
       onStartEnded: (action, outcome) => this.#recordStart(action, outcome),
       onImagesPulled: (unit, hash, failure) => {
@@ -499,8 +501,10 @@ export class Agent {
     })
   }
 
-  #savePreviousRun(unit: UnitName, id: string): Promise<void> {
+  async #savePreviousRun(unit: UnitName, id: string): Promise<void> {
     const container = this.#engineWatch.containers?.find((each) => each.id === id)
+    // The result of an instance has its output, and many instances would displace the runs of all other units.
+    if (container?.labels[jobLabel]) return
     return this.#previousRuns.save(unit, id, (container && ownerOf(container)?.generation) ?? 0)
   }
 
@@ -599,6 +603,7 @@ export class Agent {
       nowMs,
     )
     for (const action of result.actions) actionRunner.carryOut(action)
+    if (containers) this.#resources.jobInstances.update(desired, containers, result.history)
     if (hasChanged) this.#heartbeatLoop.sendSoon()
     this.#foreignContainers.report(result.foreign)
     metrics.gauge('jangada_agent_units', unitStates.size)
@@ -662,7 +667,8 @@ export class Agent {
       hasChanged = this.#reports.set(state, nowMs) || hasChanged
       if (state.health === 'unhealthy') unhealthyCount += 1
       const events = this.#unitEvents.stateChanged(reportedStates.get(unit), state, history, nowMs)
-      for (const event of events) void this.#writeEvent(event)
+      if (!this.#placedUnits.specOf(unit, state.hash)?.job)
+        for (const event of events) void this.#writeEvent(event)
       if (state.containerId !== reportedStates.get(unit)?.containerId)
         this.#containerChanged(state, nowMs)
     }
@@ -692,6 +698,7 @@ export class Agent {
     this.#volumeGuard.recordDisks(container.volumes ?? [])
     const now = { monotonicMs, wallMs: this.#options.clock.wallMs() }
     const spec = this.#placedUnits.specOf(state.unit as UnitName, state.hash)
+    if (spec?.job !== undefined) return
     const areKept = spec?.keepsAnonymousVolumes === true
     for (const event of this.#unitEvents.unnamedVolumes(state, container, now, areKept)) {
       void this.#writeEvent(event)

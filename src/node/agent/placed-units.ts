@@ -266,7 +266,7 @@ export class PlacedUnits implements RangeCopy {
   }
 }
 
-/** No other machine can take over a global unit, so the number of its starts is not limited. */
+/** No other machine can take over a global unit, and a job counts the attempts of its instances itself. */
 const noStartLimit = { burst: Infinity, resetAfterMs: 0 }
 
 /** Returns a function that parses the file at its first call. */
@@ -299,7 +299,8 @@ const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
   ...dependencyRules(spec),
   restart: spec.restart,
   restartDelayMs: spec.restartDelayMs,
-  startLimit: spec.placement.global ? noStartLimit : spec.startLimit,
+  startLimit: spec.placement.global || spec.job ? noStartLimit : spec.startLimit,
+  isJobInstance: spec.job !== undefined,
   ignoreFailure: spec.container.ignoreFailure,
   remainsAfterExit: spec.remainsAfterExit,
   restartsUnhealthy: spec.restartsUnhealthy,

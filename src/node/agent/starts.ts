@@ -25,6 +25,7 @@ import type { Containers } from '../../ports/containers.ts'
 import type { CopyImage, PullLimits } from '../../ports/images.ts'
 import type { Attachment, Attachments } from './attachments.ts'
 import { type Fence, StartNotAllowed } from './fence.ts'
+import type { JobInstances } from './job-instances.ts'
 import type { KeptVolumes } from './kept-volumes.ts'
 import type { ClusterSocket } from './overlay/cluster-socket.ts'
 import type { UnitAddresses } from './overlay/unit-addresses.ts'
@@ -78,6 +79,7 @@ export interface StartsOptions extends ContainerContext {
   ) => Promise<void>
   readonly secrets: Pick<UnitSecrets, 'addTo' | 'findProblem' | 'hide'>
   readonly blobs: Pick<UnitBlobs, 'addTo' | 'unpack'>
+  readonly jobInstances: Pick<JobInstances, 'addTo'>
   readonly networks: Pick<UnitNetworks, 'create'>
   readonly keptVolumes: Pick<KeptVolumes, 'addTo'>
   readonly clusterSocket: Pick<ClusterSocket, 'addTo' | 'link'>
@@ -309,10 +311,10 @@ export class Starts {
     timeout.resume()
   }
 
-  /** Adds the secrets and the blobs. Pauses the unit's time limit meanwhile, as `#prepare` does. */
+  /** Adds the secrets, the blobs and the results directory. Pauses the unit's time limit meanwhile, as `#prepare` does. */
   async #addFiles(
     { container, secrets, blobMounts }: ReadyContainer,
-    { action: { unit }, timeout, signal, report }: Attempt,
+    { action: { unit, hash }, spec, timeout, signal, report }: Attempt,
   ): Promise<ContainerSpec> {
     timeout.pause()
     const reportPreparing = (message: string): void => report('preparing', message)
@@ -320,6 +322,7 @@ export class Starts {
     const adding = this.#options.secrets
       .addTo(container, unitSecrets, reportPreparing, signal)
       .then((each) => this.#options.blobs.addTo(each, blobMounts, reportPreparing, signal))
+      .then((each) => this.#options.jobInstances.addTo(each, spec, hash))
     const complete = await rejectOnAbort(adding, signal)
     timeout.resume()
     return complete

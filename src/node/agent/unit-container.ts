@@ -6,7 +6,7 @@ import { blobOfImage } from '../../base/blobs.ts'
 import type { ContainerSpec } from '../../base/container-spec.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
-import { givenNameLabel, writeLabels } from '../../core/reconcile/labels.ts'
+import { givenNameLabel, jobLabel, writeLabels } from '../../core/reconcile/labels.ts'
 import type { Action } from '../../core/reconcile/types.ts'
 import { containerFor } from '../../core/units/container.ts'
 import { containerInMode } from '../../core/units/docker-setters.ts'
@@ -167,6 +167,7 @@ function withAgentValues(
     Labels: {
       ...container.Labels,
       ...labels,
+      ...(spec.job && { [jobLabel]: spec.job.job }),
       // Scripts that run as root trust this label, so neither the file nor the image may set it.
       [givenNameLabel]: (spec.mayRunOnHost && spec.containerName) ?? '',
     },

@@ -122,8 +122,8 @@ export interface ApiContext {
   readonly testReceiver: (name: string) => Promise<SendResult>
   /** Whether a secret of a project has this value. Only a voter can tell, so this may reject with JGD_UNREACHABLE. */
   readonly secretMatches: (request: SecretComparison) => Promise<boolean>
-  /** The files and images of projects. Absent only in tests. */
-  readonly blobs?: Pick<Blobs, 'exists' | 'receive' | 'replicate'>
+  /** The files and images of projects, and the tables and results of jobs. Absent only in tests. */
+  readonly blobs?: Pick<Blobs, 'exists' | 'receive' | 'replicate' | 'read'>
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: Program

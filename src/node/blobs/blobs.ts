@@ -1,8 +1,8 @@
 /**
- * The blobs of the cluster: the files and images of projects. They are too large for the store, which holds only
- * their digests, in the records of the projects.
+ * The blobs of the cluster: the files and images of projects, and the tables and results of jobs. They are too large
+ * for the store, which holds only their digests.
  *
- * Every member keeps every blob that a project refers to, so a machine finds a blob as long as the cluster has a
+ * Every member keeps every blob that a project or job refers to, so a machine finds a blob as long as the cluster has a
  * quorum. Before a project is deployed, two members get each of its blobs, or one if no second member can take it
  * (`replicate`). The remaining members, and any new member, copy the blobs soon after. Machines without a member read
  * a blob when a unit needs it, and keep no copy.
@@ -11,14 +11,15 @@ import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { KeyedQueues } from '../../base/keyed-queues.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
-import { placements, projects, units } from '../../core/records/keyspace.ts'
+import type { JobSpec } from '../../core/records/job-schemas.ts'
+import { jobPacks, jobs, placements, projects, units } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import type { Disk } from '../../ports/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerIdentity } from '../../ports/streams.ts'
 import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
-import { listRecords } from '../cluster-state/follow.ts'
+import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
@@ -99,20 +100,21 @@ export class Blobs {
   }
 
   /**
-   * Resolves when two members have the blob, or one if no second member can take it. Rejects with JGD_NOT_FOUND when
-   * no member has it or can get it.
+   * Resolves with 2 when two members have the blob, or with 1 if no second member can take it. Rejects with
+   * JGD_NOT_FOUND when no member has it or can get it.
    */
-  async replicate(digest: string): Promise<void> {
+  async replicate(digest: string): Promise<number> {
     const { machineId, members, log } = this.#options
     let copies = members().includes(machineId) && (await this.#ensureLocalCopy(digest, [])) ? 1 : 0
     for (const machine of this.#otherMembers) {
-      if (copies >= copiesMin) return
+      if (copies >= copiesMin) break
       if (await this.#ask(machine, 'blob.keep', digest, copyTimeoutMs)) copies += 1
     }
     if (copies === 0) throw missingBlobError(digest)
     if (copies < Math.min(copiesMin, members().length)) {
       log.warn('only one member has a blob so far', { digest })
     }
+    return copies
   }
 
   /**
@@ -344,8 +346,20 @@ async function readUsedBlobs(
   consistency: 'local' | 'linearizable',
 ): Promise<ReadonlySet<string>> {
   const found = await listRecords(store, projects, consistency)
-  return new Set(found.flatMap(({ value }) => value.revisions.flatMap(({ blobs }) => blobs)))
+  const allJobs = await listRecords(store, jobs, consistency)
+  const packs = await listAll(store, jobPacks.range, consistency, { keysOnly: true })
+  return new Set([
+    ...found.flatMap(({ value }) => value.revisions.flatMap(({ blobs }) => blobs)),
+    ...allJobs.flatMap(({ value }) => blobsOfJob(value.spec)),
+    ...packs.items.map(({ key }) => jobPacks.partsOf(key)[1]),
+  ])
 }
+
+/** The blocks of a job's table, and the blobs that its file mounts or runs. */
+const blobsOfJob = ({ table, blobs = [] }: JobSpec): readonly string[] => [
+  ...(table?.kind === 'blocks' ? table.blocks.map(({ digest }) => digest) : []),
+  ...blobs,
+]
 
 async function isUsedOn(
   store: Pick<StoreAccess, 'range'>,

@@ -35,6 +35,8 @@ export interface UnitFile {
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses. */
   readonly blobs: readonly string[]
+  /** The job of which the unit is an instance. */
+  readonly job?: string
   readonly overlay?: OverlaySettings
   readonly hasClusterSocket?: true
   /** The names of the engine's networks that the unit creates. Absent instead of empty. */
@@ -79,6 +81,7 @@ function parseFile(name: string, text: string): UnitFile {
     ...{ description, isGlobal: placement.global, rules: placement },
     ...{ image, needs, secrets, blobs },
     ...(hasMachineVolume && { hasMachineVolume }),
+    ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(overlay && { overlay }),
     ...(parsed.spec.clusterSocket !== undefined && { hasClusterSocket: true }),
     ...(networks.length > 0 && { networks }),

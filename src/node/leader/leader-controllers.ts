@@ -57,6 +57,8 @@ export interface LeaderControllersOptions {
     leaderTerm: LeaderTerm,
     sources: AlertSources,
   ) => void
+  /** Starts the controller of `node/jobs`, which imports this folder. */
+  readonly startJobs: (context: ControllerContext, leaderTerm: LeaderTerm) => void
   readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
 }
 
@@ -163,6 +165,7 @@ export class LeaderControllers {
     new Services(context, leaderTerm).start()
     this.#options.startRollbacks(context, leaderTerm)
     this.#options.startAlerts(context, leaderTerm, { placement, quorum })
+    this.#options.startJobs(context, leaderTerm)
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
     void keepSecretsEncrypted(context, leaderTerm, this.#options.encryptSecretsAgain)

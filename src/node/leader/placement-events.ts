@@ -72,6 +72,9 @@ export class PlacementEvents {
 
   /** Undefined for a decision that only completes what an earlier event has reported. */
   #outcomeOf(decision: Decision): Outcome | undefined {
+    const record = this.#records.units.get(decision.unit)?.value
+    // A job has its own events, and lists the interruptions of its instances.
+    if (record !== undefined && unitFileOf(record).job !== undefined) return undefined
     if (decision.kind === 'move') return 'moved'
     if (decision.kind === 'place') return this.#oldPlacement(decision) ? 'moved' : 'placed'
     return ['notWanted', 'stopped', 'moved'].includes(decision.reason.kind) ? undefined : 'removed'

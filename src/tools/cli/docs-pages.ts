@@ -19,6 +19,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
   ],
   'Run containers': [
     page('compose', 'Compose files', 'Run Compose files'),
+    page('jobs', 'Jobs', 'Run containers to completion, once or for each row of a table'),
     page('placement', 'Placement', 'Where units run'),
     page('networks', 'Networks', 'Networks and ports across machines'),
     page('host-units', 'Host units', 'Scripts, timers and other units that systemd runs'),

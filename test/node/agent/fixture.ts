@@ -132,6 +132,8 @@ export class AgentFixture {
       },
       openSecret: (request) => this.openSecret(request),
       secretFiles: this.secretFiles,
+      resultDirectories: this.engine.resultDirectories,
+      jobReports: { send: async () => undefined, isNeeded: async () => false },
       memberId: () => 1,
       machineCount: () => 3,
     })

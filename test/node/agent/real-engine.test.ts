@@ -15,6 +15,7 @@ import { DockerConnection } from '../../../src/platform/docker-connection.ts'
 import { dockerVolumes } from '../../../src/platform/docker-volumes.ts'
 import { kernelEntropy } from '../../../src/platform/entropy.ts'
 import { systemHost } from '../../../src/platform/host.ts'
+import { resultDirectories } from '../../../src/platform/result-directories.ts'
 import { directorySecretFiles } from '../../../src/platform/secret-files.ts'
 import { engineSocket } from '../../../src/tools/rack/engine.ts'
 import { rackDown, rackUp } from '../../../src/tools/rack/lifecycle.ts'
@@ -75,6 +76,8 @@ const makeAgent = (): Agent =>
       if (value === undefined) throw unknownSecretError(request.name)
       return utf8(value)
     },
+    resultDirectories: resultDirectories('/run/jangada/results', `/proc/${initPid}/root`),
+    jobReports: { send: async () => undefined, isNeeded: async () => false },
     secretFiles: directorySecretFiles('/run/jangada/secrets', `/proc/${initPid}/root`),
     heartbeats: { targets: () => [], send: () => Promise.reject(new Error('no voter')) },
     memberId: () => 0,

@@ -5,7 +5,8 @@
  */
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { deadlines } from '../../../src/core/liveness/deadlines.ts'
-import { placements } from '../../../src/core/records/keyspace.ts'
+import { placements, units } from '../../../src/core/records/keyspace.ts'
+import type { ContainerFacts } from '../../../src/ports/containers.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
@@ -27,6 +28,7 @@ export function healthyContainers({ records, machines }: SimulatedCluster): Inva
       if (machine.process?.agent?.keepsUnitsStopped === true) return
       const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container.id)
       if (owner.fenceGraceMs !== undefined && isFenced) return
+      if (hasTimedOut(records, container, machine)) return
       // If two containers run the same unit, the agent may stop either.
       const hasSecondCopy = otherContainers
         .map((each) => readLabels(each.labels))
@@ -47,6 +49,17 @@ export function healthyContainers({ records, machines }: SimulatedCluster): Inva
       assertHolds(!shouldRun, name, text)
     },
   }
+}
+
+/** True for the instance of a job that has run for as long as the job allows. */
+function hasTimedOut(
+  records: SimulatedCluster['records'],
+  { labels, startedAtMs = Infinity }: ContainerFacts,
+  machine: SimulatedMachine,
+): boolean {
+  const unit = records.units.items.get(units.key(readLabels(labels)!.unit))
+  const timeoutMs = Number(/^TimeoutMs=(\d+)$/m.exec(unit?.value.file ?? '')?.[1])
+  return machine.wallMs - startedAtMs >= 0.99 * timeoutMs
 }
 
 /** True when the fencer has killed the container, or the fencing deadline has passed. */

@@ -7,6 +7,7 @@ import type { DesiredState, UnitRecord } from '../../../core/records/schemas.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { secretUseRefusal, limitedTokenSecretRefusal } from '../../../core/trust/secret-access.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
+import { jobSection, jobSectionRefusal } from '../../../core/units/job-instance.ts'
 import { featureOfKey } from '../../../core/units/keys.ts'
 import { parseOptions, unitHash } from '../../../core/units/options.ts'
 import type {
@@ -40,7 +41,10 @@ export function requireName(text: string): ParsedUnitName {
   throw new JangadaError('JGD_UNIT_NAME', `${text}: ${parsed.reason}`)
 }
 
-/** Reads a unit before it is changed. Throws JGD_FORBIDDEN when the sender has no access to it. */
+/**
+ * Reads a unit before it is changed. Throws JGD_FORBIDDEN when the sender has no access to it, and JGD_CONFLICT for the
+ * instance of a job.
+ */
 export async function findUnit(
   context: StoreContext,
   rights: Rights,
@@ -48,8 +52,13 @@ export async function findUnit(
 ): Promise<Stored<UnitRecord> | undefined> {
   requireAccess(rights, name)
   const found = await readRecord(context.store, units, name)
-  if (found !== undefined) requireAccess(rights, name, found.value)
-  return found
+  if (found === undefined) return undefined
+  requireAccess(rights, name, found.value)
+  const { job } = unitFileOf(found.value)
+  if (job === undefined) return found
+  throw new JangadaError('JGD_CONFLICT', `${name} is an instance of the job ${job}`, {
+    hint: `change the job instead, for example: jangada job stop ${job}`,
+  })
 }
 
 /**
@@ -112,8 +121,11 @@ export function parseNewFile(
   { text, fileName }: UnitFileSource,
 ): Extract<ParseResult, { ok: true }> {
   const parsed = parseUnit(name, text, { file: fileName, isNew: true })
-  if (parsed.ok) return parsed
-  throw refusalOf(name, parsed.problems)
+  if (!parsed.ok) throw refusalOf(name, parsed.problems)
+  const line = parsed.options.find(({ section }) => section === jobSection)?.line
+  if (line === undefined) return parsed
+  const problem = { file: fileName, line, reason: jobSectionRefusal }
+  throw refusalOf(name, [{ ...problem, code: 'JGD_UNIT_UNSUPPORTED' }])
 }
 
 /**
@@ -126,7 +138,7 @@ export function hasContent({ hash, file }: UnitRecord, otherHash: string): boole
   return parsed.ok && unitHash(parsed.options) === otherHash
 }
 
-function refusalOf(name: string, problems: readonly UnitProblem[]): JangadaError {
+export function refusalOf(name: string, problems: readonly UnitProblem[]): JangadaError {
   const [first] = problems
   const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : ''
   const lineSuffix = first === undefined || first.line === 0 ? '' : `:${first.line}`

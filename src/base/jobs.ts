@@ -1,0 +1,71 @@
+/** The terms and limits of jobs that clients, the leader and agents share. docs/jobs.md explains them. */
+
+/** A job's name is the prefix of the names of its instances, such as `load@17.service`. */
+export const jobNamePattern = '^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$'
+
+export const jobLimits = {
+  /** The jobs of a cluster, including those that have ended. */
+  jobs: 2000,
+  rows: 1_000_000,
+  columns: 256,
+  /** The UTF-8 bytes of one row as JSON. */
+  rowBytes: 16 * 1024,
+  /** The blocks of one table. A block has at most 1,000 rows and 256 KiB. */
+  blocks: 2048,
+  /** The rows of one instance. */
+  batchRows: 1000,
+  /** The rows of one instance as JSON. They are one variable, and Linux limits a variable to 128 KiB. */
+  batchBytes: 96 * 1024,
+  /** With its rows, the file of an instance must stay below the limit for all unit files. */
+  fileBytes: 128 * 1024,
+  parallel: 100_000,
+  attempts: 100,
+  /** The files that one instance leaves in its results directory. */
+  resultBytes: 4 * 2 ** 20,
+  /** Files and directories. */
+  resultEntries: 4096,
+  /** The end of an instance's output that its result keeps, in characters. */
+  outputLength: 16 * 1024,
+  /** The interruptions that a job lists. It counts all of them. */
+  interruptions: 10_000,
+} as const
+
+/** The path of the results directory in a container. */
+export const resultsPath = '/results'
+
+/** The file in a row's directory that gives the row of a batch its own exit code. */
+export const exitCodeFile = 'exit-code'
+
+/** One row of a job's table. Rows are numbered from 1. */
+export interface JobRow {
+  readonly row: number
+  /** By column. */
+  readonly values: Readonly<Record<string, string>>
+}
+
+/** The facts that make a unit an instance of a job. */
+export interface JobInstance {
+  readonly job: string
+  /** Differs between two jobs of the same name, and between the rounds of a job. */
+  readonly id: string
+  /** From 1. */
+  readonly attempt: number
+  /** In ascending order. Not empty. Exactly one row unless `isBatch`. */
+  readonly rows: readonly JobRow[]
+  readonly isBatch: boolean
+  /** The agent stops a container that has run for this long. */
+  readonly timeoutMs: number | undefined
+}
+
+export interface ResultFile {
+  /** The path below the results directory. */
+  readonly name: string
+  readonly bytes: Uint8Array
+}
+
+/** The name of the instance whose first attempt begins with this row. */
+export const instanceName = (job: string, firstRow: number): string => `${job}@${firstRow}.service`
+
+/** The job to which a unit of this name may belong. Only the unit's file tells whether it does. */
+export const jobNameOf = (unit: string): string | undefined =>
+  /^([^@]+)@\d+\.service$/.exec(unit)?.[1]

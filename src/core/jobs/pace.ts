@@ -1,0 +1,56 @@
+/** Decides how many instances a job may create now. */
+
+export interface InstanceCounts {
+  /** On a machine, and not ended. */
+  readonly placed: number
+  /** Started, but without a machine. */
+  readonly unplaced: number
+  /** In the pause before another attempt. */
+  readonly paused: number
+  /** Ended, with a result that is not stored yet. */
+  readonly ended: number
+  /** The size of the files of all these units. */
+  readonly bytes: number
+}
+
+/** Enough to fill capacity as soon as it appears. The other rows wait in the table, where they cost nothing. */
+const unplacedMin = 100
+/** The quota does not apply to the leader's own writes, so a job limits the size of its units itself. */
+const bytesMax = 64 * 2 ** 20
+
+/** The number of new instances that `parallel` and the bounds on memory allow. */
+export function freeSlots(parallel: number, counts: InstanceCounts): number {
+  const { placed, unplaced, paused, ended, bytes } = counts
+  // An instance that has ended frees its slot at once, unless results are stored more slowly than they arrive.
+  const backlog = Math.max(0, ended - Math.max(parallel, unplacedMin))
+  const free = parallel - placed - unplaced - paused - backlog
+  const mayWait = Math.max(unplacedMin, Math.floor(placed / 4)) - unplaced
+  return bytes >= bytesMax ? 0 : Math.max(0, Math.min(free, mayWait))
+}
+
+/** A start that is late by up to this much does not delay the following ones. */
+const catchUpMs = 100
+
+/** Spaces starts evenly. All times are monotonic. */
+export class StartRate {
+  readonly #intervalMs: number
+  #nextMs: number
+
+  /** Without `perSecond`, every start is allowed. */
+  constructor(perSecond: number | undefined, firstMs: number) {
+    this.#intervalMs = perSecond === undefined ? 0 : 1000 / perSecond
+    this.#nextMs = firstMs
+  }
+
+  /** The earliest time of the next start. */
+  get nextMs(): number {
+    return this.#nextMs
+  }
+
+  /** Counts a start and returns true, or returns false if it is too early. */
+  take(nowMs: number): boolean {
+    if (nowMs < this.#nextMs) return false
+    this.#nextMs = Math.max(this.#nextMs, nowMs - catchUpMs) + this.#intervalMs
+    return true
+  }
+}

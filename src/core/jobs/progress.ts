@@ -1,0 +1,112 @@
+/** The progress of a job: when it ends, its history, its rate and the time left. Times are on the wall clock. */
+import type {
+  JobHistoryRecord,
+  JobRecord,
+  JobState,
+  JobStatusRecord,
+} from '../records/job-schemas.ts'
+import { rowCount } from './table.ts'
+
+/** The status at the beginning of the job's current round. `before` is the status of the previous round. */
+export function startingStatus(
+  { name, round, spec }: JobRecord,
+  nowMs: number,
+  before?: JobStatusRecord,
+): JobStatusRecord {
+  const { done = 0, retries = 0, interruptions = 0, resultBytes = 0 } = before ?? {}
+  return {
+    ...{ v: 1, name, round, state: 'running', message: '', startedMs: nowMs, nextRow: 1 },
+    ...{ total: rowCount(spec), done, failed: 0, running: 0, waiting: 0 },
+    ...{ retries, interruptions, resultBytes },
+  }
+}
+
+/** How a job ends, once it has no instances. */
+export interface Ending {
+  readonly state: Exclude<JobState, 'running'>
+  readonly message: string
+  /** False: instances that have a machine may finish. */
+  readonly stopsInstances: boolean
+}
+
+const rowsText = (count: number): string => (count === 1 ? '1 row has' : `${count} rows have`)
+
+/** Undefined while the job should start more rows. */
+export function endingOf(
+  { desired, spec }: JobRecord,
+  { total, done, failed, startedMs }: JobStatusRecord,
+  nowMs: number,
+): Ending | undefined {
+  const { failuresAllowed, deadlineMs = Infinity } = spec
+  const isComplete = done + failed >= total
+  if (isComplete && failed <= (failuresAllowed ?? 0)) {
+    return { state: 'succeeded', message: '', stopsInstances: false }
+  }
+  if (!isComplete && desired !== 'running') {
+    return { state: 'stopped', message: 'a user has stopped it', stopsInstances: true }
+  }
+  if (!isComplete && nowMs >= startedMs + deadlineMs) {
+    return { state: 'failed', message: 'its deadline has passed', stopsInstances: true }
+  }
+  if (!isComplete && failed <= (failuresAllowed ?? Infinity)) return undefined
+  const allowed = failuresAllowed === undefined ? '' : `, and it allows ${failuresAllowed}`
+  return { state: 'failed', message: `${rowsText(failed)} failed${allowed}`, stopsInstances: false }
+}
+
+export const emptyHistory = (round: number): JobHistoryRecord => ({
+  v: 1,
+  round,
+  stepMs: 1000,
+  samples: [],
+})
+
+/** Appends a sample. A history with `samplesMax` samples first drops every second one. */
+export function withSample(
+  history: JobHistoryRecord,
+  { running, done, failed }: JobStatusRecord,
+  { atMs, samplesMax }: { readonly atMs: number; readonly samplesMax: number },
+): JobHistoryRecord {
+  const isFull = history.samples.length >= samplesMax
+  const kept = isFull ? history.samples.filter((_, index) => index % 2 === 0) : history.samples
+  return {
+    ...history,
+    stepMs: isFull ? 2 * history.stepMs : history.stepMs,
+    samples: [...kept, { atMs, running, done, failed }],
+  }
+}
+
+export interface Speed {
+  /** Finished rows per second: lately while the job runs, and on average after that. Null before the first result. */
+  readonly rowsPerSecond: number | null
+  /** Null if it is not known, or if the job has ended. */
+  readonly leftMs: number | null
+}
+
+/** The rate is measured over at least this time, and over at least this many rows if there are as many. */
+const window = { ms: 30_000, rows: 20 }
+
+export function speedOf(
+  status: JobStatusRecord,
+  history: JobHistoryRecord | undefined,
+  nowMs: number,
+): Speed {
+  const samples = history?.round === status.round ? history.samples : []
+  const finished = status.done + status.failed
+  const toMs = status.endedMs ?? nowMs
+  const isRunning = status.state === 'running'
+  const from =
+    samples.findLast(
+      ({ atMs, done, failed }) =>
+        isRunning && toMs - atMs >= window.ms && finished - done - failed >= window.rows,
+    ) ?? samples[0]
+  const rows = from === undefined ? 0 : finished - from.done - from.failed
+  if (from === undefined || rows <= 0 || toMs <= from.atMs) {
+    return { rowsPerSecond: null, leftMs: null }
+  }
+  const rowsPerMs = rows / (toMs - from.atMs)
+  const isMoving = isRunning && status.isBlocked === undefined
+  return {
+    rowsPerSecond: rowsPerMs * 1000,
+    leftMs: isMoving ? Math.round((status.total - finished) / rowsPerMs) : null,
+  }
+}

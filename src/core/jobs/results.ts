@@ -1,0 +1,119 @@
+/** Turns the report about an instance that has ended into the results of its rows. */
+import * as Type from 'typebox'
+import { fromUtf8 } from '../../base/bytes.ts'
+import {
+  exitCodeFile,
+  type JobInstance,
+  jobLimits,
+  type JobRow,
+  type ResultFile,
+} from '../../base/jobs.ts'
+
+const timeMs = Type.Number({ minimum: 0 })
+const text = Type.String({ maxLength: 1024 })
+
+/** An agent's report about an instance that has ended. */
+export const instanceReportSchema = Type.Object({
+  unit: text,
+  hash: text,
+  /** Null if no container has exited, for example because none could start. */
+  exitCode: Type.Union([Type.Integer(), Type.Null()]),
+  /** Why the instance has failed. Empty if it has succeeded. */
+  failure: text,
+  /** On the clock of the instance's machine. */
+  startedMs: timeMs,
+  finishedMs: timeMs,
+  /** The last lines of standard output and standard error, without the unit's secrets. */
+  output: Type.String({ maxLength: jobLimits.outputLength }),
+  files: Type.Array(Type.Object({ name: text, bytes: Type.Unsafe<Uint8Array>(Type.Object({})) }), {
+    maxItems: jobLimits.resultEntries,
+  }),
+})
+export type InstanceReport = Type.Static<typeof instanceReportSchema>
+
+/** Where an instance has run. The machine's fields are empty for an instance that never got one. */
+export interface Origin {
+  readonly machine: string
+  readonly machineName: string
+}
+
+/** The result of a row's last attempt. Packs store it as MessagePack. */
+export interface RowResult extends JobRow, Origin {
+  readonly status: 'done' | 'failed'
+  readonly exitCode: number | null
+  /** Why the row has failed. Empty if it is done. */
+  readonly message: string
+  readonly attempt: number
+  readonly startedMs: number
+  readonly finishedMs: number
+  /** In a batch, only one row has the output: the first that has failed, or else the first. */
+  readonly output: string
+  readonly files: readonly ResultFile[]
+}
+
+export interface Outcome {
+  /** The rows that are done, and those that have failed their last attempt. */
+  readonly results: readonly RowResult[]
+  /** The rows that have failed, and get another attempt. */
+  readonly retried: readonly JobRow[]
+}
+
+/** `attempts`: how often a row may be tried. */
+export function outcomeOf(
+  instance: Pick<JobInstance, 'rows' | 'isBatch' | 'attempt'>,
+  report: InstanceReport,
+  origin: Origin,
+  attempts: number,
+): Outcome {
+  const { startedMs, finishedMs } = report
+  const shared = { ...origin, attempt: instance.attempt, startedMs, finishedMs, output: '' }
+  const filesByRow = instance.isBatch ? splitByRow(instance.rows, report.files) : undefined
+  const all = instance.rows.map(({ row, values }): RowResult => {
+    const files = filesByRow === undefined ? report.files : (filesByRow.get(row) ?? [])
+    const ownCode = instance.isBatch ? readExitCode(files) : undefined
+    const exitCode = ownCode ?? report.exitCode
+    const message = ownCode === undefined ? report.failure : failureOf(ownCode)
+    const kept = ownCode === undefined ? files : files.filter(({ name }) => name !== exitCodeFile)
+    const status = message === '' ? 'done' : 'failed'
+    return { row, values, status, exitCode, message, ...shared, files: kept }
+  })
+  const isRetried = ({ status }: RowResult): boolean =>
+    status === 'failed' && instance.attempt < attempts
+  const results = all.filter((result) => !isRetried(result))
+  const withOutput = results.find(({ status }) => status === 'failed') ?? results[0]
+  return {
+    results: results.map((each) =>
+      each === withOutput ? { ...each, output: report.output } : each,
+    ),
+    retried: all.filter(isRetried).map(({ row, values }) => ({ row, values })),
+  }
+}
+
+const failureOf = (exitCode: number): string => (exitCode === 0 ? '' : `exit code ${exitCode}`)
+
+/** Each row gets the files in the directory with its number. The first row also gets all other files. */
+function splitByRow(
+  rows: readonly JobRow[],
+  files: readonly ResultFile[],
+): ReadonlyMap<number, readonly ResultFile[]> {
+  const byRow = new Map(rows.map(({ row }) => [row, [] as ResultFile[]]))
+  const [ofFirstRow] = byRow.values()
+  for (const file of files) {
+    const [, directory, name] = /^([1-9]\d*)\/(.+)$/s.exec(file.name) ?? []
+    const ofRow = byRow.get(Number(directory))
+    if (ofRow !== undefined && name !== undefined) ofRow.push({ name, bytes: file.bytes })
+    // The prefix keeps these names apart from the row's own.
+    else ofFirstRow?.push({ ...file, name: `batch/${file.name}` })
+  }
+  return byRow
+}
+
+function readExitCode(files: readonly ResultFile[]): number | undefined {
+  const bytes = files.find(({ name }) => name === exitCodeFile)?.bytes
+  if (bytes === undefined || bytes.length > 8 || bytes.some((byte) => byte > 127)) return undefined
+  const code = fromUtf8(bytes).trim()
+  return /^\d{1,3}$/.test(code) ? Number(code) : undefined
+}
+
+/** The pause before `attempt`, which is at least 2: one second, doubled for each further attempt, at most a minute. */
+export const retryDelayMs = (attempt: number): number => Math.min(60_000, 1000 * 2 ** (attempt - 2))

@@ -1,0 +1,71 @@
+/** Sets of rows, and the packs that hold their results. */
+import type { JobPackRecord, RowRanges } from '../records/job-schemas.ts'
+
+/** `rows` may be in any order. */
+export function toRanges(rows: Iterable<number>): RowRanges {
+  const ranges: RowRanges = []
+  for (const row of [...rows].toSorted((a, b) => a - b)) {
+    const last = ranges.at(-1)
+    if (last !== undefined && row <= last[1] + 1) last[1] = row
+    else ranges.push([row, row])
+  }
+  return ranges
+}
+
+export function* rowsIn(ranges: RowRanges): Generator<number> {
+  for (const [first, last] of ranges) for (let row = first; row <= last; row += 1) yield row
+}
+
+/** The rows that `round` need not run: those that are done, and those that have failed in this round. */
+export class FinishedRows {
+  /** By row number: 1 for a finished row. */
+  readonly #flags: Uint8Array
+
+  constructor(total: number, round: number, packs: Iterable<JobPackRecord>) {
+    this.#flags = new Uint8Array(total + 1)
+    for (const pack of packs) {
+      this.add(pack.done)
+      if (pack.round === round) this.add(pack.failed)
+    }
+  }
+
+  add(ranges: RowRanges): void {
+    for (const [first, last] of ranges) this.#flags.fill(1, first, last + 1)
+  }
+
+  has(row: number): boolean {
+    return this.#flags[row] === 1
+  }
+
+  /** The first unfinished row at or after `from`. Undefined if there is none. */
+  nextUnfinished(from: number): number | undefined {
+    const row = this.#flags.indexOf(0, from)
+    return row < 0 ? undefined : row
+  }
+}
+
+/**
+ * For each row number, the index in `packs` of the pack with the row's result, or -1. The result of a later round
+ * replaces a failure.
+ */
+export function packOfEachRow(total: number, packs: readonly JobPackRecord[]): Int32Array {
+  const packOf = new Int32Array(total + 1).fill(-1)
+  for (const [index, pack] of [...packs.entries()].toSorted(([, a], [, b]) => a.round - b.round)) {
+    for (const [first, last] of [...pack.failed, ...pack.done]) packOf.fill(index, first, last + 1)
+  }
+  return packOf
+}
+
+/** A pack of this size is never merged again. */
+const largePackBytes = 128 * 1024
+const smallPacksMax = 32
+
+export const isSmallPack = ({ bytes }: JobPackRecord): boolean => bytes < largePackBytes
+
+/**
+ * Whether the next pack should take in these small packs. Results arrive in packs of a second each. Without merging, a
+ * job of a day would have 86,400 of them.
+ */
+export const shouldMerge = (smallPacks: readonly JobPackRecord[]): boolean =>
+  smallPacks.length >= smallPacksMax ||
+  smallPacks.reduce((sum, { bytes }) => sum + bytes, 0) >= 2 * largePackBytes

@@ -1,0 +1,167 @@
+/** The records of jobs. docs/decisions/job-instances-are-units.md explains how they work together. */
+import * as Type from 'typebox'
+import { jobLimits, jobNamePattern } from '../../base/jobs.ts'
+import { count, digest, hexId, text, timeMs, version } from './fields.ts'
+
+const between = (minimum: number, maximum: number) => Type.Integer({ minimum, maximum })
+const rowNumber = between(1, jobLimits.rows)
+const yearMs = 366 * 86_400_000
+
+export const jobNameSchema = Type.String({ pattern: jobNamePattern })
+
+/** A table that a user has uploaded. Each block is a blob with a JSON array of rows, and each row is an array of texts. */
+export const storedTableSchema = Type.Object({
+  kind: Type.Literal('blocks'),
+  columns: Type.Array(Type.String({ maxLength: 256 }), { maxItems: jobLimits.columns }),
+  blocks: Type.Array(Type.Object({ digest, rows: between(1, 1000) }), {
+    minItems: 1,
+    maxItems: jobLimits.blocks,
+  }),
+})
+export type StoredTable = Type.Static<typeof storedTableSchema>
+
+/** The whole numbers from `first` to `last`, as a table with the single column `N`. */
+const rangeSchema = Type.Object({
+  kind: Type.Literal('range'),
+  first: between(0, 1e15),
+  last: between(0, 1e15),
+})
+
+export const jobSpecSchema = Type.Object({
+  /** The unit file of a container. */
+  file: Type.String({ maxLength: jobLimits.fileBytes }),
+  /** The blobs that `file` mounts or runs. The API sets this field, and the members keep these blobs. */
+  blobs: Type.Optional(Type.Array(digest, { maxItems: 1024 })),
+  /** Absent: the job has one row without columns. */
+  table: Type.Optional(Type.Union([storedTableSchema, rangeSchema])),
+  /** Each instance gets up to this many rows, in `JANGADA_ROWS`. Absent: one row, with its columns as variables. */
+  batch: Type.Optional(between(1, jobLimits.batchRows)),
+  /** The most instances at a time. Absent: one for each processor of the ready machines. */
+  parallel: Type.Optional(between(1, jobLimits.parallel)),
+  /** The most instances that start in a second. */
+  ratePerSecond: Type.Optional(Type.Number({ minimum: 1 / 86_400, maximum: 100_000 })),
+  /** How often a row is tried before it has failed. An interruption does not count. */
+  attempts: between(1, jobLimits.attempts),
+  /**
+   * The job succeeds with up to this many failed rows, and starts no more rows once there are more. Absent: all rows
+   * run, and the job fails if any row fails.
+   */
+  failuresAllowed: Type.Optional(between(0, jobLimits.rows)),
+  /** The time limit of each attempt. */
+  timeoutMs: Type.Optional(between(1, yearMs)),
+  /** The time limit of the whole job, or of a rerun. */
+  deadlineMs: Type.Optional(between(1, yearMs)),
+  /** The job and its results are removed this long after it has ended. */
+  retentionMs: between(1000, 100 * yearMs),
+})
+export type JobSpec = Type.Static<typeof jobSpecSchema>
+
+/** The rights of the user who started a job. The leader checks each instance against them. */
+export const jobRightsSchema = Type.Object({
+  isPrivileged: Type.Boolean(),
+  limits: Type.Optional(
+    Type.Object({
+      units: Type.Optional(Type.Array(text)),
+      machines: Type.Optional(Type.Record(Type.String(), Type.Array(text))),
+    }),
+  ),
+})
+export type JobRights = Type.Static<typeof jobRightsSchema>
+
+/** `/jangada/jobs/NAME`: the job as a user wants it. Only `desired` and `round` ever change. */
+export const jobSchema = Type.Object({
+  v: version,
+  name: jobNameSchema,
+  spec: jobSpecSchema,
+  rights: jobRightsSchema,
+  createdMs: timeMs,
+  /** After `removed`, the leader deletes all records of the job, and this one last. */
+  desired: Type.Enum(['running', 'stopped', 'removed']),
+  /** From 1. A rerun begins a new round, in which all rows run that are not done. */
+  round: count,
+  /** The schedule that has created the job. */
+  schedule: Type.Optional(text),
+})
+export type JobRecord = Type.Static<typeof jobSchema>
+
+export const jobStates = ['running', 'succeeded', 'failed', 'stopped'] as const
+export type JobState = (typeof jobStates)[number]
+
+/**
+ * `/jangada/job-status/NAME`: the progress of the current round. The API writes it when a round begins. After that only
+ * the leader does, in the transactions that create instances and record results.
+ */
+export const jobStatusSchema = Type.Object({
+  v: version,
+  name: jobNameSchema,
+  round: count,
+  state: Type.Enum(jobStates),
+  /** Why the job has failed or was stopped, or why it is blocked. Otherwise empty. */
+  message: text,
+  /** Results cannot be stored, so no more rows start. */
+  isBlocked: Type.Optional(Type.Literal(true)),
+  startedMs: timeMs,
+  endedMs: Type.Optional(timeMs),
+  /** Each row before this one has a result or an instance. */
+  nextRow: count,
+  /** This field and the next four count rows. */
+  total: count,
+  /** Includes the rows of earlier rounds. */
+  done: count,
+  failed: count,
+  /** The rows of the instances that are placed on a machine. */
+  running: count,
+  /** The rows of the instances that wait for a machine, or for their next attempt. */
+  waiting: count,
+  /** This field and the next count instances, in all rounds. */
+  retries: count,
+  interruptions: count,
+  /** The size of all packs of the job. */
+  resultBytes: count,
+})
+export type JobStatusRecord = Type.Static<typeof jobStatusSchema>
+
+export const samplesMax = 120
+
+/** `/jangada/job-history/NAME`: the progress of the current round over time, for graphs and for the time left. */
+export const jobHistorySchema = Type.Object({
+  v: version,
+  round: count,
+  /** The least time between two samples. It doubles whenever the list is full. */
+  stepMs: count,
+  samples: Type.Array(Type.Object({ atMs: timeMs, running: count, done: count, failed: count }), {
+    maxItems: samplesMax,
+  }),
+})
+export type JobHistoryRecord = Type.Static<typeof jobHistorySchema>
+
+/** Ascending ranges that do not touch, each as its first and last row. */
+const rowRanges = Type.Array(Type.Tuple([rowNumber, rowNumber]))
+export type RowRanges = Type.Static<typeof rowRanges>
+
+/**
+ * `/jangada/job-packs/NAME/DIGEST`: a blob with the results of some rows. In each round, at most one pack has a result
+ * for a row.
+ */
+export const jobPackSchema = Type.Object({
+  v: version,
+  digest,
+  bytes: count,
+  round: count,
+  done: rowRanges,
+  failed: rowRanges,
+})
+export type JobPackRecord = Type.Static<typeof jobPackSchema>
+
+/** `/jangada/job-interruptions/NAME/NUMBER`: an instance has lost its machine before it had a result. It runs again. */
+export const jobInterruptionSchema = Type.Object({
+  v: version,
+  unit: text,
+  rows: rowRanges,
+  machine: hexId,
+  machineName: text,
+  atMs: timeMs,
+  /** `moved`: for any other reason, such as preemption. */
+  cause: Type.Enum(['lost', 'drained', 'moved']),
+})
+export type JobInterruptionRecord = Type.Static<typeof jobInterruptionSchema>

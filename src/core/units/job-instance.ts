@@ -1,0 +1,98 @@
+/**
+ * The section `[X-JobInstance]`. The leader appends it to the file of a job, and so makes the unit of one instance. The
+ * API refuses files with this section.
+ */
+import { type JobInstance, type JobRow, resultsPath } from '../../base/jobs.ts'
+import { valuesOfKey } from './service.ts'
+import type { ContainerUnitSpec, LocatedOption } from './types.ts'
+
+export const jobSection = 'X-JobInstance'
+export const jobSectionRefusal = `only the cluster writes the section [${jobSection}]: remove it`
+export const jobKeys = ['Job', 'Id', 'Attempt', 'Batch', 'TimeoutMs', 'Rows'] as const
+
+/** JSON in printable ASCII, which the syntax of unit files leaves unchanged. */
+export const rowsText = (rows: readonly JobRow[]): string =>
+  JSON.stringify(rows).replaceAll(
+    /[^ -~]/g,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  )
+
+/** The unit file of an instance. The lines of `jobFile` keep their numbers. */
+export function instanceFile(jobFile: string, instance: JobInstance): string {
+  const { job, id, attempt, isBatch, timeoutMs, rows } = instance
+  const lines = [
+    `[${jobSection}]`,
+    `Job=${job}`,
+    `Id=${id}`,
+    `Attempt=${attempt}`,
+    ...(isBatch ? ['Batch=true'] : []),
+    ...(timeoutMs === undefined ? [] : [`TimeoutMs=${timeoutMs}`]),
+    `Rows=${rowsText(rows)}`,
+  ]
+  // The empty line ends a last line that a backslash continues.
+  return `${jobFile}\n\n${lines.join('\n')}\n`
+}
+
+/** Undefined for a file without the section. A section that the leader cannot have written is reported. */
+export function readJobInstance(
+  options: readonly LocatedOption[],
+  report: (line: number, reason: string) => void,
+): JobInstance | undefined {
+  const first = options.find(({ section }) => section === jobSection)
+  if (first === undefined) return undefined
+  const [job, id, attempt, batch, timeoutMs, text] = jobKeys.map(
+    (key) => valuesOfKey(options, jobSection, key).at(-1)?.value,
+  )
+  const rows = parseRows(text ?? '')
+  if (job === undefined || id === undefined || rows === undefined) {
+    report(first.line, jobSectionRefusal)
+    return undefined
+  }
+  return {
+    ...{ job, id, rows, attempt: Number(attempt), isBatch: batch === 'true' },
+    timeoutMs: timeoutMs === undefined ? undefined : Number(timeoutMs),
+  }
+}
+
+function parseRows(text: string): readonly JobRow[] | undefined {
+  const isRow = ({ row, values }: JobRow): boolean =>
+    Number.isInteger(row) && Object.values(values).every((value) => typeof value === 'string')
+  try {
+    const rows = JSON.parse(text) as readonly JobRow[]
+    return rows.length > 0 && rows.every(isRow) ? rows : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** The variables of an instance. Its container gets them, and its unit file may use them. */
+export function instanceVariables(instance: JobInstance): Readonly<Record<string, string>> {
+  const { job, attempt, rows, isBatch } = instance
+  const [first] = rows
+  return {
+    ...(isBatch || first === undefined
+      ? { JANGADA_ROWS: rowsText(rows) }
+      : { ...first.values, JANGADA_ROW: String(first.row) }),
+    JANGADA_JOB: job,
+    JANGADA_ATTEMPT: String(attempt),
+    JANGADA_RESULTS: resultsPath,
+  }
+}
+
+/**
+ * The settings that an instance has in place of those of its file. The job repeats a failed instance, so the agent does
+ * not.
+ */
+export function instanceSettings(job: JobInstance, environment: ContainerUnitSpec['environment']) {
+  const variables = Object.entries(instanceVariables(job)).map(([name, text]) => ({
+    name,
+    value: [{ kind: 'text', text }] as const,
+  }))
+  return {
+    job,
+    environment: [...environment, ...variables],
+    restart: 'no',
+    remainsAfterExit: false,
+    restartsUnhealthy: false,
+  } as const
+}

@@ -1,0 +1,304 @@
+/**
+ * The instances of jobs on this machine: their results directories, their time limits, and the reports that take their
+ * results to the leader. The container and its directory stay until the leader has stored the result and deleted the
+ * unit. So the next process of the agent can send the report again.
+ */
+import type { ContainerSpec } from '../../base/container-spec.ts'
+import { describeError } from '../../base/errors.ts'
+import type { UnitName } from '../../base/ids.ts'
+import { jobLimits, resultsPath } from '../../base/jobs.ts'
+import { LastLines } from '../../base/output-lines.ts'
+import { cutText } from '../../base/text.ts'
+import type { InstanceReport } from '../../core/jobs/results.ts'
+import { isRunning } from '../../core/reconcile/history.ts'
+import { ownerOf } from '../../core/reconcile/labels.ts'
+import {
+  describeRunResult,
+  finalAfterMs,
+  isFailedPull,
+  isFailedRun,
+} from '../../core/reconcile/restart.ts'
+import type { DesiredUnit, RunResult, UnitHistory } from '../../core/reconcile/types.ts'
+import { instanceVariables } from '../../core/units/job-instance.ts'
+import type { ContainerUnitSpec } from '../../core/units/types.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { ContainerFacts, Containers } from '../../ports/containers.ts'
+import type { Log } from '../../ports/log.ts'
+import type { ResultDirectories } from '../../ports/result-directories.ts'
+
+/** How often the agent checks the size of a running instance's results. */
+const checkEveryMs = 2000
+/** How often the agent asks whether the leader still has a report that is not stored yet. */
+const askEveryMs = 2000
+const retryMs = 250
+/** An instance has failed when its image could not be pulled this many times. */
+const pullsMax = 3
+const outputLinesMax = 1000
+const outputTimeoutMs = 5000
+
+const tooLargeText =
+  `its results exceed ${jobLimits.resultBytes / 2 ** 20} MiB, ${jobLimits.resultEntries} files, ` +
+  'or 512 characters in a path: write large files to a volume or to a server'
+
+/** The leader, as an agent reaches it. Both methods reject while there is none. */
+export interface JobReports {
+  send(report: InstanceReport): Promise<void>
+  /** False if the leader has the report already, or no longer has the instance. */
+  isNeeded(instance: Pick<InstanceReport, 'unit' | 'hash'>): Promise<boolean>
+}
+
+export interface JobInstancesOptions {
+  readonly containers: Pick<Containers, 'logs' | 'stop' | 'sendSignal'>
+  readonly resultDirectories: ResultDirectories
+  readonly jobReports: JobReports
+  readonly specOf: (unit: UnitName, hash: string) => ContainerUnitSpec | undefined
+  /** Hides the unit's secrets in its output. */
+  readonly hide: (unit: UnitName, text: string) => string
+  readonly clock: Clock
+  readonly log: Log
+  readonly signal: AbortSignal
+}
+
+/** One run of an instance: its container while it runs, or its report after that. */
+interface Activity {
+  readonly key: string
+  readonly abort: AbortController
+}
+
+interface Instance {
+  readonly unit: UnitName
+  readonly hash: string
+  readonly spec: ContainerUnitSpec
+}
+
+export class JobInstances {
+  readonly #options: JobInstancesOptions
+  /** By the hash of the unit's file, which is also the name of its directory. No two instances have the same hash. */
+  readonly #activities = new Map<string, Activity>()
+  /** The directories that may exist. */
+  readonly #directories = new Set<string>()
+  #hasListed = false
+
+  constructor(options: JobInstancesOptions) {
+    this.#options = options
+    options.signal.addEventListener('abort', () => this.#endAllBut(new Set()), { once: true })
+  }
+
+  /** Gives the container of an instance its variables and an empty results directory. Other units stay as they are. */
+  async addTo(
+    container: ContainerSpec,
+    { job }: ContainerUnitSpec,
+    hash: string,
+  ): Promise<ContainerSpec> {
+    if (job === undefined) return container
+    const Source = await this.#options.resultDirectories.create(hash)
+    this.#directories.add(hash)
+    const variables = instanceVariables(job)
+    const { Env = [], HostConfig = {} } = container
+    return {
+      ...container,
+      Env: [
+        ...Env.filter((line) => !Object.hasOwn(variables, line.split('=', 1)[0] ?? '')),
+        ...Object.entries(variables).map(([name, value]) => `${name}=${value}`),
+      ],
+      HostConfig: {
+        ...HostConfig,
+        Mounts: [...(HostConfig.Mounts ?? []), { Type: 'bind', Source, Target: resultsPath }],
+      },
+    }
+  }
+
+  /** Call this after each reconciliation for which the engine has answered. */
+  update(
+    desired: readonly DesiredUnit[],
+    containers: readonly ContainerFacts[],
+    histories: ReadonlyMap<UnitName, UnitHistory>,
+  ): void {
+    const active = new Set<string>()
+    for (const { name: unit, hash } of desired) {
+      const [spec, history] = [this.#options.specOf(unit, hash), histories.get(unit)]
+      if (spec?.job === undefined || history?.hash !== hash) continue
+      if (this.#follow({ unit, hash, spec }, history, containers)) active.add(hash)
+    }
+    this.#endAllBut(active)
+    this.#removeUnusedDirectories(desired, containers)
+  }
+
+  /** Returns false if the instance neither runs nor has ended. */
+  #follow(
+    instance: Instance,
+    { running, lastRun, shortRuns }: UnitHistory,
+    containers: readonly ContainerFacts[],
+  ): boolean {
+    const find = (id: string) => containers.find((each) => each.id === id)
+    const current = running && find(running.containerId)
+    if (current !== undefined && isRunning(current)) {
+      this.#begin(instance, current.id, (signal) => this.#enforceLimits(instance, current, signal))
+      return true
+    }
+    const result = lastRun?.result
+    if (result === undefined || (isFailedPull(result) && shortRuns < pullsMax)) return false
+    const exited = result.kind === 'exited' ? find(result.containerId) : undefined
+    const key = `report ${result.kind === 'exited' ? result.containerId : ''}`
+    this.#begin(instance, key, (signal) => this.#report(instance, result, exited, signal))
+    return true
+  }
+
+  #begin({ hash }: Instance, key: string, run: (signal: AbortSignal) => Promise<void>): void {
+    const before = this.#activities.get(hash)
+    if (before?.key === key) return
+    before?.abort.abort()
+    const abort = new AbortController()
+    this.#activities.set(hash, { key, abort })
+    void run(abort.signal)
+  }
+
+  #endAllBut(active: ReadonlySet<string>): void {
+    for (const [hash, { abort }] of this.#activities) {
+      if (active.has(hash)) continue
+      abort.abort()
+      this.#activities.delete(hash)
+    }
+  }
+
+  /** Stops the container when its time is up, or when its results are too large. Never rejects. */
+  async #enforceLimits(
+    { unit, hash, spec }: Instance,
+    container: ContainerFacts,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { clock, containers, resultDirectories, log } = this.#options
+    const ranMs = Math.max(0, clock.wallMs() - (container.startedAtMs ?? Infinity))
+    const deadlineMs = clock.monotonicMs() + (spec.job?.timeoutMs ?? Infinity) - ranMs
+    const leftMs = (): number => deadlineMs - clock.monotonicMs()
+    for (;;) {
+      await sleep(clock, Math.max(retryMs, Math.min(checkEveryMs, leftMs())), signal)
+      if (signal.aborted) return
+      try {
+        const stop = ownerOf(container)?.stop
+        if (leftMs() <= 0) await containers.stop(container.id, stop?.signal, stop?.graceMs, signal)
+        else if (await resultDirectories.isTooLarge(hash)) {
+          await containers.sendSignal(container.id, 'SIGKILL')
+        }
+      } catch (error) {
+        log.debug('cannot enforce the limits of an instance', { unit, cause: describeError(error) })
+      }
+    }
+  }
+
+  /** Sends the report, and sends it again whenever the leader lacks it, until `signal` aborts. Never rejects. */
+  async #report(
+    instance: Instance,
+    result: RunResult,
+    container: ContainerFacts | undefined,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { clock, jobReports, log } = this.#options
+    const { unit, hash } = instance
+    // A shutdown of the machine may have sent the signal. This process then ends too, and the row runs again.
+    const isKilled = result.kind === 'exited' && result.exitCode > 128
+    if (isKilled && !hasTimedOut(instance, container)) await sleep(clock, finalAfterMs, signal)
+    for (let isFirst = true; !signal.aborted; isFirst = false) {
+      let pauseMs = askEveryMs
+      try {
+        if (isFirst || (await jobReports.isNeeded({ unit, hash }))) {
+          const report = await this.#collect(instance, result, container)
+          if (!signal.aborted) await jobReports.send(report)
+        }
+      } catch (error) {
+        log.debug('cannot report the result of an instance', { unit, cause: describeError(error) })
+        pauseMs = retryMs
+      }
+      await sleep(clock, pauseMs, signal)
+    }
+  }
+
+  async #collect(
+    instance: Instance,
+    result: RunResult,
+    container: ContainerFacts | undefined,
+  ): Promise<InstanceReport> {
+    const { unit, hash, spec } = instance
+    const finishedMs = container?.finishedAtMs ?? this.#options.clock.wallMs()
+    const [{ files, problem }, output] = await Promise.all([
+      result.kind === 'exited' ? this.#readFiles(hash) : { files: [], problem: undefined },
+      container === undefined ? '' : this.#readOutput(unit, container.id),
+    ])
+    const timeout = `it has not finished within ${(spec.job?.timeoutMs ?? 0) / 1000} s`
+    const isFailed = result.kind !== 'exited' || isFailedRun(result, spec.container.ignoreFailure)
+    const failure =
+      problem ??
+      (hasTimedOut(instance, container) ? timeout : isFailed ? describeRunResult(result) : '')
+    return {
+      ...{ unit, hash, files, output, failure: cutText(failure, 1024) },
+      exitCode: result.kind === 'exited' ? result.exitCode : null,
+      startedMs: container?.startedAtMs ?? finishedMs,
+      finishedMs,
+    }
+  }
+
+  async #readFiles(
+    hash: string,
+  ): Promise<{ files: InstanceReport['files']; problem: string | undefined }> {
+    try {
+      const files = await this.#options.resultDirectories.read(hash)
+      return { files: [...(files ?? [])], problem: files ? undefined : tooLargeText }
+    } catch (error) {
+      return { files: [], problem: `its results cannot be read: ${describeError(error)}` }
+    }
+  }
+
+  /** The output is empty if the engine cannot provide it, for example with `--log-driver none`. */
+  async #readOutput(unit: UnitName, id: string): Promise<string> {
+    const { containers, clock, log, hide } = this.#options
+    const timeout = new AbortController()
+    const timer = clock.after(outputTimeoutMs, () => timeout.abort())
+    const last = new LastLines(outputLinesMax, Infinity)
+    try {
+      const options = { tail: outputLinesMax, follow: false }
+      for await (const lines of containers.logs(id, options, timeout.signal)) {
+        // Hide secrets before a line is cut, because a part of a secret would not be recognised.
+        const cut = (text: string): string => hide(unit, text).slice(-jobLimits.outputLength)
+        last.add(lines.map((line) => ({ ...line, text: cut(line.text) })))
+      }
+    } catch (error) {
+      log.debug('cannot read the output of an instance', { unit, cause: describeError(error) })
+    } finally {
+      timer.cancel()
+    }
+    const text = hide(unit, last.lines.map((line) => `${line.text}\n`).join(''))
+    return text.slice(-jobLimits.outputLength).toWellFormed()
+  }
+
+  #removeUnusedDirectories(
+    desired: readonly DesiredUnit[],
+    containers: readonly ContainerFacts[],
+  ): void {
+    const { resultDirectories, log } = this.#options
+    const warn = (error: unknown): void =>
+      log.warn('cannot remove the results directory of an instance', {
+        cause: describeError(error),
+      })
+    if (!this.#hasListed) {
+      this.#hasListed = true
+      resultDirectories.list().then((names) => {
+        for (const name of names) this.#directories.add(name)
+      }, warn)
+    }
+    if (this.#directories.size === 0) return
+    const used = new Set([
+      ...desired.map(({ hash }) => hash),
+      ...containers.map((container) => ownerOf(container)?.hash),
+    ])
+    for (const name of this.#directories.difference(used)) {
+      this.#directories.delete(name)
+      resultDirectories.remove(name).catch(warn)
+    }
+  }
+}
+
+function hasTimedOut({ spec }: Instance, container: ContainerFacts | undefined): boolean {
+  const { startedAtMs, finishedAtMs } = container ?? {}
+  if (startedAtMs === undefined || finishedAtMs === undefined) return false
+  return finishedAtMs - startedAtMs >= (spec.job?.timeoutMs ?? Infinity)
+}

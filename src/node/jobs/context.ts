@@ -1,0 +1,24 @@
+/** The dependencies of the leader's job controller. */
+import type { JobRights } from '../../core/records/job-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { ParsedFile } from '../../core/units/privileged-settings.ts'
+import type { Blobs } from '../blobs/blobs.ts'
+import type { StoreAccess } from '../replica/store-access.ts'
+import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
+
+export type JobBlobs = Pick<Blobs, 'receive' | 'replicate' | 'read'>
+
+export interface JobsContext extends Omit<ControllerContext, 'store'> {
+  readonly store: Pick<StoreAccess, 'range' | 'watch' | 'transact'>
+  readonly leaderTerm: LeaderTerm
+  readonly blobs: JobBlobs
+  /** The machine of the leader. */
+  readonly machineId: string
+  readonly machine: (id: string) => MachineRecord | undefined
+  /** The processors of all machines that take new units. */
+  readonly processors: () => number
+  /** The number of members whose machines are ready. */
+  readonly readyMembers: () => number
+  /** Throws JGD_FORBIDDEN if a user with these rights may not submit the file. */
+  readonly requireMaySubmit: (rights: JobRights, parsed: ParsedFile) => void
+}

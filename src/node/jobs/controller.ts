@@ -1,0 +1,247 @@
+/** The leader's job controller: runs the current round of each job, and removes jobs whose retention time is over. */
+import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import { jobNameOf } from '../../base/jobs.ts'
+import type { InstanceReport } from '../../core/jobs/results.ts'
+import type { JobRecord, JobStatusRecord } from '../../core/records/job-schemas.ts'
+import * as keyspace from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import { maxKeysDeletedTogether, type Operation } from '../../core/store/types.ts'
+import { sleep, type Timer } from '../../ports/clock.ts'
+import { putEvent } from '../cluster-state/events.ts'
+import { follow, startFollowing } from '../cluster-state/follow.ts'
+import { readRecord, unchanged } from '../cluster-state/record-access.ts'
+import { ChangeTrackingView } from '../cluster-state/record-view.ts'
+import type { JobsContext } from './context.ts'
+import { jobEvent } from './events.ts'
+import { InstancePlacements } from './instances.ts'
+import { sumOf } from './pack-writer.ts'
+import { Round, type RoundOptions } from './round.ts'
+
+/** The results of all jobs that may wait in the leader's memory. Further ones wait on their machines. */
+const queuedBytesMax = 64 * 2 ** 20
+const retryMs = 500
+/** The longest wait for a time on the wall clock, which may be changed meanwhile. */
+const waitMsMax = 60_000
+/** Within this time after its election, a leader finds out whether its own clock is wrong. */
+const clockCheckMs = 30_000
+
+export class JobController {
+  readonly #context: JobsContext
+  readonly #jobs = new ChangeTrackingView(keyspace.jobs, () => this.#jobsChanged())
+  readonly #keepers = new Map<string, JobKeeper>()
+  /** The keepers whose job runs. */
+  readonly #active = new Set<JobKeeper>()
+  readonly #placements = new InstancePlacements(
+    (name) => this.#keepers.has(name),
+    (job, unit) => this.#keepers.get(job)?.placementsChanged(unit),
+  )
+  /** Undefined until a job runs. A cluster without jobs does not follow its placements a second time. */
+  #placementsListed: Promise<void> | undefined
+
+  constructor(context: JobsContext) {
+    this.#context = context
+  }
+
+  /** Runs until the leader's term ends. */
+  start(): void {
+    const { signal } = this.#context.leaderTerm
+    void follow({ ...this.#context, range: keyspace.jobs.range, copy: this.#jobs, signal })
+  }
+
+  needsReport(key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
+    return this.#hasRoomForReports && this.#roundOf(key.unit)?.needsReport(key) === true
+  }
+
+  /** Takes the report into memory. Throws JGD_OVERLOADED when there is no room, or the job is not loaded yet. */
+  receive(machine: string, report: InstanceReport): void {
+    const round = this.#roundOf(report.unit)
+    if (round === undefined || !this.#hasRoomForReports) {
+      throw new JangadaError('JGD_OVERLOADED', 'the leader cannot take the result now')
+    }
+    round.receive(machine, report)
+  }
+
+  #roundOf(unit: string): Round | undefined {
+    return this.#keepers.get(jobNameOf(unit) ?? '')?.round
+  }
+
+  get #hasRoomForReports(): boolean {
+    return sumOf(this.#active, ({ round }) => round?.queuedBytes ?? 0) < queuedBytesMax
+  }
+
+  #jobsChanged(): void {
+    const changed: JobKeeper[] = []
+    for (const key of this.#jobs.takeChangedKeys()) {
+      const [name] = keyspace.jobs.partsOf(key)
+      const job = this.#jobs.get(name)
+      let keeper = this.#keepers.get(name)
+      if (keeper !== undefined && keeper.job.createRevision !== job?.createRevision) {
+        keeper.stop()
+        this.#keepers.delete(name)
+        keeper = undefined
+      }
+      if (job === undefined) continue
+      keeper ??= new JobKeeper(this.#context, job, this.#keeperOptions)
+      keeper.job = job
+      this.#keepers.set(name, keeper)
+      changed.push(keeper)
+    }
+    for (const keeper of changed) keeper.requestStep()
+  }
+
+  get #keeperOptions(): KeeperOptions {
+    const { signal } = this.#context.leaderTerm
+    const following = { range: keyspace.placements.range, copy: this.#placements, signal }
+    return {
+      placements: this.#placements,
+      followPlacements: () =>
+        (this.#placementsListed ??= startFollowing({ ...this.#context, ...following }).listed),
+      storedBytes: () => sumOf(this.#keepers.values(), ({ status }) => status?.resultBytes ?? 0),
+      active: this.#active,
+    }
+  }
+}
+
+interface KeeperOptions extends Omit<RoundOptions, 'onChange'> {
+  /** Resolves when `placements` is complete. */
+  readonly followPlacements: () => Promise<void>
+  readonly active: Set<JobKeeper>
+}
+
+/** Looks after one job, from its creation to its removal. */
+class JobKeeper {
+  job: Stored<JobRecord>
+  /** Undefined until it is read, and after an error. */
+  status: JobStatusRecord | undefined
+  /** Defined while the job runs, once it is loaded. */
+  round: Round | undefined
+  readonly #context: JobsContext
+  readonly #options: KeeperOptions
+  readonly #task = new CoalescedTask(() => this.#run())
+  #timer: Timer | undefined
+  #isStopped = false
+
+  constructor(context: JobsContext, job: Stored<JobRecord>, options: KeeperOptions) {
+    this.#context = context
+    this.job = job
+    this.#options = options
+  }
+
+  requestStep(): void {
+    this.#task.request()
+  }
+
+  placementsChanged(unit: string): void {
+    if (this.round === undefined) return
+    this.round.placementsChanged(unit)
+    this.requestStep()
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#timer?.cancel()
+    this.#setRound(undefined)
+  }
+
+  #setRound(round: Round | undefined): void {
+    this.round = round
+    if (round === undefined) this.#options.active.delete(this)
+    else this.#options.active.add(this)
+  }
+
+  async #run(): Promise<void> {
+    const { clock, log, leaderTerm } = this.#context
+    this.#timer?.cancel()
+    if (this.#isStopped || leaderTerm.signal.aborted) return
+    try {
+      const delayMs = (await this.#step()) - clock.monotonicMs()
+      const waitMs = Math.max(0, Math.min(waitMsMax, delayMs))
+      this.#timer = clock.after(waitMs, () => this.requestStep())
+    } catch (error) {
+      this.#setRound(undefined)
+      this.status = undefined
+      if (leaderTerm.signal.aborted) return
+      log.warn('loading a job again', { job: this.job.value.name, cause: describeError(error) })
+      await sleep(clock, retryMs, leaderTerm.signal)
+      this.requestStep()
+    }
+  }
+
+  /** Resolves with the monotonic time of the next step. */
+  async #step(): Promise<number> {
+    const { job } = this
+    if (this.status?.round !== job.value.round) {
+      // The read is linearizable, because a write whose outcome was unknown may not be applied yet.
+      this.status = (await readRecord(this.#context.store, keyspace.jobStatuses, job.value.name))
+        ?.value
+    }
+    if (this.status?.round !== job.value.round) return Infinity
+    if (this.status.state === 'running') {
+      const round = this.round ?? (await this.#load(job, this.status))
+      const nextMs = await round.step(job.value)
+      this.status = round.status
+      if (round.status.state === 'running') return nextMs
+      this.#setRound(undefined)
+    }
+    if (job.value.desired !== 'removed') return this.#expire(job, this.status)
+    await this.#remove(job)
+    return Infinity
+  }
+
+  async #load(job: Stored<JobRecord>, status: JobStatusRecord): Promise<Round> {
+    await this.#options.followPlacements()
+    const onChange = (): void => this.requestStep()
+    const round = await Round.load(this.#context, job, status, { ...this.#options, onChange })
+    this.#setRound(round)
+    return round
+  }
+
+  /** Marks the job for removal once its retention time is over. A leader whose clock is wrong removes nothing. */
+  async #expire(job: Stored<JobRecord>, { endedMs = Infinity }: JobStatusRecord): Promise<number> {
+    const { store, clock, leaderTerm, machine, machineId } = this.#context
+    const { name, spec } = job.value
+    const dueMs = Math.max(
+      clock.monotonicMs() + endedMs + spec.retentionMs - clock.wallMs(),
+      leaderTerm.electedMs + clockCheckMs,
+    )
+    if (clock.monotonicMs() < dueMs) return dueMs
+    if (machine(machineId)?.conditions?.some(({ type }) => type === 'ClockInSync')) return Infinity
+    const message = `the job ${name} and its results are removed, because its retention time is over`
+    const event = jobEvent(name, { kind: 'job.expired', severity: 'info', message })
+    await store.transact({
+      compare: [unchanged(job.key, job)],
+      then: [
+        keyspace.jobs.put({ ...job.value, desired: 'removed' }, name),
+        putEvent(this.#context, event),
+      ],
+      otherwise: [],
+      term: leaderTerm.term,
+    })
+    return Infinity
+  }
+
+  /** Deletes the records of a job that has no instances. The members then remove its blobs as unused. */
+  async #remove(job: Stored<JobRecord>): Promise<void> {
+    const { store, leaderTerm } = this.#context
+    const { name } = job.value
+    const commit = (then: readonly Operation[]) =>
+      store.transact({
+        compare: [unchanged(job.key, job)],
+        then,
+        otherwise: [],
+        term: leaderTerm.term,
+      })
+    for (const kind of [keyspace.jobPacks, keyspace.jobInterruptions]) {
+      const range = { ...kind.under(name), keysOnly: true, limit: maxKeysDeletedTogether / 5 }
+      for (;;) {
+        const last = (await store.range(range, 'local')).items.at(-1)
+        if (last === undefined) break
+        const deletion = { kind: 'delete', key: range.key, rangeEnd: `${last.key}\0` } as const
+        if (!(await commit([deletion])).succeeded) return
+      }
+    }
+    const kinds = [keyspace.jobHistories, keyspace.jobStatuses, keyspace.jobs]
+    await commit(kinds.map((kind) => ({ kind: 'delete', key: kind.key(name) })))
+  }
+}

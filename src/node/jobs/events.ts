@@ -1,0 +1,31 @@
+/** The events about jobs. Instances cause none, because a million of them would displace all other events. */
+import type { JobStatusRecord } from '../../core/records/job-schemas.ts'
+import type { NewEvent } from '../cluster-state/events.ts'
+
+/** Events name a job by the template of its instances, so that tokens that are limited to them see the events. */
+export const jobEvent = (
+  job: string,
+  event: Pick<NewEvent, 'kind' | 'severity' | 'message'>,
+): NewEvent => ({ ...event, unit: `${job}@.service` })
+
+/** The events for a change of a job's status. */
+export function eventsBetween(
+  before: JobStatusRecord,
+  after: JobStatusRecord,
+): readonly NewEvent[] {
+  const { name, state, message, done, total } = after
+  const event = (kind: string, severity: NewEvent['severity'], text: string) => [
+    jobEvent(name, { kind: `job.${kind}`, severity, message: `the job ${name} ${text}` }),
+  ]
+  const counts = `${done} of ${total} ${total === 1 ? 'row is' : 'rows are'} done`
+  if (state === 'succeeded') return event(state, 'info', `has succeeded: ${counts}`)
+  if (state === 'stopped') return event(state, 'info', `has stopped: ${counts}`)
+  if (state === 'failed') {
+    const next = `For the reasons, run "jangada job status ${name}"`
+    return event(state, 'warning', `has failed, because ${message}: ${counts}. ${next}`)
+  }
+  if (after.isBlocked === before.isBlocked) return []
+  return after.isBlocked
+    ? event('blocked', 'alarm', `starts no more rows, because ${message}`)
+    : event('unblocked', 'info', 'starts rows again')
+}

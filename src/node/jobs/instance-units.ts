@@ -1,0 +1,62 @@
+/** Converts between the instances of a job and the records of their units. */
+import { describeError } from '../../base/errors.ts'
+import type { JobInstance } from '../../base/jobs.ts'
+import { binaryFeatureLevel } from '../../core/records/features.ts'
+import type { JobRecord, JobSpec } from '../../core/records/job-schemas.ts'
+import { units } from '../../core/records/keyspace.ts'
+import { prefixEnd } from '../../core/records/record.ts'
+import type { UnitRecord } from '../../core/records/schemas.ts'
+import { parseContainerUnit } from '../../core/units/container-unit.ts'
+import { instanceFile } from '../../core/units/job-instance.ts'
+import { parseOptions, unitHash } from '../../core/units/options.ts'
+import type { KeyRange } from '../cluster-state/follow.ts'
+import type { JobsContext } from './context.ts'
+
+/** The keys of all units whose names an instance of the job could have, and of a few others. */
+export function instanceRange(job: string): KeyRange {
+  const key = `${units.prefix}${job}@`
+  return { key, rangeEnd: prefixEnd(key) }
+}
+
+/** The first attempt at `rows`. */
+export const firstAttempt = (
+  { name, spec }: { readonly name: string; readonly spec: JobSpec },
+  id: string,
+  rows: JobInstance['rows'],
+): JobInstance => ({
+  ...{ job: name, id, attempt: 1, rows },
+  ...{ isBatch: spec.batch !== undefined, timeoutMs: spec.timeoutMs },
+})
+
+/** The record of an instance's unit. It does not check the file. */
+export function unitOf(
+  { file: jobFile }: JobSpec,
+  name: string,
+  instance: JobInstance,
+  state: Pick<UnitRecord, 'desired' | 'submittedMs'>,
+): UnitRecord {
+  const file = instanceFile(jobFile, instance)
+  const hash = unitHash(parseOptions(file).options)
+  return { v: 1, name, file, hash, ...state, acceptedLevel: binaryFeatureLevel }
+}
+
+/**
+ * Why this unit must not run. The values of a row become words of the `docker run` line. So each instance is checked like
+ * a file that the job's owner has submitted.
+ */
+export function findUnitProblem(
+  { requireMaySubmit }: Pick<JobsContext, 'requireMaySubmit'>,
+  { rights }: JobRecord,
+  { name, file }: UnitRecord,
+): string | undefined {
+  const parsed = parseContainerUnit(name, file)
+  if (!parsed.ok) {
+    return parsed.problems.map(({ line, reason }) => `line ${line}: ${reason}`).join('; ')
+  }
+  try {
+    requireMaySubmit(rights, parsed)
+    return undefined
+  } catch (error) {
+    return describeError(error)
+  }
+}

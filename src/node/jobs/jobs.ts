@@ -1,0 +1,104 @@
+/** Connects the agents of all machines to the job controller, wherever the leader is. */
+import * as Type from 'typebox'
+import { JangadaError } from '../../base/errors.ts'
+import { jobLimits } from '../../base/jobs.ts'
+import { type InstanceReport, instanceReportSchema } from '../../core/jobs/results.ts'
+import type { JobReports } from '../agent/job-instances.ts'
+import { checker } from '../replica/wire-schemas.ts'
+import type { CallMethods } from '../wire/calls.ts'
+import type { PeerConnections } from '../wire/peer-connections.ts'
+import type { JobsContext } from './context.ts'
+import { JobController } from './controller.ts'
+import { sumOf } from './pack-writer.ts'
+
+const askTimeoutMs = 2000
+const sendTimeoutMs = 30_000
+/** A larger report gets a connection of its own, so that it does not delay heartbeats. */
+const sharedStreamBytesMax = 64 * 1024
+
+const checkReport = checker(instanceReportSchema)
+const checkKey = checker(Type.Pick(instanceReportSchema, ['unit', 'hash']))
+
+const fileBytesOf = ({ files }: InstanceReport): number => sumOf(files, ({ bytes }) => bytes.length)
+
+export interface JobsOptions {
+  readonly machineId: string
+  /** Rejects with JGD_NO_QUORUM. */
+  readonly leaderMachine: () => Promise<string>
+  readonly connections: () => Pick<PeerConnections, 'callStreamTo' | 'openTransferTo'>
+}
+
+export class Jobs implements JobReports {
+  readonly #options: JobsOptions
+  /** Defined while this machine leads. */
+  #controller: JobController | undefined
+
+  constructor(options: JobsOptions) {
+    this.#options = options
+  }
+
+  /** Runs the controller until the leader's term ends. */
+  lead(context: JobsContext): void {
+    const controller = new JobController(context)
+    this.#controller = controller
+    context.leaderTerm.signal.addEventListener('abort', () => (this.#controller = undefined))
+    controller.start()
+  }
+
+  async send(report: InstanceReport): Promise<void> {
+    const { machineId, leaderMachine, connections } = this.#options
+    const leader = await leaderMachine()
+    if (leader === machineId) return this.#leading.receive(machineId, report)
+    const isLarge = fileBytesOf(report) > sharedStreamBytesMax
+    const calls = await (isLarge
+      ? connections().openTransferTo(leader)
+      : connections().callStreamTo(leader))
+    try {
+      await calls.call('job.report', report, sendTimeoutMs)
+    } finally {
+      if (isLarge) calls.close()
+    }
+  }
+
+  async isNeeded(key: Pick<InstanceReport, 'unit' | 'hash'>): Promise<boolean> {
+    const { machineId, leaderMachine, connections } = this.#options
+    const leader = await leaderMachine()
+    if (leader === machineId) return this.#leading.needsReport(key)
+    const calls = await connections().callStreamTo(leader)
+    return (await calls.call('job.needsReport', key, askTimeoutMs)) === true
+  }
+
+  methods(): CallMethods {
+    return {
+      calls: new Map<string, CallMethod>([
+        [
+          'job.report',
+          async (body, { peer }) => {
+            this.#leading.receive(peer.machineId, requireReport(body))
+            return {}
+          },
+        ],
+        ['job.needsReport', async (body) => this.#leading.needsReport(checkKey(body))],
+      ]),
+      streamingCalls: new Map(),
+    }
+  }
+
+  get #leading(): JobController {
+    if (this.#controller !== undefined) return this.#controller
+    throw new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')
+  }
+}
+
+type CallMethod = NonNullable<ReturnType<CallMethods['calls']['get']>>
+
+/** Throws JGD_BAD_REQUEST. */
+function requireReport(body: unknown): InstanceReport {
+  const report = checkReport(body)
+  const hasBytes = report.files.every(({ bytes }) => bytes instanceof Uint8Array)
+  if (!hasBytes || fileBytesOf(report) > jobLimits.resultBytes) {
+    throw new JangadaError('JGD_BAD_REQUEST', 'the files of the report are invalid or too large')
+  }
+  // The schema allows unknown fields, which must not reach a pack.
+  return { ...report, files: report.files.map(({ name, bytes }) => ({ name, bytes })) }
+}

@@ -1,0 +1,101 @@
+/** Packs are the blobs that hold results. A pack is a sequence of `RowResult`s in MessagePack, so packs can be concatenated. */
+import { Packr } from 'msgpackr'
+import { concat } from '../../base/bytes.ts'
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import type { RowResult } from '../../core/jobs/results.ts'
+import { packOfEachRow } from '../../core/jobs/rows.ts'
+import type { JobPackRecord, JobStatusRecord } from '../../core/records/job-schemas.ts'
+import { jobPacks } from '../../core/records/keyspace.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import type { RecordReader } from '../cluster-state/record-access.ts'
+import type { JobBlobs } from './context.ts'
+import { readBlob } from './tables.ts'
+
+/** The packs that one reader keeps in memory. */
+const cacheBytesMax = 64 * 2 ** 20
+
+const packr = new Packr({ useRecords: false })
+
+export const encodeResults = (results: readonly RowResult[]): Uint8Array =>
+  concat(results.map((result) => packr.pack(result)))
+
+export const readPack = (
+  blobs: Pick<JobBlobs, 'read'>,
+  { digest, bytes }: JobPackRecord,
+  signal: AbortSignal,
+): Promise<Uint8Array> => readBlob(blobs, { digest, bytesMax: bytes }, signal)
+
+export interface ResultsContext {
+  readonly store: RecordReader
+  readonly blobs: Pick<JobBlobs, 'read'>
+  readonly clock: Clock
+}
+
+/**
+ * Yields the result of each row that has one, in the order of the rows. It works on any node that may read the store,
+ * and while the job runs. Throws JGD_NOT_FOUND if no member that answers has a pack.
+ */
+export async function* readResults(
+  { store, blobs, clock }: ResultsContext,
+  { name, total }: Pick<JobStatusRecord, 'name' | 'total'>,
+  signal: AbortSignal,
+): AsyncGenerator<RowResult> {
+  const stored = await listRecords(store, jobPacks, 'linearizable', { under: [name] })
+  const packs = stored.map(({ value }) => value)
+  const cache = new PackCache(blobs)
+  const slices = new TimeSlices(clock)
+  for (const [row, index] of packOfEachRow(total, packs).entries()) {
+    const pack = packs[index]
+    if (pack === undefined) continue
+    const result = await cache.take(pack, row, signal).catch((error: unknown) => {
+      throw isJangadaError(error, 'JGD_NOT_FOUND') ? missingResultError(name, row) : error
+    })
+    if (result !== undefined) yield result
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+}
+
+const missingResultError = (job: string, row: number): JangadaError =>
+  new JangadaError('JGD_NOT_FOUND', `no member has the result of row ${row} of the job ${job}`, {
+    hint: 'bring back the members that are down: see "jangada members". A snapshot contains no results',
+  })
+
+/** Rows finish roughly in order, so a few packs at a time have all the next rows. */
+class PackCache {
+  readonly #blobs: Pick<JobBlobs, 'read'>
+  /** The results that were not taken yet, by row. The oldest pack comes first. */
+  readonly #packs = new Map<JobPackRecord, Map<number, RowResult>>()
+  /** Invariant: the sum of `bytes` of the keys of `#packs`. */
+  #bytes = 0
+
+  constructor(blobs: Pick<JobBlobs, 'read'>) {
+    this.#blobs = blobs
+  }
+
+  /** Each call must ask for a higher row than the one before. */
+  async take(pack: JobPackRecord, row: number, signal: AbortSignal) {
+    const results = this.#packs.get(pack) ?? (await this.#load(pack, row, signal))
+    const result = results.get(row)
+    results.delete(row)
+    if (results.size === 0) this.#drop(pack)
+    return result
+  }
+
+  async #load(pack: JobPackRecord, fromRow: number, signal: AbortSignal) {
+    const all = packr.unpackMultiple(await readPack(this.#blobs, pack, signal)) as RowResult[]
+    for (const oldest of this.#packs.keys()) {
+      if (this.#bytes + pack.bytes <= cacheBytesMax) break
+      this.#drop(oldest)
+    }
+    const results = new Map(all.flatMap((each) => (each.row < fromRow ? [] : [[each.row, each]])))
+    this.#packs.set(pack, results)
+    this.#bytes += pack.bytes
+    return results
+  }
+
+  #drop(pack: JobPackRecord): void {
+    if (this.#packs.delete(pack)) this.#bytes -= pack.bytes
+  }
+}

@@ -1,0 +1,474 @@
+/**
+ * Runs one round of a job on the leader: turns rows into instances, and the reports of instances into results.
+ *
+ * Each step changes the state in memory, and commits the same changes in one transaction. After an error the caller
+ * drops this object and loads a new one, as a new leader does. Only reports are lost then, and agents repeat them.
+ */
+import { describeError, isJangadaError } from '../../base/errors.ts'
+import { instanceName, type JobInstance, jobLimits, type JobRow } from '../../base/jobs.ts'
+import { sameJson } from '../../base/same-json.ts'
+import { cutText } from '../../base/text.ts'
+import { freeSlots, StartRate } from '../../core/jobs/pace.ts'
+import { emptyHistory, type Ending, endingOf, withSample } from '../../core/jobs/progress.ts'
+import { type InstanceReport, outcomeOf, retryDelayMs } from '../../core/jobs/results.ts'
+import { FinishedRows, toRanges } from '../../core/jobs/rows.ts'
+import {
+  type JobHistoryRecord,
+  type JobPackRecord,
+  type JobRecord,
+  type JobStatusRecord,
+  samplesMax,
+} from '../../core/records/job-schemas.ts'
+import * as keyspace from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import { textMax, type UnitRecord } from '../../core/records/schemas.ts'
+import type { Compare, Operation } from '../../core/store/types.ts'
+import { readJobInstance, rowsText } from '../../core/units/job-instance.ts'
+import { parseOptions } from '../../core/units/options.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { putEvent } from '../cluster-state/events.ts'
+import { listAll, listRecords } from '../cluster-state/follow.ts'
+import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
+import type { JobsContext } from './context.ts'
+import { eventsBetween } from './events.ts'
+import { findUnitProblem, firstAttempt, instanceRange, unitOf } from './instance-units.ts'
+import { type Instance, type InstancePlacements, Instances } from './instances.ts'
+import { PackWriter, type StoredBatch, sumOf } from './pack-writer.ts'
+import { TableReader } from './tables.ts'
+
+/** A step adds no more work to a transaction that has this many operations or bytes. */
+const stepLimits = { operations: 256, bytes: 512 * 1024 }
+/** Results are collected for this long before they are stored, or for the shorter time while instances wait for capacity. */
+const packDelayMs = { usual: 1000, scarce: 200 }
+/** A status in which only `running` and `waiting` have changed is written at most this often. */
+const countsEveryMs = 500
+/** How often the instances in memory are compared with the store, from which somebody may have deleted one. */
+const verifyEveryMs = 10_000
+const tableRetryMs = 5000
+
+export interface RoundOptions {
+  readonly placements: Pick<InstancePlacements, 'of'>
+  /** The size of the packs of all jobs. */
+  readonly storedBytes: () => number
+  /** Asks for another step. */
+  readonly onChange: () => void
+}
+
+class Transaction {
+  readonly compare: Compare[] = []
+  readonly operations: Operation[] = []
+  #bytes = 0
+
+  get isFull(): boolean {
+    return this.operations.length >= stepLimits.operations || this.#bytes >= stepLimits.bytes
+  }
+
+  add(operation: Operation): void {
+    this.operations.push(operation)
+    if (operation.kind === 'put') this.#bytes += operation.value.length
+  }
+}
+
+export class Round {
+  readonly #context: JobsContext
+  readonly #options: RoundOptions
+  readonly #job: JobRecord
+  /** See `JobInstance.id`. */
+  readonly #id: string
+  readonly #instances = new Instances()
+  /** Units that have the name of an instance, but are none. */
+  readonly #foreignUnits = new Set<string>()
+  /** The instances whose placements have changed since the last step. */
+  readonly #moved = new Set<string>()
+  readonly #finished: FinishedRows
+  readonly #table: TableReader
+  readonly #writer: PackWriter
+  readonly #rate: StartRate
+  #status: JobStatusRecord
+  #committed: JobStatusRecord
+  #history: JobHistoryRecord
+  #tableProblem: { readonly reason: string; readonly retryAtMs: number } | undefined
+  /** Monotonic times. */
+  #committedMs = -Infinity
+  #sampledMs = -Infinity
+  #verifiedMs: number
+  #nextStepMs = Infinity
+
+  /** Rejects like the store. */
+  static async load(
+    context: JobsContext,
+    job: Stored<JobRecord>,
+    status: JobStatusRecord,
+    options: RoundOptions,
+  ): Promise<Round> {
+    const { store, clock } = context
+    const { name } = job.value
+    const packs = await listRecords(store, keyspace.jobPacks, 'local', { under: [name] })
+    const history = (await readLocalRecord(store, keyspace.jobHistories, name))?.value
+    const records = { job, status, history, packs: packs.map(({ value }) => value) }
+    const round = new Round(context, records, options)
+    const slices = new TimeSlices(clock)
+    for (const item of (await listAll(store, instanceRange(name), 'local')).items) {
+      round.#adopt(keyspace.units.partsOf(item.key)[0], keyspace.units.read(item)?.value)
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    return round
+  }
+
+  private constructor(
+    context: JobsContext,
+    records: {
+      readonly job: Stored<JobRecord>
+      readonly status: JobStatusRecord
+      readonly history: JobHistoryRecord | undefined
+      readonly packs: readonly JobPackRecord[]
+    },
+    options: RoundOptions,
+  ) {
+    const { job, status, history, packs } = records
+    const { round, total } = status
+    const nowMs = context.clock.monotonicMs()
+    this.#context = context
+    this.#options = options
+    this.#job = job.value
+    this.#id = `${job.createRevision}.${round}`
+    this.#status = this.#committed = status
+    this.#history = history?.round === round ? history : emptyHistory(round)
+    this.#finished = new FinishedRows(total, round, packs)
+    this.#table = new TableReader(context.blobs, job.value.spec)
+    this.#writer = new PackWriter(context, { ...options, round, packs })
+    this.#rate = new StartRate(job.value.spec.ratePerSecond, nowMs)
+    // The previous leader may have started an instance a moment ago.
+    if (status.nextRow > 1) this.#rate.take(nowMs)
+    this.#verifiedMs = nowMs
+  }
+
+  #adopt(unit: string, record: UnitRecord | undefined): void {
+    const instance = record && readJobInstance(parseOptions(record.file).options, () => undefined)
+    if (record === undefined || instance?.id !== this.#id) this.#foreignUnits.add(unit)
+    else this.#addInstance(instance, record)
+  }
+
+  /** The status that the store has. */
+  get status(): JobStatusRecord {
+    return this.#committed
+  }
+
+  /** The size of the results that are only in memory. */
+  get queuedBytes(): number {
+    return this.#writer.queuedBytes
+  }
+
+  placementsChanged(unit: string): void {
+    this.#moved.add(unit)
+  }
+
+  needsReport(key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
+    const instance = this.#instances.get(key.unit)
+    return instance?.hash === key.hash && instance.phase !== 'ended'
+  }
+
+  /** Ignores all but the first report about an instance, and reports from machines on which it is not placed. */
+  receive(machine: string, report: InstanceReport): void {
+    const instance = this.#instances.get(report.unit)
+    if (instance === undefined || !this.needsReport(report)) return
+    const placements = [instance.placement, ...this.#options.placements.of(instance)]
+    if (!placements.some((each) => each?.machine === machine)) return
+    const origin = { machine, machineName: this.#nameOf(machine) }
+    this.#instances.setPhase(instance, 'ended', this.#context.clock.monotonicMs())
+    this.#writer.add(instance, outcomeOf(instance, report, origin, this.#job.spec.attempts))
+    this.#options.onChange()
+  }
+
+  /**
+   * Does the work that is due. `job` is the current record. Resolves with the monotonic time of the next step, which
+   * `onChange` may bring forward. Rejects if the store has refused a write, or has changed unexpectedly.
+   */
+  async step(job: JobRecord): Promise<number> {
+    const { clock } = this.#context
+    const transaction = new Transaction()
+    this.#nextStepMs = Infinity
+    await this.#verifyInstances()
+    const batch = this.#writer.take()
+    if (batch !== undefined) this.#record(batch, transaction)
+    this.#followPlacements(transaction)
+    const ending = endingOf(job, this.#status, clock.wallMs())
+    // A job that is removed needs no results, and a job that is blocked could never stop if it waited for them.
+    const dropsResults = job.desired === 'removed' || this.#writer.problem !== undefined
+    if (ending === undefined) {
+      this.#resumePaused(transaction)
+      await this.#startRows(transaction)
+    } else if (batch === undefined) this.#windDown(ending, dropsResults, transaction)
+    else this.#stepAt(0)
+    if (transaction.isFull) this.#stepAt(0)
+    await this.#commit(transaction)
+    if (this.#status.state === 'running') this.#stepAt(this.#writer.writeIfDue(this.#packDelayMs))
+    const { deadlineMs = Infinity } = job.spec
+    const leftMs = this.#status.startedMs + deadlineMs - clock.wallMs()
+    if (leftMs > 0) this.#stepAt(clock.monotonicMs() + leftMs)
+    return this.#nextStepMs
+  }
+
+  #stepAt(monotonicMs: number): void {
+    this.#nextStepMs = Math.min(this.#nextStepMs, monotonicMs)
+  }
+
+  get #packDelayMs(): number {
+    const { placed, unplaced } = this.#instances.counts
+    if (placed + unplaced === 0 && this.#nextRow === undefined) return 0
+    const [longestWaiting] = this.#instances.inPhase('unplaced')
+    if (longestWaiting === undefined) return packDelayMs.usual
+    // An instance that has ended still holds its memory, ports and place, which the waiting one may need.
+    const scarceMs = longestWaiting.sinceMs + packDelayMs.scarce
+    if (this.#context.clock.monotonicMs() >= scarceMs) return 0
+    this.#stepAt(scarceMs)
+    return packDelayMs.usual
+  }
+
+  get #nextRow(): number | undefined {
+    return this.#finished.nextUnfinished(this.#status.nextRow)
+  }
+
+  async #verifyInstances(): Promise<void> {
+    const { store, clock } = this.#context
+    if (clock.monotonicMs() >= this.#verifiedMs + verifyEveryMs) {
+      const range = instanceRange(this.#job.name)
+      const { items } = await listAll(store, range, 'local', { keysOnly: true })
+      if (items.length !== this.#instances.size + this.#foreignUnits.size) {
+        throw new Error('somebody else has created or deleted a unit of the job')
+      }
+      this.#verifiedMs = clock.monotonicMs()
+    }
+    this.#stepAt(this.#verifiedMs + verifyEveryMs)
+  }
+
+  /** Makes the rows of a stored batch done or failed. Deletes their units, or replaces them for another attempt. */
+  #record({ ended, pack, replaced }: StoredBatch, transaction: Transaction): void {
+    const { name, spec } = this.#job
+    if (pack !== undefined) {
+      transaction.add(keyspace.jobPacks.put(pack, name, pack.digest))
+      this.#finished.add([...pack.done, ...pack.failed])
+    }
+    for (const { digest } of replaced) {
+      transaction.add({ kind: 'delete', key: keyspace.jobPacks.key(name, digest) })
+    }
+    for (const { instance, retried } of ended) {
+      if (instance === undefined) continue
+      if (retried.length === 0) {
+        this.#deleteInstance(instance, transaction)
+        continue
+      }
+      const next = { ...instance, rows: retried, attempt: instance.attempt + 1 }
+      const state = { desired: 'inactive', submittedMs: this.#context.clock.wallMs() } as const
+      const record = unitOf(spec, instance.unit, next, state)
+      this.#instances.delete(instance)
+      this.#addInstance(next, record)
+      transaction.add(keyspace.units.put(record, record.name))
+    }
+    const { done, failed, retries, resultBytes } = this.#status
+    this.#status = {
+      ...this.#status,
+      done: done + sumOf(ended, (each) => each.done.length),
+      failed: failed + sumOf(ended, (each) => each.failed.length),
+      retries: retries + ended.filter(({ retried }) => retried.length > 0).length,
+      resultBytes: resultBytes + (pack?.bytes ?? 0) - sumOf(replaced, ({ bytes }) => bytes),
+    }
+  }
+
+  #addInstance(instance: JobInstance, { name: unit, hash, file, desired }: UnitRecord): void {
+    const phase = desired === 'launched' ? 'unplaced' : 'paused'
+    const sinceMs = this.#context.clock.monotonicMs()
+    const facts = { unit, hash, bytes: file.length, phase, sinceMs, placement: undefined } as const
+    this.#instances.add({ ...instance, ...facts })
+    this.#moved.add(unit)
+  }
+
+  #deleteInstance(instance: Instance, transaction: Transaction): void {
+    this.#instances.delete(instance)
+    transaction.add({ kind: 'delete', key: keyspace.units.key(instance.unit) })
+  }
+
+  /** The scheduler moves an instance like any other unit. This records the interruptions that its moves cause. */
+  #followPlacements(transaction: Transaction): void {
+    const nowMs = this.#context.clock.monotonicMs()
+    for (const unit of this.#moved) {
+      if (transaction.isFull) return
+      this.#moved.delete(unit)
+      const instance = this.#instances.get(unit)
+      if (instance?.phase !== 'placed' && instance?.phase !== 'unplaced') continue
+      const [before, [oldest]] = [instance.placement, this.#options.placements.of(instance)]
+      if (before !== undefined && before.generation !== oldest?.generation) {
+        this.#recordInterruption(instance, before.machine, transaction)
+      }
+      instance.placement = oldest
+      this.#instances.setPhase(instance, oldest === undefined ? 'unplaced' : 'placed', nowMs)
+    }
+  }
+
+  #recordInterruption({ unit, rows }: Instance, machine: string, transaction: Transaction): void {
+    const interruptions = this.#status.interruptions + 1
+    this.#status = { ...this.#status, interruptions }
+    if (interruptions > jobLimits.interruptions) return
+    const { status, drain } = this.#context.machine(machine) ?? { status: 'lost' }
+    const isDrained = drain !== undefined || status === 'left'
+    const record = {
+      ...{ unit, rows: toRanges(rows.map(({ row }) => row)) },
+      ...{ machine, machineName: this.#nameOf(machine), atMs: this.#context.clock.wallMs() },
+      cause: status === 'lost' ? 'lost' : isDrained ? 'drained' : 'moved',
+    } as const
+    const number = String(interruptions).padStart(6, '0')
+    transaction.add(keyspace.jobInterruptions.put({ ...record, v: 1 }, this.#job.name, number))
+  }
+
+  #nameOf(machine: string): string {
+    return this.#context.machine(machine)?.name ?? machine.slice(0, 8)
+  }
+
+  /** Starts the attempts whose pause is over. */
+  #resumePaused(transaction: Transaction): void {
+    const { clock } = this.#context
+    const nowMs = clock.monotonicMs()
+    for (const instance of this.#instances.inPhase('paused')) {
+      if (transaction.isFull || this.#writer.problem !== undefined) return
+      const dueMs = instance.sinceMs + retryDelayMs(instance.attempt)
+      if (nowMs < dueMs || !this.#rate.take(nowMs)) {
+        this.#stepAt(Math.max(dueMs, this.#rate.nextMs))
+        continue
+      }
+      const state = { desired: 'launched', submittedMs: clock.wallMs() } as const
+      const record = unitOf(this.#job.spec, instance.unit, instance, state)
+      transaction.add(keyspace.units.put(record, record.name))
+      this.#instances.setPhase(instance, 'unplaced', nowMs)
+      this.#moved.add(instance.unit)
+    }
+  }
+
+  async #startRows(transaction: Transaction): Promise<void> {
+    const { clock, processors } = this.#context
+    if (this.#nextRow === undefined && this.#instances.size + this.#writer.length === 0) {
+      // Rows lack a result although none is left: their units were deleted, or they had none when the leader changed.
+      this.#status = { ...this.#status, nextRow: 1 }
+      if (transaction.operations.length > 0) return this.#stepAt(0)
+    }
+    const retryAtMs = this.#tableProblem?.retryAtMs ?? 0
+    if (clock.monotonicMs() < retryAtMs) return this.#stepAt(retryAtMs)
+    const parallel = this.#job.spec.parallel ?? Math.max(1, processors())
+    const slices = new TimeSlices(clock)
+    while (!transaction.isFull && this.#writer.problem === undefined) {
+      const counts = { ...this.#instances.counts, ended: this.#writer.length }
+      if (freeSlots(parallel, counts) === 0 || this.#nextRow === undefined) return
+      if (!this.#rate.take(clock.monotonicMs())) return this.#stepAt(this.#rate.nextMs)
+      const rows = await this.#readNextRows()
+      if (rows === undefined) return this.#stepAt(this.#tableProblem?.retryAtMs ?? 0)
+      this.#createInstance(rows, transaction)
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+  }
+
+  /** The rows of the next instance. Undefined if the table cannot be read now. */
+  async #readNextRows(): Promise<readonly JobRow[] | undefined> {
+    const { leaderTerm, clock } = this.#context
+    const rows: JobRow[] = []
+    let [number, bytes] = [this.#nextRow, 0]
+    try {
+      while (number !== undefined && rows.length < (this.#job.spec.batch ?? 1)) {
+        const row = await this.#table.read(number, leaderTerm.signal)
+        bytes += rowsText([row]).length
+        if (bytes > jobLimits.batchBytes && rows.length > 0) break
+        rows.push(row)
+        number = this.#finished.nextUnfinished(number + 1)
+      }
+    } catch (error) {
+      const cause = isJangadaError(error) ? error.message : describeError(error)
+      const reason = `its table cannot be read: ${cause}`
+      this.#tableProblem = { reason, retryAtMs: clock.monotonicMs() + tableRetryMs }
+      return undefined
+    }
+    this.#tableProblem = undefined
+    this.#status = { ...this.#status, nextRow: number ?? this.#status.total + 1 }
+    return rows
+  }
+
+  /** Rows that cannot have a unit fail at once, without another attempt. */
+  #createInstance(rows: readonly JobRow[], transaction: Transaction): void {
+    const nowMs = this.#context.clock.wallMs()
+    const name = instanceName(this.#job.name, rows[0]?.row ?? 0)
+    const instance = firstAttempt(this.#job, this.#id, rows)
+    const state = { desired: 'launched', submittedMs: nowMs } as const
+    const record = unitOf(this.#job.spec, name, instance, state)
+    const problem = this.#foreignUnits.has(name)
+      ? `the unit ${name} exists already, and does not belong to the job`
+      : findUnitProblem(this.#context, this.#job, record)
+    if (problem === undefined) {
+      transaction.compare.push(unchanged(keyspace.units.key(name), undefined))
+      transaction.add(keyspace.units.put(record, name))
+      this.#addInstance(instance, record)
+      return
+    }
+    const report = {
+      ...{ unit: name, hash: record.hash, exitCode: null, failure: cutText(problem, textMax) },
+      ...{ startedMs: nowMs, finishedMs: nowMs, output: '', files: [] },
+    }
+    this.#writer.add(undefined, outcomeOf(instance, report, { machine: '', machineName: '' }, 1))
+  }
+
+  /** Deletes the instances that must not continue, and ends the job when none is left. */
+  #windDown(ending: Ending, dropsResults: boolean, transaction: Transaction): void {
+    const dropsEnded = ending.stopsInstances && dropsResults
+    const doomed = [
+      ...(['paused', 'unplaced'] as const),
+      ...(ending.stopsInstances ? (['placed'] as const) : []),
+    ].flatMap((phase) => [...this.#instances.inPhase(phase).values().take(stepLimits.operations)])
+    for (const instance of doomed) {
+      if (transaction.isFull) return
+      this.#deleteInstance(instance, transaction)
+    }
+    const { ended } = this.#instances.counts
+    if (this.#instances.size > ended || (this.#writer.length > 0 && !dropsEnded)) return
+    for (const instance of this.#instances.inPhase('ended')) {
+      if (transaction.isFull) return
+      this.#deleteInstance(instance, transaction)
+    }
+    const { state, message } = ending
+    this.#status = { ...this.#status, state, message, endedMs: this.#context.clock.wallMs() }
+  }
+
+  /** Adds the status, the history and the events, and commits. */
+  async #commit(transaction: Transaction): Promise<void> {
+    const { store, clock, leaderTerm } = this.#context
+    const [before, status, nowMs] = [this.#committed, this.#currentStatus(), clock.monotonicMs()]
+    const { operations: then, compare } = transaction
+    if (nowMs >= this.#sampledMs + this.#history.stepMs || status.state !== 'running') {
+      this.#sampledMs = nowMs
+      this.#history = withSample(this.#history, status, { atMs: clock.wallMs(), samplesMax })
+      then.push(keyspace.jobHistories.put(this.#history, status.name))
+    }
+    this.#stepAt(this.#sampledMs + this.#history.stepMs)
+    if (then.length === 0) {
+      if (sameJson(status, before)) return
+      const { running, waiting } = before
+      const dueMs = this.#committedMs + countsEveryMs
+      const isMinor = sameJson({ ...status, running, waiting }, before)
+      if (isMinor && nowMs < dueMs) return this.#stepAt(dueMs)
+    }
+    then.push(keyspace.jobStatuses.put(status, status.name))
+    for (const event of eventsBetween(before, status)) then.push(putEvent(this.#context, event))
+    const result = await store.transact({ compare, then, otherwise: [], term: leaderTerm.term })
+    if (!result.succeeded) throw new Error('another unit has taken the name of an instance')
+    this.#committed = status
+    this.#committedMs = nowMs
+  }
+
+  #currentStatus(): JobStatusRecord {
+    const { paused, unplaced, placed, ended } = this.#instances.rows
+    const { isBlocked: _isBlocked, ...status } = this.#status
+    const counted = { ...status, running: placed + ended, waiting: paused + unplaced }
+    if (status.state !== 'running') return counted
+    const { problem: storeProblem } = this.#writer
+    const problem = storeProblem
+      ? `its results cannot be stored: ${storeProblem}`
+      : this.#tableProblem?.reason
+    if (problem === undefined) return { ...counted, message: '' }
+    return { ...counted, isBlocked: true, message: cutText(problem, textMax) }
+  }
+}

@@ -1,0 +1,140 @@
+/** Stores the table of a job as blobs, and reads its rows. */
+import { concat, fromUtf8 } from '../../base/bytes.ts'
+import { JangadaError } from '../../base/errors.ts'
+import { jobLimits, type JobRow } from '../../base/jobs.ts'
+import {
+  type Block,
+  BlockBuilder,
+  findColumnsProblem,
+  findRowProblem,
+  toJobRow,
+} from '../../core/jobs/table.ts'
+import type { JobSpec, StoredTable } from '../../core/records/job-schemas.ts'
+import type { JobBlobs } from './context.ts'
+
+/** No block is larger. A client may name any blob as a block, such as an image. */
+const blockBytesMax = 2 ** 20
+
+/** Stores `bytes` on this node, and resolves with their digest and the number of members that have them. */
+export async function storeBlob(
+  blobs: Pick<JobBlobs, 'receive' | 'replicate'>,
+  bytes: Uint8Array,
+): Promise<{ readonly digest: string; readonly copies: number }> {
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    yield bytes
+  }
+  const digest = await blobs.receive(chunks())
+  return { digest, copies: await blobs.replicate(digest) }
+}
+
+/** Rejects with JGD_TOO_LARGE if the blob has more than `bytesMax` bytes, and like `Blobs.read`. */
+export const readBlob = (
+  blobs: Pick<JobBlobs, 'read'>,
+  { digest, bytesMax }: { readonly digest: string; readonly bytesMax: number },
+  signal: AbortSignal,
+): Promise<Uint8Array> =>
+  blobs.read(
+    digest,
+    async (chunks) => {
+      const parts: Uint8Array[] = []
+      let bytes = 0
+      for await (const chunk of chunks) {
+        bytes += chunk.length
+        if (bytes > bytesMax) {
+          throw new JangadaError('JGD_TOO_LARGE', `the blob ${digest} is larger than expected`)
+        }
+        parts.push(chunk)
+      }
+      return concat(parts)
+    },
+    signal,
+  )
+
+const invalidTableError = (message: string): JangadaError =>
+  new JangadaError('JGD_BAD_REQUEST', message, { hint: 'see "jangada docs jobs"' })
+
+/**
+ * Stores a table on two members. Each item of `rows` must be an array with a text for each column. The blobs are removed
+ * after an hour unless a job uses them. Rejects with JGD_BAD_REQUEST, JGD_TOO_LARGE, and the errors of `Blobs`.
+ */
+export async function storeTable(
+  blobs: Pick<JobBlobs, 'receive' | 'replicate'>,
+  columns: readonly string[],
+  rows: AsyncIterable<unknown> | Iterable<unknown>,
+): Promise<StoredTable> {
+  const columnsProblem = findColumnsProblem(columns)
+  if (columnsProblem !== undefined) throw invalidTableError(columnsProblem)
+  const [builder, blocks] = [new BlockBuilder(), [] as StoredTable['blocks']]
+  const store = async (block: Block | undefined): Promise<void> => {
+    if (block === undefined) return
+    if (blocks.length >= jobLimits.blocks) throw tooLargeError('512 MiB')
+    blocks.push({ digest: (await storeBlob(blobs, block.bytes)).digest, rows: block.rows })
+  }
+  let count = 0
+  for await (const values of rows) {
+    count += 1
+    if (count > jobLimits.rows) throw tooLargeError(`${jobLimits.rows} rows`)
+    const problem = findRowProblem(columns, values)
+    if (problem !== undefined) throw invalidTableError(`row ${count} ${problem}`)
+    await store(builder.add(values as readonly string[]))
+  }
+  await store(builder.finish())
+  if (count === 0) throw invalidTableError('the table has no rows')
+  return { kind: 'blocks', columns: [...columns], blocks }
+}
+
+const tooLargeError = (limit: string): JangadaError =>
+  new JangadaError('JGD_TOO_LARGE', `a table can have at most ${limit}`, {
+    hint: 'split the table, and start a job for each part',
+  })
+
+/** Reads the rows of a table. It keeps one block in memory, so rows should be read in order. */
+export class TableReader {
+  readonly #blobs: Pick<JobBlobs, 'read'>
+  readonly #table: JobSpec['table']
+  #block: { readonly firstRow: number; readonly rows: readonly unknown[] } | undefined
+
+  constructor(blobs: Pick<JobBlobs, 'read'>, { table }: Pick<JobSpec, 'table'>) {
+    this.#blobs = blobs
+    this.#table = table
+  }
+
+  /** Rejects with JGD_BAD_REQUEST if the row's blob is not a block, and like `Blobs.read`. */
+  async read(row: number, signal: AbortSignal): Promise<JobRow> {
+    const table = this.#table
+    if (table === undefined) return { row, values: {} }
+    if (table.kind === 'range') return { row, values: { N: String(table.first + row - 1) } }
+    let block = this.#block
+    if (block === undefined || row < block.firstRow || row >= block.firstRow + block.rows.length) {
+      block = await this.#readBlockWith(row, table, signal)
+      this.#block = block
+    }
+    const values = block.rows[row - block.firstRow]
+    const problem = findRowProblem(table.columns, values)
+    if (problem !== undefined) throw invalidTableError(`row ${row} ${problem}`)
+    return toJobRow(row, table.columns, values as readonly string[])
+  }
+
+  async #readBlockWith(row: number, { blocks }: StoredTable, signal: AbortSignal) {
+    let firstRow = 1
+    for (const { digest, rows: count } of blocks) {
+      if (row >= firstRow + count) {
+        firstRow += count
+        continue
+      }
+      const blob = { digest, bytesMax: blockBytesMax }
+      const rows = parseJson(await readBlob(this.#blobs, blob, signal))
+      if (Array.isArray(rows) && rows.length === count) return { firstRow, rows }
+      throw invalidTableError(`the blob ${digest} is not a block of ${count} rows`)
+    }
+    throw invalidTableError(`the table has no row ${row}`)
+  }
+}
+
+function parseJson(bytes: Uint8Array): unknown {
+  try {
+    return JSON.parse(fromUtf8(bytes))
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,34 @@
+import { createHash } from 'node:crypto'
+import { concat } from '../../../src/base/bytes.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
+import type { JobBlobs } from '../../../src/node/jobs/context.ts'
+
+export interface MemoryBlobs extends JobBlobs {
+  readonly stored: Map<string, Uint8Array>
+  /** The number of members that take a blob. */
+  copies: number
+}
+
+export function memoryBlobs(): MemoryBlobs {
+  const stored = new Map<string, Uint8Array>()
+  async function* chunksOf(digest: string): AsyncGenerator<Uint8Array> {
+    const bytes = stored.get(digest)
+    if (bytes === undefined) throw new JangadaError('JGD_NOT_FOUND', `no member has ${digest}`)
+    yield bytes
+  }
+  const blobs: MemoryBlobs = {
+    stored,
+    copies: 2,
+    receive: async (chunks) => {
+      const parts: Uint8Array[] = []
+      for await (const chunk of chunks) parts.push(chunk)
+      const bytes = concat(parts)
+      const digest = createHash('sha256').update(bytes).digest('hex')
+      stored.set(digest, bytes)
+      return digest
+    },
+    replicate: async () => blobs.copies,
+    read: (digest, use) => use(chunksOf(digest)),
+  }
+  return blobs
+}
