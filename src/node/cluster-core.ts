@@ -41,7 +41,7 @@ import { type QuorumReport, quorumReportSchema } from './leader/quorum-report.ts
 import { LeaderControllers } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
 import { startAutomaticRollbacks } from './api/projects/automatic-rollback.ts'
-import { requireMaySubmit } from './api/rights.ts'
+import { requireInstanceAllowed } from './api/jobs/access.ts'
 import { writePeers } from './enrol/identity-files.ts'
 import { ListedKeys } from './enrol/listed-keys.ts'
 import type { Peer } from './enrol/messages.ts'
@@ -694,10 +694,7 @@ export class ClusterCore {
           .filter((machine) => isReady(machine) && machine.drain === undefined)
           .reduce((sum, { cpus }) => sum + cpus, 0),
       readyMembers: () => this.#memberMachines().filter((id) => isReady(this.machine(id))).length,
-      requireMaySubmit: ({ isPrivileged, limits }, parsed) => {
-        const rights = { isPrivileged, limits, mayUseHostUnits: false, isMonitor: false }
-        requireMaySubmit(rights, parsed, parsed.spec.name)
-      },
+      requireMaySubmit: requireInstanceAllowed,
     })
   }
 

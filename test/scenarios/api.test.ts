@@ -175,6 +175,23 @@ await t.test('projects and builds', async (t) => {
   await api.call('deleteProject', shop)
 })
 
+await t.test('jobs', async (t) => {
+  const job = { path: ['greet'] }
+  const table = await api.call('uploadJobTable', { body: utf8('["CODE"]\n["0"]\n["1"]\n') })
+  const file = unitFile('', { command: `sh -c 'echo hi > /results/word; exit \${CODE}'` })
+  await api.call('startJob', { ...job, body: { file, table }, status: 201 })
+  await callUntil('getJob', job, (answer) => answer.job.state === 'failed')
+  await api.call('listJobs')
+  t.match(await api.call('readJobResults', job), [
+    { result: { status: 'done', files: { word: { text: 'hi\n' } } } },
+    { result: { status: 'failed', exitCode: 1 } },
+    { count: 2 },
+  ])
+  for (const id of ['listJobInterruptions', 'rerunJob', 'stopJob', 'removeJob']) {
+    await api.call(id, job)
+  }
+})
+
 await t.test("fleet's API", async (t) => {
   const unit = { path: ['fleet.service'] }
   const options = [

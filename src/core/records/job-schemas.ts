@@ -65,6 +65,8 @@ export const jobRightsSchema = Type.Object({
       machines: Type.Optional(Type.Record(Type.String(), Type.Array(text))),
     }),
   ),
+  /** With `limits`: the only secrets that instances may use. The API has checked that the owner may use them. */
+  secrets: Type.Optional(Type.Array(text)),
 })
 export type JobRights = Type.Static<typeof jobRightsSchema>
 

@@ -303,6 +303,19 @@ export function namedVolumes({ spec, options }: ParsedFile): readonly string[] {
   ]
 }
 
+/** The paths in the container at which a unit mounts something. Empty for a unit that cannot be checked. */
+export function mountTargets({ spec }: ParsedFile): readonly string[] {
+  const result = engineRequest(spec, new ReadFiles())
+  if (result.kind !== 'ready') return []
+  const { Binds = [], Mounts = [], Tmpfs = {} } = result.container.HostConfig ?? {}
+  return [
+    ...Binds.map((bind) => bind.split(':')[1] ?? ''),
+    ...Mounts.map(({ Target }) => Target),
+    ...Object.keys(Tmpfs),
+    ...result.blobMounts.map(({ target }) => target),
+  ]
+}
+
 /** The names of the networks that a unit creates or joins, except those that every engine has. */
 export function namedNetworks({ spec, options }: ParsedFile): readonly string[] {
   if (spec.kind === 'template') {

@@ -11,6 +11,7 @@ import { auditRoutes } from './cluster/audit.ts'
 import { metricsRoutes } from './cluster/metrics.ts'
 import { eventRoutes } from './cluster/events.ts'
 import { imageRoutes } from './machines/images.ts'
+import { jobRoutes } from './jobs/jobs.ts'
 import { kvRoutes } from './kv/kv.ts'
 import { kvLeaseRoutes } from './kv/leases.ts'
 import { kvQuotaRoutes } from './kv/quota.ts'
@@ -90,6 +91,7 @@ const mainRoutes = [
   planRoutes,
   projectRoutes,
   blobRoutes,
+  jobRoutes,
   logRoutes,
   execRoutes,
   tokenRoutes,

@@ -38,10 +38,13 @@ export async function findJob(store: RecordReader, name: string): Promise<FoundJ
   const job = await readRecord(store, jobs, name)
   const status = await readLocalRecord(store, jobStatuses, name)
   if (job && status && job.value.desired !== 'removed') return { job, status }
-  throw new JangadaError('JGD_NOT_FOUND', `the cluster has no job ${name}`, {
+  throw unknownJobError(name)
+}
+
+export const unknownJobError = (name: string): JangadaError =>
+  new JangadaError('JGD_NOT_FOUND', `the cluster has no job ${name}`, {
     hint: 'see "jangada job ls"',
   })
-}
 
 /** The name and the file of the instance that would run `row`, for checking a job before it exists. */
 export const sampleInstance = (name: string, spec: JobSpec, row: JobRow) => ({

@@ -14,7 +14,7 @@ import type { JobBlobs } from './context.ts'
 import { readBlob } from './tables.ts'
 
 /** The packs that one reader keeps in memory. */
-const cacheBytesMax = 64 * 2 ** 20
+export const cacheBytesMax = 64 * 2 ** 20
 
 const packr = new Packr({ useRecords: false })
 
@@ -41,6 +41,7 @@ export async function* readResults(
   { store, blobs, clock }: ResultsContext,
   { name, total }: Pick<JobStatusRecord, 'name' | 'total'>,
   signal: AbortSignal,
+  { onlyFailed = false } = {},
 ): AsyncGenerator<RowResult> {
   const stored = await listRecords(store, jobPacks, 'linearizable', { under: [name] })
   const packs = stored.map(({ value }) => value)
@@ -48,11 +49,11 @@ export async function* readResults(
   const slices = new TimeSlices(clock)
   for (const [row, index] of packOfEachRow(total, packs).entries()) {
     const pack = packs[index]
-    if (pack === undefined) continue
+    if (pack === undefined || (onlyFailed && pack.failed.length === 0)) continue
     const result = await cache.take(pack, row, signal).catch((error: unknown) => {
       throw isJangadaError(error, 'JGD_NOT_FOUND') ? missingResultError(name, row) : error
     })
-    if (result !== undefined) yield result
+    if (result !== undefined && (!onlyFailed || result.status === 'failed')) yield result
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
 }

@@ -378,6 +378,8 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
     '/v1/boots',
     '/v1/events',
     '/v1/events/watch',
+    '/v1/jobs',
+    '/v1/jobs/:name',
     '/v1/machines',
     '/v1/machines/:machine/metrics',
     '/v1/machines/:machine/metrics/history',

@@ -70,6 +70,7 @@ const pathParameters: Readonly<Record<string, string>> = {
   machines: 'The name of the machine, its id, or at least four digits of its id.',
   members: 'The name of the machine, its id, or at least four digits of its id.',
   projects: 'The name of the project.',
+  jobs: 'The name of the job.',
   blobs: 'The SHA-256 of the blob, in lower-case hex.',
   tokens: 'The id of the token.',
   users: 'The name of the user.',

@@ -168,10 +168,8 @@ export async function decideNew(
 ): Promise<UnitDecision> {
   const parsed = parseNewFile(name, source)
   requireMaySubmit(rights, parsed, source.fileName)
-  const { spec, options, features } = parsed
-  for (const feature of new Set([...options.map(featureOfKey), ...features])) {
-    if (feature !== undefined) await readAndRequireFeature(context.store, feature)
-  }
+  const { spec, options } = parsed
+  await requireFeaturesOf(context, parsed)
   const areHostUnitsAllowed = await areHostUnitsOn(context)
   if (!areHostUnitsAllowed) refuseHostUnit(spec, source.fileName)
   if (kind !== 'template' && spec.runsAs === 'container') {
@@ -206,6 +204,16 @@ export async function decideNew(
   }
 }
 
+/** Rejects with JGD_FEATURE_LEVEL unless every member can read the file. */
+export async function requireFeaturesOf(
+  { store }: StoreContext,
+  { options, features }: Extract<ParseResult, { ok: true }>,
+): Promise<void> {
+  for (const feature of new Set([...options.map(featureOfKey), ...features])) {
+    if (feature !== undefined) await readAndRequireFeature(store, feature)
+  }
+}
+
 const stateAfterSubmit = { inactive: '', loaded: ' and loaded', launched: ' and started' } as const
 
 const areHostUnitsOn = async ({ store }: StoreContext): Promise<boolean> =>
@@ -237,7 +245,7 @@ export function refuseInactiveHostUnit(record: UnitRecord): void {
  * Throws JGD_FORBIDDEN when the unit may not use one of the secrets. A secret that does not exist yet is not an
  * error: the unit waits for it.
  */
-async function requireSecretAccess(
+export async function requireSecretAccess(
   { store }: StoreContext,
   { limits }: Rights,
   { name: unit, secrets: names }: Pick<ContainerUnitSpec, 'name' | 'secrets'>,

@@ -783,6 +783,253 @@ export interface ImagesAnswer {
   images: readonly ImageRow[]
 }
 
+/** A job with its settings and its history. */
+export interface JobAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** A job and its progress. */
+  job: JobSummary
+  /** How a job runs its rows. */
+  settings: JobSettings
+  /** The unit file. Empty for the scope `monitor`. */
+  file: string
+  /** The columns of the table. Empty for the scope `monitor`. */
+  columns: readonly string[]
+  /**
+   * The counts of rows over the time of the current round, oldest first.
+   * @maxItems 120
+   */
+  history: readonly {
+    /** @min 0 */
+    atMs: number
+    /** @min 0 */
+    running: number
+    /** @min 0 */
+    done: number
+    /** @min 0 */
+    failed: number
+  }[]
+}
+
+/** The job after a change. */
+export interface JobChange {
+  /** A job and its progress. */
+  job: JobSummary
+}
+
+/** An instance has lost its machine before it had a result. */
+export interface JobInterruption {
+  /**
+   * The name of the instance.
+   * @maxLength 1024
+   */
+  unit: string
+  /**
+   * The id of the machine.
+   * @pattern ^[0-9a-f]{32}$
+   */
+  machine: string
+  /**
+   * The name of the machine.
+   * @maxLength 1024
+   */
+  machineName: string
+  /**
+   * When the leader noticed it. In Unix milliseconds.
+   * @min 0
+   */
+  atMs: number
+  /** The machine was lost or drained, or the instance was moved for another reason. */
+  cause: 'lost' | 'drained' | 'moved'
+  /** The rows of the instance, as ranges: `[[FIRST, LAST]]`. */
+  rows: readonly (readonly number[])[]
+}
+
+/** The interruptions of a job. */
+export interface JobInterruptions {
+  /** The first 10,000, oldest first. */
+  interruptions: readonly JobInterruption[]
+}
+
+/** The result of the last attempt at a row. */
+export interface JobResult {
+  /** The number of the row, from 1. */
+  row: number
+  /** The values of the row, by column. */
+  values: Record<string, string>
+  status: 'done' | 'failed'
+  /** Null if no container has exited. */
+  exitCode: number | null
+  /** Why the row has failed. Empty if it is done. */
+  message: string
+  /** From 1. */
+  attempt: number
+  /** The id of the machine. Empty if the row never got one. */
+  machine: string
+  /** The name of the machine. */
+  machineName: string
+  /** When the container started. In Unix milliseconds. */
+  startedMs: number
+  /** When the container exited. In Unix milliseconds. */
+  finishedMs: number
+  /** How often the row lost its machine and ran again. */
+  interruptions: number
+  /** The end of the output. In a batch, only one row has it. */
+  output: string
+  /** The files of the results directory, by path. A container has chosen the paths: check them before use. */
+  files: Record<
+    string,
+    | {
+        text: string
+      }
+    | {
+        base64: string
+      }
+  >
+}
+
+/** The last line has `count` or `error`. Without such a line, the response was cut off. */
+export type JobResultLine =
+  | {
+      /** The result of the last attempt at a row. */
+      result: JobResult
+    }
+  | {
+      /** The number of results in this response. */
+      count: number
+    }
+  | {
+      /** An error, with the next step. */
+      error: ErrorBody
+    }
+
+/** How a job runs its rows. */
+export interface JobSettings {
+  /**
+   * The most rows of one instance. If absent, each instance gets one row, as variables.
+   * @min 1
+   * @max 1000
+   */
+  batch?: number
+  /**
+   * The most instances at a time. The default is one for each processor of the cluster.
+   * @min 1
+   * @max 100000
+   */
+  parallel?: number
+  /**
+   * The most instances that start in a second.
+   * @min 0.000011574074074074073
+   * @max 100000
+   */
+  ratePerSecond?: number
+  /**
+   * How often a row is tried before it has failed. The default is 1.
+   * @min 1
+   * @max 100
+   */
+  attempts: number
+  /**
+   * The job succeeds with up to this many failed rows, and starts no more rows once there are more. If absent, all rows run, and the job fails if any row fails.
+   * @min 0
+   * @max 1000000
+   */
+  failuresAllowed?: number
+  /**
+   * The time limit of each attempt.
+   * @min 1
+   * @max 31622400000
+   */
+  timeoutMs?: number
+  /**
+   * The time limit of the whole job, or of a rerun.
+   * @min 1
+   * @max 31622400000
+   */
+  deadlineMs?: number
+  /**
+   * The job and its results are removed this long after its end. The default is 7 days.
+   * @min 1000
+   * @max 3162240000000
+   */
+  retentionMs: number
+}
+
+/** A job and its progress. */
+export interface JobSummary {
+  /** The name of the job. Its instances are the units `NAME@ROW.service`. */
+  name: string
+  state: 'running' | 'succeeded' | 'failed' | 'stopped'
+  /** Why the job has failed or was stopped, or why it is blocked. Otherwise empty. */
+  message: string
+  /** The job starts no more rows until the problem in `message` is solved. */
+  isBlocked: boolean
+  /** A user has stopped the job, and it has not ended yet. */
+  isStopping: boolean
+  /** From 1. Each rerun begins a new round. */
+  round: number
+  /** The schedule that has started the job. */
+  schedule: string | null
+  /** When the job was created. In Unix milliseconds. */
+  createdMs: number
+  /** When the current round began. In Unix milliseconds. */
+  startedMs: number
+  /** When the job ended. In Unix milliseconds. */
+  endedMs: number | null
+  /** The number of rows. */
+  total: number
+  /** The rows that have succeeded, and whose results are stored. */
+  done: number
+  /** The rows that have failed their last attempt in the current round. */
+  failed: number
+  /** The rows whose instances are on a machine. */
+  running: number
+  /** The rows whose instances wait for a machine, or for their next attempt. */
+  waiting: number
+  /** The number of instances that got another attempt. */
+  retries: number
+  /** The number of times that an instance lost its machine and ran again. */
+  interruptions: number
+  /** The size of the stored results. */
+  resultBytes: number
+  /** Finished rows: lately while the job runs, and on average after that. */
+  rowsPerSecond: number | null
+  /** An estimate of the time until the job ends. */
+  leftMs: number | null
+}
+
+/** A table that the cluster has stored. Pass it on as `table` of a new job. */
+export interface JobTable {
+  kind: 'blocks'
+  /** @maxItems 256 */
+  columns: readonly string[]
+  /**
+   * @maxItems 2048
+   * @minItems 1
+   */
+  blocks: readonly {
+    /** @pattern ^[0-9a-f]{64}$ */
+    digest: string
+    /**
+     * @min 1
+     * @max 1000
+     */
+    rows: number
+  }[]
+}
+
+/** The jobs of the cluster. */
+export interface JobsAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** The newest job comes first. */
+  jobs: readonly JobSummary[]
+}
+
 /** The result of a compare-and-swap. */
 export interface KvCasAnswer {
   /** The key was as expected, and was written. */
@@ -1359,6 +1606,101 @@ export interface Needs {
   }[]
   /** Named volumes. The unit is placed where they are. */
   volumes?: readonly string[]
+}
+
+/** The file, the table and the settings of a job. */
+export interface NewJob {
+  /**
+   * The unit file of a container.
+   * @maxLength 131072
+   */
+  file: string
+  /** The answer of `uploadJobTable`, or a range. If absent, the job has one row. */
+  table?:
+    | {
+        kind: 'blocks'
+        /** @maxItems 256 */
+        columns: readonly string[]
+        /**
+         * @maxItems 2048
+         * @minItems 1
+         */
+        blocks: readonly {
+          /** @pattern ^[0-9a-f]{64}$ */
+          digest: string
+          /**
+           * @min 1
+           * @max 1000
+           */
+          rows: number
+        }[]
+      }
+    | {
+        kind: 'range'
+        /**
+         * @min 0
+         * @max 1000000000000000
+         */
+        first: number
+        /**
+         * @min 0
+         * @max 1000000000000000
+         */
+        last: number
+      }
+  /**
+   * The name of the file in errors and warnings.
+   * @maxLength 256
+   */
+  fileName?: string
+  /**
+   * The most rows of one instance. If absent, each instance gets one row, as variables.
+   * @min 1
+   * @max 1000
+   */
+  batch?: number
+  /**
+   * The most instances at a time. The default is one for each processor of the cluster.
+   * @min 1
+   * @max 100000
+   */
+  parallel?: number
+  /**
+   * The most instances that start in a second.
+   * @min 0.000011574074074074073
+   * @max 100000
+   */
+  ratePerSecond?: number
+  /**
+   * How often a row is tried before it has failed. The default is 1.
+   * @min 1
+   * @max 100
+   */
+  attempts?: number
+  /**
+   * The job succeeds with up to this many failed rows, and starts no more rows once there are more. If absent, all rows run, and the job fails if any row fails.
+   * @min 0
+   * @max 1000000
+   */
+  failuresAllowed?: number
+  /**
+   * The time limit of each attempt.
+   * @min 1
+   * @max 31622400000
+   */
+  timeoutMs?: number
+  /**
+   * The time limit of the whole job, or of a rerun.
+   * @min 1
+   * @max 31622400000
+   */
+  deadlineMs?: number
+  /**
+   * The job and its results are removed this long after its end. The default is 7 days.
+   * @min 1000
+   * @max 3162240000000
+   */
+  retentionMs?: number
 }
 
 /** The node that received the request, even if it forwards other requests. */
@@ -2137,6 +2479,19 @@ export type Staleness =
       /** The least age of the data. */
       forMs: number
     }
+
+/** A new job. */
+export interface StartedJob {
+  /** A job and its progress. */
+  job: JobSummary
+  /** The settings of the file that have no effect, or an unexpected one. */
+  warnings: readonly {
+    file: string
+    /** 0: no single line. */
+    line: number
+    reason: string
+  }[]
+}
 
 /** The public status of a cluster with the setting `status=counts`. */
 export interface StatusCounts {
@@ -3223,6 +3578,94 @@ export abstract class Operations {
   /** Builds an image and stores it as a blob; answers with lines of JSON. */
   buildImage(body: Loose<BuildImageRequest>): Promise<AsyncIterable<Uint8Array>> {
     return this.requestStream({ method: 'POST', path: `/v1/builds`, body })
+  }
+
+  /** Lists the jobs with their progress. */
+  listJobs(): Promise<JobsAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/jobs` })
+  }
+
+  /** A job with its progress, its settings and its history. */
+  getJob(name: string): Promise<JobAnswer> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/jobs/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** Starts a job. Its name must be free. */
+  startJob(name: string, body: Loose<NewJob>): Promise<StartedJob> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/jobs/${encodeURIComponent(name)}`,
+      body,
+    })
+  }
+
+  /** Stops a job, and removes it with its results. */
+  removeJob(name: string): Promise<JobChange> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/jobs/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** Stops the instances of a job. Its results stay. */
+  stopJob(name: string): Promise<JobChange> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/jobs/${encodeURIComponent(name)}/stop`,
+    })
+  }
+
+  /** Runs the rows of an ended job again that have failed or have not run. */
+  rerunJob(name: string): Promise<JobChange> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/jobs/${encodeURIComponent(name)}/rerun`,
+    })
+  }
+
+  /** Reads the result of each row that has one, also while the job runs. */
+  readJobResults(
+    name: string,
+    query?: Loose<{
+      /**
+       * Only the rows that have failed.
+       * @default false
+       */
+      failed?: boolean
+      /**
+       * With `false`, `files` is empty.
+       * @default true
+       */
+      files?: boolean
+      /**
+       * The most results to send.
+       * @min 1
+       * @max 1000000
+       */
+      limit?: number
+    }>,
+  ): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({
+      method: 'GET',
+      path: `/v1/jobs/${encodeURIComponent(name)}/results`,
+      query,
+    })
+  }
+
+  /** Lists the instances of a job that lost their machine and ran again. */
+  listJobInterruptions(name: string): Promise<JobInterruptions> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/jobs/${encodeURIComponent(name)}/interruptions`,
+    })
+  }
+
+  /** Stores the table of a job. It is removed after an hour, unless a job uses it. */
+  uploadJobTable(body: AsyncIterable<Uint8Array>): Promise<JobTable> {
+    return this.requestJson({ method: 'POST', path: `/v1/job-tables`, body })
   }
 
   /** Reads the output of units, merged by time. */

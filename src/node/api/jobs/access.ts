@@ -1,0 +1,56 @@
+/** Decides which jobs a limited token may see and change. */
+import { JangadaError } from '../../../base/errors.ts'
+import type { JobRecord, JobRights } from '../../../core/records/job-schemas.ts'
+import { coversName, noAccessProblem, staysOnMachines } from '../../../core/trust/token-limits.ts'
+import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
+import { requireMaySubmit, type Rights } from '../rights.ts'
+
+/**
+ * Whether the rights cover every instance that the job can have. Without `job`, only the name is checked. The rules of
+ * an instance may depend on its row, so only the limits of the job's owner prove on which machines it stays.
+ */
+export const hasJobAccess = (
+  { limits }: Rights,
+  name: string,
+  job?: Pick<JobRecord, 'rights'>,
+): boolean =>
+  limits === undefined ||
+  (coversName(limits, `${name}@*.service`) &&
+    (job === undefined || staysOnMachines(limits, { metadata: job.rights.limits?.machines ?? {} })))
+
+/** Throws JGD_FORBIDDEN unless `hasJobAccess`. */
+export function requireJobAccess(
+  rights: Rights,
+  name: string,
+  job?: Pick<JobRecord, 'rights'>,
+): void {
+  if (rights.limits === undefined || hasJobAccess(rights, name, job)) return
+  const { message, hint } = noAccessProblem(rights.limits, `the job ${name} (${name}@*.service)`)
+  throw new JangadaError('JGD_FORBIDDEN', message, { hint })
+}
+
+/** Throws JGD_FORBIDDEN if the job's instances may do more to their machines than the sender's own units. */
+export function requireMayRerun(rights: Rights, job: Pick<JobRecord, 'name' | 'rights'>): void {
+  if (rights.isPrivileged || !job.rights.isPrivileged) return
+  throw new JangadaError(
+    'JGD_FORBIDDEN',
+    `the job ${job.name} runs with the rights of a privileged user, and you may not submit privileged units`,
+    { hint: 'use a token that may: jangada token create --scope deploy --privileged' },
+  )
+}
+
+/**
+ * The leader's check of each instance. Throws JGD_FORBIDDEN if the values of its row make it a unit that the job's owner
+ * may not submit.
+ */
+export function requireInstanceAllowed(owner: JobRights, parsed: ParsedFile): void {
+  const { isPrivileged, limits, secrets } = owner
+  const { name, secrets: used } = parsed.spec
+  requireMaySubmit({ isPrivileged, limits, mayUseHostUnits: false, isMonitor: false }, parsed, name)
+  const other = limits && used.find((each) => secrets?.includes(each) !== true)
+  if (other === undefined) return
+  throw new JangadaError(
+    'JGD_FORBIDDEN',
+    `${name} may not use the secret ${other}: with a limited token, each row may use only the secrets of the first row`,
+  )
+}

@@ -1,0 +1,125 @@
+/** The routes of jobs. docs/jobs.md explains them for users. */
+import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
+import {
+  decideRemove,
+  decideRerun,
+  decideStart,
+  decideStop,
+  type FoundJob,
+  type JobAndStatus,
+} from '../../jobs/decisions.ts'
+import type { ApiContext } from '../context.ts'
+import { type Rights, rightsOf } from '../rights.ts'
+import { type Route, route } from '../route.ts'
+import { requireMayRerun } from './access.ts'
+import {
+  jobAnswerSchema,
+  jobChangeSchema,
+  jobsAnswerSchema,
+  newJobSchema,
+  startedJobSchema,
+} from './answers.ts'
+import { checkNewJob } from './new-job.ts'
+import { findOwnJob, jobSummary, listJobs, readJob } from './reads.ts'
+import { jobResultRoutes } from './results.ts'
+import { jobTableRoute } from './table-upload.ts'
+
+export const jobRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/jobs',
+    access: 'monitor',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'listJobs',
+      summary: 'Lists the jobs with their progress',
+      responses: { 200: jobsAnswerSchema },
+    },
+    handler: ({ caller }) => listJobs(context, rightsOf(caller)),
+  }),
+  route({
+    method: 'GET',
+    url: '/v1/jobs/:name',
+    access: 'monitor',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'getJob',
+      summary: 'A job with its progress, its settings and its history',
+      responses: { 200: jobAnswerSchema },
+    },
+    handler: ({ params, caller }) => readJob(context, rightsOf(caller), params.name),
+  }),
+  route({
+    method: 'PUT',
+    url: '/v1/jobs/:name',
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'startJob',
+      summary: 'Starts a job. Its name must be free',
+      body: newJobSchema,
+      responses: { 201: startedJobSchema },
+    },
+    handler: async ({ params: { name }, body, caller, client }, reply) => {
+      const signal = client.disconnectSignal
+      const { warnings, ...job } = await checkNewJob(context, rightsOf(caller), name, body, signal)
+      const decide = () => decideStart(context, { name, ...job })
+      const started = await commitAndAwaitLocal(context.store, decide)
+      reply.code(201)
+      return { job: jobSummary(started, undefined, context.clock.wallMs()), warnings }
+    },
+  }),
+  ...changeRoutes(context),
+  ...jobResultRoutes(context),
+  jobTableRoute(context),
+]
+
+interface Change extends Pick<Route, 'method'> {
+  readonly url: '/v1/jobs/:name' | '/v1/jobs/:name/stop' | '/v1/jobs/:name/rerun'
+  readonly operationId: string
+  readonly summary: string
+  readonly decide: (found: FoundJob, rights: Rights) => Decision<JobAndStatus>
+}
+
+const changeRoutes = (context: ApiContext): Route[] => [
+  changeRoute(context, {
+    method: 'POST',
+    url: '/v1/jobs/:name/stop',
+    operationId: 'stopJob',
+    summary: 'Stops the instances of a job. Its results stay',
+    decide: decideStop,
+  }),
+  changeRoute(context, {
+    method: 'POST',
+    url: '/v1/jobs/:name/rerun',
+    operationId: 'rerunJob',
+    summary: 'Runs the rows of an ended job again that have failed or have not run',
+    decide: (found, rights) => {
+      requireMayRerun(rights, found.job.value)
+      return decideRerun(context, found)
+    },
+  }),
+  changeRoute(context, {
+    method: 'DELETE',
+    url: '/v1/jobs/:name',
+    operationId: 'removeJob',
+    summary: 'Stops a job, and removes it with its results',
+    decide: (found) => decideRemove(context, found),
+  }),
+]
+
+const changeRoute = (context: ApiContext, { method, url, decide, ...schema }: Change): Route =>
+  route({
+    method,
+    url,
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: { ...schema, responses: { 200: jobChangeSchema } },
+    handler: async ({ params: { name }, caller }) => {
+      const rights = rightsOf(caller)
+      const changed = await commitAndAwaitLocal(context.store, async () =>
+        decide(await findOwnJob(context, rights, name), rights),
+      )
+      return { job: jobSummary(changed, undefined, context.clock.wallMs()) }
+    },
+  })

@@ -1,0 +1,137 @@
+/** Checks the file and the table of a new job, for a request to start it and for a schedule. */
+import { utf8 } from '../../../base/bytes.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { jobLimits, jobNamePattern, resultsPath } from '../../../base/jobs.ts'
+import type { JobRights, JobSpec } from '../../../core/records/job-schemas.ts'
+import { parseContainerUnit } from '../../../core/units/container-unit.ts'
+import { jobSection, jobSectionRefusal } from '../../../core/units/job-instance.ts'
+import { parseOptions } from '../../../core/units/options.ts'
+import { mountTargets, type ParsedFile } from '../../../core/units/privileged-settings.ts'
+import { valuesOfKey } from '../../../core/units/service.ts'
+import type { UnitWarning } from '../../../core/units/types.ts'
+import { requireValidTable, sampleInstance } from '../../jobs/decisions.ts'
+import { TableReader } from '../../jobs/tables.ts'
+import { readAndRequireFeature } from '../cluster/feature-level.ts'
+import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
+import { blobsOf } from '../projects/blobs.ts'
+import { requireMaySubmit, type Rights } from '../rights.ts'
+import { refusalOf, requireFeaturesOf, requireSecretAccess } from '../units/decisions.ts'
+import { requireJobAccess } from './access.ts'
+import { type JobSettings, jobSettingsSchema, type NewJob } from './answers.ts'
+
+const defaults = { attempts: 1, retentionMs: 7 * 86_400_000 }
+
+export interface CheckedJob {
+  /** This field and the next are those of the job's record. */
+  readonly spec: JobSpec
+  readonly rights: JobRights
+  readonly warnings: readonly UnitWarning[]
+}
+
+/**
+ * Checks a job as if the sender submitted the instance of its first row, and stores the blobs of its file on two members.
+ * It writes no record, and does not check whether the name is free. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN,
+ * JGD_FEATURE_LEVEL, JGD_TOO_LARGE, JGD_NOT_FOUND for a missing blob, and the errors of unit files.
+ */
+export async function checkNewJob(
+  context: ApiContext,
+  sender: Rights,
+  name: string,
+  job: NewJob,
+  signal: AbortSignal,
+): Promise<CheckedJob> {
+  requireJobName(name)
+  requireJobAccess(sender, name)
+  await readAndRequireFeature(context.store, 'jobs')
+  const { file, fileName = `${name}.service`, table } = job
+  const given: JobSpec = { file, ...(table && { table: tableOf(table) }), ...settingsOf(job) }
+  requireValidTable(given)
+  await requireBlocks(context, given)
+  const firstRow = await new TableReader(blobsOf(context), given).read(1, signal)
+  const parsed = parseSample(sampleInstance(name, given, firstRow), file, fileName)
+  requireMaySubmit(sender, parsed, fileName)
+  await requireFeaturesOf(context, parsed)
+  await requireSecretAccess(context, sender, parsed.spec)
+  const { blobs, secrets } = parsed.spec
+  for (const digest of blobs) await blobsOf(context).replicate(digest)
+  return {
+    spec: { ...given, ...(blobs.length > 0 && { blobs: [...blobs] }) },
+    rights: ownerOf(sender, secrets),
+    warnings: [...parsed.warnings, ...restartWarnings(parsed, fileName)],
+  }
+}
+
+/** Throws JGD_BAD_REQUEST. */
+export function requireJobName(name: string): void {
+  if (new RegExp(jobNamePattern).test(name)) return
+  throw badRequest(
+    `${JSON.stringify(name.slice(0, 256))} is not a name for a job`,
+    'use up to 128 letters, digits, "_", "." and "-", and begin with a letter or a digit',
+  )
+}
+
+/** Only the known settings, because a request may have any other fields. */
+export const settingsOf = (given: Partial<JobSettings>): JobSettings => ({
+  ...defaults,
+  ...Object.fromEntries(
+    Object.entries(given).filter(([name]) => Object.hasOwn(jobSettingsSchema.properties, name)),
+  ),
+})
+
+type Table = NonNullable<JobSpec['table']>
+
+const tableOf = (table: Table): Table =>
+  table.kind === 'range'
+    ? { kind: 'range', first: table.first, last: table.last }
+    : {
+        kind: 'blocks',
+        columns: table.columns,
+        blocks: table.blocks.map(({ digest, rows }) => ({ digest, rows })),
+      }
+
+const ownerOf = ({ isPrivileged, limits }: Rights, secrets: readonly string[]): JobRights =>
+  limits === undefined
+    ? { isPrivileged }
+    : { isPrivileged, limits: limits as NonNullable<JobRights['limits']>, secrets: [...secrets] }
+
+async function requireBlocks(context: ApiContext, { table }: JobSpec): Promise<void> {
+  for (const { digest } of table?.kind === 'blocks' ? table.blocks : []) {
+    if (await blobsOf(context).exists(digest)) continue
+    throw new JangadaError('JGD_NOT_FOUND', `no member has the block ${digest} of the table`, {
+      hint: 'upload the table again: the cluster removes it after an hour unless a job uses it',
+    })
+  }
+}
+
+/** Parses the unit of an instance of `file`. Throws an error that lists the problems of `file`. */
+function parseSample(sample: { name: string; file: string }, file: string, fileName: string) {
+  const refusal = (line: number, reason: string): JangadaError =>
+    refusalOf(fileName, [{ file: fileName, line, reason, code: 'JGD_UNIT_UNSUPPORTED' }])
+  if (utf8(file).length > jobLimits.fileBytes) {
+    const limit = `${jobLimits.fileBytes / 1024} KiB`
+    throw new JangadaError('JGD_TOO_LARGE', `${fileName}: the file of a job can have ${limit}`)
+  }
+  const { options } = parseOptions(file)
+  const reserved = options.find(({ section }) => section === jobSection)
+  if (reserved !== undefined) throw refusal(reserved.line, jobSectionRefusal)
+  const runAs = valuesOfKey(options, 'X-Fleet', 'RunAs').at(-1)
+  if (runAs?.value === 'host') throw refusal(runAs.line, 'a job runs containers: remove RunAs=host')
+  const parsed = parseContainerUnit(sample.name, sample.file, { file: fileName, isNew: true })
+  if (!parsed.ok) throw refusalOf(fileName, parsed.problems)
+  if (mountTargets(parsed).some((target) => /^\/+results\/*$/.test(target))) {
+    const reason = `the job mounts its own directory at ${resultsPath}: choose another path`
+    throw refusal(parsed.spec.container.line, reason)
+  }
+  return parsed
+}
+
+const restartWarnings = ({ options }: ParsedFile, file: string): readonly UnitWarning[] =>
+  valuesOfKey(options, 'Service', 'Restart')
+    .slice(-1)
+    .filter(({ value }) => value !== 'no')
+    .map(({ line }) => ({
+      file,
+      line,
+      reason: 'Restart= has no effect in a job: use --attempts to repeat a row that fails',
+    }))

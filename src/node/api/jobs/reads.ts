@@ -1,0 +1,92 @@
+/** Reads jobs from this node's copy of the store. */
+import { speedOf } from '../../../core/jobs/progress.ts'
+import { columnsOf } from '../../../core/jobs/table.ts'
+import type { JobHistoryRecord } from '../../../core/records/job-schemas.ts'
+import { jobHistories, jobs, jobStatuses } from '../../../core/records/keyspace.ts'
+import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import { findJob, type FoundJob, type JobAndStatus, unknownJobError } from '../../jobs/decisions.ts'
+import type { Listing } from '../answers.ts'
+import type { ApiContext } from '../context.ts'
+import type { Rights } from '../rights.ts'
+import { stalenessOf } from '../rows.ts'
+import { viewOrUnreachable } from '../status/status.ts'
+import { hasJobAccess, requireJobAccess } from './access.ts'
+import type { JobAnswer, JobsAnswer, JobSummary } from './answers.ts'
+import { requireJobName, settingsOf } from './new-job.ts'
+
+/** `nowMs` is on the wall clock. Without `history`, the speed is unknown. */
+export function jobSummary(
+  { job, status }: JobAndStatus,
+  history: JobHistoryRecord | undefined,
+  nowMs: number,
+): JobSummary {
+  const { name, state, message, round, startedMs, total, done, failed, running, waiting } = status
+  const { retries, interruptions, resultBytes } = status
+  return {
+    ...{ name, state, message, isBlocked: status.isBlocked === true },
+    isStopping: state === 'running' && job.desired !== 'running',
+    ...{ round, schedule: job.schedule ?? null },
+    ...{ createdMs: job.createdMs, startedMs, endedMs: status.endedMs ?? null },
+    ...{ total, done, failed, running, waiting, retries, interruptions, resultBytes },
+    ...speedOf(status, history, nowMs),
+  }
+}
+
+/** Reads linearizably. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN or JGD_NOT_FOUND. */
+export async function findOwnJob(
+  { store }: Pick<ApiContext, 'store'>,
+  rights: Rights,
+  name: string,
+): Promise<FoundJob> {
+  requireJobName(name)
+  requireJobAccess(rights, name)
+  const found = await findJob(store, name)
+  requireJobAccess(rights, name, found.job.value)
+  return found
+}
+
+async function readListing(context: ApiContext): Promise<Listing> {
+  const view = await viewOrUnreachable(context)
+  return { revision: view.revision, stale: stalenessOf(view) }
+}
+
+export async function listJobs(context: ApiContext, rights: Rights): Promise<JobsAnswer> {
+  const [listing, store] = [await readListing(context), slicedReader(context)]
+  const summaries: JobSummary[] = []
+  for (const { value: job } of await listRecords(store, jobs, 'local')) {
+    if (job.desired === 'removed' || !hasJobAccess(rights, job.name, job)) continue
+    const status = (await readLocalRecord(store, jobStatuses, job.name))?.value
+    const history = (await readLocalRecord(store, jobHistories, job.name))?.value
+    if (status) summaries.push(jobSummary({ job, status }, history, context.clock.wallMs()))
+  }
+  return { ...listing, jobs: summaries.toSorted((a, b) => b.createdMs - a.createdMs) }
+}
+
+/** Rejects like `findOwnJob`, but also answers without a quorum. */
+export async function readJob(
+  context: ApiContext,
+  rights: Rights,
+  name: string,
+): Promise<JobAnswer> {
+  const { store, clock } = context
+  requireJobName(name)
+  requireJobAccess(rights, name)
+  const listing = await readListing(context)
+  const job = (await readLocalRecord(store, jobs, name))?.value
+  const status = (await readLocalRecord(store, jobStatuses, name))?.value
+  if (job === undefined || status === undefined || job.desired === 'removed') {
+    throw unknownJobError(name)
+  }
+  requireJobAccess(rights, name, job)
+  const history = (await readLocalRecord(store, jobHistories, name))?.value
+  return {
+    ...listing,
+    job: jobSummary({ job, status }, history, clock.wallMs()),
+    settings: settingsOf(job.spec),
+    file: rights.isMonitor ? '' : job.spec.file,
+    columns: rights.isMonitor ? [] : columnsOf(job.spec),
+    history: history?.round === status.round ? history.samples : [],
+  }
+}

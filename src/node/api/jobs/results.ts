@@ -1,0 +1,178 @@
+/** Streams the results of a job, and lists its interruptions. */
+import * as Type from 'typebox'
+import { toBase64, utf8 } from '../../../base/bytes.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { jobLimits } from '../../../base/jobs.ts'
+import type { RowResult } from '../../../core/jobs/results.ts'
+import { rowsIn } from '../../../core/jobs/rows.ts'
+import type { JobStatusRecord } from '../../../core/records/job-schemas.ts'
+import { jobInterruptions } from '../../../core/records/keyspace.ts'
+import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { cacheBytesMax, readResults } from '../../jobs/packs.ts'
+import type { ApiContext } from '../context.ts'
+import { codedError } from '../errors.ts'
+import { blobsOf } from '../projects/blobs.ts'
+import { jsonLines } from '../responses.ts'
+import { rightsOf } from '../rights.ts'
+import { type Route, route } from '../route.ts'
+import {
+  jobInterruptionsSchema,
+  type JobResult,
+  type JobResultLine,
+  jobResultLineSchema,
+} from './answers.ts'
+import { findOwnJob } from './reads.ts'
+
+/** Lines are sent in chunks of about this many characters. */
+const chunkLength = 64 * 1024
+
+const resultsQuery = Type.Object({
+  failed: Type.Boolean({ default: false, description: 'Only the rows that have failed.' }),
+  files: Type.Boolean({ default: true, description: 'With `false`, `files` is empty.' }),
+  limit: Type.Optional(
+    Type.Integer({ minimum: 1, maximum: jobLimits.rows, description: 'The most results to send.' }),
+  ),
+})
+type ResultsQuery = Type.Static<typeof resultsQuery>
+
+const filteredRead = { method: 'GET', access: 'read', limitedTokens: 'filtered' } as const
+
+export function jobResultRoutes(context: ApiContext): Route[] {
+  const memory = new ReadersMemory()
+  return [
+    route({
+      ...filteredRead,
+      url: '/v1/jobs/:name/results',
+      schema: {
+        operationId: 'readJobResults',
+        summary: 'Reads the result of each row that has one, also while the job runs',
+        querystring: resultsQuery,
+        responses: { 200: jsonLines(jobResultLineSchema, 'The results in the order of the rows.') },
+      },
+      handler: async ({ params, query, caller, client }, reply) => {
+        const { status } = await findOwnJob(context, rightsOf(caller), params.name)
+        const sender = 'id' in caller ? `${caller.kind} ${caller.id}` : ''
+        const reader = { sender, status: status.value, query, signal: client.disconnectSignal }
+        return reply.type('application/x-ndjson').stream(encode(linesOf(context, memory, reader)))
+      },
+    }),
+    route({
+      ...filteredRead,
+      url: '/v1/jobs/:name/interruptions',
+      schema: {
+        operationId: 'listJobInterruptions',
+        summary: 'Lists the instances of a job that lost their machine and ran again',
+        responses: { 200: jobInterruptionsSchema },
+      },
+      handler: async ({ params: { name }, caller }) => {
+        await findOwnJob(context, rightsOf(caller), name)
+        return { interruptions: await readInterruptions(context, name) }
+      },
+    }),
+  ]
+}
+
+async function readInterruptions(context: ApiContext, job: string) {
+  const all = await listRecords(slicedReader(context), jobInterruptions, 'local', { under: [job] })
+  return all.map(({ value: { v: _version, ...interruption } }) => interruption)
+}
+
+/** The results that all readers of a node may hold in memory. One token or user gets half of it. */
+const readersBytesMax = 256 * 2 ** 20
+
+/** Bounds the memory of the responses in progress. A client that does not read holds its share. */
+class ReadersMemory {
+  readonly #shares = new Set<{ readonly sender: string; readonly bytes: number }>()
+
+  /** Returns a function that releases the share. Throws JGD_OVERLOADED. */
+  take(sender: string, { resultBytes, total }: JobStatusRecord): () => void {
+    // A reader also has two numbers for each row, and a chunk.
+    const bytes = Math.min(resultBytes, cacheBytesMax) + 8 * total + 4 * chunkLength
+    let [all, own] = [bytes, bytes]
+    for (const share of this.#shares) {
+      all += share.bytes
+      if (share.sender === sender) own += share.bytes
+    }
+    if (all > readersBytesMax || own > readersBytesMax / 2) {
+      throw new JangadaError('JGD_OVERLOADED', 'this node already sends many results', {
+        hint: 'wait for the other downloads, or ask another node',
+      })
+    }
+    const share = { sender, bytes }
+    this.#shares.add(share)
+    return () => void this.#shares.delete(share)
+  }
+}
+
+interface Reader {
+  /** The token or user. Empty for root. */
+  readonly sender: string
+  readonly status: JobStatusRecord
+  readonly query: ResultsQuery
+  readonly signal: AbortSignal
+}
+
+/** An error becomes the last line, because the status of the response may have been sent already. */
+async function* linesOf(
+  context: ApiContext,
+  memory: ReadersMemory,
+  { sender, status, query, signal }: Reader,
+): AsyncGenerator<JobResultLine> {
+  let release = (): void => undefined
+  try {
+    release = memory.take(sender, status)
+    const interruptions = new Uint16Array(status.total + 1)
+    for (const { rows } of await readInterruptions(context, status.name)) {
+      for (const row of rowsIn(rows)) interruptions[row] = (interruptions[row] ?? 0) + 1
+    }
+    const source = { ...context, blobs: blobsOf(context) }
+    let count = 0
+    for await (const result of readResults(source, status, signal, { onlyFailed: query.failed })) {
+      yield { result: toAnswer(result, interruptions[result.row] ?? 0, query) }
+      count += 1
+      if (count === query.limit) break
+    }
+    yield { count }
+  } catch (error) {
+    if (!signal.aborted) yield { error: codedError(context, { method: 'GET' }, error).toBody() }
+  } finally {
+    release()
+  }
+}
+
+async function* encode(lines: AsyncIterable<JobResultLine>): AsyncGenerator<Uint8Array> {
+  let chunk = ''
+  for await (const line of lines) {
+    chunk += `${JSON.stringify(line)}\n`
+    if (chunk.length < chunkLength) continue
+    yield utf8(chunk)
+    chunk = ''
+  }
+  yield utf8(chunk)
+}
+
+function toAnswer(result: RowResult, interruptions: number, query: ResultsQuery): JobResult {
+  const { row, values, status, exitCode, message, attempt, machine, machineName } = result
+  const { startedMs, finishedMs, output } = result
+  const files = query.files ? result.files : []
+  return {
+    ...{ row, values, status, exitCode, message, attempt, machine, machineName },
+    ...{ startedMs, finishedMs, interruptions, output },
+    files: Object.fromEntries(files.map(({ name, bytes }) => [name, contentOf(bytes)])),
+  }
+}
+
+/** It keeps a byte order mark, so that the text gives the same bytes again. */
+const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+/** A text is UTF-8 without control characters other than tabs and line breaks. */
+function contentOf(bytes: Uint8Array): JobResult['files'][string] {
+  try {
+    const text = strictDecoder.decode(bytes)
+    if (!/[^\P{Cc}\t\n\r]/u.test(text)) return { text }
+  } catch {
+    // The bytes are not UTF-8.
+  }
+  return { base64: toBase64(bytes) }
+}

@@ -1,0 +1,68 @@
+/** Receives the table of a job as a stream, and stores it block by block. */
+import { jobLimits } from '../../../base/jobs.ts'
+import { lineBatches } from '../../../base/text-lines.ts'
+import { storeTable } from '../../jobs/tables.ts'
+import { readAndRequireFeature } from '../cluster/feature-level.ts'
+import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
+import { blobsOf } from '../projects/blobs.ts'
+import { type Route, route, uploadOf } from '../route.ts'
+import { jobTableSchema } from './answers.ts'
+
+/** JSON may write each character as an escape of six. */
+const lineLengthMax = 6 * jobLimits.rowBytes
+const formatHint =
+  'send lines of JSON as application/octet-stream: first ["NAME","AGE"], then rows such as ["Ann","31"]'
+
+export const jobTableRoute = (context: ApiContext): Route =>
+  route({
+    method: 'POST',
+    url: '/v1/job-tables',
+    access: 'deploy',
+    // The answer depends only on the upload, so it shows nothing of other users.
+    limitedTokens: 'filtered',
+    bodyFormat: 'bytes',
+    schema: {
+      operationId: 'uploadJobTable',
+      summary: 'Stores the table of a job. It is removed after an hour, unless a job uses it',
+      description:
+        'Each line of the body is a JSON array of strings. The first line has the names of the columns, ' +
+        'and each further line is a row.',
+      responses: { 200: jobTableSchema },
+    },
+    handler: async ({ body }) => {
+      const chunks = uploadOf(body)
+      if (chunks === undefined) throw badRequest('the table is missing', formatHint)
+      await readAndRequireFeature(context.store, 'jobs')
+      const lines = parseLines(chunks)
+      try {
+        const { value: columns } = await lines.next()
+        if (!isTexts(columns)) throw badRequest('line 1 must name the columns', formatHint)
+        return await storeTable(blobsOf(context), columns, lines)
+      } finally {
+        await lines.return(undefined)
+      }
+    },
+  })
+
+const isTexts = (value: unknown): value is readonly string[] =>
+  Array.isArray(value) && value.every((each) => typeof each === 'string')
+
+async function* parseLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<unknown, undefined> {
+  let number = 0
+  const tooLong = () => badRequest(`line ${number + 1} is too long`, formatHint)
+  for await (const lines of lineBatches(chunks, lineLengthMax, tooLong)) {
+    for (const line of lines) {
+      number += 1
+      yield parseLine(line, number)
+    }
+  }
+}
+
+function parseLine(line: string, number: number): unknown {
+  try {
+    return JSON.parse(line)
+  } catch {
+    throw badRequest(`line ${number} is not valid JSON`, formatHint)
+  }
+}

@@ -1,0 +1,52 @@
+/** A node that stores blobs, and the records that a leader would write for a job. */
+import type { RowResult } from '../../../../src/core/jobs/results.ts'
+import { toRanges } from '../../../../src/core/jobs/rows.ts'
+import type { JobStatusRecord } from '../../../../src/core/records/job-schemas.ts'
+import { jobPacks, jobs, jobStatuses } from '../../../../src/core/records/keyspace.ts'
+import { readLocalRecord } from '../../../../src/node/cluster-state/record-access.ts'
+import { encodeResults } from '../../../../src/node/jobs/packs.ts'
+import { storeBlob } from '../../../../src/node/jobs/tables.ts'
+import { type MemoryBlobs, memoryBlobs } from '../../jobs/memory-blobs.ts'
+import { ids, makeNode, type Node } from '../fixture.ts'
+
+export interface JobsNode extends Node {
+  readonly blobs: MemoryBlobs
+}
+
+export async function makeJobsNode(): Promise<JobsNode> {
+  const blobs = memoryBlobs()
+  const exists = async (digest: string): Promise<boolean> => blobs.stored.has(digest)
+  return { ...(await makeNode({ blobs: { ...blobs, exists } })), blobs }
+}
+
+export const recordOf = async ({ store }: Node, name: string) =>
+  (await readLocalRecord(store, jobs, name))?.value
+
+export async function changeStatus(
+  { store }: Node,
+  name: string,
+  changes: Partial<JobStatusRecord>,
+): Promise<void> {
+  const status = (await readLocalRecord(store, jobStatuses, name))!.value
+  store.put(jobStatuses.put({ ...status, ...changes }, name))
+}
+
+/** Stores one pack with these results, and resolves with its digest. */
+export async function storeResults(
+  node: JobsNode,
+  name: string,
+  given: readonly (Partial<RowResult> & Pick<RowResult, 'row'>)[],
+): Promise<string> {
+  const results = given.map((each): RowResult => ({
+    ...{ values: {}, status: 'done', exitCode: 0, message: '', attempt: 1 },
+    ...{ machine: ids.n1, machineName: 'n1', startedMs: 1000, finishedMs: 3500 },
+    ...{ output: '', files: [], ...each },
+  }))
+  const rowsWith = (wanted: string) =>
+    toRanges(results.filter(({ status }) => status === wanted).map(({ row }) => row))
+  const bytes = encodeResults(results)
+  const { digest } = await storeBlob(node.blobs, bytes)
+  const pack = { digest, bytes: bytes.length, done: rowsWith('done'), failed: rowsWith('failed') }
+  node.store.put(jobPacks.put({ v: 1, round: 1, ...pack }, name, digest))
+  return digest
+}

@@ -1,0 +1,223 @@
+import t from 'tap'
+import { utf8 } from '../../../../src/base/bytes.ts'
+import { jobInterruptions } from '../../../../src/core/records/keyspace.ts'
+import type { TokenRecord } from '../../../../src/core/records/schemas.ts'
+import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
+import { createToken } from '../../../../src/node/enrol/tokens.ts'
+import { findUnitProblem, firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
+import { type Answer, type AskOptions, ids, machine, type Node, unitFile } from '../fixture.ts'
+import { changeStatus, makeJobsNode, recordOf, storeResults } from './fixture.ts'
+
+const file = unitFile()
+const range = (last: number) => ({ kind: 'range', first: 1, last })
+const codeOf = ({ value }: Answer): string => value?.error?.code
+const linesOf = ({ text }: Answer) =>
+  text
+    .trimEnd()
+    .split('\n')
+    .map((line) => JSON.parse(line))
+
+function upload({ ask }: Node, text: string, options: AskOptions = {}): Promise<Answer> {
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    const bytes = utf8(text)
+    for (let at = 0; at < bytes.length; at += 4099) yield bytes.subarray(at, at + 4099)
+  }
+  return ask('POST', '/v1/job-tables', undefined, { ...options, upload: chunks() })
+}
+
+async function tokenOf(node: Node, rights: Pick<TokenRecord, 'scope'> & Partial<TokenRecord>) {
+  const request = { roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...rights } as const
+  const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
+  return { listener: 'tls', bearer: text } as const
+}
+
+t.test('a job is started, listed, stopped, run again and removed', async (t) => {
+  const node = await makeJobsNode()
+  const { ask } = node
+  node.store.put(machine(ids.n1, 'n1'))
+  const body = { file, table: { ...range(5), more: 1 }, parallel: 2, blobs: ['a'.repeat(64)] }
+  t.match(await ask('PUT', '/v1/jobs/load', body), {
+    status: 201,
+    value: { job: { name: 'load', state: 'running', total: 5 }, warnings: [] },
+  })
+  t.strictSame(
+    (await recordOf(node, 'load'))?.spec,
+    { file, table: range(5), parallel: 2, attempts: 1, retentionMs: 604_800_000 },
+    'the record has the defaults, and no field that a client has made up',
+  )
+  t.equal(codeOf(await ask('PUT', '/v1/jobs/load', body)), 'JGD_CONFLICT')
+  t.match((await ask('GET', '/v1/jobs/load')).value, { file, columns: ['N'] })
+  t.equal(codeOf(await ask('POST', '/v1/jobs/load/rerun')), 'JGD_CONFLICT')
+  t.equal((await ask('POST', '/v1/jobs/load/stop')).value.job.isStopping, true)
+  await changeStatus(node, 'load', { state: 'stopped', done: 2 })
+  t.match((await ask('POST', '/v1/jobs/load/rerun')).value.job, { round: 2, done: 2 })
+  t.equal((await ask('GET', '/v1/jobs')).value.jobs.length, 1)
+  t.equal((await ask('DELETE', '/v1/jobs/load')).status, 200)
+  t.same((await ask('GET', '/v1/jobs')).value.jobs, [])
+  t.equal(codeOf(await ask('GET', '/v1/jobs/load')), 'JGD_NOT_FOUND')
+  t.equal(codeOf(await ask('GET', '/v1/jobs/a%2Fb')), 'JGD_BAD_REQUEST')
+  t.match((await ask('GET', '/v1/audit')).text, '/v1/jobs/load/stop')
+})
+
+t.test('a file that cannot be a job is refused with its name and line', async (t) => {
+  const { ask, store } = await makeJobsNode()
+  const { revision } = await store.view()
+  const refusals: readonly (readonly [string, RegExp])[] = [
+    ['[Service]\nExecStart=/bin/true\n', /^my.service:2: ExecStart=/],
+    [`${file}[X-Fleet]\nRunAs=host\n`, /^my.service:6: a job runs containers/],
+    [`${file}[X-Fleet]\nGlobal=true\n`, /a job cannot be global/],
+    [`${file}[X-JobInstance]\nBatch=true\n`, /^my.service:6: only the cluster writes/],
+    [unitFile('-v data:/results busybox'), /^my.service:4: the job mounts its own directory/],
+    [unitFile('--tmpfs /results/ busybox'), /mounts its own directory/],
+    [`${file}${`#${'é'.repeat(999)}\n`.repeat(70)}`, /the file of a job can have 128 KiB/],
+  ]
+  for (const [text, message] of refusals) {
+    const answer = await ask('PUT', '/v1/jobs/load', { file: text, fileName: 'my.service' })
+    t.match(answer.value.error, { message })
+  }
+  const absent = { kind: 'blocks', columns: ['A'], blocks: [{ digest: 'a'.repeat(64), rows: 1 }] }
+  t.match((await ask('PUT', '/v1/jobs/load', { file, table: absent })).text, 'upload the table')
+  const tooLong = { file, table: range(1_000_001) }
+  t.equal(codeOf(await ask('PUT', '/v1/jobs/load', tooLong)), 'JGD_TOO_LARGE')
+  t.equal((await store.view()).revision, revision, 'nothing was written')
+})
+
+t.test('the warnings name Restart=, and variables that are not columns', async (t) => {
+  const { ask } = await makeJobsNode()
+  const text = unitFile('busybox echo ${N} x${M}', 'Restart=always\n')
+  const { warnings } = (await ask('PUT', '/v1/jobs/load', { file: text, table: range(2) })).value
+  t.equal(warnings.length, 2)
+  t.match(warnings, [
+    { file: 'load.service', line: 4, reason: '${M} is not set' },
+    { line: 5, reason: 'Restart= has no effect' },
+  ])
+})
+
+t.test('a table that is larger than any JSON body is stored in blocks', async (t) => {
+  const node = await makeJobsNode()
+  const row = `["${'é'.repeat(250)}"]`
+  const table = (await upload(node, `["NAME"]\n${`${row}\n`.repeat(2499)}${row}`)).value
+  t.equal(table.blocks.length, 3)
+  t.equal((await node.ask('PUT', '/v1/jobs/load', { file, table })).value.job.total, 2500)
+  for (const [text, message] of [
+    ['', 'line 1 must name the columns'],
+    ['["A"]\n', 'the table has no rows'],
+    ['["A"]\n["1"]\n["2', 'line 3 is not valid JSON'],
+    ['["A"]\n[1]\n', 'row 1 is not an array of texts'],
+    [`["A"]\n["${'x'.repeat(200_000)}`, 'line 2 is too long'],
+  ] as const) {
+    t.match((await upload(node, text)).value.error, { code: 'JGD_BAD_REQUEST', message })
+  }
+})
+
+t.test('results come in the order of the rows, and end with their count', async (t) => {
+  const node = await makeJobsNode()
+  const read = async (query = '') => linesOf(await node.ask('GET', `/v1/jobs/load/results${query}`))
+  await node.ask('PUT', '/v1/jobs/load', { file, table: range(4) })
+  const files = [
+    { name: 'text', bytes: utf8('\ufeffé\n') },
+    { name: 'escape', bytes: utf8('\u001b') },
+    { name: 'binary', bytes: Uint8Array.of(255) },
+  ]
+  const second = await storeResults(node, 'load', [{ row: 4, status: 'failed' }, { row: 2 }])
+  await storeResults(node, 'load', [{ row: 1, files }])
+  const lost = { unit: 'load@2.service', machine: ids.n2, machineName: 'n2', atMs: 1 }
+  node.store.put(
+    jobInterruptions.put({ v: 1, ...lost, rows: [[2, 3]], cause: 'lost' }, 'load', '1'),
+  )
+  t.match(await read(), [
+    {
+      result: {
+        ...{ row: 1, interruptions: 0 },
+        files: {
+          text: { text: '\ufeffé\n' },
+          escape: { base64: 'Gw==' },
+          binary: { base64: '/w==' },
+        },
+      },
+    },
+    { result: { row: 2, interruptions: 1 } },
+    { result: { row: 4 } },
+    { count: 3 },
+  ])
+  t.match(await read('?failed'), [{ result: { row: 4 } }, { count: 1 }])
+  const [first, end] = await read('?limit=1&files=false')
+  t.strictSame([first.result.files, end], [{}, { count: 1 }])
+  t.match((await node.ask('GET', '/v1/jobs/load/interruptions')).value.interruptions, [lost])
+  node.blobs.stored.delete(second)
+  t.match(await read(), [{ result: { row: 1 } }, { error: { message: /result of row 2/ } }])
+})
+
+t.test('a monitor token sees counts, but no file, columns or results', async (t) => {
+  const node = await makeJobsNode()
+  const table = (await upload(node, '["HUNTER"]\n["x"]')).value
+  await node.ask('PUT', '/v1/jobs/load', { file: unitFile('busybox HUNTER'), table })
+  const monitor = await tokenOf(node, { scope: 'monitor' })
+  for (const path of ['/v1/jobs', '/v1/jobs/load']) {
+    const { text } = await node.ask('GET', path, undefined, monitor)
+    t.match(text, '"total":1')
+    t.notMatch(text, 'HUNTER')
+  }
+  t.equal((await node.ask('GET', '/v1/jobs/load/results', undefined, monitor)).status, 403)
+})
+
+t.test('a limited token reaches only jobs whose instances it covers', async (t) => {
+  const node = await makeJobsNode()
+  const { ask } = node
+  const onSsd = `${file}[X-Fleet]\nMachineMetadata=disk=ssd\n`
+  await ask('PUT', '/v1/jobs/other', { file: onSsd })
+  const limits = [{ units: ['web-*', 'other@1*'] }, { machines: { disk: ['ssd'] } }]
+  for (const [at, each] of limits.entries()) {
+    const token = await tokenOf(node, { scope: 'deploy', ...each })
+    t.equal((await ask('PUT', `/v1/jobs/web-${at}`, { file: onSsd }, token)).status, 201)
+    t.match((await recordOf(node, `web-${at}`))?.rights, { isPrivileged: false, limits: each })
+    const { jobs } = (await ask('GET', '/v1/jobs', undefined, token)).value
+    t.same(
+      jobs.map(({ name }: { name: string }) => name),
+      [`web-${at}`],
+    )
+    for (const request of [
+      ...['GET ', 'GET /results', 'GET /interruptions'],
+      ...['POST /stop', 'POST /rerun', 'DELETE '],
+    ]) {
+      const [method = '', path] = request.split(' ')
+      t.equal((await ask(method, `/v1/jobs/other${path}`, undefined, token)).status, 403, request)
+    }
+  }
+})
+
+t.test('only a privileged sender starts or reruns a privileged job', async (t) => {
+  const node = await makeJobsNode()
+  const deploy = await tokenOf(node, { scope: 'deploy' })
+  const table = (await upload(node, '["SOURCE"]\n["/etc"]', deploy)).value
+  const body = { file: unitFile('-v ${SOURCE}:/data busybox'), table }
+  t.equal(codeOf(await node.ask('PUT', '/v1/jobs/load', body, deploy)), 'JGD_FORBIDDEN')
+  t.equal((await node.ask('PUT', '/v1/jobs/load', body)).status, 201)
+  await changeStatus(node, 'load', { state: 'failed' })
+  t.equal(codeOf(await node.ask('POST', '/v1/jobs/load/rerun', {}, deploy)), 'JGD_FORBIDDEN')
+  const privileged = await tokenOf(node, { scope: 'deploy', privileged: true })
+  t.equal((await node.ask('POST', '/v1/jobs/load/rerun', {}, privileged)).status, 200)
+})
+
+t.test("a later row cannot give a limited token another team's secret", async (t) => {
+  const node = await makeJobsNode()
+  await node.ask('PUT', '/v1/secrets/own', { value: 'x', allowed: ['web-*'] })
+  await node.ask('PUT', '/v1/secrets/shared', { value: 'x' })
+  const token = await tokenOf(node, { scope: 'deploy', units: ['web-*'] })
+  const start = async (rows: string): Promise<Answer> => {
+    const table = (await upload(node, `["KEY"]\n${rows}`, token)).value
+    const body = { file: unitFile('--secret ${KEY} busybox'), table }
+    return node.ask('PUT', '/v1/jobs/web-load', body, token)
+  }
+  t.equal(codeOf(await start('["shared"]')), 'JGD_FORBIDDEN')
+  t.equal((await start('["own"]\n["shared"]')).status, 201)
+  const job = (await recordOf(node, 'web-load'))!
+  const problemWith = (KEY: string): string | undefined => {
+    const instance = firstAttempt(job, '1.1', [{ row: 2, values: { KEY } }])
+    const state = { desired: 'launched', submittedMs: 0 } as const
+    const unit = unitOf(job.spec, 'web-load@2.service', instance, state)
+    return findUnitProblem({ requireMaySubmit: requireInstanceAllowed }, job, unit)
+  }
+  t.equal(problemWith('own'), undefined)
+  t.match(problemWith('shared'), 'may not use the secret shared')
+})
