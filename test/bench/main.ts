@@ -18,6 +18,7 @@ import { benchEtcdApi } from './etcd-api/etcd-api.ts'
 import { benchFailover, benchFailoverAgainst } from './failover.ts'
 import { benchFootprint } from './footprint.ts'
 import { type Figure, figureLines } from './figures.ts'
+import { benchJobRows } from './jobs.ts'
 import { benchLeaderLoss } from './leader-loss.ts'
 import { loadKinds } from './overload/load-request.ts'
 import { benchOverload } from './overload/overload.ts'
@@ -31,6 +32,7 @@ const repository = path.join(import.meta.dirname, '../..')
 const usage = `usage: npm run bench -- failover [--cuts N] [--swarm-cuts N | --baseline BINARY] [--json]
        npm run bench -- compose [--runs N] [--json]
        npm run bench -- dashboard [--only logs] [--runs N] [--json]
+       npm run bench -- jobs [--only rows|people] [--rows N] [--json]
        npm run bench -- ports [--runs N] [--json]
        npm run bench -- boot [--runs N] [--json]
        npm run bench -- footprint [--json]
@@ -51,6 +53,7 @@ const options = {
   loads: { type: 'string', default: loadKinds.join() },
   minutes: { type: 'string', default: '10' },
   puts: { type: 'string', default: '1000000' },
+  rows: { type: 'string', default: '1000' },
   peer: { type: 'string', default: 'etcd' },
   runs: { type: 'string', default: '3' },
   seconds: { type: 'string' },
@@ -87,6 +90,8 @@ async function measure(
       return { json, ...ofFigures(await benchCompose(count(values.runs), printProgress)) }
     case 'dashboard':
       return { json, ...ofFigures(await dashboard(values)) }
+    case 'jobs':
+      return { json, ...ofFigures(await jobs(values)) }
     case 'ports':
       return { json, ...ofFigures(await benchPorts(count(values.runs), printProgress)) }
     case 'leader-loss':
@@ -169,6 +174,10 @@ function failover(
 
 const dashboard = ({ runs, only }: { readonly runs: string; readonly only?: string | undefined }) =>
   benchDashboard({ runs: count(runs), only: only?.split(',') }, printProgress)
+
+async function jobs({ rows, only }: { readonly rows: string; readonly only?: string | undefined }) {
+  return [...(only === 'people' ? [] : await benchJobRows(count(rows), printProgress))]
+}
 
 const ofFigures = (figures: readonly Figure[]): BenchResult => ({
   data: { figures },

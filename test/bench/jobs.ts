@@ -1,0 +1,90 @@
+/**
+ * Measures the time for 1,000 rows of `true` on three engines: as a job, with GNU parallel and `docker run --rm`, and as
+ * a `replicated-job` of Docker Swarm. No image has to be pulled.
+ */
+import path from 'node:path'
+import { jangadaPath } from '../../src/tools/rack/cluster.ts'
+import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
+import { engineSocket } from '../../src/tools/rack/engine.ts'
+import { busyboxImage } from '../../src/tools/rack/images.ts'
+import { runOrThrow } from '../../src/tools/rack/processes.ts'
+import type { Rack } from '../../src/tools/rack/rack.ts'
+import { until } from '../../src/tools/rack/until.ts'
+import { debianPrograms } from './debian-programs.ts'
+import { startSwarm, swarmImage } from './failover-swarm.ts'
+import type { Figure } from './figures.ts'
+import { withRack } from './rack.ts'
+
+/** GNU parallel and Swarm try each of these with a few rows, and run all rows with their fastest. */
+const parallelisms = [3, 6, 12, 24]
+const trialRows = 48
+const timeoutMs = 1_800_000
+
+/** Runs this many rows, `parallel` at a time. Throws unless all succeed. */
+type Runner = (rows: number, parallel: number) => Promise<unknown>
+
+export function benchJobRows(rows: number, progress: (line: string) => void): Promise<Figure[]> {
+  return withRack({ hosts: 3 }, async (rack) => {
+    const measure = async (name: string, count: number, run: () => Promise<unknown>) => {
+      const startMs = rack.clock.monotonicMs()
+      await run()
+      const value = (rack.clock.monotonicMs() - startMs) / 1000
+      progress(`${name}: ${count} rows in ${value.toFixed(1)} s, ${(count / value).toFixed(2)}/s`)
+      return { name, unit: 's', value, goal: Infinity, samples: [value] } as const
+    }
+    const atFastest = async (name: string, run: Runner): Promise<Figure> => {
+      const at = (count: number, parallel: number) =>
+        measure(`${name}, ${parallel} at a time`, count, () => run(count, parallel))
+      const times: number[] = []
+      for (const parallel of parallelisms) times.push((await at(trialRows, parallel)).value)
+      return at(rows, parallelisms[times.indexOf(Math.min(...times))] ?? 1)
+    }
+    await withJangada(rack, 'warm-up', trialRows)
+    const own = await measure('jangada job start', rows, () => withJangada(rack, 'bench', rows))
+    for (const host of hostNames(rack)) await rack.stopService(host, 'jangada')
+    const direct = await atFastest('GNU parallel', await gnuParallel(rack))
+    const swarm = await atFastest("Swarm's replicated-job", await swarmJobs(rack))
+    const ratio = (name: string, other: Figure, goal: number): Figure => {
+      const value = own.value / other.value
+      return { name: `ratio of the time to ${name}`, unit: 'x', value, goal, samples: [value] }
+    }
+    return [own, direct, swarm, ratio('GNU parallel', direct, 1 / 0.9), ratio('Swarm', swarm, 1)]
+  })
+}
+
+/** Uses the default of `--parallel`. The command ends when every result is on two machines. */
+async function withJangada(rack: Rack, name: string, rows: number): Promise<void> {
+  const input = `[Container]\nImage=${busyboxImage}\nExec=true\n`
+  await rack.sh('n1', ['sh', '-c', `cat > /run/${name}.service`], { input })
+  const words = ['job', 'start', `/run/${name}.service`, '--range', `1..${rows}`]
+  await rack.sh('n1', [jangadaPath, ...words], { timeoutMs })
+}
+
+/** Each slot of GNU parallel has its engine, so that all engines have the same number of containers. */
+async function gnuParallel(rack: Rack): Promise<Runner> {
+  const directory = await debianPrograms(['parallel'])
+  const pids = await Promise.all(hostNames(rack).map((host) => rack.initPid(host)))
+  const engine = `{= $_ = (qw(${pids.map(engineSocket).join(' ')}))[slot() % ${pids.length}] =}`
+  const script = `seq "$1" | PARALLEL_HOME="$0" "$0/usr/bin/parallel" --will-cite -j "$2" "$3"`
+  const command = `docker -H unix://${engine} run --rm ${busyboxImage} true`
+  return (rows, parallel) =>
+    runOrThrow(['sh', '-c', script, path.resolve(directory), `${rows}`, `${parallel}`, command], {
+      timeoutMs,
+    })
+}
+
+async function swarmJobs(rack: Rack): Promise<Runner> {
+  await startSwarm(rack)
+  for (const host of hostNames(rack)) await rack.sh(host, ['docker', 'pull', swarmImage])
+  const service = (...words: string[]) => rack.sh('n1', ['docker', 'service', ...words])
+  return async (rows, parallel) => {
+    const name = `rows${rows}by${parallel}`
+    const job = ['--mode=replicated-job', `--replicas=${rows}`, `--max-concurrent=${parallel}`]
+    await service('create', '--detach', '--name', name, ...job, swarmImage, 'true')
+    // The client's own progress display would list all tasks several times a second.
+    await until(rack.clock, { what: `${name} has completed`, timeoutMs, pollMs: 500 }, async () => {
+      const counts = await service('ls', '--filter', `name=${name}`, '--format', '{{.Replicas}}')
+      return counts.includes(`(${rows}/${rows} completed)`) ? true : undefined
+    })
+  }
+}
