@@ -17,6 +17,7 @@ import {
   uploadTable,
   waitForJob,
 } from './job-helpers.ts'
+import { runJobWithFaults } from './job-story.ts'
 import { nonLeaders, requestFrom, unitsOn } from './unit-helpers.ts'
 
 t.setTimeout(300_000)
@@ -210,4 +211,11 @@ t.test('each row of a batch has its own result, and only failed rows run again',
     (await resultsOf(cluster, 'squares')).map(filesOf),
     numbers(5).map((row) => ({ square: String(row * row) })),
   )
+})
+
+t.test('every row has one result while machines come and go', async (t) => {
+  const cluster = await startCluster(5)
+  const { status } = await runJobWithFaults(cluster, { rows: 150, parallel: 15, seed: 1 })
+  t.has(status, { state: 'succeeded', done: 150, retries: 2 })
+  t.ok(status.interruptions > 0)
 })

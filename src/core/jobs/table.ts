@@ -74,7 +74,7 @@ export class BlockBuilder {
   add(values: readonly string[]): Block | undefined {
     const text = JSON.stringify(values)
     this.#rows.push(text)
-    this.#bytes += text.length
+    this.#bytes += utf8(text).length
     return this.#rows.length >= blockRowsMax || this.#bytes >= blockBytesMax
       ? this.finish()
       : undefined

@@ -1,0 +1,65 @@
+/** Tests that every implementation of `ports/ResultDirectories` must pass. */
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, statSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import t, { type Test } from 'tap'
+import { fromUtf8 } from '../../src/base/bytes.ts'
+import { jobLimits } from '../../src/base/jobs.ts'
+import { resultDirectories } from '../../src/platform/result-directories.ts'
+import type { ResultDirectories } from '../../src/ports/result-directories.ts'
+import { SimulatedResultDirectories } from '../sim/result-directories.ts'
+
+/** Writes a file as a container does that has mounted `directory`. */
+type Write = (directory: string, name: string, text: string) => void
+
+const contentOf = async (directories: ResultDirectories, name: string) =>
+  (await directories.read(name))?.map((file) => `${file.name}: ${fromUtf8(file.bytes)}`)
+
+async function contract(t: Test, directories: ResultDirectories, write: Write): Promise<void> {
+  t.same(await directories.list(), [])
+  const directory = await directories.create('a1')
+  write(directory, 'z', '1')
+  write(directory, '7/times.json', '2')
+  t.same(await contentOf(directories, 'a1'), ['7/times.json: 2', 'z: 1'])
+  t.equal(await directories.isTooLarge('a1'), false)
+  write(directory, 'large', 'x'.repeat(jobLimits.resultBytes - 1))
+  t.same([await directories.isTooLarge('a1'), await directories.read('a1')], [true, undefined])
+  await directories.create('a1')
+  t.same(await directories.read('a1'), [], 'another run begins with an empty directory')
+  t.same(await directories.list(), ['a1'])
+  await directories.remove('a1')
+  await directories.remove('a1')
+  await t.rejects(directories.read('a1'), /ENOENT/)
+}
+
+t.test('the simulated directories', (t) => {
+  const directories = new SimulatedResultDirectories()
+  return contract(t, directories, (Source, name, text) => {
+    const Mounts = [{ Type: 'bind', Source, Target: '/results' } as const]
+    directories.write({ HostConfig: { Mounts } }, `/results/${name}`, text)
+  })
+})
+
+t.test('real directories', (t) =>
+  contract(t, resultDirectories(path.join(t.testdir(), 'results')), (directory, name, text) => {
+    mkdirSync(path.dirname(path.join(directory, name)), { recursive: true })
+    writeFileSync(path.join(directory, name), text)
+  }),
+)
+
+t.test('links and pipes are not read, and a sparse file counts with its length', async (t) => {
+  const top = t.testdir({ 'of-the-machine': { file: 'not a result' } })
+  const directories = resultDirectories(path.join(top, 'results'))
+  const directory = await directories.create('b2')
+  const modeOf = (name: string): number => statSync(name).mode & 0o777
+  t.same([modeOf(directory), modeOf(path.dirname(directory))], [0o777, 0o700])
+  symlinkSync(path.join(top, 'of-the-machine/file'), path.join(directory, 'file'))
+  symlinkSync(path.join(top, 'of-the-machine'), path.join(directory, 'directory'))
+  execFileSync('mkfifo', [path.join(directory, 'pipe')])
+  t.same(await directories.read('b2'), [])
+  writeFileSync(path.join(directory, 'sparse'), '')
+  truncateSync(path.join(directory, 'sparse'), 2 ** 32)
+  t.equal(await directories.read('b2'), undefined)
+  await directories.remove('b2')
+  t.ok(statSync(path.join(top, 'of-the-machine/file')))
+})

@@ -1,0 +1,145 @@
+import t from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
+import { jobPacks, systemPrefix, units } from '../../../src/core/records/keyspace.ts'
+import { prefixEnd } from '../../../src/core/records/record.ts'
+import { listAll } from '../../../src/node/cluster-state/follow.ts'
+import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
+import { decideRerun, decideStop, findJob } from '../../../src/node/jobs/decisions.ts'
+import { storeTable } from '../../../src/node/jobs/tables.ts'
+import { countOwnResults, Farm } from './farm.ts'
+
+async function keysOf({ store }: Farm, key: string): Promise<string[]> {
+  const { items } = await listAll(store, { key, rangeEnd: prefixEnd(key) }, 'local')
+  return items.map((item) => item.key)
+}
+
+t.test('every row has one result while machines and leaders come and go', async (t) => {
+  const farm = new Farm(50)
+  await farm.start(3000)
+  for (let round = 1; (await farm.finish(5000))?.state === 'running'; round += 1) {
+    farm.loseMachine(farm.random.pick(farm.machines), 20_000)
+    if (round % 5 === 0) farm.changeLeader()
+  }
+  t.has(farm.status, { state: 'succeeded', done: 3000, running: 0, waiting: 0 })
+  t.equal(await countOwnResults(farm), 3000)
+  t.ok(farm.status!.interruptions > 0)
+  t.ok(farm.mostUnits <= 200, 'only the rows that run, or have just ended, are units')
+  t.ok((await keysOf(farm, jobPacks.prefix)).length < 40, 'small packs are merged')
+})
+
+t.test('a row is not done while only one member has its result', async (t) => {
+  const farm = new Farm(3)
+  farm.blobs.copies = 1
+  await farm.start(1)
+  t.match(await farm.finish(60_000), { done: 0, isBlocked: true, message: /only one member/ })
+  farm.changeLeader()
+  farm.blobs.copies = 2
+  t.has(await farm.finish(), { state: 'succeeded', message: '' })
+  t.equal(farm.starts.length, 1)
+})
+
+t.test('a job that is blocked can be stopped, and a rerun continues it', async (t) => {
+  const farm = new Farm(3)
+  await farm.start(40)
+  await farm.time.runFor(30_000)
+  farm.blobs.copies = 1
+  await farm.time.runFor(30_000)
+  const { store } = farm
+  await decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
+  const { state, done } = (await farm.finish())!
+  t.equal(state, 'stopped')
+  t.same(await keysOf(farm, units.prefix), [])
+  farm.blobs.copies = 2
+  const starts = farm.starts.length
+  await decideAndCommit(store, async () => decideRerun(farm.context, await findJob(store, 'farm')))
+  t.has(await farm.finish(), { state: 'succeeded', done: 40 })
+  t.equal(farm.starts.length - starts, 40 - done)
+  t.equal(await countOwnResults(farm), 40)
+})
+
+t.test('a transaction whose outcome is unknown neither loses nor repeats a result', async (t) => {
+  const farm = new Farm(10)
+  await farm.start(300)
+  const { transact } = farm.store
+  farm.store.transact = async (transaction) => {
+    const result = farm.random.chance(0.97) ? await transact(transaction) : undefined
+    if (result !== undefined && farm.random.chance(0.97)) return result
+    throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'no answer')
+  }
+  t.has(await farm.finish(), { state: 'succeeded', done: 300 })
+  t.equal(await countOwnResults(farm), 300)
+  t.equal(farm.starts.length, 300)
+})
+
+t.test('a row whose unit somebody has deleted from the store runs again', async (t) => {
+  const farm = new Farm(3)
+  await farm.start(10)
+  await farm.time.runFor(100)
+  farm.store.put({ kind: 'delete', key: units.key('farm@2.service') })
+  t.has(await farm.finish(), { state: 'succeeded' })
+  t.equal(await countOwnResults(farm), 10)
+})
+
+t.test('only the machine of an instance can report its result', async (t) => {
+  const farm = new Farm(3)
+  await farm.start(1)
+  await farm.time.runFor(100)
+  const { unit, machine } = farm.runs[0]!
+  const other = farm.machines.find((each) => each !== machine)!
+  farm.controller.receive(other, { ...farm.reportOf(unit), failure: 'forged' })
+  t.has(await farm.finish(), { state: 'succeeded' })
+})
+
+t.test('the rate spaces the starts, also across a change of the leader', async (t) => {
+  const farm = new Farm(3)
+  await farm.start(41, { parallel: 100, ratePerSecond: 4 })
+  await farm.time.runFor(3010)
+  farm.changeLeader()
+  await farm.finish()
+  const gaps = farm.starts.slice(1).map((atMs, at) => atMs - farm.starts[at]!)
+  t.ok(Math.min(...gaps) > 240, 'no burst')
+  t.ok(farm.starts[40]! < 10_500, 'no drift')
+})
+
+t.test('a job tolerates the failures that it allows, and starts no rows after more', async (t) => {
+  for (const [failuresAllowed, state] of [
+    [10, 'succeeded'],
+    [2, 'failed'],
+  ] as const) {
+    const farm = new Farm(1)
+    farm.exitCodeOf = (row) => (row % 10 === 0 ? 1 : 0)
+    await farm.start(100, { failuresAllowed })
+    t.has(await farm.finish(3_600_000), { state })
+    t.equal(farm.starts.length < 40, state === 'failed')
+    t.equal(await countOwnResults(farm), farm.starts.length, 'running rows have finished')
+  }
+})
+
+t.test('a job waits for a block of its table that no member has at the moment', async (t) => {
+  const farm = new Farm(3)
+  const table = await storeTable(farm.blobs, ['N'], [['1'], ['2']])
+  const [[digest, bytes] = ['', new Uint8Array()]] = farm.blobs.stored
+  farm.blobs.stored.clear()
+  await farm.start(0, { table })
+  t.match(await farm.finish(60_000), { isBlocked: true, message: /^its table cannot be read/ })
+  farm.blobs.stored.set(digest, bytes)
+  t.has(await farm.finish(), { state: 'succeeded', done: 2 })
+})
+
+t.test(
+  'a leader whose clock is wrong removes no job, and any other removes all of it',
+  async (t) => {
+    const farm = new Farm(3)
+    await farm.start(20)
+    await farm.time.runFor(100)
+    farm.loseMachine(farm.runs[0]!.machine, 1000)
+    await farm.finish()
+    farm.conditions = [{ type: 'ClockInSync', status: false, reason: '', message: '', sinceMs: 0 }]
+    await farm.time.runFor(2 * 3_600_000)
+    t.ok(farm.status)
+    farm.conditions = []
+    await farm.time.runFor(61_000)
+    const left = (await keysOf(farm, systemPrefix)).filter((key) => !key.includes('/events/'))
+    t.same(left, [])
+  },
+)

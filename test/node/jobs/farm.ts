@@ -1,0 +1,194 @@
+/**
+ * The job controller alone, with a real store and simulated time. A few lines stand in for the scheduler and for the
+ * agents of any number of machines.
+ */
+import { utf8 } from '../../../src/base/bytes.ts'
+import { revision, term } from '../../../src/base/ids.ts'
+import { SeededRandom } from '../../../src/base/random.ts'
+import type { InstanceReport, RowResult } from '../../../src/core/jobs/results.ts'
+import type { JobSpec, JobStatusRecord } from '../../../src/core/records/job-schemas.ts'
+import { jobStatuses, placements, units } from '../../../src/core/records/keyspace.ts'
+import type { MachineRecord, UnitRecord } from '../../../src/core/records/schemas.ts'
+import type { Operation } from '../../../src/core/store/types.ts'
+import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
+import { JobController } from '../../../src/node/jobs/controller.ts'
+import { decideStart } from '../../../src/node/jobs/decisions.ts'
+import { readResults } from '../../../src/node/jobs/packs.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { seededEntropy } from '../../sim/entropy.ts'
+import { logTo, noMetrics } from '../../sim/logs-and-metrics.ts'
+import { LocalStore } from '../../support/local-store.ts'
+import { memoryBlobs } from './memory-blobs.ts'
+
+/** As long as an agent waits before it asks whether the leader still has its report. */
+const askEveryMs = 2000
+const name = 'farm'
+
+interface Run {
+  readonly unit: UnitRecord
+  readonly machine: string
+}
+
+export class Farm {
+  readonly store = new LocalStore()
+  readonly blobs = memoryBlobs()
+  readonly random: SeededRandom
+  readonly time: SimulatedTime
+  readonly clock: SimulatedClock
+  readonly machines: readonly string[]
+  /** The conditions of every machine. */
+  conditions: MachineRecord['conditions'] = []
+  /** The simulated time of each container start. */
+  readonly starts: number[] = []
+  /** The most units that the store has had at a time. */
+  mostUnits = 0
+  runMs = (): number => this.random.integer(1000, 20_000)
+  exitCodeOf = (_row: number): number => 0
+  readonly #lost = new Set<string>()
+  /** By unit. */
+  readonly #runs = new Map<string, Run>()
+  #leader: { readonly controller: JobController; readonly abort: AbortController }
+
+  constructor(machineCount: number, seed = 1) {
+    this.random = new SeededRandom(seed)
+    this.time = new SimulatedTime(this.random.fork())
+    this.clock = new SimulatedClock(this.time, this.random.fork())
+    this.machines = Array.from({ length: machineCount }, (_, at) => String(at).padStart(32, '0'))
+    this.#leader = this.#elect()
+    void this.#schedule()
+  }
+
+  get controller(): JobController {
+    return this.#leader.controller
+  }
+
+  get status(): JobStatusRecord | undefined {
+    const item = this.store.store.get(jobStatuses.key(name))
+    return item && jobStatuses.read(item)?.value
+  }
+
+  get runs(): readonly Run[] {
+    return [...this.#runs.values()]
+  }
+
+  get context() {
+    const { store, clock, blobs } = this
+    return { store, clock, blobs, entropy: seededEntropy(this.random.fork()) }
+  }
+
+  async start(rows: number, given: Partial<JobSpec> = {}): Promise<void> {
+    const file = '[Container]\nImage=busybox\nExec=echo ${N}\n'
+    const table = { kind: 'range', first: 1, last: rows } as const
+    const spec = { file, table, attempts: 1, retentionMs: 3_600_000, ...given }
+    const fields = { name, spec, rights: { isPrivileged: true } }
+    await decideAndCommit(this.store, () => decideStart(this.context, fields))
+  }
+
+  /** Resolves with the status once the job has ended, or after `limitMs`. */
+  async finish(limitMs = 600_000): Promise<JobStatusRecord | undefined> {
+    const endMs = this.time.nowMs + limitMs
+    while (this.status?.state === 'running' && this.time.nowMs < endMs) await this.time.runFor(500)
+    return this.status
+  }
+
+  results(): AsyncGenerator<RowResult> {
+    return readResults(this.context, this.status!, new AbortController().signal)
+  }
+
+  /** The new leader knows only what the store has. */
+  changeLeader(): void {
+    this.#leader.abort.abort()
+    this.store.leadership = { ...this.store.leadership, term: term(this.store.leadership.term + 1) }
+    this.#leader = this.#elect()
+  }
+
+  /** Moves the machine's units, and takes the machine back after `forMs`. */
+  loseMachine(machine: string, forMs: number): void {
+    this.#lost.add(machine)
+    for (const run of this.runs) if (run.machine === machine) this.#place(run.unit)
+    this.time.after(forMs, () => this.#lost.delete(machine))
+  }
+
+  #elect() {
+    const abort = new AbortController()
+    const electedMs = this.clock.monotonicMs()
+    const controller = new JobController({
+      ...{ ...this.context, log: logTo(() => undefined), metrics: noMetrics, machineId: 'leader' },
+      leaderTerm: { term: this.store.leadership.term, electedMs, signal: abort.signal },
+      machine: (id) => {
+        const status = this.#lost.has(id) ? 'lost' : 'ready'
+        return { name: `m${Number(id)}`, status, conditions: this.conditions } as MachineRecord
+      },
+      processors: () => 2 * this.machines.length,
+      readyMembers: () => 3,
+      requireMaySubmit: () => undefined,
+    })
+    controller.start()
+    return { controller, abort }
+  }
+
+  async #schedule(): Promise<void> {
+    const request = { ...units.range, fromRevision: revision(1) }
+    for await (const { events } of this.store.watch(request, new AbortController().signal)) {
+      for (const event of events) {
+        const unit = event.kind === 'put' ? units.read(event.item)?.value : undefined
+        const [unitName] = units.partsOf(event.kind === 'put' ? event.item.key : event.key)
+        if (unit?.desired === 'launched') this.#place(unit)
+        else this.store.put(...this.#unplace(unitName))
+      }
+      this.mostUnits = Math.max(this.mostUnits, this.#runs.size)
+    }
+  }
+
+  #unplace(unit: string): Operation[] {
+    const run = this.#runs.get(unit)
+    this.#runs.delete(unit)
+    return run ? [{ kind: 'delete', key: placements.key(run.machine, unit) }] : []
+  }
+
+  #place(unit: UnitRecord): void {
+    let machine = this.random.pick(this.machines)
+    while (this.#lost.has(machine)) machine = this.random.pick(this.machines)
+    const [run, { hash }] = [{ unit, machine }, unit]
+    const placement = { unit: unit.name, machine, hash, desired: 'launched', placedMs: 0 } as const
+    const put = placements.put({ v: 1, ...placement }, machine, unit.name)
+    this.store.put(...this.#unplace(unit.name), put)
+    this.#runs.set(unit.name, run)
+    this.starts.push(this.time.nowMs)
+    this.time.after(this.runMs(), () => this.#report(run))
+  }
+
+  #report(run: Run): void {
+    if (this.#runs.get(run.unit.name) !== run) return
+    const report = this.reportOf(run.unit)
+    if (this.controller.needsReport(report)) this.controller.receive(run.machine, report)
+    this.time.after(askEveryMs, () => this.#report(run))
+  }
+
+  /** The result is the number of the row. */
+  reportOf({ name: unit, hash }: UnitRecord): InstanceReport {
+    const row = /\d+/.exec(unit)?.[0] ?? ''
+    const exitCode = this.exitCodeOf(Number(row))
+    const finishedMs = this.clock.wallMs()
+    return {
+      ...{ unit, hash, exitCode, failure: exitCode === 0 ? '' : `exit code ${exitCode}` },
+      ...{
+        startedMs: finishedMs,
+        finishedMs,
+        output: '',
+        files: [{ name: 'n', bytes: utf8(row) }],
+      },
+    }
+  }
+}
+
+/** Resolves with the number of results. Throws unless they are those of the rows 1, 2, 3… */
+export async function countOwnResults(farm: Farm): Promise<number> {
+  let count = 0
+  for await (const { row, files } of farm.results()) {
+    count += 1
+    const text = Buffer.from(files[0]?.bytes ?? []).toString()
+    if (row !== count || text !== String(row)) throw new Error(`row ${count} has no own result`)
+  }
+  return count
+}
