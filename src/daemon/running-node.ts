@@ -478,6 +478,7 @@ export class RunningNode {
    */
   async stop(): Promise<void> {
     const startedMs = this.#clock.monotonicMs()
+    this.#core?.jobs.stopReports()
     this.#stopping = 'closing the listeners'
     this.#etcdPorts.close()
     const closed = Promise.all(this.#listeners.map((listener) => listener.close()))

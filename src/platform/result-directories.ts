@@ -8,8 +8,6 @@ import type { ResultDirectories } from '../ports/result-directories.ts'
 /** A report has room for names of this length. */
 const nameLengthMax = 512
 
-const isAbsent = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ENOENT'
-
 /**
  * `directory` is the path as the container engine sees it. `root` is the path at which this process sees the engine's
  * `/` directory.
@@ -19,8 +17,7 @@ export function resultDirectories(directory: string, root = '/'): ResultDirector
   const pathOf = (name: string): string => path.join(top, name)
   const remove = (name: string): Promise<void> => rm(pathOf(name), { recursive: true, force: true })
   return {
-    list: () =>
-      readdir(top).catch((error: unknown) => (isAbsent(error) ? [] : Promise.reject(error))),
+    list: async () => (await unlessGone(readdir(top))) ?? [],
     create: async (name) => {
       // Only root may enter the parent. A container reaches its own directory through its mount.
       await mkdir(top, { recursive: true, mode: 0o700 })
@@ -44,23 +41,31 @@ export function resultDirectories(directory: string, root = '/'): ResultDirector
   }
 }
 
-/** The paths of the regular files below `top`. Undefined as soon as a limit is exceeded. */
+/** The paths of the regular files below `top`. Undefined as soon as a limit is exceeded, or a name is not UTF-8. */
 async function listFiles(top: string): Promise<string[] | undefined> {
   const files: string[] = []
   const directories = ['']
   let [entries, bytes] = [0, 0]
   for (const directory of directories) {
-    for await (const entry of await opendir(path.join(top, directory))) {
+    const opening = opendir(path.join(top, directory))
+    for await (const entry of (await (directory === '' ? opening : unlessGone(opening))) ?? []) {
       const name = path.join(directory, entry.name)
       if (entry.isDirectory()) directories.push(name)
       if (entry.isFile()) {
         files.push(name)
-        bytes += (await lstat(path.join(top, name))).size
+        bytes += (await unlessGone(lstat(path.join(top, name))))?.size ?? 0
       }
       entries += 1
       const isWithinLimits = entries <= jobLimits.resultEntries && bytes <= jobLimits.resultBytes
-      if (!isWithinLimits || name.length > nameLengthMax) return undefined
+      if (!isWithinLimits || name.length > nameLengthMax || name.includes('\uFFFD'))
+        return undefined
     }
   }
   return files
 }
+
+/** A running container may remove or replace an entry while it is listed. */
+const unlessGone = <T>(access: Promise<T>): Promise<T | undefined> =>
+  access.catch((error: NodeJS.ErrnoException) =>
+    error.code === 'ENOENT' || error.code === 'ENOTDIR' ? undefined : Promise.reject(error),
+  )

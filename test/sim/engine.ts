@@ -230,9 +230,9 @@ export class SimulatedEngine implements Containers {
   }
 
   /** Same as `docker kill` by a user, or a kill by the kernel's OOM killer. */
-  killContainer(id: string): void {
+  killContainer(id: string, exitCode = sigkillExitCode): void {
     const container = this.#containers.get(id)
-    if (container?.state === 'running') this.#end(container, sigkillExitCode, this.#reportsEvents)
+    if (container?.state === 'running') this.#end(container, exitCode, this.#reportsEvents)
   }
 
   /** The kernel's OOM killer kills a process of the container: the main process or another one. */

@@ -113,6 +113,36 @@ t.test('a result that only its machine holds survives a restart of every node', 
   t.equal(startCount(cluster), 1)
 })
 
+t.test('a container that exits with 0 because its machine shuts down is not done', async (t) => {
+  const cluster = await startCluster(3)
+  await startJob(cluster, 'patient', { file: jobFile('sleep 5;echo yes > /results/complete') })
+  await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
+  const machine = cluster.machines.find(({ engine }) => engine.starts === 1)!
+  machine.process!.core!.jobs.stopReports()
+  machine.engine.killContainer(machine.engine.running[0]!.id, 0)
+  await cluster.runFor(1000)
+  machine.losePower()
+  await waitForJob(cluster, 'patient')
+  t.same((await resultsOf(cluster, 'patient')).map(filesOf), [{ complete: 'yes\n' }])
+})
+
+t.test('every member gets the results, and deletes them soon after their job', async (t) => {
+  const cluster = await startCluster(3)
+  for (const { process } of cluster.machines) void process!.blobs.run()
+  const blobCounts = () =>
+    cluster.machines.map(({ disk }) =>
+      disk.names('').includes('blobs') ? disk.names('blobs').length - 1 : 0,
+    )
+  await startJob(cluster, 'once', { file: jobFile('true') })
+  await waitForJob(cluster, 'once')
+  t.same(blobCounts().toSorted(), [0, 1, 1], 'the row is done with two copies')
+  await cluster.runFor(25_000)
+  t.same(blobCounts(), [1, 1, 1])
+  await changeJob(cluster, 'once', decideRemove)
+  await cluster.runFor(45_000)
+  t.same(blobCounts(), [0, 0, 0])
+})
+
 t.test('a full results store blocks the job, is reported, and loses nothing', async (t) => {
   const cluster = await startCluster(3)
   const setQuota = (resultsQuotaMib: number) =>

@@ -226,6 +226,7 @@ export class SimulatedProcess {
 
   /** Stops the process in the same steps as the daemon. Resolves when the process has ended. */
   async stop({ isShuttingDown = false } = {}): Promise<void> {
+    this.#core?.jobs.stopReports()
     await this.#core?.transferLeadership()
     const isUpgrading = this.#upgrade?.isReplacing === true
     const restartSilenceMs = isUpgrading ? upgradeSilenceMs : plannedSilenceMs

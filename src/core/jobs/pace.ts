@@ -9,23 +9,25 @@ export interface InstanceCounts {
   readonly paused: number
   /** Ended, with a result that is not stored yet. */
   readonly ended: number
-  /** The size of the files of all these units. */
-  readonly bytes: number
 }
 
 /** Enough to fill capacity as soon as it appears. The other rows wait in the table, where they cost nothing. */
 const unplacedMin = 100
-/** The quota does not apply to the leader's own writes, so a job limits the size of its units itself. */
-const bytesMax = 64 * 2 ** 20
+/** The quota does not apply to the leader's own writes, so jobs limit the size of their units themselves. */
+const unitBytesMax = { job: 64 * 2 ** 20, all: 128 * 2 ** 20 }
 
-/** The number of new instances that `parallel` and the bounds on memory allow. */
+/** Whether the store has room for another instance. A job without instances always gets one, so that none starves. */
+export const hasRoomForUnit = (bytes: { readonly job: number; readonly all: number }): boolean =>
+  bytes.job === 0 || (bytes.job < unitBytesMax.job && bytes.all < unitBytesMax.all)
+
+/** The number of new instances that `parallel` allows. */
 export function freeSlots(parallel: number, counts: InstanceCounts): number {
-  const { placed, unplaced, paused, ended, bytes } = counts
+  const { placed, unplaced, paused, ended } = counts
   // An instance that has ended frees its slot at once, unless results are stored more slowly than they arrive.
   const backlog = Math.max(0, ended - Math.max(parallel, unplacedMin))
   const free = parallel - placed - unplaced - paused - backlog
   const mayWait = Math.max(unplacedMin, Math.floor(placed / 4)) - unplaced
-  return bytes >= bytesMax ? 0 : Math.max(0, Math.min(free, mayWait))
+  return Math.max(0, Math.min(free, mayWait))
 }
 
 /** A start that is late by up to this much does not delay the following ones. */

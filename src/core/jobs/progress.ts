@@ -29,7 +29,7 @@ export interface Ending {
   readonly stopsInstances: boolean
 }
 
-const rowsText = (count: number): string => (count === 1 ? '1 row has' : `${count} rows have`)
+const rowsHave = (count: number): string => (count === 1 ? '1 row has' : `${count} rows have`)
 
 /** Undefined while the job should start more rows. */
 export function endingOf(
@@ -50,7 +50,7 @@ export function endingOf(
   }
   if (!isComplete && failed <= (failuresAllowed ?? Infinity)) return undefined
   const allowed = failuresAllowed === undefined ? '' : `, and it allows ${failuresAllowed}`
-  return { state: 'failed', message: `${rowsText(failed)} failed${allowed}`, stopsInstances: false }
+  return { state: 'failed', message: `${rowsHave(failed)} failed${allowed}`, stopsInstances: false }
 }
 
 export const emptyHistory = (round: number): JobHistoryRecord => ({

@@ -9,7 +9,8 @@ import {
   type ResultFile,
 } from '../../base/jobs.ts'
 
-const timeMs = Type.Number({ minimum: 0 })
+/** The maximum is that of a `Date`. */
+const timeMs = Type.Number({ minimum: 0, maximum: 8.64e15 })
 const text = Type.String({ maxLength: 1024 })
 
 /** An agent's report about an instance that has ended. */

@@ -11,7 +11,7 @@ export const jobSectionRefusal = `only the cluster writes the section [${jobSect
 export const jobKeys = ['Job', 'Id', 'Attempt', 'Batch', 'TimeoutMs', 'Rows'] as const
 
 /** JSON in printable ASCII, which the syntax of unit files leaves unchanged. */
-export const rowsText = (rows: readonly JobRow[]): string =>
+export const rowsJson = (rows: readonly JobRow[]): string =>
   JSON.stringify(rows).replaceAll(
     /[^ -~]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
@@ -27,7 +27,7 @@ export function instanceFile(jobFile: string, instance: JobInstance): string {
     `Attempt=${attempt}`,
     ...(isBatch ? ['Batch=true'] : []),
     ...(timeoutMs === undefined ? [] : [`TimeoutMs=${timeoutMs}`]),
-    `Rows=${rowsText(rows)}`,
+    `Rows=${rowsJson(rows)}`,
   ]
   // The empty line ends a last line that a backslash continues.
   return `${jobFile}\n\n${lines.join('\n')}\n`
@@ -71,7 +71,7 @@ export function instanceVariables(instance: JobInstance): Readonly<Record<string
   const [first] = rows
   return {
     ...(isBatch || first === undefined
-      ? { JANGADA_ROWS: rowsText(rows) }
+      ? { JANGADA_ROWS: rowsJson(rows) }
       : { ...first.values, JANGADA_ROW: String(first.row) }),
     JANGADA_JOB: job,
     JANGADA_ATTEMPT: String(attempt),

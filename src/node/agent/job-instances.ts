@@ -38,7 +38,7 @@ const outputTimeoutMs = 5000
 
 const tooLargeText =
   `its results exceed ${jobLimits.resultBytes / 2 ** 20} MiB, ${jobLimits.resultEntries} files, ` +
-  'or 512 characters in a path: write large files to a volume or to a server'
+  'or 512 characters in a path, or have a name that is not UTF-8. Write large files to a volume or a server'
 
 /** The leader, as an agent reaches it. Both methods reject while there is none. */
 export interface JobReports {

@@ -35,8 +35,10 @@ const checkEveryMs = 10_000
  * small.
  */
 const copyPauseMsMax = 300_000
-/** A blob that no project and no unit refers to is removed after this time. Until then, a deployment may be about to use it. */
+/** A blob that no record refers to is removed after this time. Until then, a deployment may be about to use it. */
 const unusedMsMax = 3_600_000
+/** A pack of results is never used again, and the quota for results no longer counts it. */
+const unusedPackMsMax = 30_000
 const answerTimeoutMs = 5000
 /** The largest blob takes nine minutes at the speed of `readSlowly`. */
 const copyTimeoutMs = 1_200_000
@@ -73,6 +75,10 @@ export class Blobs {
   readonly #failedCopies = new Map<string, { readonly pauseMs: number; readonly retryMs: number }>()
   /** For each digest, the monotonic time since which the blob has been neither used nor requested on this node. */
   readonly #unusedSinceMs = new Map<string, number>()
+  /** The stored blobs that have been packs of results. */
+  readonly #packs = new Set<string>()
+  /** The member that has last failed to take a copy. It is asked last, because its disk may hang. */
+  #lastRefusedBy: string | undefined
 
   constructor(options: BlobsOptions) {
     this.#options = options
@@ -103,12 +109,14 @@ export class Blobs {
    * Resolves with 2 when two members have the blob, or with 1 if no second member can take it. Rejects with
    * JGD_NOT_FOUND when no member has it or can get it.
    */
-  async replicate(digest: string): Promise<number> {
+  async replicate(digest: string, timeoutMs = copyTimeoutMs): Promise<number> {
     const { machineId, members, log } = this.#options
     let copies = members().includes(machineId) && (await this.#ensureLocalCopy(digest, [])) ? 1 : 0
-    for (const machine of this.#otherMembers) {
+    const isLast = (machine: string): number => Number(machine === this.#lastRefusedBy)
+    for (const machine of this.#otherMembers.toSorted((a, b) => isLast(a) - isLast(b))) {
       if (copies >= copiesMin) break
-      if (await this.#ask(machine, 'blob.keep', digest, copyTimeoutMs)) copies += 1
+      if (await this.#ask(machine, 'blob.keep', digest, timeoutMs)) copies += 1
+      else this.#lastRefusedBy = machine
     }
     if (copies === 0) throw missingBlobError(digest)
     if (copies < Math.min(copiesMin, members().length)) {
@@ -186,7 +194,9 @@ export class Blobs {
     const isMember = members().includes(machineId)
     const stored = await this.#files.list()
     if (!isMember && stored.length === 0) return
-    const used = await readUsedBlobs(store(), 'local')
+    const packs = await readPackDigests(store())
+    const used = packs.union(await readUsedBlobs(store(), 'local'))
+    for (const digest of packs.intersection(new Set(stored))) this.#packs.add(digest)
     await this.#removeUnused(stored, used)
     if (isMember) await this.#copyMissing(used, new Set(stored))
   }
@@ -197,13 +207,14 @@ export class Blobs {
     const expired = stored.filter((digest) => {
       const sinceMs = used.has(digest) ? nowMs : (this.#unusedSinceMs.get(digest) ?? nowMs)
       this.#unusedSinceMs.set(digest, sinceMs)
-      return nowMs - sinceMs >= unusedMsMax
+      return nowMs - sinceMs >= (this.#packs.has(digest) ? unusedPackMsMax : unusedMsMax)
     })
     if (expired.length === 0) return
     // Confirm with a linearizable read, because the local records may be stale. Units are read only here, because
     // there are too many to read at every check.
     const needed = new Set([
       ...(await readUsedBlobs(store(), 'linearizable')),
+      ...(await readPackDigests(store())),
       ...(await listRecords(store(), units, 'local')).flatMap(
         ({ value }) => unitFileOf(value).blobs,
       ),
@@ -211,8 +222,9 @@ export class Blobs {
     for (const digest of expired) {
       await this.#changes.run(digest, async () => {
         // The entry is gone if a client or a deployment has asked for the blob meanwhile.
-        if (this.#unusedSinceMs.delete(digest) && !needed.has(digest))
-          await this.#files.remove(digest)
+        if (!this.#unusedSinceMs.delete(digest) || needed.has(digest)) return
+        this.#packs.delete(digest)
+        await this.#files.remove(digest)
       })
     }
   }
@@ -347,12 +359,15 @@ async function readUsedBlobs(
 ): Promise<ReadonlySet<string>> {
   const found = await listRecords(store, projects, consistency)
   const allJobs = await listRecords(store, jobs, consistency)
-  const packs = await listAll(store, jobPacks.range, consistency, { keysOnly: true })
   return new Set([
     ...found.flatMap(({ value }) => value.revisions.flatMap(({ blobs }) => blobs)),
     ...allJobs.flatMap(({ value }) => blobsOfJob(value.spec)),
-    ...packs.items.map(({ key }) => jobPacks.partsOf(key)[1]),
   ])
+}
+
+async function readPackDigests(store: Pick<StoreAccess, 'range'>): Promise<ReadonlySet<string>> {
+  const { items } = await listAll(store, jobPacks.range, 'local', { keysOnly: true })
+  return new Set(items.map(({ key }) => jobPacks.partsOf(key)[1]))
 }
 
 /** The blocks of a job's table, and the blobs that its file mounts or runs. */

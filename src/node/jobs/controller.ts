@@ -2,6 +2,7 @@
 import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { jobNameOf } from '../../base/jobs.ts'
+import { sumOf } from '../../base/sum.ts'
 import type { InstanceReport } from '../../core/jobs/results.ts'
 import type { JobRecord, JobStatusRecord } from '../../core/records/job-schemas.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
@@ -15,7 +16,6 @@ import { ChangeTrackingView } from '../cluster-state/record-view.ts'
 import type { JobsContext } from './context.ts'
 import { jobEvent } from './events.ts'
 import { InstancePlacements } from './instances.ts'
-import { sumOf } from './pack-writer.ts'
 import { Round, type RoundOptions } from './round.ts'
 
 /** The results of all jobs that may wait in the leader's memory. Further ones wait on their machines. */
@@ -29,12 +29,12 @@ const clockCheckMs = 30_000
 export class JobController {
   readonly #context: JobsContext
   readonly #jobs = new ChangeTrackingView(keyspace.jobs, () => this.#jobsChanged())
-  readonly #keepers = new Map<string, JobKeeper>()
-  /** The keepers whose job runs. */
-  readonly #active = new Set<JobKeeper>()
+  readonly #runners = new Map<string, JobRunner>()
+  /** The runners whose job runs. */
+  readonly #active = new Set<JobRunner>()
   readonly #placements = new InstancePlacements(
-    (name) => this.#keepers.has(name),
-    (job, unit) => this.#keepers.get(job)?.placementsChanged(unit),
+    (name) => this.#runners.has(name),
+    (job, unit) => this.#runners.get(job)?.placementsChanged(unit),
   )
   /** Undefined until a job runs. A cluster without jobs does not follow its placements a second time. */
   #placementsListed: Promise<void> | undefined
@@ -50,79 +50,84 @@ export class JobController {
   }
 
   needsReport(key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
-    return this.#hasRoomForReports && this.#roundOf(key.unit)?.needsReport(key) === true
+    const round = this.#roundOf(key.unit)
+    return round?.needsReport(key) === true && this.#hasRoomIn(round)
   }
 
   /** Takes the report into memory. Throws JGD_OVERLOADED when there is no room, or the job is not loaded yet. */
   receive(machine: string, report: InstanceReport): void {
     const round = this.#roundOf(report.unit)
-    if (round === undefined || !this.#hasRoomForReports) {
+    if (round === undefined || !this.#hasRoomIn(round)) {
       throw new JangadaError('JGD_OVERLOADED', 'the leader cannot take the result now')
     }
     round.receive(machine, report)
   }
 
   #roundOf(unit: string): Round | undefined {
-    return this.#keepers.get(jobNameOf(unit) ?? '')?.round
+    return this.#runners.get(jobNameOf(unit) ?? '')?.round
   }
 
-  get #hasRoomForReports(): boolean {
-    return sumOf(this.#active, ({ round }) => round?.queuedBytes ?? 0) < queuedBytesMax
+  #hasRoomIn({ hasRoomForReports }: Round): boolean {
+    return (
+      hasRoomForReports &&
+      sumOf(this.#active, ({ round }) => round?.queuedBytes ?? 0) < queuedBytesMax
+    )
   }
 
   #jobsChanged(): void {
-    const changed: JobKeeper[] = []
+    const changed: JobRunner[] = []
     for (const key of this.#jobs.takeChangedKeys()) {
       const [name] = keyspace.jobs.partsOf(key)
       const job = this.#jobs.get(name)
-      let keeper = this.#keepers.get(name)
-      if (keeper !== undefined && keeper.job.createRevision !== job?.createRevision) {
-        keeper.stop()
-        this.#keepers.delete(name)
-        keeper = undefined
+      let runner = this.#runners.get(name)
+      if (runner !== undefined && runner.job.createRevision !== job?.createRevision) {
+        runner.stop()
+        this.#runners.delete(name)
+        runner = undefined
       }
       if (job === undefined) continue
-      keeper ??= new JobKeeper(this.#context, job, this.#keeperOptions)
-      keeper.job = job
-      this.#keepers.set(name, keeper)
-      changed.push(keeper)
+      runner ??= new JobRunner(this.#context, job, this.#runnerOptions)
+      runner.job = job
+      this.#runners.set(name, runner)
+      changed.push(runner)
     }
-    for (const keeper of changed) keeper.requestStep()
+    for (const runner of changed) runner.requestStep()
   }
 
-  get #keeperOptions(): KeeperOptions {
+  get #runnerOptions(): RunnerOptions {
     const { signal } = this.#context.leaderTerm
     const following = { range: keyspace.placements.range, copy: this.#placements, signal }
     return {
       placements: this.#placements,
       followPlacements: () =>
         (this.#placementsListed ??= startFollowing({ ...this.#context, ...following }).listed),
-      storedBytes: () => sumOf(this.#keepers.values(), ({ status }) => status?.resultBytes ?? 0),
+      storedBytes: () => sumOf(this.#runners.values(), ({ status }) => status?.resultBytes ?? 0),
+      unitBytes: () => sumOf(this.#active, ({ round }) => round?.unitBytes ?? 0),
       active: this.#active,
     }
   }
 }
 
-interface KeeperOptions extends Omit<RoundOptions, 'onChange'> {
+interface RunnerOptions extends Omit<RoundOptions, 'onChange'> {
   /** Resolves when `placements` is complete. */
   readonly followPlacements: () => Promise<void>
-  readonly active: Set<JobKeeper>
+  readonly active: Set<JobRunner>
 }
 
-/** Looks after one job, from its creation to its removal. */
-class JobKeeper {
+/** Runs one job, from its creation to its removal. */
+class JobRunner {
   job: Stored<JobRecord>
   /** Undefined until it is read, and after an error. */
   status: JobStatusRecord | undefined
   /** Defined while the job runs, once it is loaded. */
   round: Round | undefined
   readonly #context: JobsContext
-  readonly #options: KeeperOptions
+  readonly #options: RunnerOptions
   readonly #task = new CoalescedTask(() => this.#run())
   #timer: Timer | undefined
   #isStopped = false
 
-  constructor(context: JobsContext, job: Stored<JobRecord>, options: KeeperOptions) {
+  constructor(context: JobsContext, job: Stored<JobRecord>, options: RunnerOptions) {
     this.#context = context
     this.job = job
     this.#options = options
@@ -171,14 +176,10 @@ class JobKeeper {
   /** Resolves with the monotonic time of the next step. */
   async #step(): Promise<number> {
     const { job } = this
-    if (this.status?.round !== job.value.round) {
-      // The read is linearizable, because a write whose outcome was unknown may not be applied yet.
-      this.status = (await readRecord(this.#context.store, keyspace.jobStatuses, job.value.name))
-        ?.value
-    }
+    if (this.status?.round !== job.value.round) this.status = (await this.#readStatus())?.value
     if (this.status?.round !== job.value.round) return Infinity
     if (this.status.state === 'running') {
-      const round = this.round ?? (await this.#load(job, this.status))
+      const round = this.round ?? (await this.#load(job))
       const nextMs = await round.step(job.value)
       this.status = round.status
       if (round.status.state === 'running') return nextMs
@@ -189,8 +190,16 @@ class JobKeeper {
     return Infinity
   }
 
-  async #load(job: Stored<JobRecord>, status: JobStatusRecord): Promise<Round> {
+  #readStatus(): Promise<Stored<JobStatusRecord> | undefined> {
+    return readRecord(this.#context.store, keyspace.jobStatuses, this.job.value.name)
+  }
+
+  async #load(job: Stored<JobRecord>): Promise<Round> {
     await this.#options.followPlacements()
+    const status = await this.#readStatus()
+    if (status?.value.round !== job.value.round || status.value.state !== 'running') {
+      throw new Error('its status has changed')
+    }
     const onChange = (): void => this.requestStep()
     const round = await Round.load(this.#context, job, status, { ...this.#options, onChange })
     this.#setRound(round)

@@ -106,7 +106,7 @@ async function requireFreeName(store: RecordReader, name: string): Promise<void>
   const { items } = await store.range({ ...instanceRange(name), keysOnly, limit: 2 }, 'local')
   const [unit] = items.map(({ key }) => units.partsOf(key)[0]).filter((each) => !/@\./.test(each))
   if (unit !== undefined) {
-    const message = `the instances of the job ${name} would have names like that of the unit ${unit}`
+    const message = `the unit ${unit} exists, and the job ${name} needs such names for its instances`
     throw new JangadaError('JGD_CONFLICT', message, { hint: 'choose another name with --name' })
   }
   if ((await listAll(store, jobs.range, 'local', { keysOnly })).items.length >= jobLimits.jobs) {

@@ -6,13 +6,13 @@ import type { JobRecord, JobSpec } from '../../core/records/job-schemas.ts'
 import { units } from '../../core/records/keyspace.ts'
 import { prefixEnd } from '../../core/records/record.ts'
 import type { UnitRecord } from '../../core/records/schemas.ts'
-import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import { instanceFile } from '../../core/units/job-instance.ts'
 import { parseOptions, unitHash } from '../../core/units/options.ts'
+import { parseUnit } from '../../core/units/unit.ts'
 import type { KeyRange } from '../cluster-state/follow.ts'
 import type { JobsContext } from './context.ts'
 
-/** The keys of all units whose names an instance of the job could have, and of a few others. */
+/** The keys of all units whose names begin with `JOB@`. */
 export function instanceRange(job: string): KeyRange {
   const key = `${units.prefix}${job}@`
   return { key, rangeEnd: prefixEnd(key) }
@@ -49,12 +49,14 @@ export function findUnitProblem(
   { rights }: JobRecord,
   { name, file }: UnitRecord,
 ): string | undefined {
-  const parsed = parseContainerUnit(name, file)
+  const parsed = parseUnit(name, file)
   if (!parsed.ok) {
     return parsed.problems.map(({ line, reason }) => `line ${line}: ${reason}`).join('; ')
   }
+  const { spec, options } = parsed
+  if (spec.runsAs === 'host') return `a job runs only containers, but ${spec.cause.reason}`
   try {
-    requireMaySubmit(rights, parsed)
+    requireMaySubmit(rights, { spec, options })
     return undefined
   } catch (error) {
     return describeError(error)

@@ -19,7 +19,7 @@ export interface InstancePlacement {
 export interface Instance extends JobInstance {
   readonly unit: string
   readonly hash: string
-  /** The length of the unit's file. */
+  /** The size of the unit's record. */
   readonly bytes: number
   /** Only `Instances.setPhase` changes this field and the next. */
   phase: Phase
@@ -48,7 +48,12 @@ export class Instances {
   get counts(): InstanceCounts {
     const { paused, unplaced, placed, ended } = this.#byPhase
     const sizes = { paused: paused.size, unplaced: unplaced.size, placed: placed.size }
-    return { ...sizes, ended: ended.size, bytes: this.#bytes }
+    return { ...sizes, ended: ended.size }
+  }
+
+  /** The size of the records of all these units. */
+  get bytes(): number {
+    return this.#bytes
   }
 
   /** The number of rows in each phase. */

@@ -2,6 +2,7 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../base/errors.ts'
 import { jobLimits } from '../../base/jobs.ts'
+import { sumOf } from '../../base/sum.ts'
 import { type InstanceReport, instanceReportSchema } from '../../core/jobs/results.ts'
 import type { JobReports } from '../agent/job-instances.ts'
 import { checker } from '../replica/wire-schemas.ts'
@@ -9,7 +10,6 @@ import type { CallMethods } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { JobsContext } from './context.ts'
 import { JobController } from './controller.ts'
-import { sumOf } from './pack-writer.ts'
 
 const askTimeoutMs = 2000
 const sendTimeoutMs = 30_000
@@ -32,6 +32,7 @@ export class Jobs implements JobReports {
   readonly #options: JobsOptions
   /** Defined while this machine leads. */
   #controller: JobController | undefined
+  #isStopping = false
 
   constructor(options: JobsOptions) {
     this.#options = options
@@ -45,11 +46,21 @@ export class Jobs implements JobReports {
     controller.start()
   }
 
+  /**
+   * Call this as soon as the node begins to stop. The machine may be shutting down. A container that then gets SIGTERM
+   * may exit with 0, although its work is not done. If only the node restarts, its next process sends the reports.
+   */
+  stopReports(): void {
+    this.#isStopping = true
+  }
+
   async send(report: InstanceReport): Promise<void> {
+    if (this.#isStopping) throw new JangadaError('JGD_SHUTTING_DOWN', 'this node is stopping')
     const { machineId, leaderMachine, connections } = this.#options
     const leader = await leaderMachine()
-    if (leader === machineId) return this.#leading.receive(machineId, report)
-    const isLarge = fileBytesOf(report) > sharedStreamBytesMax
+    if (leader === machineId) return this.#requireController().receive(machineId, report)
+    const isLarge =
+      fileBytesOf(report) + sumOf(report.files, ({ name }) => name.length) > sharedStreamBytesMax
     const calls = await (isLarge
       ? connections().openTransferTo(leader)
       : connections().callStreamTo(leader))
@@ -63,7 +74,7 @@ export class Jobs implements JobReports {
   async isNeeded(key: Pick<InstanceReport, 'unit' | 'hash'>): Promise<boolean> {
     const { machineId, leaderMachine, connections } = this.#options
     const leader = await leaderMachine()
-    if (leader === machineId) return this.#leading.needsReport(key)
+    if (leader === machineId) return this.#requireController().needsReport(key)
     const calls = await connections().callStreamTo(leader)
     return (await calls.call('job.needsReport', key, askTimeoutMs)) === true
   }
@@ -74,17 +85,17 @@ export class Jobs implements JobReports {
         [
           'job.report',
           async (body, { peer }) => {
-            this.#leading.receive(peer.machineId, requireReport(body))
+            this.#requireController().receive(peer.machineId, requireReport(body))
             return {}
           },
         ],
-        ['job.needsReport', async (body) => this.#leading.needsReport(checkKey(body))],
+        ['job.needsReport', async (body) => this.#requireController().needsReport(checkKey(body))],
       ]),
       streamingCalls: new Map(),
     }
   }
 
-  get #leading(): JobController {
+  #requireController(): JobController {
     if (this.#controller !== undefined) return this.#controller
     throw new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')
   }

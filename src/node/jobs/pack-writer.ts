@@ -5,6 +5,7 @@
 import { concat } from '../../base/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import type { JobRow } from '../../base/jobs.ts'
+import { sumOf } from '../../base/sum.ts'
 import type { Outcome } from '../../core/jobs/results.ts'
 import { isSmallPack, rowsIn, shouldMerge, toRanges } from '../../core/jobs/rows.ts'
 import type { JobPackRecord } from '../../core/records/job-schemas.ts'
@@ -19,9 +20,11 @@ import { storeBlob } from './tables.ts'
 /** One transaction records a batch, so a batch must fit into it together with the units of its retries. */
 const batchLimits = { instances: 128, bytes: 2 ** 20, retryBytes: 256 * 1024 }
 const retryMs = 2000
+/** After failing for this long, the writer is stuck. A shorter failure may be a member that is about to be replaced. */
+const stuckAfterMs = 10_000
 
 /** An instance that has ended. */
-export interface Ended {
+export interface EndedInstance {
   /** Undefined for rows that have failed before they got a unit. */
   readonly instance: Instance | undefined
   readonly done: readonly number[]
@@ -34,7 +37,7 @@ export interface Ended {
 
 /** A batch whose results are on two members. */
 export interface StoredBatch {
-  readonly ended: readonly Ended[]
+  readonly ended: readonly EndedInstance[]
   /** Undefined if all rows get another attempt. */
   readonly pack: JobPackRecord | undefined
   /** The earlier packs whose results `pack` contains too. */
@@ -55,11 +58,12 @@ export class PackWriter {
   readonly #context: JobsContext
   readonly #options: PackWriterOptions
   /** In the order of arrival. An entry stays here until `take` returns it. */
-  #queue: Ended[] = []
+  #queue: EndedInstance[] = []
   #queuedBytes = 0
   #smallPacks: readonly JobPackRecord[]
   #write: 'none' | 'running' | StoredBatch = 'none'
-  #failure: { readonly reason: string; readonly retryAtMs: number } | undefined
+  #failure:
+    { readonly reason: string; readonly sinceMs: number; readonly retryAtMs: number } | undefined
 
   constructor(context: JobsContext, options: PackWriterOptions) {
     this.#context = context
@@ -81,6 +85,10 @@ export class PackWriter {
   /** Why the last write has failed, with the next step. Undefined if it has succeeded. */
   get problem(): string | undefined {
     return this.#failure?.reason
+  }
+
+  get isStuck(): boolean {
+    return this.#context.clock.monotonicMs() >= (this.#failure?.sinceMs ?? Infinity) + stuckAfterMs
   }
 
   add(instance: Instance | undefined, { results, retried }: Outcome): void {
@@ -129,13 +137,18 @@ export class PackWriter {
       this.#failure = undefined
     } catch (error) {
       this.#write = 'none'
-      this.#failure = { reason: describeError(error), retryAtMs: clock.monotonicMs() + retryMs }
+      const [reason, nowMs] = [describeError(error), clock.monotonicMs()]
+      this.#failure = {
+        reason,
+        sinceMs: this.#failure?.sinceMs ?? nowMs,
+        retryAtMs: nowMs + retryMs,
+      }
     }
     this.#options.onChange()
   }
 
-  #nextBatch(): readonly Ended[] {
-    const batch: Ended[] = []
+  #nextBatch(): readonly EndedInstance[] {
+    const batch: EndedInstance[] = []
     let [bytes, retryBytes] = [0, 0]
     for (const ended of this.#queue.slice(0, batchLimits.instances)) {
       bytes += ended.bytes.length
@@ -147,7 +160,7 @@ export class PackWriter {
     return batch
   }
 
-  async #store(ended: readonly Ended[]): Promise<StoredBatch> {
+  async #store(ended: readonly EndedInstance[]): Promise<StoredBatch> {
     const newBytes = sumOf(ended, ({ bytes }) => bytes.length)
     if (newBytes === 0) return { ended, pack: undefined, replaced: [] }
     await this.#requireQuota(newBytes)
@@ -156,7 +169,9 @@ export class PackWriter {
     const bytes = concat([...merged.values(), ...ended.map((each) => each.bytes)])
     const { digest, copies } = await storeBlob(this.#context.blobs, bytes)
     if (copies < Math.min(2, this.#context.readyMembers())) {
-      throw new Error('only one member takes them. Next: check the disks in "jangada machines"')
+      throw new Error(
+        'only one member could store them. Next: check the disks in "jangada machines"',
+      )
     }
     const rowsWith = (status: 'done' | 'failed') =>
       toRanges([
@@ -193,6 +208,3 @@ export class PackWriter {
     return contents
   }
 }
-
-export const sumOf = <T>(items: Iterable<T>, valueOf: (item: T) => number): number =>
-  [...items].reduce((sum, item) => sum + valueOf(item), 0)

@@ -6,9 +6,9 @@
  */
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import { instanceName, type JobInstance, jobLimits, type JobRow } from '../../base/jobs.ts'
-import { sameJson } from '../../base/same-json.ts'
+import { sumOf } from '../../base/sum.ts'
 import { cutText } from '../../base/text.ts'
-import { freeSlots, StartRate } from '../../core/jobs/pace.ts'
+import { freeSlots, hasRoomForUnit, StartRate } from '../../core/jobs/pace.ts'
 import { emptyHistory, type Ending, endingOf, withSample } from '../../core/jobs/progress.ts'
 import { type InstanceReport, outcomeOf, retryDelayMs } from '../../core/jobs/results.ts'
 import { FinishedRows, toRanges } from '../../core/jobs/rows.ts'
@@ -23,7 +23,7 @@ import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import { textMax, type UnitRecord } from '../../core/records/schemas.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
-import { readJobInstance, rowsText } from '../../core/units/job-instance.ts'
+import { readJobInstance, rowsJson } from '../../core/units/job-instance.ts'
 import { parseOptions } from '../../core/units/options.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { putEvent } from '../cluster-state/events.ts'
@@ -33,26 +33,35 @@ import type { JobsContext } from './context.ts'
 import { eventsBetween } from './events.ts'
 import { findUnitProblem, firstAttempt, instanceRange, unitOf } from './instance-units.ts'
 import { type Instance, type InstancePlacements, Instances } from './instances.ts'
-import { PackWriter, type StoredBatch, sumOf } from './pack-writer.ts'
+import { PackWriter, type StoredBatch } from './pack-writer.ts'
 import { TableReader } from './tables.ts'
 
 /** A step adds no more work to a transaction that has this many operations or bytes. */
 const stepLimits = { operations: 256, bytes: 512 * 1024 }
 /** Results are collected for this long before they are stored, or for the shorter time while instances wait for capacity. */
-const packDelayMs = { usual: 1000, scarce: 200 }
+const packDelayMs = { usual: 1000, whileUnplaced: 200 }
 /** A status in which only `running` and `waiting` have changed is written at most this often. */
 const countsEveryMs = 500
 /** How often the instances in memory are compared with the store, from which somebody may have deleted one. */
 const verifyEveryMs = 10_000
 const tableRetryMs = 5000
+/** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
+const resumeEveryMs = 100
+/** The results of this job that may wait in the leader's memory. Further ones wait on their machines. */
+const queuedBytesMax = 16 * 2 ** 20
 
 export interface RoundOptions {
   readonly placements: Pick<InstancePlacements, 'of'>
   /** The size of the packs of all jobs. */
   readonly storedBytes: () => number
+  /** The size of the units of all jobs. */
+  readonly unitBytes: () => number
   /** Asks for another step. */
   readonly onChange: () => void
 }
+
+const resumeMsOf = ({ sinceMs, attempt }: Pick<Instance, 'sinceMs' | 'attempt'>): number =>
+  sinceMs + retryDelayMs(attempt)
 
 class Transaction {
   readonly compare: Compare[] = []
@@ -76,29 +85,31 @@ export class Round {
   /** See `JobInstance.id`. */
   readonly #id: string
   readonly #instances = new Instances()
-  /** Units that have the name of an instance, but are none. */
+  /** Units whose names begin with `JOB@`, but which do not belong to this round. */
   readonly #foreignUnits = new Set<string>()
-  /** The instances whose placements have changed since the last step. */
-  readonly #moved = new Set<string>()
+  /** The instances that are new, or whose placements have changed, since the last step. */
+  readonly #changed = new Set<string>()
   readonly #finished: FinishedRows
   readonly #table: TableReader
   readonly #writer: PackWriter
   readonly #rate: StartRate
   #status: JobStatusRecord
-  #committed: JobStatusRecord
+  /** Every commit requires that the store still has this record. A write whose outcome was unknown may come late. */
+  #committed: Pick<Stored<JobStatusRecord>, 'value' | 'modRevision'>
   #history: JobHistoryRecord
   #tableProblem: { readonly reason: string; readonly retryAtMs: number } | undefined
   /** Monotonic times. */
   #committedMs = -Infinity
   #sampledMs = -Infinity
   #verifiedMs: number
+  #resumeAtMs = Infinity
   #nextStepMs = Infinity
 
   /** Rejects like the store. */
   static async load(
     context: JobsContext,
     job: Stored<JobRecord>,
-    status: JobStatusRecord,
+    status: Stored<JobStatusRecord>,
     options: RoundOptions,
   ): Promise<Round> {
     const { store, clock } = context
@@ -119,27 +130,28 @@ export class Round {
     context: JobsContext,
     records: {
       readonly job: Stored<JobRecord>
-      readonly status: JobStatusRecord
+      readonly status: Stored<JobStatusRecord>
       readonly history: JobHistoryRecord | undefined
       readonly packs: readonly JobPackRecord[]
     },
     options: RoundOptions,
   ) {
     const { job, status, history, packs } = records
-    const { round, total } = status
+    const { round, total, nextRow } = status.value
     const nowMs = context.clock.monotonicMs()
     this.#context = context
     this.#options = options
     this.#job = job.value
     this.#id = `${job.createRevision}.${round}`
-    this.#status = this.#committed = status
+    this.#status = status.value
+    this.#committed = status
     this.#history = history?.round === round ? history : emptyHistory(round)
     this.#finished = new FinishedRows(total, round, packs)
     this.#table = new TableReader(context.blobs, job.value.spec)
     this.#writer = new PackWriter(context, { ...options, round, packs })
     this.#rate = new StartRate(job.value.spec.ratePerSecond, nowMs)
     // The previous leader may have started an instance a moment ago.
-    if (status.nextRow > 1) this.#rate.take(nowMs)
+    if (nextRow > 1) this.#rate.take(nowMs)
     this.#verifiedMs = nowMs
   }
 
@@ -151,7 +163,7 @@ export class Round {
 
   /** The status that the store has. */
   get status(): JobStatusRecord {
-    return this.#committed
+    return this.#committed.value
   }
 
   /** The size of the results that are only in memory. */
@@ -159,8 +171,17 @@ export class Round {
     return this.#writer.queuedBytes
   }
 
+  /** The size of the records of the job's units. */
+  get unitBytes(): number {
+    return this.#instances.bytes
+  }
+
+  get hasRoomForReports(): boolean {
+    return this.queuedBytes < queuedBytesMax
+  }
+
   placementsChanged(unit: string): void {
-    this.#moved.add(unit)
+    this.#changed.add(unit)
   }
 
   needsReport(key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
@@ -194,7 +215,7 @@ export class Round {
     this.#followPlacements(transaction)
     const ending = endingOf(job, this.#status, clock.wallMs())
     // A job that is removed needs no results, and a job that is blocked could never stop if it waited for them.
-    const dropsResults = job.desired === 'removed' || this.#writer.problem !== undefined
+    const dropsResults = job.desired === 'removed' || this.#writer.isStuck
     if (ending === undefined) {
       this.#resumePaused(transaction)
       await this.#startRows(transaction)
@@ -219,9 +240,9 @@ export class Round {
     const [longestWaiting] = this.#instances.inPhase('unplaced')
     if (longestWaiting === undefined) return packDelayMs.usual
     // An instance that has ended still holds its memory, ports and place, which the waiting one may need.
-    const scarceMs = longestWaiting.sinceMs + packDelayMs.scarce
-    if (this.#context.clock.monotonicMs() >= scarceMs) return 0
-    this.#stepAt(scarceMs)
+    const hurryMs = longestWaiting.sinceMs + packDelayMs.whileUnplaced
+    if (this.#context.clock.monotonicMs() >= hurryMs) return 0
+    this.#stepAt(hurryMs)
     return packDelayMs.usual
   }
 
@@ -235,7 +256,9 @@ export class Round {
       const range = instanceRange(this.#job.name)
       const { items } = await listAll(store, range, 'local', { keysOnly: true })
       if (items.length !== this.#instances.size + this.#foreignUnits.size) {
-        throw new Error('somebody else has created or deleted a unit of the job')
+        throw new Error(
+          `the store has ${items.length} units ${this.#job.name}@…, which the job does not expect`,
+        )
       }
       this.#verifiedMs = clock.monotonicMs()
     }
@@ -275,12 +298,16 @@ export class Round {
     }
   }
 
-  #addInstance(instance: JobInstance, { name: unit, hash, file, desired }: UnitRecord): void {
+  #addInstance(instance: JobInstance, record: UnitRecord): void {
+    const { name: unit, hash, desired } = record
+    const bytes = keyspace.units.encode(record).length
     const phase = desired === 'launched' ? 'unplaced' : 'paused'
     const sinceMs = this.#context.clock.monotonicMs()
-    const facts = { unit, hash, bytes: file.length, phase, sinceMs, placement: undefined } as const
+    const facts = { unit, hash, bytes, phase, sinceMs, placement: undefined } as const
     this.#instances.add({ ...instance, ...facts })
-    this.#moved.add(unit)
+    this.#changed.add(unit)
+    if (phase === 'paused')
+      this.#resumeAtMs = Math.min(this.#resumeAtMs, resumeMsOf({ ...instance, sinceMs }))
   }
 
   #deleteInstance(instance: Instance, transaction: Transaction): void {
@@ -291,9 +318,9 @@ export class Round {
   /** The scheduler moves an instance like any other unit. This records the interruptions that its moves cause. */
   #followPlacements(transaction: Transaction): void {
     const nowMs = this.#context.clock.monotonicMs()
-    for (const unit of this.#moved) {
+    for (const unit of this.#changed) {
       if (transaction.isFull) return
-      this.#moved.delete(unit)
+      this.#changed.delete(unit)
       const instance = this.#instances.get(unit)
       if (instance?.phase !== 'placed' && instance?.phase !== 'unplaced') continue
       const [before, [oldest]] = [instance.placement, this.#options.placements.of(instance)]
@@ -328,25 +355,31 @@ export class Round {
   #resumePaused(transaction: Transaction): void {
     const { clock } = this.#context
     const nowMs = clock.monotonicMs()
+    if (this.#writer.problem !== undefined) return
+    if (nowMs < this.#resumeAtMs) return this.#stepAt(this.#resumeAtMs)
+    let nextMs = Infinity
     for (const instance of this.#instances.inPhase('paused')) {
-      if (transaction.isFull || this.#writer.problem !== undefined) return
-      const dueMs = instance.sinceMs + retryDelayMs(instance.attempt)
-      if (nowMs < dueMs || !this.#rate.take(nowMs)) {
-        this.#stepAt(Math.max(dueMs, this.#rate.nextMs))
+      if (transaction.isFull) return
+      if (nowMs < resumeMsOf(instance)) {
+        nextMs = Math.min(nextMs, resumeMsOf(instance))
         continue
       }
+      if (!this.#rate.take(nowMs)) return this.#stepAt(this.#rate.nextMs)
       const state = { desired: 'launched', submittedMs: clock.wallMs() } as const
       const record = unitOf(this.#job.spec, instance.unit, instance, state)
       transaction.add(keyspace.units.put(record, record.name))
       this.#instances.setPhase(instance, 'unplaced', nowMs)
-      this.#moved.add(instance.unit)
+      this.#changed.add(instance.unit)
     }
+    this.#resumeAtMs = Math.max(nextMs, nowMs + resumeEveryMs)
+    this.#stepAt(this.#resumeAtMs)
   }
 
   async #startRows(transaction: Transaction): Promise<void> {
     const { clock, processors } = this.#context
     if (this.#nextRow === undefined && this.#instances.size + this.#writer.length === 0) {
-      // Rows lack a result although none is left: their units were deleted, or they had none when the leader changed.
+      // No row is left to start, but some rows have no result. Their units were deleted, or they failed without a unit
+      // just before the leader changed.
       this.#status = { ...this.#status, nextRow: 1 }
       if (transaction.operations.length > 0) return this.#stepAt(0)
     }
@@ -354,7 +387,9 @@ export class Round {
     if (clock.monotonicMs() < retryAtMs) return this.#stepAt(retryAtMs)
     const parallel = this.#job.spec.parallel ?? Math.max(1, processors())
     const slices = new TimeSlices(clock)
-    while (!transaction.isFull && this.#writer.problem === undefined) {
+    const bytesOfOthers = this.#options.unitBytes() - this.unitBytes
+    while (!transaction.isFull && this.#writer.problem === undefined && this.hasRoomForReports) {
+      if (!hasRoomForUnit({ job: this.unitBytes, all: bytesOfOthers + this.unitBytes })) return
       const counts = { ...this.#instances.counts, ended: this.#writer.length }
       if (freeSlots(parallel, counts) === 0 || this.#nextRow === undefined) return
       if (!this.#rate.take(clock.monotonicMs())) return this.#stepAt(this.#rate.nextMs)
@@ -373,7 +408,7 @@ export class Round {
     try {
       while (number !== undefined && rows.length < (this.#job.spec.batch ?? 1)) {
         const row = await this.#table.read(number, leaderTerm.signal)
-        bytes += rowsText([row]).length
+        bytes += rowsJson([row]).length
         if (bytes > jobLimits.batchBytes && rows.length > 0) break
         rows.push(row)
         number = this.#finished.nextUnfinished(number + 1)
@@ -415,28 +450,29 @@ export class Round {
   /** Deletes the instances that must not continue, and ends the job when none is left. */
   #windDown(ending: Ending, dropsResults: boolean, transaction: Transaction): void {
     const dropsEnded = ending.stopsInstances && dropsResults
-    const doomed = [
+    const toDelete = [
       ...(['paused', 'unplaced'] as const),
       ...(ending.stopsInstances ? (['placed'] as const) : []),
     ].flatMap((phase) => [...this.#instances.inPhase(phase).values().take(stepLimits.operations)])
-    for (const instance of doomed) {
+    for (const instance of toDelete) {
       if (transaction.isFull) return
       this.#deleteInstance(instance, transaction)
     }
     const { ended } = this.#instances.counts
     if (this.#instances.size > ended || (this.#writer.length > 0 && !dropsEnded)) return
+    const lost = this.#writer.length > 0 ? '; the last results could not be stored' : ''
     for (const instance of this.#instances.inPhase('ended')) {
       if (transaction.isFull) return
       this.#deleteInstance(instance, transaction)
     }
-    const { state, message } = ending
+    const [state, message] = [ending.state, ending.message + lost]
     this.#status = { ...this.#status, state, message, endedMs: this.#context.clock.wallMs() }
   }
 
   /** Adds the status, the history and the events, and commits. */
   async #commit(transaction: Transaction): Promise<void> {
     const { store, clock, leaderTerm } = this.#context
-    const [before, status, nowMs] = [this.#committed, this.#currentStatus(), clock.monotonicMs()]
+    const [before, status, nowMs] = [this.status, this.#currentStatus(), clock.monotonicMs()]
     const { operations: then, compare } = transaction
     if (nowMs >= this.#sampledMs + this.#history.stepMs || status.state !== 'running') {
       this.#sampledMs = nowMs
@@ -445,17 +481,19 @@ export class Round {
     }
     this.#stepAt(this.#sampledMs + this.#history.stepMs)
     if (then.length === 0) {
-      if (sameJson(status, before)) return
-      const { running, waiting } = before
+      // The other fields change together with other records, except for `nextRow`, which can wait.
+      const isMinor = status.message === before.message
+      if (isMinor && status.running === before.running && status.waiting === before.waiting) return
       const dueMs = this.#committedMs + countsEveryMs
-      const isMinor = sameJson({ ...status, running, waiting }, before)
       if (isMinor && nowMs < dueMs) return this.#stepAt(dueMs)
     }
     then.push(keyspace.jobStatuses.put(status, status.name))
     for (const event of eventsBetween(before, status)) then.push(putEvent(this.#context, event))
+    compare.push(unchanged(keyspace.jobStatuses.key(status.name), this.#committed))
     const result = await store.transact({ compare, then, otherwise: [], term: leaderTerm.term })
-    if (!result.succeeded) throw new Error('another unit has taken the name of an instance')
-    this.#committed = status
+    if (!result.succeeded)
+      throw new Error('its status has changed, or another unit has the name of an instance')
+    this.#committed = { value: status, modRevision: result.revision }
     this.#committedMs = nowMs
   }
 

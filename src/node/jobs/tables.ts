@@ -13,7 +13,9 @@ import type { JobSpec, StoredTable } from '../../core/records/job-schemas.ts'
 import type { JobBlobs } from './context.ts'
 
 /** No block is larger. A client may name any blob as a block, such as an image. */
-const blockBytesMax = 2 ** 20
+const blobBytesMax = 2 ** 20
+/** Blocks and packs are small. After this time, another member is asked to copy one. */
+const copyTimeoutMs = 5000
 
 /** Stores `bytes` on this node, and resolves with their digest and the number of members that have them. */
 export async function storeBlob(
@@ -24,7 +26,7 @@ export async function storeBlob(
     yield bytes
   }
   const digest = await blobs.receive(chunks())
-  return { digest, copies: await blobs.replicate(digest) }
+  return { digest, copies: await blobs.replicate(digest, copyTimeoutMs) }
 }
 
 /** Rejects with JGD_TOO_LARGE if the blob has more than `bytesMax` bytes, and like `Blobs.read`. */
@@ -122,7 +124,7 @@ export class TableReader {
         firstRow += count
         continue
       }
-      const blob = { digest, bytesMax: blockBytesMax }
+      const blob = { digest, bytesMax: blobBytesMax }
       const rows = parseJson(await readBlob(this.#blobs, blob, signal))
       if (Array.isArray(rows) && rows.length === count) return { firstRow, rows }
       throw invalidTableError(`the blob ${digest} is not a block of ${count} rows`)

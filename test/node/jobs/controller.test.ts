@@ -2,6 +2,7 @@ import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { jobPacks, systemPrefix, units } from '../../../src/core/records/keyspace.ts'
 import { prefixEnd } from '../../../src/core/records/record.ts'
+import type { Operation } from '../../../src/core/store/types.ts'
 import { listAll } from '../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { decideRerun, decideStop, findJob } from '../../../src/node/jobs/decisions.ts'
@@ -69,6 +70,50 @@ t.test('a transaction whose outcome is unknown neither loses nor repeats a resul
   t.has(await farm.finish(), { state: 'succeeded', done: 300 })
   t.equal(await countOwnResults(farm), 300)
   t.equal(farm.starts.length, 300)
+})
+
+t.test(
+  'a transaction that commits after the job was loaded again is not overwritten',
+  async (t) => {
+    const farm = new Farm(3)
+    await farm.start(10)
+    const { transact } = farm.store
+    farm.store.transact = async (transaction) => {
+      const isPack = (each: Operation) =>
+        each.kind === 'put' && each.key.startsWith(jobPacks.prefix)
+      if (!transaction.then.some(isPack)) return transact(transaction)
+      // The log keeps its order, so the late transaction commits just before the next one.
+      farm.store.transact = async (next) => {
+        farm.store.transact = transact
+        await transact(transaction)
+        return transact(next)
+      }
+      throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'no answer')
+    }
+    t.has(await farm.finish(), { state: 'succeeded', done: 10, interruptions: 0 })
+  },
+)
+
+t.test('a short failure of a member does not cost a stopped job its last results', async (t) => {
+  const farm = new Farm(3)
+  farm.runMs = () => 1000
+  farm.blobs.copies = 1
+  await farm.start(100)
+  await farm.time.runFor(2500)
+  const { store } = farm
+  await decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
+  await farm.time.runFor(3000)
+  farm.blobs.copies = 2
+  t.has(await farm.finish(), { state: 'stopped', message: 'a user has stopped it' })
+  t.ok(farm.status!.done >= 6)
+})
+
+t.test('no instance becomes a host unit', async (t) => {
+  const farm = new Farm(1)
+  const file = '[Service]\nExecStart=/usr/bin/docker run busybox\n[X-Fleet]\nRunAs=host\n'
+  await farm.start(1, { file })
+  t.has(await farm.finish(), { state: 'failed' })
+  t.same(farm.starts, [])
 })
 
 t.test('a row whose unit somebody has deleted from the store runs again', async (t) => {
