@@ -30,6 +30,12 @@ export const jobLimits = {
   interruptions: 10_000,
 } as const
 
+/**
+ * How long an upgrade, or `leave` without a deadline, waits for the instances on a machine. An instance may never end.
+ * Nomad's drains have the same default.
+ */
+export const drainWaitsForJobsMs = 3_600_000
+
 /** The path of the results directory in a container. */
 export const resultsPath = '/results'
 

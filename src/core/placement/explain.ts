@@ -5,8 +5,10 @@
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { machineArgument } from '../../base/machine-argument.ts'
+import { staysToFinishText } from '../../base/reasons-text.ts'
 import { rankingFor, describeRanking } from './ranking.ts'
 import { schedulerStateInParts, type SchedulerState } from './scheduler-state.ts'
+import { drainFor } from './constraints/drain.ts'
 import { engineReady } from './constraints/engine-ready.ts'
 import { machineOfOldCopy, withoutStoppingUnits } from './constraints/fencing.ts'
 import {
@@ -120,10 +122,10 @@ function reasonsFor(
       obstacleOf(unit, each, cluster) ??
       (isHere ? engineReady.obstacle(unit, each, cluster) : oldCopy)
     if (isHere) {
-      const text =
-        obstacle === undefined
-          ? 'it is placed here'
-          : `it is placed here, although ${describe(obstacle)}`
+      const mayFinish = drainFor(unit, each.machine) !== each.machine.drain
+      const problem = obstacle ?? (mayFinish ? ({ kind: 'draining' } as const) : undefined)
+      const stay = problem?.kind === 'draining' ? staysToFinishText : 'it is placed here'
+      const text = problem === undefined ? stay : `${stay}, although ${describe(problem)}`
       return { machine, verdict: 'placed', obstacle, text, units }
     }
     if (obstacle !== undefined) {

@@ -1,6 +1,7 @@
 /**
- * The order in which units are placed: the highest priority first. At equal priority, units that are losing their
- * machine come before units that have no machine, and ties are broken by name.
+ * The order in which units are placed: the highest priority first. At equal priority, the instances of jobs come
+ * last, because there may be thousands of them. Then units that are losing their machine come before units that have no
+ * machine, and ties are broken by name.
  */
 import { filterInParts, inParts, mergeInParts, sortInParts } from '../../base/parts.ts'
 import { templateOf } from './templates.ts'
@@ -22,7 +23,8 @@ interface QueueEntry {
 const isWaiting = (entry: QueueEntry): boolean => entry.isWaiting
 
 /** Entries of a lower rank come first. Among entries of equal rank, the name decides. */
-const rankOf = ({ unit, isNew }: QueueEntry): number => (isNew ? 1 : 0) - 2 * unit.rules.priority
+const rankOf = ({ unit, isNew }: QueueEntry): number =>
+  (isNew ? 1 : 0) + (unit.isJobInstance ? 2 : 0) - 4 * unit.rules.priority
 
 const byQueueOrder = (a: QueueEntry, b: QueueEntry): number =>
   rankOf(a) - rankOf(b) || byPlacementOrder(a.unit, b.unit)

@@ -28,9 +28,9 @@ const machineChecksMax = 2_000_000
 
 /**
  * At most `max` moves, planned one after the other. Each one gives the unit a machine that ranks higher.
- * These units stay where they are: global units, groups, units that follow another one or are followed, units that
- * must never run twice, and units that would have to replace another one. Yields where the caller can do
- * other work.
+ * These units stay where they are: global units, instances of jobs, groups, units that follow another one or are
+ * followed, units that must never run twice, and units that would have to replace another one. Yields where the caller
+ * can do other work.
  */
 export function* rebalanceInParts(snapshot: Snapshot, max: number): Generator<undefined, Move[]> {
   const cluster = yield* schedulerStateInParts(withoutStoppingUnits(snapshot))
@@ -53,8 +53,9 @@ function movableUnits(snapshot: Snapshot, cluster: SchedulerState): SchedulerUni
     const [machine] = cluster.machinesOf(name)
     return machine === undefined ? 0 : (cluster.machines.get(machine)?.units.size ?? 0)
   }
-  const mustStay = ({ name, wanted, rules, endedOn }: SchedulerUnit): boolean =>
+  const mustStay = ({ name, wanted, rules, endedOn, isJobInstance }: SchedulerUnit): boolean =>
     !wanted ||
+    isJobInstance === true ||
     endedOn !== undefined ||
     rules.global ||
     rules.group !== undefined ||

@@ -1,5 +1,6 @@
 /** Decides which placements of a unit stay and which are removed, while a plan is made. */
 import type { MachineId } from '../../base/ids.ts'
+import { drainFor } from './constraints/drain.ts'
 import { hasVolumes } from './constraints/group.ts'
 import type { SchedulerState } from './scheduler-state.ts'
 import type { SchedulerUnit } from './types.ts'
@@ -108,8 +109,9 @@ export class Retention {
   leaveMode(unit: SchedulerUnit, id: MachineId): 'none' | 'replacing' | 'now' {
     const machine = this.#cluster.machines.get(id)?.machine
     if (machine?.status !== 'ready') return 'none'
-    const isMoving = machine.drain === 'none' && this.#cluster.movingPlacements.has(unit.name, id)
-    return isMoving ? 'replacing' : machine.drain
+    const drain = drainFor(unit, machine)
+    const isMoving = drain === 'none' && this.#cluster.movingPlacements.has(unit.name, id)
+    return isMoving ? 'replacing' : drain
   }
 
   removalReason(unit: SchedulerUnit, id: MachineId): 'drained' | 'moved' | 'duplicate' {

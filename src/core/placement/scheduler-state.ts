@@ -10,6 +10,7 @@ import { spreadValueOf } from '../../base/placement-rules.ts'
 import { assert, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
+import { drainFor } from './constraints/drain.ts'
 import { Groups } from './constraints/group.ts'
 import { Followers } from './constraints/machine-of.ts'
 import {
@@ -439,9 +440,10 @@ export class SchedulerState implements SchedulerView {
     return false
   }
 
-  #canStayOn({ name }: SchedulerUnit, id: MachineId): boolean {
-    const { status, drain } = this.#stateOf(id).machine
-    return status === 'ready' && drain === 'none' && !this.movingPlacements.has(name, id)
+  #canStayOn(unit: SchedulerUnit, id: MachineId): boolean {
+    const { machine } = this.#stateOf(id)
+    if (machine.status !== 'ready' || drainFor(unit, machine) !== 'none') return false
+    return !this.movingPlacements.has(unit.name, id)
   }
 
   #addUnresolved(unit: UnitName, machine: MachineId): void {

@@ -11,9 +11,11 @@ export interface SchedulerMachine {
   readonly status: 'ready' | 'lost'
   /**
    * `replacing`: no unit is placed there, and each unit leaves once its replacement runs elsewhere. `now`:
-   * units leave immediately. Global units stay.
+   * units leave immediately. Global units stay. For the instances of jobs, see `drainFor`.
    */
   readonly drain: 'none' | 'replacing' | 'now'
+  /** The drain no longer waits for the instances of jobs to finish. They move like other units. */
+  readonly movesJobInstances?: true
   readonly capacity: Capacity
   /**
    * The Jangada release on the machine has no fencer, so units with `Fencing=stop` are not placed there.
@@ -47,6 +49,8 @@ export interface SchedulerUnit {
   readonly wanted: boolean
   readonly rules: PlacementRules
   readonly needs: Needs
+  /** The unit runs rows of a job. It ends by itself, and a move discards its work. */
+  readonly isJobInstance?: true
   /** Set if the unit was in a crash loop recently. */
   readonly crashes?: Crashes
   /**

@@ -10,6 +10,7 @@
 import { assertNever, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
+import { drainFor } from './constraints/drain.ts'
 import { oldCopiesIn, withoutStoppingUnits } from './constraints/fencing.ts'
 import { Replacements } from './constraints/replaces.ts'
 import type { ReservingUnit } from './scheduler-view.ts'
@@ -79,6 +80,16 @@ function* clusterIn(snapshot: Snapshot): Generator<undefined, Cluster> {
   return { machines, units, unitsByMachine }
 }
 
+/** Whether the unit does not have to leave the machine of this placement. */
+function canStay(
+  { unit, machine: id, isMoving }: SchedulerPlacement,
+  { machines, units }: Pick<Cluster, 'machines' | 'units'>,
+): boolean {
+  const machine = machines.get(id)
+  if (machine?.status !== 'ready' || isMoving === true) return false
+  return drainFor(units.get(unit), machine) === 'none'
+}
+
 function* placementViolations(
   snapshot: Snapshot,
   replacements: Replacements,
@@ -101,11 +112,10 @@ function* placementViolations(
       violations.push(...violationsAt(contents, unit, { isNew: false }))
   }
   const placedUnits = new Set<UnitName>()
-  yield* inParts(withoutStoppingUnits(snapshot).placements, ({ unit, machine: id, isMoving }) => {
-    const machine = machines.get(id)
+  yield* inParts(withoutStoppingUnits(snapshot).placements, (placement) => {
+    const { unit, machine: id } = placement
     // A unit that has to leave a machine may stay there until its replacement runs.
-    const stays = machine?.status === 'ready' && machine.drain === 'none' && isMoving !== true
-    if (!stays || units.get(unit)?.rules.global !== false) return
+    if (!canStay(placement, { machines, units }) || units.get(unit)?.rules.global !== false) return
     if (placedUnits.has(unit)) {
       violations.push({ unit, machine: id, rule: 'duplicate', detail: 'it is on two machines' })
     }
@@ -384,17 +394,13 @@ class GroupLocations {
   }
 }
 
-function* groupsIn(
-  snapshot: Snapshot,
-  { machines }: Cluster,
-): Generator<undefined, GroupLocations> {
+function* groupsIn(snapshot: Snapshot, cluster: Cluster): Generator<undefined, GroupLocations> {
   const groups = new GroupLocations()
   yield* inParts(snapshot.units, (unit) => groups.add(unit))
   if (groups.isEmpty) return groups
   yield* inParts(snapshot.volumes ?? [], ({ name }) => groups.recordedVolumes.add(name))
-  yield* inParts(withoutStoppingUnits(snapshot).placements, ({ unit, machine: id, isMoving }) => {
-    const { status, drain } = machines.get(id) ?? {}
-    if (status === 'ready' && drain === 'none' && isMoving !== true) groups.stay(unit, id)
+  yield* inParts(withoutStoppingUnits(snapshot).placements, (placement) => {
+    if (canStay(placement, cluster)) groups.stay(placement.unit, placement.machine)
   })
   return groups
 }

@@ -165,6 +165,8 @@ export const machineSchema = Type.Object({
     Type.Object({
       sinceMs: timeMs,
       deadlineMs: Type.Optional(timeMs),
+      /** After this time, the instances of jobs move like other units. Absent: they stay until `deadlineMs`. */
+      jobsDeadlineMs: Type.Optional(timeMs),
       /** An upgrade has begun the drain, and will end it. An operator's drain replaces the field. */
       byUpgrade: Type.Optional(Type.Literal(true)),
     }),

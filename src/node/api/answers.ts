@@ -292,6 +292,7 @@ export const drainSchema = nullable(
   component('Drain', 'The units of a draining machine move to other machines.', {
     sinceMs: time('When the drain began.'),
     deadlineMs: Type.Optional(time('Until then, units wait for their replacements.')),
+    jobsDeadlineMs: Type.Optional(time('After it, instances of jobs move instead of finishing.')),
     byUpgrade: flag('An upgrade has begun the drain, and will end it.'),
   }),
   { description: 'Null if the machine is not draining.' },
@@ -319,6 +320,7 @@ export const machineDetailsSchema = component('MachineDetails', 'A machine of th
   reserved: described(amountsSchema, 'The units on the machine reserve this much.'),
   drain: drainSchema,
   unitsToMove: integer('The number of its units that may run elsewhere: all but global units.'),
+  jobInstances: integer('How many of `unitsToMove` are instances of jobs, which finish first.'),
 })
 export type MachineDetails = Shape<typeof machineDetailsSchema>
 

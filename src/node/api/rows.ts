@@ -95,7 +95,7 @@ const conditionRow = ({ type, status, reason, sinceMs }: ConditionRecord): Machi
 
 export function machineDetails(records: ClusterRecords, view: MemberView): MachineDetails[] {
   const reserved = reservedOf(records)
-  const unitsToMoveCounts = countUnitsToMove(records)
+  const remaining = remainingUnits(records)
   const roles = new Map(memberRows(records, view).map((row) => [row.machineId, row.role]))
   return machineRows(records).map((row) => {
     const machine = records.machines.get(row.id) as MachineRecord
@@ -109,7 +109,7 @@ export function machineDetails(records: ClusterRecords, view: MemberView): Machi
       capacity: amounts(capacityOf(machine)),
       reserved: amounts(reserved.get(row.id) ?? noNeeds),
       drain: machine.drain ?? null,
-      unitsToMove: unitsToMoveCounts.get(row.id) ?? 0,
+      ...(remaining.get(row.id) ?? noRemainingUnits),
       conditions: (machine.conditions ?? []).map((each) => ({
         ...conditionRow(each),
         message: each.message,
@@ -123,12 +123,15 @@ const amounts = ({ memoryBytes, nanoCpus }: Capacity): { memoryBytes: number; cp
   cpus: nanoCpus / 1e9,
 })
 
+type RemainingUnits = Pick<MachineDetails, 'unitsToMove' | 'jobInstances'>
+const noRemainingUnits: RemainingUnits = { unitsToMove: 0, jobInstances: 0 }
+
 /**
  * For each machine, the number of units that a drain must move away, and of units that the machine has not
  * finished stopping.
  */
-function countUnitsToMove(records: ClusterRecords): ReadonlyMap<string, number> {
-  const counts = new Map<string, number>()
+function remainingUnits(records: ClusterRecords): ReadonlyMap<string, RemainingUnits> {
+  const counts = new Map<string, RemainingUnits>()
   const leaving = records.leaving.filter(({ machine }) => isReady(records, machine))
   const unitsOnMachines = new Map(
     [
@@ -140,13 +143,18 @@ function countUnitsToMove(records: ClusterRecords): ReadonlyMap<string, number> 
   for (const { unit: name, machine } of unitsOnMachines.values()) {
     const unit = records.units.get(name)
     if (unit !== undefined && (unitFileOf(unit).isGlobal || unit.ended !== undefined)) continue
-    counts.set(machine, (counts.get(machine) ?? 0) + 1)
+    const isInstance = unit !== undefined && unitFileOf(unit).job !== undefined
+    const before = counts.get(machine) ?? noRemainingUnits
+    counts.set(machine, {
+      unitsToMove: before.unitsToMove + 1,
+      jobInstances: before.jobInstances + (isInstance ? 1 : 0),
+    })
   }
   return counts
 }
 
 export const unitsToMove = (records: ClusterRecords, machine: string): number =>
-  countUnitsToMove(records).get(machine) ?? 0
+  remainingUnits(records).get(machine)?.unitsToMove ?? 0
 
 /** By machine: the resources that its placed units reserve. */
 function reservedOf({ placements, units }: ClusterRecords): ReadonlyMap<string, Capacity> {

@@ -10,11 +10,14 @@ import { unitFileOf } from './unit-files.ts'
 /** The plan examines at most this many units, because it compares each unit with all machines. */
 const examinedUnitsMax = 1000
 
-/** Why the machine is not ready for its reboot. Undefined when it has only units that cannot move. */
+/**
+ * Why the machine is not ready for its reboot. Undefined when it has only units that cannot move. `waitsForJobs`: the
+ * instances of jobs still have time to finish.
+ */
 export async function findDrainObstacle(
   records: ClusterRecords,
   { id, name }: { readonly id: string; readonly name: string },
-  clock: Clock,
+  { clock, waitsForJobs }: { readonly clock: Clock; readonly waitsForJobs: boolean },
 ): Promise<string | undefined> {
   const placements = records.placements.filter(({ value }) => value.machine === id)
   const placed = new Set(placements.map(({ value }) => value.unit))
@@ -27,6 +30,8 @@ export async function findDrainObstacle(
   if (stopping !== undefined) return `${stopping.unit} is stopping on ${name}`
   const candidates = [...placed].filter((unit) => isMovedByDrain(records.units.get(unit)))
   if (candidates.length === 0) return undefined
+  const instance = candidates.find((unit) => waitsForJobs && isJobInstance(records.units.get(unit)))
+  if (instance !== undefined) return `${instance} has not finished on ${name} yet`
   const mustMove = await createMoveCheck(records, clock)
   for (const unit of candidates) {
     if (await mustMove(unit, id)) return `${unit} has not moved away from ${name} yet`
@@ -34,7 +39,7 @@ export async function findDrainObstacle(
   return undefined
 }
 
-/** By machine: the units that no other machine may run. Leaves out global units, and units with `MachineOf=`. */
+/** By machine: the units that no other machine may run. Leaves out global units, instances of jobs, and units with `MachineOf=`. */
 export async function findUnmovableUnits(
   records: ClusterRecords,
   machines: ReadonlySet<string>,
@@ -43,7 +48,12 @@ export async function findUnmovableUnits(
   const mustMove = await createMoveCheck(records, clock)
   const candidates = records.placements.filter(({ value }) => {
     const unit = records.units.get(value.unit)
-    return machines.has(value.machine) && isMovedByDrain(unit) && isRestricted(unit)
+    return (
+      machines.has(value.machine) &&
+      isMovedByDrain(unit) &&
+      !isJobInstance(unit) &&
+      isRestricted(unit)
+    )
   })
   const found = new Map<string, readonly string[]>()
   for (const {
@@ -56,6 +66,9 @@ export async function findUnmovableUnits(
 
 const isMovedByDrain = (unit: UnitRecord | undefined): unit is UnitRecord =>
   unit !== undefined && unit.ended === undefined && !unitFileOf(unit).isGlobal
+
+const isJobInstance = (unit: UnitRecord | undefined): boolean =>
+  unit !== undefined && unitFileOf(unit).job !== undefined
 
 /** Whether the unit's file keeps it away from some machines. */
 function isRestricted(unit: UnitRecord): boolean {

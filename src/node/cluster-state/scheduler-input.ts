@@ -27,7 +27,12 @@ import type {
   VolumeRecord,
 } from '../../core/records/schemas.ts'
 import { splitKey, placementKeyOf } from './placement-keys.ts'
-import { toSchedulerMachine, toSchedulerPlacement, withHistory } from './scheduler-items.ts'
+import {
+  type DrainDeadline,
+  toSchedulerMachine,
+  toSchedulerPlacement,
+  withHistory,
+} from './scheduler-items.ts'
 import { schedulerUnitOf } from './unit-files.ts'
 
 /** Finds the records that affect placement. */
@@ -42,8 +47,8 @@ export interface RecordLookup {
 
 /** Facts that only the leader knows, because they are not in the records. */
 export interface LeaderKnowledge {
-  /** How long the machine may still drain. */
-  drainLeftMs(machine: MachineRecord): number
+  /** The time until this deadline of the machine's drain. */
+  drainLeftMs(machine: MachineRecord, deadline: DrainDeadline): number
   /**
    * For a unit that must never run twice: whether its container on the placement's machine has certainly
    * stopped.
@@ -208,7 +213,7 @@ export class SchedulerInput {
     const machine =
       record === undefined || record.status === 'left'
         ? undefined
-        : toSchedulerMachine(record, this.#drainLeftMs(record, wallMs))
+        : toSchedulerMachine(record, (deadline) => this.#drainLeftMs(record, deadline, wallMs))
     if (isSame(previous, machine)) return
     if (machine === undefined) {
       this.#machines.delete(id)
@@ -224,8 +229,10 @@ export class SchedulerInput {
       this.#changed.placements.add(placementKeyOf({ machine: id, unit }))
   }
 
-  #drainLeftMs(record: MachineRecord, wallMs: number): number {
-    return this.#leader?.drainLeftMs(record) ?? (record.drain?.deadlineMs ?? Infinity) - wallMs
+  #drainLeftMs(record: MachineRecord, deadline: DrainDeadline, wallMs: number): number {
+    return (
+      this.#leader?.drainLeftMs(record, deadline) ?? (record.drain?.[deadline] ?? Infinity) - wallMs
+    )
   }
 
   #convertVolume(key: string, lists: ChangeLists): void {
@@ -347,6 +354,7 @@ const isSame = (a: unknown, b: unknown): boolean =>
 const isSameUnit = (a: SchedulerUnit | undefined, b: SchedulerUnit | undefined): boolean =>
   a?.wanted === b?.wanted &&
   a?.endedOn === b?.endedOn &&
+  a?.isJobInstance === b?.isJobInstance &&
   isSame(a?.rules, b?.rules) &&
   isSame(a?.needs, b?.needs) &&
   isSame(a && crashFields(a), b && crashFields(b))

@@ -69,14 +69,21 @@ export function withHistory(
   }
 }
 
-/** `drainLeftMs`: how long the machine may still drain. */
-export function toSchedulerMachine(record: MachineRecord, drainLeftMs: number): SchedulerMachine {
+/** The fields of a drain that limit its time. */
+export type DrainDeadline = 'deadlineMs' | 'jobsDeadlineMs'
+
+/** `drainLeftMs`: the time until a deadline of the machine's drain. */
+export function toSchedulerMachine(
+  record: MachineRecord,
+  drainLeftMs: (deadline: DrainDeadline) => number,
+): SchedulerMachine {
   const { id, metadata, status, drain } = record
   return {
     id: machineId(id),
     metadata,
     status: status === 'ready' ? 'ready' : 'lost',
-    drain: drain === undefined ? 'none' : drainLeftMs <= 0 ? 'now' : 'replacing',
+    drain: drain === undefined ? 'none' : drainLeftMs('deadlineMs') <= 0 ? 'now' : 'replacing',
+    ...(drainLeftMs('jobsDeadlineMs') <= 0 && { movesJobInstances: true }),
     capacity: capacityOf(record),
     // `Fencing=` came with the feature level of `failureKeys`.
     ...((record.featureLevel ?? firstFeatureLevel) < features.failureKeys

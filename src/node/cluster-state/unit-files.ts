@@ -99,10 +99,11 @@ export function forgetUnitFile(name: string): void {
  * understand.
  */
 export function schedulerUnitOf(record: UnitRecord): SchedulerUnit | undefined {
-  const { needs, rules } = unitFileOf(record)
+  const { needs, rules, job } = unitFileOf(record)
   const parsed = parseUnitName(record.name)
   if (rules === undefined || !parsed.ok || parsed.name.kind === 'template') return undefined
-  return { name: unitName(record.name), wanted: record.desired !== 'inactive', rules, needs }
+  const unit = { name: unitName(record.name), wanted: record.desired !== 'inactive', rules, needs }
+  return job === undefined ? unit : { ...unit, isJobInstance: true }
 }
 
 /** Parses all new files of `all`, which is the complete list of units, and forgets the other units. */

@@ -4,8 +4,10 @@
  * deadline, and measures it on its own monotonic clock from when it first saw the drain. A new leader gives
  * the drain its full length again.
  */
+import { sameJson } from '../../base/same-json.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
+import type { DrainDeadline } from '../cluster-state/scheduler-items.ts'
 
 interface ObservedDrain {
   readonly drain: NonNullable<MachineRecord['drain']>
@@ -22,18 +24,19 @@ export class DrainDeadlines {
   }
 
   /** The time left in milliseconds: 0 after the deadline, Infinity without a deadline. */
-  leftMs({ id, drain }: Pick<MachineRecord, 'id' | 'drain'>): number {
+  leftMs(
+    { id, drain }: Pick<MachineRecord, 'id' | 'drain'>,
+    deadline: DrainDeadline = 'deadlineMs',
+  ): number {
     if (drain === undefined) this.#observed.delete(id)
-    if (drain?.deadlineMs === undefined) return Infinity
+    const deadlineMs = drain?.[deadline]
+    if (drain === undefined || deadlineMs === undefined) return Infinity
     const nowMs = this.#clock.monotonicMs()
     let observed = this.#observed.get(id)
-    if (
-      observed?.drain.sinceMs !== drain.sinceMs ||
-      observed.drain.deadlineMs !== drain.deadlineMs
-    ) {
+    if (observed === undefined || !sameJson(observed.drain, drain)) {
       observed = { drain, atMs: nowMs }
       this.#observed.set(id, observed)
     }
-    return Math.max(0, observed.atMs + drain.deadlineMs - drain.sinceMs - nowMs)
+    return Math.max(0, observed.atMs + deadlineMs - drain.sinceMs - nowMs)
   }
 }

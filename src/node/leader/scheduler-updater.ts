@@ -69,7 +69,7 @@ export class SchedulerUpdater {
     this.#drains = drains
     const { machines, units, placements, crashes, resources } = records
     this.#input = new SchedulerInput(lookupIn(records), {
-      drainLeftMs: (machine) => drains.leftMs(machine),
+      drainLeftMs: (machine, deadline) => drains.leftMs(machine, deadline),
       hasStopped: (placement) => this.#hasStopped(placement),
       isStuck: (placement) => this.#isStuck(placement),
       isExcluded: (unit) =>
@@ -193,8 +193,10 @@ export class SchedulerUpdater {
     let unchangedMs = this.#machinesNotStarting.size > 0 ? stuckUnitCheckMs : Infinity
     for (const id of this.#draining) {
       const machine = machines.get(id)?.value
-      const leftMs = machine === undefined ? 0 : this.#drains.leftMs(machine)
-      if (leftMs > 0) unchangedMs = Math.min(unchangedMs, leftMs)
+      for (const deadline of ['deadlineMs', 'jobsDeadlineMs'] as const) {
+        const leftMs = machine === undefined ? 0 : this.#drains.leftMs(machine, deadline)
+        if (leftMs > 0) unchangedMs = Math.min(unchangedMs, leftMs)
+      }
     }
     for (const { value } of crashes.items.values()) {
       unchangedMs = Math.min(unchangedMs, backoffLeftMs(value, wallMs) || Infinity)

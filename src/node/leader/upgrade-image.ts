@@ -6,6 +6,7 @@ import { assertNever } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
 import { type MachineId, machineId } from '../../base/ids.ts'
 import type { ImageManifest } from '../../base/image-manifest.ts'
+import { drainWaitsForJobsMs } from '../../base/jobs.ts'
 import { bootDrivesOf } from '../../core/disks/boot-drives.ts'
 import { bootFiles, machines, placements, upgrades } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -31,6 +32,7 @@ import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, readRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { ImageRequest } from '../upgrade/messages.ts'
 import { assertStillLeading, type ControllerContext, type LeaderTerm } from './context.ts'
+import { DrainDeadlines } from './drain-deadlines.ts'
 
 export interface ImageStepsOptions {
   readonly context: ControllerContext
@@ -66,11 +68,13 @@ export interface CurrentTurn {
 
 export class ImageSteps {
   readonly #options: ImageStepsOptions
+  readonly #drains: DrainDeadlines
   /** When the timeout for the machine's current attempt started. A step without a time limit resets it. */
   #limit: { readonly key: string; readonly sinceMs: number } | undefined
 
   constructor(options: ImageStepsOptions) {
     this.#options = options
+    this.#drains = new DrainDeadlines(options.context.clock)
   }
 
   async continueTurn(current: CurrentTurn): Promise<TurnOutcome> {
@@ -88,8 +92,12 @@ export class ImageSteps {
     const stored = await this.#readMachine(id)
     const machine = stored.value
     const isDraining = turn.stage === 'drain' && machine.drain !== undefined && action === 'prepare'
+    const waitsForJobs = this.#drains.leftMs(machine, 'jobsDeadlineMs') > 0
     const drainObstacle = isDraining
-      ? await findDrainObstacle(await readClusterWithFiles({ store, clock }), machine, clock)
+      ? await findDrainObstacle(await readClusterWithFiles({ store, clock }), machine, {
+          clock,
+          waitsForJobs,
+        })
       : 'the drain has just begun'
     const placed = await listRecords(store, placements, 'local', { under: [id] })
     const step = nextTurnStep({
@@ -126,7 +134,9 @@ export class ImageSteps {
       case 'fail':
         return step
       case 'drain': {
-        const drain = { sinceMs: this.#options.context.clock.wallMs(), byUpgrade: true } as const
+        const sinceMs = this.#options.context.clock.wallMs()
+        const jobsDeadlineMs = sinceMs + drainWaitsForJobsMs
+        const drain = { sinceMs, jobsDeadlineMs, byUpgrade: true } as const
         const text = 'is being drained before its reboot with another system image'
         const writes = this.#changeDrain(
           stored,

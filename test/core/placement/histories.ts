@@ -103,12 +103,16 @@ export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
       undefined,
     ),
     endedOn: mostly(fc.integer({ min: 1, max: machinesMax }), undefined),
+    isJobInstance: mostly(fc.constant(true), false),
   })
-  .map(({ name, wanted, memoryGib, ports, volumes, crashes, endedOn, ...rules }) => ({
-    ...unit(name, rules, wanted, { memoryBytes: memoryGib * gib, ports, volumes }),
-    ...(crashes !== undefined && { crashes }),
-    ...(endedOn !== undefined && !rules.global && { endedOn: id(endedOn) }),
-  }))
+  .map(
+    ({ name, wanted, memoryGib, ports, volumes, crashes, endedOn, isJobInstance, ...rules }) => ({
+      ...unit(name, rules, wanted, { memoryBytes: memoryGib * gib, ports, volumes }),
+      ...(crashes !== undefined && { crashes }),
+      ...(isJobInstance && { isJobInstance }),
+      ...(endedOn !== undefined && !rules.global && { endedOn: id(endedOn) }),
+    }),
+  )
 
 const placementArbitrary: fc.Arbitrary<SchedulerPlacement> = fc
   .record({

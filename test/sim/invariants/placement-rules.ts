@@ -1,5 +1,6 @@
 /** No plan breaks a hard placement rule at any revision, and no plan is refused by the store. */
 import { events, machines, placements, units } from '../../../src/core/records/keyspace.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas.ts'
 import { checkPlacements } from '../../../src/core/placement/verify.ts'
 import type { Snapshot } from '../../../src/core/placement/types.ts'
 import { runWithoutPause } from '../../../src/base/parts.ts'
@@ -27,6 +28,12 @@ const snapshots = new WeakMap<
   { readonly revision: number; readonly snapshot: Snapshot }
 >()
 
+/** Only the leader knows when this deadline passes. An instance may have a second placement from then on. */
+const withJobsDeadlinePassed = (machine: MachineRecord): MachineRecord =>
+  machine.drain?.jobsDeadlineMs === undefined
+    ? machine
+    : { ...machine, drain: { ...machine.drain, jobsDeadlineMs: 0 } }
+
 const createSnapshot = ({
   machines: machineRecords,
   units: unitRecords,
@@ -36,7 +43,7 @@ const createSnapshot = ({
   runWithoutPause(
     snapshotInParts(
       {
-        machines: machineRecords.values,
+        machines: machineRecords.values.map(withJobsDeadlinePassed),
         units: unitRecords.values,
         placements: placementRecords.values,
         // Includes only units that have hit their start limit and wait for a user. Crash loops are left out, because
@@ -46,7 +53,7 @@ const createSnapshot = ({
         leaving: [],
         volumes: [],
       },
-      // The wall time. At 0, no deadline has passed.
+      // The wall time. At 0, no other deadline has passed.
       0,
     ),
   )

@@ -12,6 +12,7 @@ import { callApi } from '../../support/call-api.ts'
 import { eventMessages, hasAllVoters, settingsOf, timeoutMs, write } from '../cluster-helpers.ts'
 import { SimulatedCluster } from '../cluster.ts'
 import { clusterInvariants } from '../invariants/all.ts'
+import { jobFile, startCount, startJob, waitForJob } from '../job-helpers.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { SimulatedSystem } from '../running-system.ts'
 import { type PlainImage, plainImage } from '../system-images.ts'
@@ -167,6 +168,19 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-2'])
   await waitFor(cluster, 'done', check)
   t.ok(cluster.machines.every(runs(oldRoot)))
+})
+
+t.test('a machine reboots only after the instance of a job has finished there', async (t) => {
+  const cluster = await startCluster(31, 4, [3])
+  const worker = cluster.machines[3]!
+  await startJob(cluster, 'long', { file: jobFile('sleep 10', '', `MachineID=${worker.id}`) })
+  await waitUntilEachRunsOnce(cluster, 'long@1.service')
+  await startUpgrade(cluster)
+  t.ok(await cluster.runUntil(() => recordOf(cluster, worker).drain !== undefined, 8000))
+  t.ok(recordOf(cluster, worker).drain?.jobsDeadlineMs, 'the wait has a time limit')
+  await waitFor(cluster, 'done')
+  t.has(await waitForJob(cluster, 'long'), { state: 'succeeded', interruptions: 0 })
+  t.equal(startCount(cluster), 1)
 })
 
 t.test('a machine that comes back with the old image stops the upgrade', async (t) => {

@@ -7,10 +7,12 @@ import {
   placements,
   states,
   systemImages,
+  units,
 } from '../../../src/core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../src/core/records/schemas.ts'
 import { parseToken } from '../../../src/core/trust/token-text.ts'
 import type { InitConfig, JoinConfig, UpConfig } from '../../../src/daemon/config.ts'
+import { firstAttempt, unitOf } from '../../../src/node/jobs/instance-units.ts'
 import { targetOf } from '../../../src/tools/cli/connection.ts'
 import { plainImage } from '../../sim/system-images.ts'
 import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
@@ -444,6 +446,27 @@ t.test('a drain that makes no progress shows what each remaining unit waits for'
     'waiting for these units; --deadline limits the time. Ctrl-C stops waiting; the drain continues',
     'n2 is drained',
     '',
+  ])
+})
+
+t.test('a drain says that it waits for the instance of a job', async (t) => {
+  const { node, jangada } = await makeTestCluster(t)
+  const spec = { file: unitFile('busybox'), attempts: 1, retentionMs: 1000 }
+  const instance = firstAttempt({ name: 'load', spec }, '1.1', [{ row: 1, values: {} }])
+  const record = unitOf(spec, 'load@1.service', instance, { desired: 'launched', submittedMs: 0 })
+  node.store.put(units.put(record, record.name))
+  node.store.put(placement(record.name, ids.n2))
+  let nowMs = 0
+  const sleep = async (ms: number): Promise<void> => {
+    nowMs += ms
+    if (nowMs > 12_000) node.store.put({ kind: 'delete', key: placements.key(ids.n2, record.name) })
+  }
+  const drained = await jangada('drain n2', { sleep, monotonicMs: () => nowMs })
+  t.match(drained.out.split('\n'), [
+    'n2: 1 job instance to finish',
+    '  load@1.service: it stays here until it has finished',
+    '--deadline limits the time',
+    'n2 is drained',
   ])
 })
 

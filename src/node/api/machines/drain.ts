@@ -1,6 +1,7 @@
 /** Drains machines: sets `drain` in a machine's record, which the scheduler reads. */
 import * as Type from 'typebox'
 import { type MachineId, machineId } from '../../../base/ids.ts'
+import { drainWaitsForJobsMs } from '../../../base/jobs.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
@@ -60,9 +61,11 @@ export function drainRoutes(context: ApiContext): Route[] {
       handler: async ({ params: { id }, body: { deadlineMs, leaves } }) => {
         if (leaves === true) await checkLeave(context, id)
         const sinceMs = context.clock.wallMs()
+        if (deadlineMs !== undefined)
+          return setDrain(id, { sinceMs, deadlineMs: sinceMs + deadlineMs })
         return setDrain(id, {
           sinceMs,
-          ...(deadlineMs === undefined ? {} : { deadlineMs: sinceMs + deadlineMs }),
+          ...(leaves === true && { jobsDeadlineMs: sinceMs + drainWaitsForJobsMs }),
         })
       },
     }),

@@ -114,6 +114,15 @@ async function decideMove(
       hint: `to run it on other machines, change MachineMetadata= in its file: jangada start --replace ${name}`,
     })
   }
+  if (unitFileOf(unit).job !== undefined) {
+    throw new JangadaError(
+      'JGD_CONFLICT',
+      `${name} is an instance of a job, and a move would discard its work`,
+      {
+        hint: 'wait until it has finished',
+      },
+    )
+  }
   if (placed === undefined) {
     throw new JangadaError('JGD_CONFLICT', `${name} is not placed, so it cannot move`, {
       hint: `jangada why ${name}`,

@@ -482,6 +482,8 @@ export interface Drain {
   sinceMs: number
   /** Until then, units wait for their replacements. In Unix milliseconds. */
   deadlineMs?: number
+  /** After it, instances of jobs move instead of finishing. In Unix milliseconds. */
+  jobsDeadlineMs?: number
   /** An upgrade has begun the drain, and will end it. */
   byUpgrade?: true
 }
@@ -1423,6 +1425,8 @@ export interface MachineDetails {
   drain: Drain | null
   /** The number of its units that may run elsewhere: all but global units. */
   unitsToMove: number
+  /** How many of `unitsToMove` are instances of jobs, which finish first. */
+  jobInstances: number
 }
 
 /** The usage of one machine. */

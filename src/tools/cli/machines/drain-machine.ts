@@ -1,10 +1,10 @@
 /** Shared by `drain` and `leave`: requests a drain and waits until it ends. */
 import { isJangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
-import { reasonsByMachine } from '../../../base/reasons-text.ts'
+import { reasonsByMachine, staysToFinishText } from '../../../base/reasons-text.ts'
 import type { MachineDetails, UnitRow, WhyAnswer } from '../../../node/api/answers.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
-import { countText } from '../format.ts'
+import { countText, durationText } from '../format.ts'
 import type { NodeClient } from '../node-client.ts'
 
 const pollMs = 500
@@ -55,7 +55,7 @@ export async function waitForDrain(
     if (!json) environment.printLines(`${line}\n`)
   }
   const startedMs = monotonicMs()
-  let reportedUnits = -1
+  let reported = ''
   let changedMs = startedMs
   let hasExplained = false
   for (;;) {
@@ -78,9 +78,9 @@ export async function waitForDrain(
       ])
       return false
     }
-    if (unitsToMove !== reportedUnits) {
-      print(`${name}: ${countText(unitsToMove, 'unit')} to move`)
-      reportedUnits = unitsToMove
+    if (progressText(machine) !== reported) {
+      reported = progressText(machine)
+      print(`${name}: ${reported}`)
       changedMs = nowMs
       hasExplained = false
     } else if (!json && !hasExplained && nowMs - changedMs >= stuckMs) {
@@ -98,6 +98,19 @@ export async function waitForDrain(
     }
     await sleep(pollMs)
   }
+}
+
+/** For example `2 units to move, 1 job instance to finish`. */
+function progressText({ unitsToMove, jobInstances, drain, status }: MachineDetails): string {
+  const finishing = status === 'ready' ? jobInstances : 0
+  const moving = `${countText(unitsToMove - finishing, 'unit')} to move`
+  if (finishing === 0) return moving
+  const limit =
+    drain?.jobsDeadlineMs === undefined
+      ? ''
+      : ` within ${durationText(drain.jobsDeadlineMs - drain.sinceMs)}`
+  const instances = `${countText(finishing, 'job instance')} to finish${limit}`
+  return finishing === unitsToMove ? instances : `${moving}, ${instances}`
 }
 
 /** Lists the units that remain on a draining machine, each with the reason why it stays. */
@@ -123,6 +136,7 @@ async function reasonUnitStays(
     const { machines } = await node.explainUnit(name)
     const drainedMachine = machines.find((machine) => machine.id === id)
     if (active === 'deactivating' || drainedMachine?.verdict !== 'placed') return 'it is stopping'
+    if (drainedMachine.reason.startsWith(staysToFinishText)) return staysToFinishText
     return otherMachinesText(machines.filter((machine) => machine.id !== id))
   } catch (error) {
     // The unit is destroyed, but its container is not removed yet.

@@ -25,7 +25,7 @@ export const drain = defineCommand({
       ])
       .epilogue(
         'Each unit stops only when its replacement runs on another machine. Units that fit no other ' +
-          'machine stay until the deadline. Global units stay in any case. The machine gets no new units, also ' +
+          'machine stay until the deadline, and so do instances of jobs that have not finished. Global units stay in any case. The machine gets no new units, also ' +
           'after a reboot, until "jangada undrain".',
       ),
   handler: async (args) => {

@@ -3,7 +3,8 @@ import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import type { Snapshot } from '../../../../src/core/placement/types.ts'
-import { id, machine, applyPlan, unit, whyUnit } from '../fixture.ts'
+import { checkPlacements } from '../../../../src/core/placement/verify.ts'
+import { id, machine, applyPlan, rebalance, unit, whyUnit } from '../fixture.ts'
 
 /** Sets whether the unit of each placement runs. */
 const withRunState = (snapshot: Snapshot, isRunning: boolean): Snapshot => ({
@@ -97,5 +98,56 @@ t.test('when both machines of a unit drain, the running copy stays', (t) => {
   const pastDeadline = [machine(1, {}, 'ready', 'replacing'), machine(2, {}, 'ready', 'now')]
   const afterDeadline = applyPlan({ machines: pastDeadline, units, placements })
   t.same(afterDeadline.where, { 'a.service': [1] }, 'machine 2 keeps no unit')
+  t.end()
+})
+
+const instance = (row: number) => ({ ...unit(`load@${row}.service`), isJobInstance: true }) as const
+const onFirstMachine = (...units: Snapshot['units']) => ({
+  units,
+  placements: units.map(({ name }) => ({ unit: name, machine: id(1) })),
+})
+
+t.test('an instance of a job finishes on a draining machine', (t) => {
+  const placed = onFirstMachine(instance(1))
+  const draining = machine(1, {}, 'ready', 'replacing')
+  const where = (first: typeof draining) =>
+    applyPlan({ ...placed, machines: [first, machine(2)] }).where['load@1.service']
+  t.same(where(draining), [1])
+  t.same(where({ ...draining, drain: 'now' }), [2], 'at the deadline, it leaves at once')
+  t.same(where({ ...draining, movesJobInstances: true }), [1, 2], 'its time to finish is over')
+  t.same(where({ ...draining, status: 'lost' }), [1, 2], 'it cannot finish on a lost machine')
+
+  const snapshot = { ...placed, machines: [draining, machine(2)] }
+  t.equal(
+    whyUnit(snapshot, instance(1)).find(({ verdict }) => verdict === 'placed')?.text,
+    'it stays here until it has finished, although the machine is being drained',
+  )
+  const placements = [1, 2].map((n) => ({ unit: instance(1).name, machine: id(n) }))
+  t.has(checkPlacements({ ...snapshot, placements }), [{ rule: 'duplicate' }])
+  t.end()
+})
+
+t.test('a rebalance does not move the instances of jobs', (t) => {
+  const machines = [machine(1), machine(2)]
+  const placed = onFirstMachine(instance(1), instance(2), instance(3), unit('web.service'))
+  t.same(
+    rebalance({ ...placed, machines }, 10).map((move) => move.unit),
+    ['web.service'],
+  )
+  t.end()
+})
+
+t.test('while replacements are rate-limited, services move before the instances of jobs', (t) => {
+  const instances = Array.from({ length: 1000 }, (_, row) => instance(row))
+  const placed = onFirstMachine(...instances, unit('web.service'))
+  const { decisions } = plan({
+    ...placed,
+    machines: [machine(1, {}, 'lost'), machine(2)],
+    movesMax: 2,
+  })
+  t.same(
+    decisions.map((each) => each.unit),
+    ['web.service', 'load@0.service'],
+  )
   t.end()
 })
