@@ -12,6 +12,10 @@ export function unitsOfService(
   return Array.from({ length: replicas }, (_, at) => `${project}-${name}@${at + 1}.service`)
 }
 
+/** The name under which the instances of a service are known together. No unit has this name. */
+export const templateOfService = (project: string, service: string): string =>
+  `${project}-${service}@.service`
+
 /** The computer on which a user deploys a project. Paths are absolute. */
 export interface LocalComputer {
   readonly variables: Readonly<Record<string, string | undefined>>

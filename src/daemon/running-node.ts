@@ -39,6 +39,7 @@ import { DockerConnection } from '../platform/docker-connection.ts'
 import { readDiskSpace } from '../platform/host-limits.ts'
 import { hasSystemd } from '../platform/host-units/manager.ts'
 import { networkNotifier } from '../platform/notifier.ts'
+import { networkUrlReader } from '../platform/url-reader.ts'
 import { directorySecretFiles } from '../platform/secret-files.ts'
 import { kernelEntropy } from '../platform/entropy.ts'
 import { localAddresses, systemHost } from '../platform/host.ts'
@@ -211,7 +212,7 @@ export class RunningNode {
     const { blobs, engine } = this.#openEngine(disk, nodeForwarder)
     const nodeMetrics = this.#createNodeMetrics(disk, metricsRegistry)
     const core = new ClusterCore({
-      ...this.#identityAndPorts(),
+      ...this.#identityAndPorts(nodeMetrics),
       ...{ bootId, key, disk, streams, blobs },
       listen: { host: '0.0.0.0', port: this.#config.ports.peer },
       address: this.#addressSource(await readSavedAddress(disk)),
@@ -253,12 +254,14 @@ export class RunningNode {
     this.#keepCertificate(core, key, disk, streams, nodeForwarder)
   }
 
-  #identityAndPorts() {
+  #identityAndPorts({ history }: NodeMetrics) {
     const { clusterId, machineId, roleCeiling } = this.#files
     const [clock, entropy, crypto, log] = [this.#clock, this.#entropy, this.#crypto, this.#log]
     const broadcasts = udpBroadcasts()
     const alerts = { notifier: networkNotifier(), webPort: this.#config.ports.plain }
-    return { clusterId, machineId, roleCeiling, clock, entropy, crypto, log, broadcasts, ...alerts }
+    const autoscaling = { urlReader: networkUrlReader(), metricsHistory: history }
+    const ports = { clock, entropy, crypto, log, broadcasts, ...alerts, ...autoscaling }
+    return { clusterId, machineId, roleCeiling, ...ports }
   }
 
   #openEngine(
@@ -650,6 +653,7 @@ export class RunningNode {
       metricsText: () => nodeMetrics.publicText(),
       machineMetrics: (machine) => nodeMetrics.textOf(machine),
       metricsHistory: nodeMetrics.history,
+      autoscalers: core.autoscaling,
       enrol: async (request, remoteAddress) => {
         try {
           return await nodeForwarder.enrol(request, remoteAddress)

@@ -12,6 +12,7 @@ type Targets = NonNullable<UnitPage['targets']>
 interface Revision {
   readonly number: number
   readonly services: readonly { readonly name: string }[]
+  readonly autoscaled: readonly string[]
 }
 
 const unitPath = (name: string): string => `/v1/units/${encodeURIComponent(name)}`
@@ -117,6 +118,9 @@ export function scaleService(
     ...(replicas < Number(before) && { question }),
     run: async (api) => {
       const current = await api<Revision>('GET', `${projectPath(project)}/revision`)
+      if (current.autoscaled.includes(service)) {
+        throw new Error(`An autoscaler sets the number of ${service}. See "jangada autoscale".`)
+      }
       const services = current.services.map((each) =>
         each.name === service ? { ...each, replicas } : each,
       )

@@ -40,6 +40,7 @@ import type { ControllerContext, LeaderTerm } from './leader/context.ts'
 import { type QuorumReport, quorumReportSchema } from './leader/quorum-report.ts'
 import { LeaderControllers } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
+import { Autoscaling, type AutoscalingOptions } from './api/autoscalers/autoscaling.ts'
 import { startAutomaticRollbacks } from './api/projects/automatic-rollback.ts'
 import { requireInstanceAllowed } from './api/jobs/access.ts'
 import { writePeers } from './enrol/identity-files.ts'
@@ -108,7 +109,10 @@ const replicaWaitMs = 500
 const checkQuorum = checker(quorumReportSchema)
 const checkTransfer = checker(Type.Object({ to: Type.Integer({ minimum: 1 }) }))
 
-export interface ClusterCoreOptions {
+export interface ClusterCoreOptions extends Pick<
+  AutoscalingOptions,
+  'urlReader' | 'metricsHistory'
+> {
   readonly clusterId: ClusterId
   readonly machineId: MachineId
   /** The role ceiling when this machine joined. The records have the current ceiling. */
@@ -163,6 +167,7 @@ export class ClusterCore {
   readonly enrol: EnrolContext
   readonly alerting: Alerting
   readonly jobs: Jobs
+  readonly autoscaling: Autoscaling
   readonly relay: HeartbeatRelay
   readonly connections: PeerConnections
   readonly #options: ClusterCoreOptions
@@ -220,6 +225,7 @@ export class ClusterCore {
     this.alerting = this.#createAlerting(clusterKeys)
     const leaderMachine = (): Promise<string> => this.leaderMachine()
     this.jobs = new Jobs({ machineId: ownMachineId, leaderMachine, connections })
+    this.autoscaling = new Autoscaling({ ...options, clusterKeys, connections, leaderMachine })
     this.connections = this.#createConnections()
     const refusals = new RefusalLog({ store: this.store, clock, entropy, log })
     const shared = { clusterId, machineId: ownMachineId, store: this.store, crypto, clock, entropy }
@@ -314,6 +320,7 @@ export class ClusterCore {
           this.#methods(),
           this.alerting.methods(),
           this.jobs.methods(),
+          this.autoscaling.methods(),
           secretMethods(() => this.enrol),
           ...options.methods,
         ]),
@@ -676,6 +683,7 @@ export class ClusterCore {
       featureLevel: this.#options.featureLevel ?? binaryFeatureLevel,
       sealSecretsFor: (machine) => this.#sealSecretsFor(machine),
       startRollbacks: startAutomaticRollbacks,
+      startAutoscalers: (...args) => this.autoscaling.lead(...args),
       startAlerts: (...args) => void this.alerting.lead(...args),
       startJobs: (...args) => this.#startJobs(...args),
       encryptSecretsAgain: () => encryptSecretsAgain(this.enrol),

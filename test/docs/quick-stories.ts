@@ -135,6 +135,10 @@ export const quickStories: readonly Story[] = [
   compose,
   { page: 'docs/placement.md' },
   {
+    page: 'docs/autoscaling.md',
+    prepare: 'jangada start examples/hello@.service hello@{1..2}',
+  },
+  {
     page: 'docs/units.md',
     steps: { 'jangada secret set': { answers: { 'db-password': 'secret' } } },
   },

@@ -9,6 +9,7 @@ import { ClusterCore } from '../../src/node/cluster-core.ts'
 import { createCluster } from '../../src/node/enrol/init.ts'
 import { createFirstMember } from '../../src/node/replica/local-replica.ts'
 import { networkNotifier } from '../../src/platform/notifier.ts'
+import { networkUrlReader } from '../../src/platform/url-reader.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
 import { simulatedCrypto } from '../sim/crypto.ts'
 import { SimulatedDisk } from '../sim/disk.ts'
@@ -46,6 +47,8 @@ async function oneMachine(onFatal: (reason: string) => void) {
     const core: ClusterCore = new ClusterCore({
       notifier: networkNotifier(),
       blobs: memoryBlobs(),
+      urlReader: networkUrlReader(),
+      metricsHistory: { latestUsage: async () => [] },
       webPort: 7380,
       clusterId: cluster.clusterId,
       roleCeiling: 'voter',

@@ -229,6 +229,14 @@ await t.test('credentials', async (t) => {
   await api.call('setRegistry', { ...registry, body: { username: 'u', password: 'p' } })
   await api.call('listRegistries')
   await api.call('deleteRegistry', registry)
+  const autoscaler = { path: ['queue@.service'] }
+  await api.call('submitUnit', { ...autoscaler, body: { file: unitFile('') } })
+  const scaling = { min: 0, max: 1, url: { address: 'http://127.0.0.1:1/', perInstance: 1 } }
+  const preview = await api.call('previewAutoscaler', { ...autoscaler, body: scaling })
+  t.equal(preview.url.note, 'ECONNREFUSED')
+  await api.call('setAutoscaler', { ...autoscaler, body: scaling })
+  await api.call('listAutoscalers')
+  await api.call('deleteAutoscaler', autoscaler)
   const receiver = { path: ['pager'] }
   await api.call('setReceiver', {
     ...receiver,

@@ -25,6 +25,7 @@ import {
   describeFields,
 } from './machine.ts'
 import { SimulatedReceivers } from './notifier.ts'
+import { SimulatedUrls } from './url-reader.ts'
 import { RaftLogs } from './raft-logs.ts'
 import { SimulatedNetwork } from './network.ts'
 import { peerPort } from './process.ts'
@@ -79,6 +80,7 @@ interface ObservedMember {
 
 export class SimulatedCluster {
   readonly receivers = new SimulatedReceivers()
+  readonly urls = new SimulatedUrls()
   readonly seed: number
   readonly random: SeededRandom
   readonly time: SimulatedTime
@@ -305,6 +307,7 @@ export class SimulatedCluster {
       {
         network: this.network,
         receivers: this.receivers,
+        urls: this.urls,
         endpoints,
         crypto: this.#crypto,
         memberSizes: this.shape.memberSizes,

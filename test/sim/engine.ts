@@ -454,12 +454,15 @@ export class SimulatedEngine implements Containers {
     })
   }
 
+  /** The counters of a running container. A test replaces this function to put a load on containers. */
+  usageSince: (startedAtMs: number, nowMs: number, id: string) => ResourceUsage = usageSince
+
   async usage(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>> {
     const running = ids.flatMap((id) => this.#containers.get(id) ?? [])
     return new Map(
       running
         .filter((each) => this.#isRunning(each))
-        .map(({ id, startedAtMs = 0 }) => [id, usageSince(startedAtMs, this.#wallMs())]),
+        .map(({ id, startedAtMs = 0 }) => [id, this.usageSince(startedAtMs, this.#wallMs(), id)]),
     )
   }
 

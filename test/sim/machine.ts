@@ -33,6 +33,7 @@ import { SimulatedFencer } from './fencer.ts'
 import { SimulatedSystemd } from './host-units.ts'
 import type { SimulatedNetwork } from './network.ts'
 import type { SimulatedReceivers } from './notifier.ts'
+import type { SimulatedUrls } from './url-reader.ts'
 import { simulatedHttps } from './pinned-https.ts'
 import { SimulatedProcess } from './process.ts'
 import type { SimulatedProgram } from './program.ts'
@@ -54,6 +55,7 @@ export interface MachineEnvironment {
   readonly endpoints: SimulatedEndpoints
   readonly crypto: Crypto
   readonly receivers: SimulatedReceivers
+  readonly urls: SimulatedUrls
   readonly memberSizes: MemberSizes
   readonly timeline: Timeline
   /** Receives every log line. */
@@ -261,6 +263,7 @@ export class SimulatedMachine {
       },
       agentMetrics: this.counters,
       notifier: this.#environment.receivers.connect(this.name, clock),
+      urlReader: this.#environment.urls.connect(clock),
       foreignDhcpServer: () => this.foreignDhcpServer,
       log: this.#environment.log(this),
       join: (disk) => this.#join(disk, newProcess),

@@ -35,6 +35,7 @@ import type { Host } from '../../src/ports/host.ts'
 import type { Log } from '../../src/ports/log.ts'
 import type { Metrics } from '../../src/ports/metrics.ts'
 import type { Notifier } from '../../src/ports/notifier.ts'
+import type { UrlReader } from '../../src/ports/url-reader.ts'
 import type { Program } from '../../src/ports/program.ts'
 import type { ResultDirectories } from '../../src/ports/result-directories.ts'
 import type { SecretFiles } from '../../src/ports/secret-files.ts'
@@ -100,6 +101,7 @@ export interface ProcessOptions {
   readonly agentMetrics: Metrics
   readonly recordsMetrics: boolean
   readonly notifier: Notifier
+  readonly urlReader: UrlReader
   readonly foreignDhcpServer: () => ForeignServer | undefined
   readonly log: LogSink
   /** Returns this machine's identity. Joins the cluster first if necessary. */
@@ -344,6 +346,7 @@ export class SimulatedProcess {
     nodeForwarder: NodeForwarder,
   ): ClusterCore {
     const { machine, disk, memberSizes, clock, entropy, crypto, endpoints } = this.#options
+    const { notifier, urlReader } = this.#options
     const [upgrade, reboot] = [this.#upgrade, this.#reboot]
     this.#streams = new SimulatedStreams(endpoints, {
       host: machine.host,
@@ -368,8 +371,7 @@ export class SimulatedProcess {
       disk,
       memberSizes,
       streams: this.#streams,
-      notifier: this.#options.notifier,
-      blobs: this.blobs,
+      ...{ notifier, urlReader, blobs: this.blobs, metricsHistory: this.#metrics.history },
       webPort: 7380,
       broadcasts: simulatedBroadcasts(endpoints, machine.host, () => this.#isAlive),
       clock,
@@ -514,6 +516,7 @@ export class SimulatedProcess {
       },
       unitUsage: () => Promise.resolve([]),
       readBoots: nodeForwarder.readBoots,
+      autoscalers: core.autoscaling,
       testReceiver: (name) => core.alerting.testReceiver(name),
       wakeFrom: nodeForwarder.wakeFrom,
       ...(this.#options.program && { program: this.#options.program }),

@@ -6,3 +6,25 @@ export const allowsOneReplica = (service: {
   readonly file: string
   readonly ports: readonly string[]
 }): boolean => !isSpreadFile(service.file) && hasFixedPort(service.ports)
+
+interface ScaledService {
+  readonly name: string
+  readonly file: string
+  readonly ports: readonly string[]
+  readonly replicas: number | 'global'
+}
+
+/** Returns `services` with the current number of replicas for each one that has an autoscaler and can be scaled. */
+export const keepAutoscaledReplicas = <Service extends ScaledService>(
+  services: readonly Service[],
+  current: { readonly services: readonly ScaledService[]; readonly autoscaled: readonly string[] },
+): readonly Service[] =>
+  services.map((service) => {
+    const { replicas } = current.services.find(({ name }) => name === service.name) ?? {}
+    const isKept =
+      current.autoscaled.includes(service.name) &&
+      typeof replicas === 'number' &&
+      service.replicas !== 'global' &&
+      !allowsOneReplica(service)
+    return isKept ? { ...service, replicas } : service
+  })

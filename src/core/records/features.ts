@@ -74,6 +74,8 @@ export const features = {
    * including workers.
    */
   ended: 5,
+  /** `/jangada/autoscalers/TEMPLATE`, and the field `submitter` of a template. */
+  autoscalers: 5,
   /** Units that the systemd of a machine runs, and `RunAs=`. */
   hostUnits: 5,
   /** `/jangada/alerts/RULE/SUBJECT` and the receivers. A leader of an earlier release would never resolve an alert. */

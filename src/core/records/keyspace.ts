@@ -2,6 +2,7 @@
 import { generation, type Generation } from '../../base/ids.ts'
 import { recordKind, type Stored } from './record.ts'
 import { alertSchema, deliverySchema, notificationSchema, receiverSchema } from './alert-schemas.ts'
+import { autoscalerSchema } from './autoscale-schemas.ts'
 import { etcdV2NodeSchema } from './etcd-v2-schemas.ts'
 import * as jobSchemas from './job-schemas.ts'
 import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
@@ -61,6 +62,10 @@ export const jobInterruptions = defineRecords<
   typeof jobSchemas.jobInterruptionSchema,
   [job: string, number: string]
 >('job-interruptions', jobSchemas.jobInterruptionSchema)
+export const autoscalers = defineRecords<typeof autoscalerSchema, [template: string]>(
+  'autoscalers',
+  autoscalerSchema,
+)
 export const placements = defineRecords<
   typeof schemas.placementSchema,
   [machineId: string, unit: string]

@@ -30,7 +30,10 @@ export const serviceSchema = Type.Object({
 })
 export type ServiceRecord = Type.Static<typeof serviceSchema>
 
-/** `/jangada/project-revisions/PROJECT/NUMBER`: the services of one deployment. It never changes. */
+/**
+ * `/jangada/project-revisions/PROJECT/NUMBER`: the services of one deployment. Only an autoscaler changes it: it sets
+ * `replicas` in the current revision.
+ */
 export const projectRevisionSchema = Type.Object({
   v: version,
   project: text,

@@ -5,6 +5,7 @@ import { manifestBytesMax } from '../../base/image-manifest.ts'
 import { macPattern } from '../../base/ids.ts'
 import { previousCasMax } from '../../base/previous-cas.ts'
 import { cutText } from '../../base/text.ts'
+import { senderRightsSchema } from './autoscale-schemas.ts'
 import { author, count, digest, hexId, text, timeMs, version } from './fields.ts'
 import { containerAddressesSchema, encryptionSchema } from './service-schemas.ts'
 
@@ -250,6 +251,8 @@ export const unitSchema = Type.Object({
    * where a timer, path or socket activates it.
    */
   mayRunOnHost: Type.Optional(Type.Literal(true)),
+  /** Only for a template whose sender was unprivileged or limited. An autoscaler stays within these rights. */
+  submitter: Type.Optional(senderRightsSchema),
   /**
    * The final state, and the machine where the unit ended. Deleted when `desired` changes. Never present for
    * a global unit, because it ends on each machine separately.

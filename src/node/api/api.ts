@@ -1,5 +1,6 @@
 /** The HTTP API of one node, as the web server needs it: routes, rights and errors. */
 import { alertRoutes } from './alerts/alerts.ts'
+import { autoscalerRoutes } from './autoscalers/autoscalers.ts'
 import type { ApiContext } from './context.ts'
 import { bootRoutes } from './machines/boots.ts'
 import { connectRoutes } from './machines/connect.ts'
@@ -92,6 +93,7 @@ const mainRoutes = [
   projectRoutes,
   blobRoutes,
   jobRoutes,
+  autoscalerRoutes,
   logRoutes,
   execRoutes,
   tokenRoutes,

@@ -32,6 +32,7 @@ import type { UserCertificateRequest } from '../enrol/users.ts'
 import type { LogAccess } from '../logs/messages.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { SecretComparison } from '../secrets/secrets.ts'
+import type { LeaderAutoscalers } from './autoscalers/leader-calls.ts'
 import type { Renderer } from './dashboard/views.ts'
 import type { Forwarding } from './route.ts'
 
@@ -68,6 +69,7 @@ export interface ApiContext {
   /** All metrics of any machine in the same format. Rejects with JGD_MACHINE_UNREACHABLE. */
   readonly machineMetrics: (machine: Pick<MachineRecord, 'id' | 'name'>) => Promise<string>
   readonly metricsHistory: MetricsHistory
+  readonly autoscalers: LeaderAutoscalers
   /** `POST /v1/enrol`. A machine without the CA's key forwards the request to a machine that has it. */
   readonly enrol: (request: EnrolRequest, remoteAddress: string) => Promise<EnrolAnswer>
   /** `POST /v1/renew`, forwarded in the same way. */

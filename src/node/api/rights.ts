@@ -3,6 +3,7 @@
  * submit privileged settings, and to which units and machines it is limited.
  */
 import { JangadaError } from '../../base/errors.ts'
+import type { SenderRights } from '../../core/records/autoscale-schemas.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
 import {
@@ -61,6 +62,17 @@ export function rightsOf(caller: Caller): Rights {
     isMonitor: scope === 'monitor',
   }
 }
+
+export function storableRights({ isPrivileged, mayUseHostUnits, limits }: Rights): SenderRights {
+  const copy = limits && { limits: structuredClone(limits) as NonNullable<SenderRights['limits']> }
+  return { isPrivileged, mayUseHostUnits, ...copy }
+}
+
+export const restoreRights = (stored: SenderRights): Rights => ({
+  ...stored,
+  limits: stored.limits,
+  isMonitor: false,
+})
 
 const forbiddenError = ({ message, hint }: LimitProblem, details?: unknown): JangadaError =>
   new JangadaError('JGD_FORBIDDEN', message, { hint, details })

@@ -5,6 +5,7 @@ import { JangadaError } from '../../base/errors.ts'
 import * as fields from '../../core/records/fields.ts'
 import {
   admissions,
+  autoscalers,
   caCertificate,
   machines,
   members,
@@ -141,7 +142,7 @@ const missingCaKeyError = (): JangadaError =>
   })
 
 /**
- * Re-encrypts all secrets, registry credentials, cloud-configs and receivers for the new CA key after a rotation. Each record
+ * Re-encrypts all secrets, registry credentials, cloud-configs, receivers and URLs for the new CA key after a rotation. Each record
  * stays readable throughout, and the next leader can resume the work. Does nothing when all are done.
  * Rejects with the errors of the store; the caller tries again.
  */
@@ -155,12 +156,13 @@ export async function encryptSecretsAgain(
   await encryptAgain(context, registries)
   await encryptAgain(context, cloudConfigs)
   await encryptAgain(context, receivers)
+  await encryptAgain(context, autoscalers)
   const then = [caCertificate.put(current, 'authority')]
   // If the CA's record has changed meanwhile, this writes nothing, and the caller retries.
   await context.store.transact({ compare: [unchanged(found.key, found)], then, otherwise: [] })
 }
 
-async function encryptAgain<T extends { readonly sealed: string }>(
+async function encryptAgain<T extends { readonly sealed?: string }>(
   { store, crypto, clusterKeys }: Pick<EnrolContext, 'store' | 'crypto' | 'clusterKeys'>,
   kind: RecordKind<T, readonly [name: string]>,
 ): Promise<void> {
@@ -172,7 +174,7 @@ async function encryptAgain<T extends { readonly sealed: string }>(
       const found = await readLocalRecord(store, kind, ...parts)
       const box = fromBase64(found?.value.sealed ?? '')
       const { key } = await clusterKeys.requireCa()
-      if (found === undefined || box === undefined) return nothing
+      if (found?.value.sealed === undefined || box === undefined) return nothing
       if ((await crypto.unseal(key, box)) !== undefined) return nothing
       const plain = await clusterKeys.decrypt(box)
       // No key holder can decrypt this record, so it is left unchanged.

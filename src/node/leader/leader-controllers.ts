@@ -51,6 +51,8 @@ export interface LeaderControllersOptions {
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
   /** Starts the rollback controller. It is injected because it uses API code, which this folder cannot import. */
   readonly startRollbacks: (context: ControllerContext, leaderTerm: LeaderTerm) => void
+  /** Starts the autoscalers, which use API code too. */
+  readonly startAutoscalers: (context: ControllerContext, leaderTerm: LeaderTerm) => void
   /** Starts the controllers of `node/alerts`, which imports this folder. */
   readonly startAlerts: (
     context: ControllerContext,
@@ -164,6 +166,7 @@ export class LeaderControllers {
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
     new Services(context, leaderTerm).start()
     this.#options.startRollbacks(context, leaderTerm)
+    this.#options.startAutoscalers(context, leaderTerm)
     this.#options.startAlerts(context, leaderTerm, { placement, quorum })
     this.#options.startJobs(context, leaderTerm)
     new Housekeeping(context, leaderTerm).start()

@@ -52,6 +52,8 @@ const answerBytesMax = 262_144
 const answerPauseMs = 50
 /** `machineLoads` does not return older values. This covers the gap after an election. */
 const loadsAgeMsMax = 60_000
+/** `latestUsage` does not return older values. One missed frame leaves no gap. */
+const usageAgeMsMax = 2.5 * finestStepMs
 /** A machine deletes its history when it has had no member for this long. */
 const withoutMemberMsMax = 600_000
 
@@ -64,6 +66,12 @@ export interface MetricsHistory {
   read(query: HistoryQuery): Promise<Graph>
   /** The latest usage of all ready machines. Rejects like `read`. */
   machineLoads(): Promise<MachineLoads>
+}
+
+/** Null: not measured. */
+export interface LatestUsage {
+  readonly cpuCores: number | null
+  readonly memoryBytes: number | null
 }
 
 /** The part of `ClusterCore` that metrics need. */
@@ -96,6 +104,8 @@ interface Leading {
   readonly recorder: Recorder
   /** Whether the leader has tried to copy the frames of the other members. */
   hasCaughtUp: boolean
+  /** The last frame of units that this leader has made, and when, on the monotonic clock. */
+  latestUnits?: { readonly rows: Uint8Array; readonly madeMs: number }
 }
 
 export class HistoryKeeper implements MetricsHistory {
@@ -168,6 +178,23 @@ export class HistoryKeeper implements MetricsHistory {
   async machineLoads(): Promise<MachineLoads> {
     if (this.#options.core().memberStore !== undefined) return this.#loadsHere()
     return checkLoads(await this.#callMember('metrics.loads', {}))
+  }
+
+  /**
+   * The usage of each unit, on the leader. It does not read the history, whose frame for the present is an old one
+   * after the wall clock was set back.
+   */
+  async latestUsage(units: readonly string[]): Promise<readonly LatestUsage[]> {
+    const { clock, newSha256 } = this.#options
+    const { rows, madeMs = -Infinity } = this.#leadingNow()?.latestUnits ?? {}
+    const recent = clock.monotonicMs() - madeMs <= usageAgeMsMax ? rows : undefined
+    const found: LatestUsage[] = []
+    const add = (unit: string): void => {
+      const row = recent && findRow('units', recent, rowKeyOf(unit, newSha256))
+      found.push({ cpuCores: row?.[0] ?? null, memoryBytes: row?.[1] ?? null })
+    }
+    await new TimeSlices(clock).runToEnd(inParts(units, add))
+    return found
   }
 
   /** The present on the leader's wall clock, which dates the frames. A member uses its own until its first copy. */
@@ -287,7 +314,10 @@ export class HistoryKeeper implements MetricsHistory {
       unplacedUnits: core().leaderControllers?.unplacedUnits,
       storeUsedBytes: leading.store.gate.usage().usedBytes,
     })
-    await this.#add(await slices.runToEnd(recording))
+    const frames = await slices.runToEnd(recording)
+    const rows = frames.find(({ table }) => table === 'units')?.rows
+    if (rows !== undefined) leading.latestUnits = { rows, madeMs: clock.monotonicMs() }
+    await this.#add(frames)
     // A coarse frame never changes, so it is not made while finer frames may still arrive.
     if (!leading.hasCaughtUp) return
     await this.#files.save(await slices.runToEnd(this.#history.downsample(nowMs)))

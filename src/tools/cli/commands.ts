@@ -54,12 +54,13 @@ import { plan } from './units/plan.ts'
 import { unitFiles } from './units/unit-files.ts'
 import { units } from './units/units.ts'
 import { verify } from './units/verify.ts'
+import { autoscale } from './autoscale/autoscale.ts'
 import { volumes } from './units/volumes.ts'
 import { why } from './units/why.ts'
 import { upgrade } from './upgrade/upgrade.ts'
 
 export const commands: readonly CommandModule[] = [
-  ...[start, stop, restart, submit, load, unload, destroy, verify, plan, exec, compose],
+  ...[start, stop, restart, submit, load, unload, destroy, verify, plan, exec, compose, autoscale],
   ...[units, unitFiles, cat, status, logs, top, why, volumes],
   ...[machines, metadata, drain, undrain, leave, rebalance, connect, acceptHardware],
   ...[boots, power],

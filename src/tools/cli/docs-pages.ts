@@ -21,6 +21,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('compose', 'Compose files', 'Run Compose files'),
     page('jobs', 'Jobs', 'Run containers to completion, once or for each row of a table'),
     page('placement', 'Placement', 'Where units run'),
+    page('autoscaling', 'Autoscaling', 'Let the number of instances follow the load'),
     page('networks', 'Networks', 'Networks and ports across machines'),
     page('host-units', 'Host units', 'Scripts, timers and other units that systemd runs'),
     page('postgresql', 'PostgreSQL', 'PostgreSQL with automatic failover'),

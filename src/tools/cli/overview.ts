@@ -7,7 +7,7 @@ Run units
   destroy                   Stop units and delete their unit files
   verify, plan              Check unit files, and preview what a start changes
   exec                      Run a command in the container of a unit
-  compose                   Run the services of a Compose file
+  compose, autoscale        Run Compose files, and scale with the load
 
 Inspect units
   units, unit-files, cat    List units and print their files

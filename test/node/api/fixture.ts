@@ -150,6 +150,10 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
     unitUsage: () => Promise.resolve([]),
     readBoots: async () => ({ wallMs: 0, boots: [] }),
     wakeFrom: async () => [],
+    autoscalers: {
+      lastRounds: async () => [],
+      readUrl: async () => ({ kind: 'number', value: 0 }),
+    },
     testReceiver: async () => ({ kind: 'accepted' }),
     ...changes,
   }

@@ -8,9 +8,12 @@ import { machineId } from '../../../src/base/ids.ts'
 import { oneOffDescription } from '../../../src/core/compose/unit-file.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
+import { readTarget } from '../../../src/node/api/autoscalers/target.ts'
+import { rightsOf } from '../../../src/node/api/rights.ts'
+import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { projectFiles } from '../../../src/platform/project-files.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
-import { ids, machine, state } from '../../node/api/fixture.ts'
+import { ids, machine, type Node, state } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
 
 /** The project `shop`. Time passes only while a command sleeps. */
@@ -93,6 +96,46 @@ t.test('"up --canary" updates the first containers, and the next "up" the others
   t.same(await images(), ['db:2', 'db:1', 'db:1'])
   await compose('up')
   t.same(await images(), ['db:2', 'db:2', 'db:2'])
+})
+
+/** Sets the number of containers of `db`, as its autoscaler does. */
+async function autoscaleDb({ context, store }: Node, count: number): Promise<void> {
+  const target = await readTarget(context, 'shop-db@.service')
+  await decideAndCommit(store, () => target.decideCount(rightsOf({ kind: 'root' }), count))
+}
+
+t.test('"up", canaries and "rollback" keep the number that an autoscaler has set', async (t) => {
+  const { write, compose, jangada, node } = await shop(t)
+  write(db)
+  await compose('up')
+  await jangada('autoscale set shop/db --max 9 --memory 1G')
+  await autoscaleDb(node, 3)
+  t.match(await compose('scale db=1'), { code: 2, err: /an autoscaler sets the number/ })
+  write(db.replace('db:1', 'db:2'))
+  t.match((await compose('up --canary 1')).err, /db: 1 of 3 containers run the new version/)
+  await autoscaleDb(node, 4)
+  await compose('rollback')
+  t.match((await compose('ls')).out, /shop +3 .*running\(4\)/)
+  await jangada('autoscale rm shop/db')
+  await compose('up')
+  t.match((await compose('ls')).out, /running\(1\)/, 'the file decides again')
+})
+
+t.test('"up" does not wait for a container that an autoscaler has removed', async (t) => {
+  const replaced = Promise.withResolvers<void>()
+  let isUpdating = false
+  const { write, compose, jangada, node } = await shop(t, (name) => {
+    if (name !== 'shop-db@2.service') return 'runs'
+    if (isUpdating) replaced.resolve()
+    return 'waits'
+  })
+  write('db: {image: "db:1", scale: 2}')
+  await compose('up --no-wait')
+  await jangada('autoscale set shop/db --max 9 --memory 1G')
+  isUpdating = true
+  write('db: {image: "db:2"}')
+  const [up] = await Promise.all([compose('up'), replaced.promise.then(() => autoscaleDb(node, 1))])
+  t.match(up, { code: 0, err: /db-2: replaced/ })
 })
 
 t.test('a project stays spread, and two projects cannot disturb each other', async (t) => {

@@ -80,6 +80,7 @@ const pathParameters: Readonly<Record<string, string>> = {
   registries: 'The host of the registry, with its port if it has one.',
   secrets: 'The name of the secret.',
   receivers: 'The name of the receiver of alerts.',
+  autoscalers: 'The template of the instances, such as `web@.service`.',
 }
 
 type DocumentedRoute = Route & { readonly schema: RouteSchema }

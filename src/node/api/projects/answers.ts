@@ -59,6 +59,7 @@ export type ProjectsAnswer = Shape<typeof projectsAnswerSchema>
 export const revisionAnswerSchema = component('RevisionAnswer', 'A revision of a project.', {
   number: revisionNumberField,
   services: list(serviceSchema),
+  autoscaled: strings('The services with an autoscaler. A deployment keeps their `replicas`.'),
 })
 export type RevisionAnswer = Shape<typeof revisionAnswerSchema>
 

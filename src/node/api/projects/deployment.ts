@@ -3,11 +3,19 @@
  * revision. Each unit passes the same checks as a unit that is submitted alone.
  */
 import { JangadaError } from '../../../base/errors.ts'
-import { unitsOfService } from '../../../base/projects.ts'
+import { templateOfService, unitsOfService } from '../../../base/projects.ts'
 import { sameJson } from '../../../base/same-json.ts'
-import { projectRevisions, projects, secrets, units } from '../../../core/records/keyspace.ts'
+import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
+import {
+  autoscalers,
+  projectRevisions,
+  projects,
+  secrets,
+  units,
+} from '../../../core/records/keyspace.ts'
 import {
   type ProjectRecord,
+  type ProjectRevisionRecord,
   projectUnitsMax,
   revisionsKept,
   type ServiceRecord,
@@ -137,34 +145,57 @@ function requireMaySubmitUnusedFiles(
   }
 }
 
-/** The project's record, and the services of its current revision. */
+/** The project's record, the services of its current revision, and the conditions that neither has changed. */
 async function readProject({ store }: StoreContext, name: string) {
   const stored = await readRecord(store, projects, name)
   const number = stored?.value.revisions.at(-1)?.number ?? 0
   const revision = stored && (await readLocalRecord(store, projectRevisions, name, String(number)))
-  return { stored, number, services: revision?.value.services ?? [] }
+  const guards = [
+    unchanged(projects.key(name), stored),
+    ...(revision ? [unchanged(revision.key, revision)] : []),
+  ]
+  return { stored, number, services: revision?.value.services ?? [], guards }
 }
 
-/** Rejects with JGD_CONFLICT when the project has changed since `basedOn`, and like `decideNew`. */
+/** The names of those services that have an autoscaler. */
+export async function findAutoscaled(
+  { store }: Pick<StoreContext, 'store'>,
+  project: string,
+  services: readonly ServiceRecord[],
+): Promise<readonly string[]> {
+  const found: string[] = []
+  for (const { name } of services) {
+    const autoscaler = await readLocalRecord(store, autoscalers, templateOfService(project, name))
+    if (autoscaler !== undefined) found.push(name)
+  }
+  return found
+}
+
+/**
+ * A service with an autoscaler keeps its number of replicas. Rejects with JGD_CONFLICT when the project has changed
+ * since `basedOn`, and like `decideNew`.
+ */
 export async function decideDeployment(
   context: Context,
-  deployment: Deployment,
+  requested: Deployment,
 ): Promise<Decision<DeploymentAnswer>> {
-  const { project, services, basedOn, rollbackCause } = deployment
+  const { project, basedOn, rollbackCause } = requested
   const current = await readProject(context, project)
   if (current.number !== basedOn) {
     const message = `somebody else has changed the project ${project} meanwhile`
     throw new JangadaError('JGD_CONFLICT', message, { hint: 'run the command again' })
   }
+  const autoscaled = await findAutoscaled(context, project, current.services)
+  const services = keepAutoscaledReplicas(requested.services, { ...current, autoscaled })
+  const deployment = { ...requested, services }
   requireMaySubmitUnusedFiles(context.rights, deployment, current.services)
   await requireNoClash(context, project, services)
   const unitDecisions = await decideUnits(context, deployment, current.services)
   const answer = { number: current.number, units: unitDecisions.map(({ value }) => value) }
-  const guard = unchanged(projects.key(project), current.stored)
   if (current.stored !== undefined && sameJson(services, current.services)) {
     const hasChanges = unitDecisions.some(({ then }) => then.length > 0)
     const event = hasChanges ? [deploymentEvent(context, project, answer)] : []
-    return combine(answer, unitDecisions, { compare: [guard], then: event })
+    return combine(answer, unitDecisions, { compare: current.guards, then: event })
   }
   const number = current.number + 1
   const all = [
@@ -178,9 +209,9 @@ export async function decideDeployment(
   ]
   const revisions = all.slice(-revisionsKept)
   const dropped = all.slice(0, -revisionsKept)
-  const restored = await findRevision(context, deployment, current.stored?.value)
+  const restored = await findRevision(context, requested, current.stored?.value)
   const decision = combine({ ...answer, number }, unitDecisions, {
-    compare: [guard],
+    compare: current.guards,
     then: [
       projects.put(
         { v: 1, name: project, revisions, ...updateToWatch(context, deployment, answer.units) },
@@ -197,6 +228,34 @@ export async function decideDeployment(
   })
   const kept = revisions.flatMap((each) => each.secrets)
   return withDeletions(decision, await findUnusedSecrets(context, project, kept, answer.units))
+}
+
+/**
+ * Changes the number of replicas within the current revision, so that scaling pushes no earlier revision out of the
+ * history. The value is the names of the changed units. The decision has no event, and fails if `revision` is outdated.
+ */
+export async function decideReplicas(
+  context: Context,
+  revision: Stored<ProjectRevisionRecord>,
+  service: ServiceRecord,
+  replicas: number,
+): Promise<Decision<readonly string[]>> {
+  const { project, number } = revision.value
+  const scaled = { ...service, replicas }
+  const change = { project, services: [scaled], start: [] }
+  const unitDecisions = await decideUnits(context, change, [service])
+  const services = revision.value.services.map((each) =>
+    each.name === scaled.name ? scaled : each,
+  )
+  const { compare, then } = combine({ number, units: [] }, unitDecisions, {
+    compare: [
+      unchanged(revision.key, revision),
+      unchanged(projectRevisions.key(project, String(number + 1)), undefined),
+    ],
+    then: [projectRevisions.put({ ...revision.value, services }, project, String(number))],
+  })
+  const changed = unitDecisions.flatMap(({ value }) => (value.change === 'none' ? [] : value.name))
+  return { value: changed, compare, then }
 }
 
 function updateToWatch(
@@ -227,7 +286,7 @@ export async function decideRemoval(
   const unitDecisions = await decideUnits(context, nothing, current.services)
   const message = `the project ${project} was removed`
   return combine({ number: 0, units: unitDecisions.map(({ value }) => value) }, unitDecisions, {
-    compare: [unchanged(current.stored.key, current.stored)],
+    compare: current.guards,
     then: [
       deleteKey(current.stored.key),
       { kind: 'delete', ...projectRevisions.under(project) },

@@ -39,6 +39,7 @@ import {
   decideDeployment,
   decideRemoval,
   decideSecretRemoval,
+  findAutoscaled,
   unknownProjectError,
   usesOf,
 } from './deployment.ts'
@@ -234,7 +235,10 @@ async function readRevision(
   const kept = project.value.revisions.map(({ number }) => number)
   const number = wantedNumber ?? kept.at(-1) ?? 0
   const revision = await readLocalRecord(store, projectRevisions, name, String(number))
-  if (revision !== undefined) return { number, services: revision.value.services }
+  if (revision !== undefined) {
+    const { services } = revision.value
+    return { number, services, autoscaled: await findAutoscaled({ store }, name, services) }
+  }
   throw new JangadaError('JGD_NOT_FOUND', `the project ${name} has no revision ${number}`, {
     hint: `the kept revisions are ${kept.join(', ')}`,
   })

@@ -28,7 +28,13 @@ import {
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitChangeAnswer } from '../answers.ts'
 import type { StoreContext } from '../context.ts'
-import { describeHostUnit, requireAccess, requireMaySubmit, type Rights } from '../rights.ts'
+import {
+  describeHostUnit,
+  requireAccess,
+  requireMaySubmit,
+  type Rights,
+  storableRights,
+} from '../rights.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { templateCannotRunError, unknownUnitError } from './units.ts'
 
@@ -181,6 +187,7 @@ export async function decideNew(
   const submittedMs = context.clock.wallMs()
   const { text } = source
   const acceptedLevel = binaryFeatureLevel
+  const isRestricted = !rights.isPrivileged || rights.limits !== undefined
   const record: UnitRecord = {
     v: 1,
     name,
@@ -190,6 +197,7 @@ export async function decideNew(
     submittedMs,
     acceptedLevel,
     ...(mayRunOnHost && { mayRunOnHost }),
+    ...(kind === 'template' && isRestricted && { submitter: storableRights(rights) }),
   }
   const verb = found === undefined ? 'submitted' : 'replaced'
   const message = `${name} was ${verb}${stateAfterSubmit[desired]}`

@@ -1,7 +1,7 @@
 import type { Argv, InferredOptionTypes } from 'yargs'
 import { JangadaError } from '../../../base/errors.ts'
 import type { ReceiverRow } from '../../../node/api/alerts/answers.ts'
-import { prompt, readPiped } from '../cluster/prompt.ts'
+import { readSecret } from '../cluster/prompt.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
@@ -87,19 +87,6 @@ async function emailSettings({ environment, smtp, from, to, username }: AddArgum
   if (username === undefined) return settings
   const password = await readSecret(environment, 'password')
   return password === undefined ? undefined : { ...settings, login: { username, password } }
-}
-
-/** A secret is never an argument, because every user of the machine could see it. */
-async function readSecret(
-  environment: GlobalArguments['environment'],
-  what: string,
-): Promise<string | undefined> {
-  const secret = environment.terminal.isInputTty
-    ? await prompt(environment, `The ${what} (not shown): `, { echo: false })
-    : await readPiped(environment)
-  if (secret === '')
-    throw usageError(`the ${what} is empty`, 'type it, or pass it on standard input')
-  return secret
 }
 
 const columns = (nowMs: number): readonly Column<ReceiverRow>[] => [

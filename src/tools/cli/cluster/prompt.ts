@@ -1,5 +1,6 @@
 /** Asks the user questions on the terminal. */
 import { fromUtf8, utf8 } from '../../../base/bytes.ts'
+import { usageError } from '../command.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 
 const answerBytesMax = 8192
@@ -56,4 +57,17 @@ export async function readPiped({
     if (utf8(text).length > answerBytesMax) break
   }
   return text.replace(/\r?\n$/, '')
+}
+
+/** A secret is never an argument, because every user of the machine could see it. */
+export async function readSecret(
+  environment: PromptEnvironment,
+  what: string,
+): Promise<string | undefined> {
+  const secret = environment.terminal.isInputTty
+    ? await prompt(environment, `The ${what} (not shown): `, { echo: false })
+    : await readPiped(environment)
+  if (secret === '')
+    throw usageError(`the ${what} is empty`, 'type it, or pass it on standard input')
+  return secret
 }

@@ -108,7 +108,7 @@ export async function readState(node: NodeClient, project: string): Promise<Proj
 
 /** The services with these names, or all of them. Throws JGD_NOT_FOUND. */
 export function chooseServices(
-  { services }: RevisionAnswer,
+  { services }: Pick<RevisionAnswer, 'services'>,
   names: readonly string[],
 ): readonly ServiceRecord[] {
   const unknown = names.find((name) => !services.some((service) => service.name === name))

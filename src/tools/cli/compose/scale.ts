@@ -1,5 +1,5 @@
 import { allowsOneReplica } from '../../../core/compose/replicas.ts'
-import type { ServiceRecord } from '../../../node/api/projects/answers.ts'
+import type { RevisionAnswer, ServiceRecord } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import {
@@ -11,18 +11,24 @@ import {
 } from './project.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 
-/** Applies arguments of the form `web=3`. Throws JGD_USAGE and JGD_NOT_FOUND. */
+/** Applies arguments of the form `web=3`. Throws JGD_USAGE, also for an autoscaled service, and JGD_NOT_FOUND. */
 export function withReplicas(
-  services: readonly ServiceRecord[],
+  { services, autoscaled }: Omit<RevisionAnswer, 'number'>,
   assignments: readonly string[],
 ): readonly ServiceRecord[] {
   const counts = new Map<string, number>()
   for (const assignment of assignments) {
     const [, name, count] = /^([^=]+)=(\d{1,6})$/.exec(assignment) ?? []
     if (name === undefined) throw usageError(`expected SERVICE=NUMBER, not "${assignment}"`)
-    const [service] = chooseServices({ number: 0, services }, [name])
+    const [service] = chooseServices({ services }, [name])
     if (service?.replicas === 'global')
       throw usageError(`${name} is global: it runs once on every machine`)
+    if (autoscaled.includes(name)) {
+      throw usageError(
+        `an autoscaler sets the number of containers of ${name}`,
+        'change its --min and --max with "jangada autoscale set", or remove it with "jangada autoscale rm"',
+      )
+    }
     if (Number(count) > 1 && service !== undefined && allowsOneReplica(service)) {
       throw usageError(
         `the containers of ${name} run on one machine, and cannot publish the same port`,
@@ -54,7 +60,7 @@ export const scale = defineCommand({
   handler: async (args) => {
     const [node, project] = [openNode(args), await projectNameOf(args)]
     const current = await readRevision(node, project)
-    const services = withReplicas(current.services, args.counts)
+    const services = withReplicas(current, args.counts)
     const start = args.counts.map((assignment) => assignment.replace(/=.*$/, ''))
     const answer = await deploy(node, project, { services, start, basedOn: current.number })
     await finishDeployment(args, node, { project, answer, services, start })

@@ -2,6 +2,7 @@ import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError } from '../../../base/errors.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
+import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type { RevisionAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
@@ -92,7 +93,10 @@ export const up = defineCommand({
     const start = prepared.map(({ name }) => name)
     const others = keptServices(args, { plan, loaded, current })
     const sorted = [...prepared, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1))
-    const scaled = withReplicas(sorted, args.scale ?? [])
+    const scaled = withReplicas(
+      { ...current, services: keepAutoscaledReplicas(sorted, current) },
+      args.scale ?? [],
+    )
     const services =
       args.canary === undefined ? scaled : withCanaries(scaled, current.services, args.canary)
     const deployment = { services, start, basedOn: current.number, ...rollbackRule(plan) }
@@ -201,7 +205,7 @@ async function readCurrentRevision(node: NodeClient, project: string): Promise<R
   try {
     return await readRevision(node, project)
   } catch (error) {
-    if (isJangadaError(error, 'JGD_NOT_FOUND')) return { number: 0, services: [] }
+    if (isJangadaError(error, 'JGD_NOT_FOUND')) return { number: 0, services: [], autoscaled: [] }
     throw error
   }
 }

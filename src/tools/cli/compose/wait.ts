@@ -1,4 +1,5 @@
 /** Waits until the containers of a deployment are ready, and prints each step. */
+import { unitsOfService } from '../../../base/projects.ts'
 import type { UnitRow } from '../../../node/api/answers.ts'
 import type {
   DeployedUnit,
@@ -112,7 +113,7 @@ class RolloutWait {
   readonly #args: WaitArguments
   readonly #node: NodeClient
   readonly #project: string
-  readonly #units: readonly DeployedUnit[]
+  #units: readonly DeployedUnit[]
   /** By unit: its last status, and its number of restarts when the wait began. */
   readonly #seen = new Map<string, { readonly text: string; readonly restarts: number }>()
   /** By unit: its last status with a failure reason. A restarting container shows that reason only briefly. */
@@ -142,6 +143,7 @@ class RolloutWait {
       const { units: allRows, history, watchedUnits } = await readState(this.#node, this.#project)
       const { rollbackCause } = history.find(({ number }) => number === revision + 1) ?? {}
       if (rollbackCause !== undefined) return { code: 1, rollbackCause }
+      await this.#forgetScaledAway(allRows)
       const units = this.#units.map((unit) => {
         // Ignore the unit's row on a lost machine once it has a row on another machine.
         const own = allRows.filter(({ name }) => name === unit.name)
@@ -179,6 +181,16 @@ class RolloutWait {
     }
     environment.stderr('interrupted; the services still start\n')
     return { code: 1 }
+  }
+
+  /** An autoscaler may remove units during the wait. */
+  async #forgetScaledAway(rows: readonly UnitRow[]): Promise<void> {
+    if (this.#units.every((unit) => rows.some(({ name }) => name === unit.name))) return
+    const { services, autoscaled } = await readRevision(this.#node, this.#project)
+    const names = new Set(services.flatMap((service) => unitsOfService(this.#project, service)))
+    this.#units = this.#units.filter(
+      ({ name, service }) => names.has(name) || !autoscaled.includes(service),
+    )
   }
 
   #update(unit: DeployedUnit, rows: readonly UnitRow[]): Outcome {

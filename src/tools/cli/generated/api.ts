@@ -167,6 +167,152 @@ export interface AuditRow {
   node: string
 }
 
+/** A preview of an autoscaler. */
+export interface AutoscalerDryRun {
+  /** The number of instances that exist now. */
+  instances: number
+  /** The rounds on CPU and memory. Null without a history of them. */
+  replay: {
+    /** The time of the first measurement within the last hour. In Unix milliseconds. */
+    startMs: number
+    /** The number of instances that the first measurement needs. */
+    startCount: number
+    changes: readonly {
+      /** The time of the round. In Unix milliseconds. */
+      atMs: number
+      /** The number of instances before the round. */
+      from: number
+      /** The number of instances after the round. */
+      to: number
+      /** The cause of the decision. */
+      reason: string
+    }[]
+  } | null
+  url: MetricReading | null
+}
+
+/** The changed autoscaler. */
+export interface AutoscalerName {
+  /** The template of the instances, such as `web@.service`. */
+  name: string
+}
+
+/** The last round of an autoscaler. */
+export interface AutoscalerRound {
+  /** The time since the round. */
+  ageMs: number
+  /** `no-data`: a metric has no data. `paused`: an instance is stopped. `blocked`: the instances cannot be changed. */
+  state: 'active' | 'no-data' | 'paused' | 'blocked'
+  /** The number of instances before the round. */
+  from: number
+  /** The number of instances after the round. */
+  to: number
+  /** The cause of the decision. */
+  reason: string
+  readings: readonly MetricReading[]
+}
+
+/** An autoscaler. */
+export interface AutoscalerRow {
+  /** The template of the instances, such as `web@.service`. */
+  name: string
+  /**
+   * The least number of instances. It may be 0 if a URL is the only metric.
+   * @min 0
+   * @max 1000
+   */
+  min: number
+  /**
+   * The highest number of instances.
+   * @min 1
+   * @max 1000
+   */
+  max: number
+  /**
+   * Instances are removed only when they have not been needed for this long.
+   * @min 0
+   * @max 3600000
+   */
+  downWindowMs: number
+  /** The mean usage that each instance should have. */
+  cpu?: UsageTarget
+  /** The mean usage that each instance should have. */
+  memory?: UsageTarget
+  url?: {
+    /**
+     * The scheme, host and port of the URL.
+     * @maxLength 1024
+     */
+    origin: string
+    /**
+     * The path to the number in a JSON response, such as `queue.length`.
+     * @minLength 1
+     * @maxLength 256
+     */
+    field?: string
+    /**
+     * The share of the number that one instance handles.
+     * @min 0.001
+     * @max 9007199254740992
+     */
+    perInstance: number
+  }
+  /** When the autoscaler was set. In Unix milliseconds. */
+  changedMs: number
+  lastRound: AutoscalerRound | null
+}
+
+/** It needs at least one metric. */
+export interface AutoscalerSettings {
+  /**
+   * The least number of instances. It may be 0 if a URL is the only metric.
+   * @min 0
+   * @max 1000
+   */
+  min: number
+  /**
+   * The highest number of instances.
+   * @min 1
+   * @max 1000
+   */
+  max: number
+  /**
+   * The wait before scaling down; 300,000 by default.
+   * @min 0
+   * @max 3600000
+   */
+  downWindowMs?: number
+  /** The mean usage that each instance should have. */
+  cpu?: UsageTarget
+  /** The mean usage that each instance should have. */
+  memory?: UsageTarget
+  url?: {
+    /**
+     * An http or https URL. It may contain a user and a password.
+     * @maxLength 4096
+     */
+    address: string
+    /**
+     * The path to the number in a JSON response, such as `queue.length`.
+     * @minLength 1
+     * @maxLength 256
+     */
+    field?: string
+    /**
+     * The share of the number that one instance handles.
+     * @min 0.001
+     * @max 9007199254740992
+     */
+    perInstance: number
+  }
+}
+
+/** The autoscalers. */
+export interface AutoscalersAnswer {
+  /** `lastRound` is null before the first round of a leader, and while no leader answers. */
+  autoscalers: readonly AutoscalerRow[]
+}
+
 /** Whether the cluster has a blob. */
 export interface BlobExists {
   exists: boolean
@@ -1574,6 +1720,22 @@ export interface MembersAnswer {
   members: readonly MemberDetails[]
 }
 
+/** The result of one metric. */
+export interface MetricReading {
+  metric: 'cpu' | 'memory' | 'url'
+  /** For each instance: processors, bytes, or a share of the URL's number. */
+  target: number
+  /** Null without data. */
+  result: {
+    /** The mean of the measured instances, or the URL's number. */
+    value: number
+    /** The number of instances that this metric asks for. */
+    needed: number
+  } | null
+  /** Says which data is missing. Empty if none is. */
+  note: string
+}
+
 /** Series of the same length. */
 export interface MetricsHistoryAnswer {
   /** The time of the first point. A young history starts later than the range. In Unix milliseconds. */
@@ -2293,6 +2455,8 @@ export interface RevisionAnswer {
   /** The number of the revision. The first one is 1. */
   number: number
   services: readonly Service[]
+  /** The services with an autoscaler. A deployment keeps their `replicas`. */
+  autoscaled: readonly string[]
 }
 
 export interface RotateCaRequest {
@@ -2924,6 +3088,18 @@ export interface UsageRow {
   used: Amounts
   /** Its file reserves this much. */
   reserved: Amounts
+}
+
+/** The mean usage that each instance should have. */
+export interface UsageTarget {
+  /**
+   * The amount.
+   * @min 0.001
+   * @max 9007199254740992
+   */
+  value: number
+  /** `percent`: of what the unit file reserves. `absolute`: processors, or bytes. */
+  unit: 'percent' | 'absolute'
 }
 
 /** A new user. */
@@ -3670,6 +3846,42 @@ export abstract class Operations {
   /** Stores the table of a job. It is removed after an hour, unless a job uses it. */
   uploadJobTable(body: AsyncIterable<Uint8Array>): Promise<JobTable> {
     return this.requestJson({ method: 'POST', path: `/v1/job-tables`, body })
+  }
+
+  /** Lists the autoscalers, each with its last decision. */
+  listAutoscalers(
+    query?: Loose<{
+      /** Only this autoscaler. */
+      name?: string
+    }>,
+  ): Promise<AutoscalersAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/autoscalers`, query })
+  }
+
+  /** Shows what an autoscaler would have done in the last hour, and changes nothing. */
+  previewAutoscaler(name: string, body: Loose<AutoscalerSettings>): Promise<AutoscalerDryRun> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/autoscalers/${encodeURIComponent(name)}/dry-run`,
+      body,
+    })
+  }
+
+  /** Creates an autoscaler, or replaces all its settings. */
+  setAutoscaler(name: string, body: Loose<AutoscalerSettings>): Promise<AutoscalerName> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/autoscalers/${encodeURIComponent(name)}`,
+      body,
+    })
+  }
+
+  /** Removes an autoscaler. Its instances stay. */
+  deleteAutoscaler(name: string): Promise<AutoscalerName> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/autoscalers/${encodeURIComponent(name)}`,
+    })
   }
 
   /** Reads the output of units, merged by time. */

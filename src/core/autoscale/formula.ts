@@ -1,0 +1,73 @@
+/**
+ * The formula of Kubernetes' HorizontalPodAutoscaler: `ceil(instances * value / target)`. The source is the section
+ * "Algorithm details" of kubernetes.io/docs/concepts/workloads/autoscaling/horizontal-pod-autoscale.
+ */
+
+/** A value this close to its target, as a fraction of the target, changes nothing. */
+const tolerance = 0.1
+/** Without this margin, 0.1 + 0.2 processors at a target of 0.3 would need two instances. */
+const roundingError = 1e-9
+
+export type Metric = 'cpu' | 'memory' | 'url'
+
+/** The result of one metric in one round. */
+export interface Reading {
+  readonly metric: Metric
+  /** For each instance: processors, bytes, or a share of the URL's number. */
+  readonly target: number
+  /** Null: the metric has no data, and `note` says why. */
+  readonly result: {
+    /** The mean of the measured instances, or the URL's number. */
+    readonly value: number
+    /** The number of instances that this metric asks for. */
+    readonly needed: number
+  } | null
+  /** Says which data is missing. Empty if none is. */
+  readonly note: string
+}
+
+/** The usage of an instance. `pending`: it does not run yet. `missing`: it runs, but has no usable measurement. */
+export type Sample = number | 'pending' | 'missing'
+
+export interface UsageGoal {
+  readonly metric: 'cpu' | 'memory'
+  /** Above 0. */
+  readonly target: number
+  /** The usage that a `missing` instance is assumed to have before scaling down. At least `target`. */
+  readonly assumed: number
+}
+
+const isTolerated = (ratio: number): boolean => Math.abs(ratio - 1) <= tolerance + roundingError
+const roundUp = (count: number): number => Math.max(0, Math.ceil(count - roundingError))
+
+/** Reads a number that all instances share, such as the length of a queue. `current` may be 0. */
+export function readTotal(metric: Metric, total: number, target: number, current: number): Reading {
+  const isKept = current > 0 && isTolerated(total / (target * current))
+  const needed = isKept ? current : roundUp(total / target)
+  return { metric, target, result: { value: total, needed }, note: '' }
+}
+
+/**
+ * Reads the usage of all instances. Instances without a measurement only ever damp a change: they count as idle
+ * before scaling up. Before scaling down, missing ones count as busy, and pending ones are left out.
+ */
+export function readUsage(goal: UsageGoal, samples: readonly Sample[]): Reading {
+  const { metric, target, assumed } = goal
+  const values = samples.filter((sample) => typeof sample === 'number')
+  const missing = samples.filter((sample) => sample === 'missing').length
+  const pending = samples.length - values.length - missing
+  const note = [
+    ...(samples.length === 0 ? ['no instance exists'] : []),
+    ...(pending > 0 ? [`${pending} of ${samples.length} not ready`] : []),
+    ...(missing > 0 ? [`${missing} of ${samples.length} not measured yet`] : []),
+  ].join(', ')
+  if (values.length === 0) return { metric, target, result: null, note }
+  const sum = values.reduce((a, b) => a + b)
+  const value = sum / values.length
+  const isUp = value > target
+  const total = isUp ? sum : sum + missing * assumed
+  const ratio = total / (target * (isUp ? samples.length : values.length + missing))
+  const isKept = isTolerated(ratio) || isUp !== ratio > 1
+  const needed = isKept ? samples.length : roundUp(total / target)
+  return { metric, target, result: { value, needed }, note }
+}

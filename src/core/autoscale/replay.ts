@@ -1,0 +1,51 @@
+/** The dry run: replays the rounds of an autoscaler over the recorded usage of all instances together. */
+import { type Reading, readUsage, type UsageGoal } from './formula.ts'
+import { roundMs, Scaler, type Scaling, type ScalingRules } from './scaler.ts'
+
+export interface RecordedUsage {
+  readonly startMs: number
+  readonly stepMs: number
+  /** The sums over all instances, one for each step. Null: not measured. */
+  readonly metrics: readonly {
+    readonly goal: UsageGoal
+    readonly totals: readonly (number | null)[]
+  }[]
+}
+
+export interface Replay {
+  /** The time of the first measurement. */
+  readonly startMs: number
+  /** The number of instances that the first measurement needs, within the minimum and the maximum. */
+  readonly startCount: number
+  readonly changes: readonly (Scaling & { readonly atMs: number })[]
+}
+
+/**
+ * Assumes that the total usage does not depend on the number of instances, and that new instances take their share
+ * within one round. Undefined if nothing was measured.
+ */
+export function replay(rules: ScalingRules, usage: RecordedUsage): Replay | undefined {
+  const { stepMs, metrics } = usage
+  const steps = Math.max(0, ...metrics.map(({ totals }) => totals.length))
+  const first = Array.from({ length: steps }).findIndex((_, step) =>
+    metrics.some(({ totals }) => typeof totals[step] === 'number'),
+  )
+  if (first < 0) return undefined
+  const readingsAt = (step: number, count: number): readonly Reading[] =>
+    metrics.map(({ goal, totals }) => {
+      const total = totals[step] ?? undefined
+      return readUsage(goal, Array(count).fill(total === undefined ? 'missing' : total / count))
+    })
+  const firstNeeds = readingsAt(first, 1).map(({ result }) => result?.needed ?? 0)
+  const startCount = Math.min(rules.max, Math.max(rules.min, ...firstNeeds))
+  const scaler = new Scaler(rules)
+  const changes: Replay['changes'][number][] = []
+  for (let nowMs = first * stepMs; nowMs < steps * stepMs; nowMs += roundMs) {
+    const count = changes.at(-1)?.to ?? startCount
+    const readings = readingsAt(Math.floor(nowMs / stepMs), count)
+    const readiness = Array<boolean>(count).fill(true)
+    const scaling = scaler.decide({ nowMs, readiness, readings, bounds: [] })
+    if (scaling.to !== count) changes.push({ ...scaling, atMs: usage.startMs + nowMs })
+  }
+  return { startMs: usage.startMs + first * stepMs, startCount, changes }
+}

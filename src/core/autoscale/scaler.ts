@@ -1,0 +1,119 @@
+/** Turns the readings of each round into a number of instances, with Kubernetes' default `behavior`. */
+import type { AutoscalerRecord } from '../records/autoscale-schemas.ts'
+import { describeReading } from './describe.ts'
+import type { Reading } from './formula.ts'
+
+/** The time between two rounds, as in Kubernetes. */
+export const roundMs = 15_000
+/** A round may double the instances, or add this many, whichever is more. */
+const addedPerRound = 4
+
+export type ScalingRules = Pick<AutoscalerRecord, 'min' | 'max' | 'downWindowMs'>
+
+/** A bound on the number of instances. `reason` explains a decision that the bound has changed. */
+export interface Bound {
+  readonly min?: number
+  readonly max?: number
+  readonly reason: string
+}
+
+export interface Round {
+  /** On a monotonic clock. */
+  readonly nowMs: number
+  /** Whether each instance is ready. Scaling down removes the last ones. */
+  readonly readiness: readonly boolean[]
+  /** At least one. */
+  readonly readings: readonly Reading[]
+  /** They override the rules, and later ones override earlier ones. */
+  readonly bounds: readonly Bound[]
+}
+
+export interface Scaling {
+  readonly from: number
+  readonly to: number
+  /** Names the metric that has decided, and the bound that has held it back. */
+  readonly reason: string
+}
+
+/**
+ * A new scaler knows nothing about the past, so it assumes that all instances were needed until its first round. A
+ * new leader therefore waits a whole window before it scales down.
+ */
+export class Scaler {
+  readonly #rules: ScalingRules
+  /** The numbers that were needed within the window, oldest first, each with the time at which that need ended. */
+  #window: { readonly count: number; readonly endMs: number }[] = []
+  /** The need of the last round, and the most instances that it can have left. */
+  #last = { needed: 0, count: 0 }
+
+  constructor(rules: ScalingRules) {
+    this.#rules = rules
+  }
+
+  decide({ nowMs, readiness, readings, bounds }: Round): Scaling {
+    const { min, max, downWindowMs } = this.#rules
+    const from = readiness.length
+    // A metric without data asks for the current number: the others may then add instances, but not remove any.
+    const needOf = ({ result }: Reading): number => result?.needed ?? from
+    const deciding = readings.reduce((a, b) => (needOf(b) > needOf(a) ? b : a))
+    const needed = needOf(deciding)
+    // Instances that somebody else has added get a whole window too.
+    const count = Math.max(this.#last.needed, from > this.#last.count ? from : 0)
+    this.#window = [...this.#window, { count, endMs: nowMs }].filter(
+      ({ endMs }) => nowMs - endMs < downWindowMs,
+    )
+    const added = Math.max(from, addedPerRound)
+    const wanted = applyBounds({ count: needed }, [
+      { max: from + added, reason: `a round adds at most ${added}` },
+      this.#windowBound(from, nowMs),
+      { min, reason: `the minimum is ${min}` },
+    ])
+    const { count: to, reason } = applyBounds(wanted, [
+      readinessBound(readiness, wanted.count),
+      { max, reason: `the maximum is ${max}` },
+      ...bounds,
+    ])
+    this.#last = { needed, count: Math.max(from, to) }
+    const cause = describeReading(deciding)
+    return { from, to, reason: reason === undefined ? cause : `${cause}, but ${reason}` }
+  }
+
+  /** Kubernetes' stabilization window: scaling down stops at the highest need within it. */
+  #windowBound(current: number, nowMs: number): Bound {
+    const { min, downWindowMs } = this.#rules
+    const highest = Math.min(current, Math.max(0, ...this.#window.map(({ count }) => count)))
+    if (highest <= min) return { reason: '' }
+    const allNeeded = this.#window.findLast(({ count }) => count >= current)
+    const reason =
+      allNeeded === undefined
+        ? `${highest} were needed within the last ${secondsText(downWindowMs)}`
+        : `scaling down waits another ${secondsText(allNeeded.endMs + downWindowMs - nowMs)}`
+    return { min: highest, reason }
+  }
+}
+
+const secondsText = (ms: number): string => `${Math.ceil(ms / 1000)} s`
+
+interface BoundedCount {
+  readonly count: number
+  /** The reason of the last bound that has changed the count. */
+  readonly reason?: string
+}
+
+const applyBounds = (start: BoundedCount, bounds: readonly Bound[]): BoundedCount =>
+  bounds.reduce((before, { min = 0, max = Infinity, reason }) => {
+    const count = Math.min(max, Math.max(min, before.count))
+    return count === before.count ? before : { count, reason }
+  }, start)
+
+/**
+ * Keeps `wanted` ready instances, or all ready ones if they are fewer. Kubernetes removes unready pods first. Here the
+ * last instances go, which may be the only ones that work.
+ */
+function readinessBound(readiness: readonly boolean[], wanted: number): Bound {
+  const readyPositions = readiness.flatMap((isReady, at) => (isReady ? at + 1 : []))
+  return {
+    min: readyPositions.slice(0, wanted).at(-1) ?? 0,
+    reason: 'instances with lower numbers are not ready',
+  }
+}

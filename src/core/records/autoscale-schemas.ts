@@ -1,0 +1,62 @@
+/** The record of an autoscaler, and the rights with which it acts. */
+import * as Type from 'typebox'
+import { text, timeMs, version } from './fields.ts'
+import { jobRightsSchema } from './job-schemas.ts'
+
+/** Each autoscaler has a loop on the leader. */
+export const autoscalersMax = 256
+/** The leader reads the records of all instances in every round. */
+export const instancesMax = 1000
+/** As in Kubernetes. */
+export const downWindowMsMax = 3_600_000
+
+/** The rights that the sender of a request had, for work that the leader does later on its behalf. */
+export const senderRightsSchema = Type.Object({
+  isPrivileged: Type.Boolean(),
+  mayUseHostUnits: Type.Boolean(),
+  limits: jobRightsSchema.properties.limits,
+})
+export type SenderRights = Type.Static<typeof senderRightsSchema>
+
+/** The lower bound keeps the quotients of the formula finite. */
+const positive = Type.Number({ minimum: 0.001, maximum: 2 ** 53 })
+
+/** The mean usage that each instance should have. */
+export const usageTargetSchema = Type.Object({
+  value: positive,
+  /** `percent`: of what the unit file reserves. `absolute`: processors, or bytes. */
+  unit: Type.Enum(['percent', 'absolute']),
+})
+export type UsageTarget = Type.Static<typeof usageTargetSchema>
+
+export const urlMetricSchema = Type.Object({
+  /** The scheme, host and port of the URL. */
+  origin: text,
+  /** The path to the number in a JSON response, such as `queue.length`. Absent: the body is the number. */
+  field: Type.Optional(Type.String({ minLength: 1, maxLength: 256 })),
+  /** The share of the number that one instance handles. */
+  perInstance: positive,
+})
+
+/**
+ * `/jangada/autoscalers/TEMPLATE`: sets the number of the instances `1`, `2`, … of a template, or of the service of a
+ * project whose units have these names. It has at least one metric, and `min` is at most `max`. Its decisions are only
+ * in the leader's memory.
+ */
+export const autoscalerSchema = Type.Object({
+  v: version,
+  /** Such as `web@.service`. */
+  name: text,
+  min: Type.Integer({ minimum: 0, maximum: instancesMax }),
+  max: Type.Integer({ minimum: 1, maximum: instancesMax }),
+  /** Instances are removed only when they have not been needed for this long. */
+  downWindowMs: Type.Integer({ minimum: 0, maximum: downWindowMsMax }),
+  cpu: Type.Optional(usageTargetSchema),
+  memory: Type.Optional(usageTargetSchema),
+  url: Type.Optional(urlMetricSchema),
+  /** Present with `url`: the whole URL, encrypted for the CA's key, in base64. */
+  sealed: Type.Optional(Type.String({ maxLength: 65_536 })),
+  rights: senderRightsSchema,
+  changedMs: timeMs,
+})
+export type AutoscalerRecord = Type.Static<typeof autoscalerSchema>

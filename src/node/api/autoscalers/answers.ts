@@ -1,0 +1,118 @@
+/** The requests and answers about autoscalers. No answer has more of a URL than its origin. */
+import * as Type from 'typebox'
+import * as records from '../../../core/records/autoscale-schemas.ts'
+import { component, fieldsOf, integer, list, number, oneOf, string, time } from '../fields.ts'
+import { nullable, type Shape } from '../responses.ts'
+
+const name = string('The template of the instances, such as `web@.service`.')
+
+const usageTargetSchema = component(
+  'UsageTarget',
+  'The mean usage that each instance should have.',
+  fieldsOf(records.usageTargetSchema, {
+    value: 'The amount.',
+    unit: '`percent`: of what the unit file reserves. `absolute`: processors, or bytes.',
+  }),
+)
+const usageTargets = {
+  cpu: Type.Optional(usageTargetSchema),
+  memory: Type.Optional(usageTargetSchema),
+}
+const { downWindowMs, ...counts } = fieldsOf(records.autoscalerSchema, {
+  min: 'The least number of instances. It may be 0 if a URL is the only metric.',
+  max: 'The highest number of instances.',
+  downWindowMs: 'Instances are removed only when they have not been needed for this long.',
+})
+const { origin, ...urlFields } = fieldsOf(records.urlMetricSchema, {
+  origin: 'The scheme, host and port of the URL.',
+  field: 'The path to the number in a JSON response, such as `queue.length`.',
+  perInstance: 'The share of the number that one instance handles.',
+})
+
+export const settingsSchema = component('AutoscalerSettings', 'It needs at least one metric.', {
+  ...counts,
+  downWindowMs: Type.Optional(
+    Type.With(downWindowMs, { description: 'The wait before scaling down; 300,000 by default.' }),
+  ),
+  ...usageTargets,
+  url: Type.Optional(
+    Type.Object({
+      address: Type.String({
+        maxLength: 4096,
+        description: 'An http or https URL. It may contain a user and a password.',
+      }),
+      ...urlFields,
+    }),
+  ),
+})
+export type AutoscalerSettings = Shape<typeof settingsSchema>
+
+const readingSchema = component('MetricReading', 'The result of one metric.', {
+  metric: oneOf(['cpu', 'memory', 'url']),
+  target: number("For each instance: processors, bytes, or a share of the URL's number."),
+  result: nullable(
+    Type.Object(
+      {
+        value: number("The mean of the measured instances, or the URL's number."),
+        needed: integer('The number of instances that this metric asks for.'),
+      },
+      { description: 'Null without data.' },
+    ),
+  ),
+  note: string('Says which data is missing. Empty if none is.'),
+})
+export type MetricReading = Shape<typeof readingSchema>
+
+const scalingFields = {
+  from: integer('The number of instances before the round.'),
+  to: integer('The number of instances after the round.'),
+  reason: string('The cause of the decision.'),
+}
+
+export const roundSchema = component('AutoscalerRound', 'The last round of an autoscaler.', {
+  ageMs: number('The time since the round.'),
+  state: oneOf(
+    ['active', 'no-data', 'paused', 'blocked'],
+    '`no-data`: a metric has no data. `paused`: an instance is stopped. `blocked`: the instances cannot be changed.',
+  ),
+  ...scalingFields,
+  readings: list(readingSchema),
+})
+export type AutoscalerRound = Shape<typeof roundSchema>
+
+export const autoscalerRowSchema = component('AutoscalerRow', 'An autoscaler.', {
+  name,
+  ...counts,
+  downWindowMs,
+  ...usageTargets,
+  url: Type.Optional(Type.Object({ origin, ...urlFields })),
+  changedMs: time('When the autoscaler was set.'),
+  lastRound: nullable(roundSchema),
+})
+export type AutoscalerRow = Shape<typeof autoscalerRowSchema>
+
+export const autoscalersAnswerSchema = component('AutoscalersAnswer', 'The autoscalers.', {
+  autoscalers: list(
+    autoscalerRowSchema,
+    '`lastRound` is null before the first round of a leader, and while no leader answers.',
+  ),
+})
+export type AutoscalersAnswer = Shape<typeof autoscalersAnswerSchema>
+
+export const autoscalerNameSchema = component('AutoscalerName', 'The changed autoscaler.', { name })
+
+export const dryRunSchema = component('AutoscalerDryRun', 'A preview of an autoscaler.', {
+  instances: integer('The number of instances that exist now.'),
+  replay: nullable(
+    Type.Object(
+      {
+        startMs: time('The time of the first measurement within the last hour.'),
+        startCount: integer('The number of instances that the first measurement needs.'),
+        changes: list(Type.Object({ atMs: time('The time of the round.'), ...scalingFields })),
+      },
+      { description: 'The rounds on CPU and memory. Null without a history of them.' },
+    ),
+  ),
+  url: nullable(readingSchema),
+})
+export type AutoscalerDryRun = Shape<typeof dryRunSchema>

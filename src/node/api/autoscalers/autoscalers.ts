@@ -1,0 +1,276 @@
+/** Sets, lists, previews and removes autoscalers. */
+import * as Type from 'typebox'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import type { UsageGoal } from '../../../core/autoscale/formula.ts'
+import { replay } from '../../../core/autoscale/replay.ts'
+import { type AutoscalerRecord, autoscalersMax } from '../../../core/records/autoscale-schemas.ts'
+import { autoscalers } from '../../../core/records/keyspace.ts'
+import { coversInstances, limitsText } from '../../../core/trust/token-limits.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import {
+  commitAndAwaitLocal,
+  type Decision,
+  readRecord,
+  unchanged,
+} from '../../cluster-state/record-access.ts'
+import { readCa } from '../../enrol/ca.ts'
+import { readAndRequireFeature } from '../cluster/feature-level.ts'
+import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
+import { type Rights, rightsOf, storableRights } from '../rights.ts'
+import { type Route, route } from '../route.ts'
+import { requireName } from '../units/decisions.ts'
+import {
+  type AutoscalerDryRun,
+  autoscalerNameSchema,
+  type AutoscalersAnswer,
+  autoscalersAnswerSchema,
+  type AutoscalerSettings,
+  dryRunSchema,
+  settingsSchema,
+} from './answers.ts'
+import { urlReading } from './loop.ts'
+import { sealUrl } from './sealed-url.ts'
+import { readTarget, usageGoals } from './target.ts'
+
+/** As in Kubernetes. */
+const defaultDownWindowMs = 300_000
+const dryRunMs = 3_600_000
+const seriesOf = { cpu: 'cpuCores', memory: 'memoryBytes' } as const
+
+export const autoscalerRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/autoscalers',
+    access: 'read',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'listAutoscalers',
+      summary: 'Lists the autoscalers, each with its last decision',
+      querystring: Type.Object({
+        name: Type.Optional(Type.String({ description: 'Only this autoscaler.' })),
+      }),
+      responses: { 200: autoscalersAnswerSchema },
+    },
+    handler: ({ query, caller }) => listAutoscalers(context, rightsOf(caller), query.name),
+  }),
+  route({
+    method: 'POST',
+    url: '/v1/autoscalers/:name/dry-run',
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'previewAutoscaler',
+      summary: 'Shows what an autoscaler would have done in the last hour, and changes nothing',
+      description: 'A URL has no history, so the leader reads it once.',
+      body: settingsSchema,
+      responses: { 200: dryRunSchema },
+    },
+    handler: ({ params, body, caller }) => dryRun(context, rightsOf(caller), params.name, body),
+  }),
+  ...writeRoutes(context),
+]
+
+const writeRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'PUT',
+    url: '/v1/autoscalers/:name',
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'setAutoscaler',
+      summary: 'Creates an autoscaler, or replaces all its settings',
+      description:
+        'The name is that of a template, or `PROJECT-SERVICE@.service`. The autoscaler acts with the rights of the sender.',
+      body: settingsSchema,
+      responses: { 200: autoscalerNameSchema },
+    },
+    handler: async ({ params: { name }, body, caller }) => {
+      await readAndRequireFeature(context.store, 'autoscalers')
+      await commitAndAwaitLocal(context.store, () =>
+        decideSet(context, rightsOf(caller), name, body),
+      )
+      return { name }
+    },
+  }),
+  route({
+    method: 'DELETE',
+    url: '/v1/autoscalers/:name',
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'deleteAutoscaler',
+      summary: 'Removes an autoscaler. Its instances stay',
+      responses: { 200: autoscalerNameSchema },
+    },
+    handler: async ({ params: { name }, caller }) => {
+      requireTemplate(rightsOf(caller), name)
+      await commitAndAwaitLocal(context.store, () => decideRemoval(context, name))
+      return { name }
+    },
+  }),
+]
+
+/** Throws unless `name` is that of a template of services, and the sender has access to all its instances. */
+function requireTemplate({ limits }: Rights, name: string): void {
+  if (requireName(name).kind !== 'template' || !name.endsWith('.service')) {
+    throw badRequest(
+      `${name} is not the template of a service`,
+      'use a name such as web@.service, or PROJECT-SERVICE@.service for a service of a project',
+    )
+  }
+  if (limits === undefined || coversInstances(limits, name)) return
+  throw new JangadaError('JGD_FORBIDDEN', `you have no access to all instances of ${name}`, {
+    hint: `your access is limited to ${limitsText(limits)}`,
+  })
+}
+
+/** The errors never quote the URL. */
+function requireValid(rights: Rights, { min, max, cpu, memory, url }: AutoscalerSettings): void {
+  const hasUsageMetric = (cpu ?? memory) !== undefined
+  if (!hasUsageMetric && url === undefined) {
+    throw badRequest('an autoscaler needs a metric', 'give --cpu, --memory or --url')
+  }
+  if (min > max) throw badRequest(`the minimum ${min} is above the maximum ${max}`)
+  if (min === 0 && hasUsageMetric) {
+    throw badRequest('CPU and memory cannot be measured without instances', 'use --min 1')
+  }
+  if (url === undefined) return
+  // A privileged unit may use the network of the leader's machine, so its sender can reach the same servers anyway.
+  if (!rights.isPrivileged || rights.limits !== undefined) {
+    const message = 'the leader reads the URL from its own machine, and you have no access to that'
+    throw new JangadaError('JGD_FORBIDDEN', message, {
+      hint: 'use a privileged token without limits: jangada token create --scope deploy --privileged',
+    })
+  }
+  const { protocol, hostname = '' } = URL.parse(url.address) ?? {}
+  if ((protocol !== 'https:' && protocol !== 'http:') || hostname.length > 255) {
+    throw badRequest('the URL is not valid', 'it must begin with https:// or http://')
+  }
+}
+
+/** The checks that setting and previewing share. */
+async function check(
+  context: ApiContext,
+  rights: Rights,
+  name: string,
+  settings: AutoscalerSettings,
+) {
+  requireTemplate(rights, name)
+  requireValid(rights, settings)
+  // This read is linearizable, so the target may have been submitted through another node a moment ago.
+  const all = await listRecords(context.store, autoscalers, 'linearizable')
+  const target = await readTarget(context, name)
+  await target.requireMayScale(rights)
+  const { min, max, downWindowMs = defaultDownWindowMs } = settings
+  const goals = usageGoals({ ...settings, name }, target.needs)
+  return { all, target, goals, rules: { min, max, downWindowMs } }
+}
+
+async function decideSet(
+  context: ApiContext,
+  rights: Rights,
+  name: string,
+  settings: AutoscalerSettings,
+): Promise<Decision<undefined>> {
+  const { all, rules } = await check(context, rights, name, settings)
+  const found = all.find(({ value }) => value.name === name)
+  if (found === undefined && all.length >= autoscalersMax) {
+    const message = `a cluster can have at most ${autoscalersMax} autoscalers`
+    throw new JangadaError('JGD_TOO_MANY', message, { hint: 'remove one: jangada autoscale rm' })
+  }
+  const { cpu, memory, url } = settings
+  const ca = await readCa(context.store)
+  const record: AutoscalerRecord = {
+    v: 1,
+    name,
+    ...rules,
+    ...(cpu && { cpu: { value: cpu.value, unit: cpu.unit } }),
+    ...(memory && { memory: { value: memory.value, unit: memory.unit } }),
+    ...(url && {
+      url: {
+        origin: new URL(url.address).origin,
+        perInstance: url.perInstance,
+        ...(url.field !== undefined && { field: url.field }),
+      },
+      sealed: await sealUrl(context.crypto, ca.value.certificatePem, { ...url, name }),
+    }),
+    rights: storableRights(rights),
+    changedMs: context.clock.wallMs(),
+  }
+  const message = `the autoscaler of ${name} was set to between ${rules.min} and ${rules.max} instances`
+  return {
+    value: undefined,
+    compare: [unchanged(ca.key, ca), unchanged(autoscalers.key(name), found)],
+    then: [
+      autoscalers.put(record, name),
+      putEvent(context, { kind: 'autoscaler.set', severity: 'info', message, unit: name }),
+    ],
+  }
+}
+
+async function decideRemoval(context: ApiContext, name: string): Promise<Decision<undefined>> {
+  const found = await readRecord(context.store, autoscalers, name)
+  if (found === undefined) {
+    throw new JangadaError('JGD_NOT_FOUND', `${name} has no autoscaler`, {
+      hint: '"jangada autoscale" lists them',
+    })
+  }
+  const message = `the autoscaler of ${name} was removed`
+  return {
+    value: undefined,
+    compare: [unchanged(found.key, found)],
+    then: [
+      { kind: 'delete', key: found.key },
+      putEvent(context, { kind: 'autoscaler.removed', severity: 'info', message, unit: name }),
+    ],
+  }
+}
+
+async function listAutoscalers(
+  context: ApiContext,
+  { limits = {} }: Rights,
+  onlyName: string | undefined,
+): Promise<AutoscalersAnswer> {
+  const visible = (await listRecords(context.store, autoscalers, 'local'))
+    .map(({ value }) => value)
+    .filter(({ name }) => (onlyName ?? name) === name && coversInstances(limits, name))
+  if (visible.length === 0) return { autoscalers: [] }
+  const rounds = await context.autoscalers.lastRounds().catch((error: unknown) => {
+    if (isJangadaError(error)) return []
+    throw error
+  })
+  return {
+    autoscalers: visible.map(({ name, min, max, downWindowMs, cpu, memory, url, changedMs }) => ({
+      ...{ name, min, max, downWindowMs, changedMs },
+      ...(cpu && { cpu }),
+      ...(memory && { memory }),
+      ...(url && { url }),
+      lastRound: rounds.find((each) => each.name === name)?.round ?? null,
+    })),
+  }
+}
+
+async function dryRun(
+  context: ApiContext,
+  rights: Rights,
+  name: string,
+  settings: AutoscalerSettings,
+): Promise<AutoscalerDryRun> {
+  const { target, goals, rules } = await check(context, rights, name, settings)
+  const instances = target.instances.length
+  const { url } = settings
+  const { startMs, stepMs, series } = await context.metricsHistory.read({
+    scope: { kind: 'unit', name },
+    rangeMs: dryRunMs,
+  })
+  const withTotals = (goal: UsageGoal) => ({ goal, totals: series[seriesOf[goal.metric]] ?? [] })
+  return {
+    instances,
+    replay: replay(rules, { startMs, stepMs, metrics: goals.map(withTotals) }) ?? null,
+    url: url
+      ? urlReading(await context.autoscalers.readUrl(url), url.perInstance, instances)
+      : null,
+  }
+}

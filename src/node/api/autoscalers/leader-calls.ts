@@ -1,0 +1,38 @@
+/** The questions that the API asks the leader's autoscalers. */
+import * as Type from 'typebox'
+import type { UrlNumber } from '../../../core/autoscale/url-number.ts'
+import { autoscalersMax } from '../../../core/records/autoscale-schemas.ts'
+import { checker } from '../../replica/wire-schemas.ts'
+import { type AutoscalerRound, roundSchema } from './answers.ts'
+
+/** Both methods reject with JGD_NO_QUORUM, or when the leader does not answer. Neither checks rights. */
+export interface LeaderAutoscalers {
+  lastRounds(): Promise<readonly NamedRound[]>
+  /** Lets the leader read a URL once. */
+  readUrl(request: UrlRequest): Promise<UrlNumber>
+}
+
+export interface NamedRound {
+  readonly name: string
+  readonly round: AutoscalerRound
+}
+
+const urlRequestSchema = Type.Object({
+  address: Type.String({ maxLength: 4096 }),
+  field: Type.Optional(Type.String({ maxLength: 256 })),
+})
+export type UrlRequest = Type.Static<typeof urlRequestSchema>
+export const checkUrlRequest = checker(urlRequestSchema)
+
+export const checkUrlNumber = checker(
+  Type.Union([
+    Type.Object({ kind: Type.Literal('number'), value: Type.Number({ minimum: 0 }) }),
+    Type.Object({ kind: Type.Literal('failed'), reason: Type.String({ maxLength: 1024 }) }),
+  ]),
+)
+
+export const checkRounds = checker(
+  Type.Array(Type.Object({ name: Type.String(), round: roundSchema }), {
+    maxItems: 2 * autoscalersMax,
+  }),
+)

@@ -1,0 +1,182 @@
+/** The rounds of one autoscaler on the leader. A loop lasts until the term ends or the autoscaler's record changes. */
+import { describeError, isJangadaError } from '../../../base/errors.ts'
+import { type Reading, readTotal, readUsage } from '../../../core/autoscale/formula.ts'
+import { roundMs, Scaler, type Scaling } from '../../../core/autoscale/scaler.ts'
+import type { UrlNumber } from '../../../core/autoscale/url-number.ts'
+import type { AutoscalerRecord } from '../../../core/records/autoscale-schemas.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { unchanged } from '../../cluster-state/record-access.ts'
+import type { ControllerContext, LeaderTerm } from '../../leader/context.ts'
+import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
+import { restoreRights } from '../rights.ts'
+import type { AutoscalerRound } from './answers.ts'
+import { type RunningStates, sampleOf, WarmUp } from './instances.ts'
+import { readTarget, type Target, usageGoals } from './target.ts'
+
+/** An event reports a problem that has lasted this long. Starts and elections leave shorter gaps in the data. */
+const reportAfterMs = 120_000
+
+export interface LoopSources {
+  readonly states: RunningStates
+  readonly history: Pick<HistoryKeeper, 'latestUsage'>
+  /** Never rejects. */
+  readonly readUrl: (autoscaler: AutoscalerRecord, signal: AbortSignal) => Promise<UrlNumber>
+}
+
+type Outcome = Omit<AutoscalerRound, 'ageMs'>
+
+export const urlReading = (found: UrlNumber, target: number, current: number): Reading =>
+  found.kind === 'number'
+    ? readTotal('url', found.value, target, current)
+    : { metric: 'url', target, result: null, note: found.reason }
+
+export class AutoscalerLoop {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #stored: Stored<AutoscalerRecord>
+  readonly #sources: LoopSources
+  readonly #warmUp = new WarmUp()
+  /** A pause, an error or a new unit file replaces the scaler, so that a whole window passes before scaling down. */
+  #scaling: { readonly scaler: Scaler; readonly file: string } | undefined
+  #last: { readonly outcome: Outcome; readonly atMs: number } | undefined
+  /** Present while the rounds are `no-data` or `blocked`. */
+  #problem: { readonly sinceMs: number; isReported: boolean } | undefined
+
+  constructor(
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+    stored: Stored<AutoscalerRecord>,
+    sources: LoopSources,
+  ) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#stored = stored
+    this.#sources = sources
+  }
+
+  /** Undefined until the first round has ended. */
+  get lastRound(): AutoscalerRound | undefined {
+    const last = this.#last
+    return last && { ...last.outcome, ageMs: this.#context.clock.monotonicMs() - last.atMs }
+  }
+
+  /** Never rejects. */
+  async run(): Promise<void> {
+    const { clock, log } = this.#context
+    const { signal } = this.#leaderTerm
+    while (!signal.aborted) {
+      try {
+        const outcome = await this.#round()
+        this.#last = { outcome, atMs: clock.monotonicMs() }
+        await this.#reportLastingProblem(outcome)
+      } catch (error) {
+        const fields = { autoscaler: this.#stored.value.name, cause: describeError(error) }
+        log[isJangadaError(error) ? 'debug' : 'error']('a round of an autoscaler failed', fields)
+      }
+      await sleep(clock, roundMs, signal)
+    }
+  }
+
+  async #round(): Promise<Outcome> {
+    const autoscaler = this.#stored.value
+    let count = 0
+    let readings: readonly Reading[] = []
+    const inaction = (state: Outcome['state'], reason: string): Outcome => {
+      this.#scaling = undefined
+      return { state, from: count, to: count, reason, readings }
+    }
+    try {
+      // The URL comes first, so that the records are still current after a slow answer.
+      const { signal } = this.#leaderTerm
+      const urlNumber = autoscaler.url && (await this.#sources.readUrl(autoscaler, signal))
+      const target = await readTarget(this.#context, autoscaler.name)
+      count = target.instances.length
+      const stopped = target.instances.find(({ record }) => record && record.desired !== 'launched')
+      if (stopped !== undefined) {
+        return inaction('paused', `${stopped.name} is stopped. Next: start it, or destroy it`)
+      }
+      const { readiness, usage } = await this.#measure(target)
+      const share = autoscaler.url?.perInstance
+      readings = [...usage, ...(urlNumber && share ? [urlReading(urlNumber, share, count)] : [])]
+      const { file, bounds } = target
+      if (this.#scaling?.file !== file) this.#scaling = { file, scaler: new Scaler(autoscaler) }
+      const nowMs = this.#context.clock.monotonicMs()
+      const scaling = this.#scaling.scaler.decide({ nowMs, readiness, readings, bounds })
+      const state = readings.some(({ result }) => result === null) ? 'no-data' : 'active'
+      if (scaling.to === count || (await this.#commit(target, scaling))) {
+        return { state, ...scaling, readings }
+      }
+      const reason = 'somebody else changed the instances during the round'
+      return { state, from: count, to: count, reason, readings }
+    } catch (error) {
+      if (!isJangadaError(error)) throw error
+      return inaction('blocked', `${error.message}${error.hint ? `. Next: ${error.hint}` : ''}`)
+    }
+  }
+
+  async #measure({ instances, needs }: Target) {
+    const { clock } = this.#context
+    const goals = usageGoals(this.#stored.value, needs)
+    const names = instances.map(({ name }) => name)
+    const states = await this.#sources.states.read(names)
+    const usages = goals.length === 0 ? [] : await this.#sources.history.latestUsage(names)
+    const warm = this.#warmUp.observe(
+      states.filter((state) => state !== undefined),
+      { nowMs: clock.monotonicMs(), wallMs: clock.wallMs() },
+    )
+    return {
+      readiness: states.map((state) => state !== undefined && state.health !== 'unhealthy'),
+      usage: goals.map((goal) =>
+        readUsage(
+          goal,
+          states.map((state, at) => sampleOf(goal.metric, state, { usage: usages[at], warm })),
+        ),
+      ),
+    }
+  }
+
+  /** Resolves with false if the autoscaler or its target has changed since it was read. */
+  async #commit(target: Target, { from, to, reason }: Scaling): Promise<boolean> {
+    const { key, value: autoscaler } = this.#stored
+    const decision = await target.decideCount(restoreRights(autoscaler.rights), to)
+    const event = putEvent(this.#context, {
+      kind: 'unit.scaled',
+      severity: 'info',
+      message: `${autoscaler.name} was scaled from ${from} to ${to}: ${reason}`,
+      unit: autoscaler.name,
+      units: [...decision.value],
+    })
+    const { succeeded } = await this.#context.store.transact({
+      compare: [unchanged(key, this.#stored), ...decision.compare],
+      then: [...decision.then, event],
+      otherwise: [],
+      term: this.#leaderTerm.term,
+    })
+    return succeeded
+  }
+
+  /** Events are public, and the reason of a refusal may quote the unit file. So the event only names the command. */
+  async #reportLastingProblem({ state }: Outcome): Promise<void> {
+    const nowMs = this.#context.clock.monotonicMs()
+    if (state === 'active' || state === 'paused') {
+      this.#problem = undefined
+      return
+    }
+    const problem = (this.#problem ??= { sinceMs: nowMs, isReported: false })
+    if (problem.isReported || nowMs - problem.sinceMs < reportAfterMs) return
+    const { name } = this.#stored.value
+    const effect = state === 'no-data' ? 'lacks data, and removes no instances' : 'cannot scale'
+    const event = putEvent(this.#context, {
+      kind: 'autoscaler.stalled',
+      severity: 'warning',
+      message: `the autoscaler of ${name} ${effect}. Next: jangada autoscale show ${name}`,
+      unit: name,
+    })
+    const compare = [unchanged(this.#stored.key, this.#stored)]
+    const { term } = this.#leaderTerm
+    await this.#context.store.transact({ compare, then: [event], otherwise: [], term })
+    problem.isReported = true
+  }
+}

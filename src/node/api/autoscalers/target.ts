@@ -1,0 +1,283 @@
+/** The instances that an autoscaler scales: those of a service of a project, or else those of a template. */
+import { JangadaError } from '../../../base/errors.ts'
+import { templateOfService, unitsOfService } from '../../../base/projects.ts'
+import type { Needs } from '../../../base/resources.ts'
+import type { UsageGoal } from '../../../core/autoscale/formula.ts'
+import type { Bound } from '../../../core/autoscale/scaler.ts'
+import { allowsOneReplica } from '../../../core/compose/replicas.ts'
+import type { AutoscalerRecord } from '../../../core/records/autoscale-schemas.ts'
+import { projectRevisions, projects, units } from '../../../core/records/keyspace.ts'
+import {
+  type ProjectRevisionRecord,
+  projectUnitsMax,
+  type ServiceRecord,
+} from '../../../core/records/project-schemas.ts'
+import { prefixEnd, type Stored } from '../../../core/records/record.ts'
+import type { UnitRecord } from '../../../core/records/schemas.ts'
+import { isEvent } from '../../../core/records/worker-access.ts'
+import { parseContainerUnit } from '../../../core/units/container-unit.ts'
+import { privilegedSettings } from '../../../core/units/privileged-settings.ts'
+import { parseUnit } from '../../../core/units/unit.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { listAll } from '../../cluster-state/follow.ts'
+import { type Decision, readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { StoreContext } from '../context.ts'
+import { decideReplicas } from '../projects/deployment.ts'
+import { restoreRights, type Rights } from '../rights.ts'
+import { decideDestroy, decideNew, requireName } from '../units/decisions.ts'
+
+/** A round is one transaction, with two operations for each instance and the file of each new one. */
+const changesMax = 200
+const newFilesCharactersMax = 500_000
+
+export interface Target {
+  /** The unit file of the template or the service. */
+  readonly file: string
+  /** The resources that an instance with this file reserves. */
+  readonly needs: Needs
+  /** By number. A unit of a service has no record after `jangada destroy`. */
+  readonly instances: readonly { readonly name: string; readonly record: UnitRecord | undefined }[]
+  readonly bounds: readonly Bound[]
+  /** Rejects with JGD_FORBIDDEN unless a sender with these rights could create an instance. */
+  requireMayScale(rights: Rights): Promise<void>
+  /** Its value is the names of the created or destroyed units. It has no events. Rejects like `decideNew`. */
+  decideCount(rights: Rights, count: number): Promise<Decision<readonly string[]>>
+}
+
+const instanceName = (template: string, number: number): string =>
+  template.replace('@', `@${number}`)
+
+const cannotScale = (message: string, hint: string): JangadaError =>
+  new JangadaError('JGD_CONFLICT', message, { hint })
+
+/** `name` is a template's. Reads this node's copy. Rejects with JGD_NOT_FOUND or JGD_CONFLICT. */
+export async function readTarget(context: StoreContext, name: string): Promise<Target> {
+  const existing = await readNumberedInstances(context, name)
+  const ofJob = existing.find((record) => unitFileOf(record).job !== undefined)
+  if (ofJob !== undefined) {
+    throw cannotScale(`${ofJob.name} belongs to a job`, 'give the template another name')
+  }
+  const found = await findService(context, name)
+  if (found !== undefined) return serviceTarget(context, found, existing)
+  const template = await readLocalRecord(context.store, units, name)
+  if (template !== undefined) return templateTarget(context, template, existing)
+  throw new JangadaError('JGD_NOT_FOUND', `there is no template or service ${name}`, {
+    hint: `submit the template first, with "jangada submit ${name}", or deploy the project`,
+  })
+}
+
+/** Leaves out instances such as `web@blue.service` and `web@01.service`. */
+async function readNumberedInstances(context: StoreContext, template: string) {
+  const key = units.prefix + template.slice(0, template.indexOf('@') + 1)
+  const { items } = await listAll(slicedReader(context), { key, rangeEnd: prefixEnd(key) }, 'local')
+  return items
+    .filter((item) => /^[1-9]\d*\.service$/.test(item.key.slice(key.length)))
+    .toSorted((a, b) => a.key.length - b.key.length || (a.key < b.key ? -1 : 1))
+    .flatMap((item) => units.read(item)?.value ?? [])
+}
+
+/** The needs and the bound that follow from the file. Throws JGD_CONFLICT for a global or unreadable unit. */
+function readFile(template: string, file: string, current: number) {
+  const parsed = parseUnit(instanceName(template, 1), file)
+  if (!parsed.ok) {
+    throw cannotScale(`this node cannot read ${template}`, `check it: jangada verify ${template}`)
+  }
+  if (parsed.spec.placement.global) throw globalError(template)
+  const added = Math.min(changesMax, Math.ceil(newFilesCharactersMax / file.length))
+  const reason = 'one transaction cannot change more instances'
+  const stepBound: Bound = { min: current - changesMax, max: current + added, reason }
+  return { needs: parsed.spec.needs, stepBound }
+}
+
+const globalError = (template: string): JangadaError =>
+  cannotScale(`${template} is global: it runs once on every machine`, 'make it replicated first')
+
+function templateTarget(
+  context: StoreContext,
+  template: Stored<UnitRecord>,
+  existing: readonly UnitRecord[],
+): Target {
+  const { name, file, submitter } = template.value
+  // Unloaded instances only keep their numbers. If all are unloaded, they count, and pause the autoscaler.
+  const loaded = existing.filter(({ desired }) => desired !== 'inactive')
+  const counted = loaded.length > 0 ? loaded : existing
+  const { needs, stepBound } = readFile(name, file, counted.length)
+  /** Both senders need the right: otherwise one of them could act with the rights of the other. */
+  const decideCreation = async (rights: Rights, instance: string) => {
+    const source = { text: file, fileName: name }
+    const decideWith = (each: Rights) =>
+      decideNew(context, each, requireName(instance), undefined, source, 'launched')
+    if (submitter !== undefined) await decideWith(restoreRights(submitter))
+    const mayUseHostUnits = rights.mayUseHostUnits && template.value.mayRunOnHost === true
+    return decideWith({ ...rights, mayUseHostUnits })
+  }
+  return {
+    file,
+    needs,
+    instances: counted.map((record) => ({ name: record.name, record })),
+    bounds: [stepBound],
+    requireMayScale: async (rights) => void (await decideCreation(rights, instanceName(name, 1))),
+    async decideCount(rights, count) {
+      const removed = counted.slice(count).map((each) => each.name)
+      const taken = new Set(existing.map((each) => each.name))
+      const created = freeNames(name, taken, count - counted.length)
+      const slices = new TimeSlices(context.clock)
+      const decisions: Decision<unknown>[] = []
+      for (const each of removed) {
+        decisions.push(await decideDestroy(context, rights, requireName(each)))
+      }
+      for (const each of created) {
+        decisions.push(await decideCreation(rights, each))
+        if (slices.isSliceOver) await slices.yieldToEventLoop()
+      }
+      return {
+        value: [...removed, ...created],
+        compare: [unchanged(template.key, template), ...decisions.flatMap((each) => each.compare)],
+        then: decisions.flatMap(({ then }) => then).filter((write) => !isEvent(write)),
+      }
+    },
+  }
+}
+
+/** The `count` lowest numbers that are not taken, as names. */
+function freeNames(template: string, taken: ReadonlySet<string>, count: number): readonly string[] {
+  const free: string[] = []
+  for (let number = 1; free.length < count; number += 1) {
+    if (!taken.has(instanceName(template, number))) free.push(instanceName(template, number))
+  }
+  return free
+}
+
+interface FoundService {
+  readonly revision: Stored<ProjectRevisionRecord>
+  readonly service: ServiceRecord
+}
+
+/** The names of projects and of services may contain `-`, so each `-` of the template's name may be the separator. */
+async function findService(
+  { store }: StoreContext,
+  template: string,
+): Promise<FoundService | undefined> {
+  for (const { index } of template.matchAll(/(?<!^)-/g)) {
+    const project = template.slice(0, index)
+    const current = (await readLocalRecord(store, projects, project))?.value.revisions.at(-1)
+    const revision =
+      current && (await readLocalRecord(store, projectRevisions, project, String(current.number)))
+    const service = revision?.value.services.find(
+      ({ name }) => templateOfService(project, name) === template,
+    )
+    if (revision !== undefined && service !== undefined) return { revision, service }
+  }
+  return undefined
+}
+
+function serviceTarget(
+  context: StoreContext,
+  { revision, service }: FoundService,
+  existing: readonly UnitRecord[],
+): Target {
+  const { project, services } = revision.value
+  const { file, replicas, canary } = service
+  const template = templateOfService(project, service.name)
+  if (replicas === 'global') throw globalError(template)
+  if (allowsOneReplica(service)) {
+    throw cannotScale(
+      `the containers of ${service.name} run on one machine, and cannot publish the same port`,
+      'spread the project first: jangada compose up --spread',
+    )
+  }
+  const { needs, stepBound } = readFile(template, canary?.otherFile ?? file, replicas)
+  const records = new Map(existing.map((record) => [record.name, record]))
+  const allUnits = services.flatMap((each) => unitsOfService(project, each)).length
+  const bounds: Bound[] = [
+    stepBound,
+    {
+      max: replicas + projectUnitsMax - allUnits,
+      reason: `a project has at most ${projectUnitsMax} containers`,
+    },
+    {
+      min: Math.min(replicas, canary === undefined ? 0 : canary.replicas + 1),
+      reason: 'one container of the old version stays beside the canaries',
+    },
+  ]
+  return {
+    file,
+    needs,
+    instances: unitsOfService(project, service).map((name) => ({
+      name,
+      record: records.get(name),
+    })),
+    bounds,
+    async requireMayScale(rights) {
+      requireUnlimited(rights, project)
+      const first = requireName(instanceName(template, 1))
+      const source = { text: file, fileName: template }
+      await decideNew(context, rights, first, undefined, source, 'launched')
+    },
+    async decideCount(rights, count) {
+      requireUnlimited(rights, project)
+      const files = [
+        canary?.otherFile ?? file,
+        ...(canary !== undefined && replicas < canary.replicas ? [file] : []),
+      ]
+      const isPrivileged =
+        rights.isPrivileged && (await isAlwaysPrivileged(context, template, files))
+      const needed = { ...rights, isPrivileged, mayUseHostUnits: false }
+      return decideReplicas({ ...context, rights: needed }, revision, service, count)
+    },
+  }
+}
+
+/**
+ * Whether the files are privileged under the name of every instance, which proves that a privileged sender has deployed
+ * them. With `%i`, an unprivileged sender can write a file that is privileged only for later instances.
+ */
+async function isAlwaysPrivileged(
+  { clock }: StoreContext,
+  template: string,
+  files: readonly string[],
+): Promise<boolean> {
+  const slices = new TimeSlices(clock)
+  for (const file of files) {
+    for (let number = 1; number <= projectUnitsMax; number += 1) {
+      const parsed = parseContainerUnit(instanceName(template, number), file)
+      if (parsed.ok && privilegedSettings(parsed).length === 0) return false
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+  }
+  return true
+}
+
+/** The routes of projects refuse limited tokens too. */
+function requireUnlimited({ limits }: Rights, project: string): void {
+  if (limits === undefined) return
+  throw new JangadaError('JGD_FORBIDDEN', `a limited token may not scale the project ${project}`, {
+    hint: 'set the autoscaler with a token that was created without --units and --machines',
+  })
+}
+
+/** The targets for CPU and memory, in processors and bytes. Throws JGD_CONFLICT for a percentage of nothing. */
+export function usageGoals(
+  autoscaler: Pick<AutoscalerRecord, 'name' | 'cpu' | 'memory'>,
+  { nanoCpus, memoryBytes }: Needs,
+): readonly UsageGoal[] {
+  const reservations = [
+    { metric: 'cpu', reserved: nanoCpus / 1e9, key: 'Cpus=', example: '0.5' },
+    { metric: 'memory', reserved: memoryBytes, key: 'Memory=', example: '512M' },
+  ] as const
+  return reservations.flatMap(({ metric, reserved, key, example }) => {
+    const { value, unit } = autoscaler[metric] ?? {}
+    if (value === undefined) return []
+    if (unit === 'absolute') return { metric, target: value, assumed: value }
+    if (reserved === 0) {
+      throw cannotScale(
+        `${autoscaler.name} reserves no ${metric}, so ${value}% of it is no target`,
+        `give an amount, such as --${metric} ${example}, or reserve some with ${key} in [X-Fleet] or deploy.resources`,
+      )
+    }
+    const target = (reserved * value) / 100
+    return { metric, target, assumed: Math.max(reserved, target) }
+  })
+}

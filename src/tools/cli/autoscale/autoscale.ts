@@ -1,0 +1,107 @@
+import type { Argv } from 'yargs'
+import { JangadaError } from '../../../base/errors.ts'
+import type { AutoscalerRound, AutoscalerRow } from '../../../node/api/autoscalers/answers.ts'
+import { defineCommand, type GlobalArguments } from '../command.ts'
+import { durationText } from '../format.ts'
+import { openNode } from '../node-client.ts'
+import { tableOptions } from '../options.ts'
+import { type Column, formatColumns, printJson, printTable } from '../output.ts'
+import type { TableArguments } from '../output.ts'
+import { set } from './set.ts'
+import { metricsText, readingColumns, targetPositional, templateOf } from './targets.ts'
+
+const noRound = 'the leader has not reported a decision yet'
+
+const countsText = ({ from, to }: AutoscalerRound): string =>
+  from === to ? String(to) : `${from}->${to}`
+
+const stateColours = {
+  active: 'green',
+  'no-data': 'yellow',
+  paused: 'yellow',
+  blocked: 'red',
+} as const
+
+const columns: readonly Column<AutoscalerRow>[] = [
+  { name: 'target', cell: ({ name }) => name },
+  { name: 'min', cell: ({ min }) => String(min) },
+  { name: 'max', cell: ({ max }) => String(max) },
+  { name: 'instances', cell: ({ lastRound }) => (lastRound ? countsText(lastRound) : '') },
+  {
+    name: 'state',
+    cell: ({ lastRound }) => lastRound?.state ?? '',
+    colour: ({ lastRound }) => (lastRound ? stateColours[lastRound.state] : undefined),
+  },
+  { name: 'metrics', isExtra: true, cell: metricsText },
+  { name: 'down-after', isExtra: true, cell: ({ downWindowMs }) => durationText(downWindowMs) },
+  { name: 'decision', cell: ({ lastRound }) => lastRound?.reason ?? noRound },
+]
+
+const show = defineCommand({
+  command: 'show <target>',
+  describe: 'Explain the last decision of an autoscaler, metric by metric',
+  // The command inherits the options of tables from `autoscale`.
+  builder: (yargs) =>
+    (yargs as Argv<GlobalArguments & TableArguments>)
+      .positional('target', targetPositional)
+      .example('$0 autoscale show web@', ''),
+  handler: async (args) => {
+    const { environment, json } = args
+    const name = templateOf(args.target)
+    const [row] = (await openNode(args).listAutoscalers({ name })).autoscalers
+    if (row === undefined) {
+      const hint = '"jangada autoscale" lists them'
+      throw new JangadaError('JGD_NOT_FOUND', `${name} has no autoscaler`, { hint })
+    }
+    if (json) return printJson(environment, row)
+    const round = row.lastRound
+    const decision = round && `${round.reason} (${durationText(round.ageMs)} ago)`
+    environment.printLines(
+      formatColumns([
+        ['Target:', name],
+        [
+          'Instances:',
+          `${round ? countsText(round) : 'unknown'}, between ${row.min} and ${row.max}`,
+        ],
+        ['Metrics:', metricsText(row)],
+        ['Down after:', durationText(row.downWindowMs)],
+        ['State:', round?.state ?? 'unknown'],
+        ['Decision:', decision ?? noRound],
+        ['History:', `jangada events --unit ${name}`],
+      ]),
+    )
+    if (round === null || round.readings.length === 0) return
+    environment.printLines([''])
+    printTable(args, readingColumns, round.readings)
+  },
+})
+
+const rm = defineCommand({
+  command: 'rm <target>',
+  describe: 'Remove an autoscaler; the instances stay as they are',
+  builder: (yargs) =>
+    yargs.positional('target', targetPositional).example('$0 autoscale rm shop/web', ''),
+  handler: async (args) => {
+    const { environment, json } = args
+    const answer = await openNode(args).deleteAutoscaler(templateOf(args.target))
+    if (json) printJson(environment, answer)
+    else environment.printLines([`The autoscaler of ${answer.name} is removed. Its instances stay`])
+  },
+})
+
+export const autoscale = defineCommand({
+  command: 'autoscale',
+  describe: 'List and manage autoscalers, which set the number of instances by their load',
+  builder: (yargs) =>
+    yargs
+      .command([set, show, rm])
+      .options(tableOptions)
+      .example('$0 autoscale', 'List the autoscalers with their last decisions')
+      .epilogue('"jangada docs autoscaling" explains the rules.'),
+  handler: async (args) => {
+    const answer = await openNode(args).listAutoscalers()
+    const emptyMessage = 'there are no autoscalers\nnext: jangada autoscale set --help'
+    if (args.json) printJson(args.environment, answer)
+    else printTable(args, columns, answer.autoscalers, emptyMessage)
+  },
+})

@@ -1,0 +1,129 @@
+import type { Argv, InferredOptionTypes } from 'yargs'
+import { parseBytes } from '../../../core/units/docker-values.ts'
+import type { AutoscalerDryRun, AutoscalerSettings } from '../../../node/api/autoscalers/answers.ts'
+import { readSecret } from '../cluster/prompt.ts'
+import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
+import { interruptedCode } from '../environment.ts'
+import { agoText, countText } from '../format.ts'
+import { openNode } from '../node-client.ts'
+import { duration, text, wholeNumber } from '../options.ts'
+import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
+import { readingColumns, targetPositional, templateOf } from './targets.ts'
+
+const setOptions = {
+  min: { default: 1, ...wholeNumber('Least number of instances (default 1)', 0) },
+  max: { ...wholeNumber('Highest number of instances'), demandOption: true },
+  cpu: text('Target for each instance: processors such as 0.5, or 70% of its reservation'),
+  memory: text('Target for each instance: a size such as 512M, or 70% of its reservation'),
+  url: text('URL of a number that all instances share; - reads it from standard input'),
+  field: text("Keys that lead to the number in the URL's JSON, such as queue.length"),
+  'per-instance': text("Share of the URL's number that one instance handles"),
+  'down-after': duration(
+    'Remove instances when they have not been needed for this long (default 5m)',
+  ),
+  'dry-run': { type: 'boolean', describe: 'Only show what it would have done in the last hour' },
+} as const
+
+type SetArguments = Pick<GlobalArguments, 'environment'> & InferredOptionTypes<typeof setOptions>
+
+export const set = defineCommand({
+  command: 'set <target>',
+  describe: 'Create an autoscaler, or replace all its settings',
+  // The command inherits the options of tables from `autoscale`.
+  builder: (yargs) =>
+    (yargs as Argv<GlobalArguments & TableArguments>)
+      .positional('target', targetPositional)
+      .options(setOptions)
+      .example([
+        ['$0 autoscale set web@ --max 10 --cpu 70%', ''],
+        ['$0 autoscale set shop/web --max 10 --memory 512M --dry-run', ''],
+        ['$0 autoscale set worker@ --max 50 --url - --per-instance 100 < url.txt', ''],
+      ])
+      .epilogue('With several metrics, the one that needs the most instances decides.'),
+  handler: async (args) => {
+    const { environment, json } = args
+    const name = templateOf(args.target)
+    const settings = await readSettings(args)
+    if (settings === undefined) return args.setExitCode(interruptedCode)
+    const node = openNode(args)
+    if (args['dry-run']) {
+      const answer = await node.previewAutoscaler(name, settings)
+      return json ? printJson(environment, answer) : printDryRun(args, name, settings, answer)
+    }
+    const answer = await node.setAutoscaler(name, settings)
+    if (json) return printJson(environment, answer)
+    environment.printLines([
+      `${name} scales between ${settings.min} and ${countText(settings.max, 'instance')}`,
+      `next: jangada autoscale show ${name}`,
+    ])
+  },
+})
+
+/** Undefined when the user cancelled the prompt. Throws JGD_USAGE. */
+async function readSettings(args: SetArguments): Promise<AutoscalerSettings | undefined> {
+  const { min, max, cpu, memory, url, field, 'per-instance': share, 'down-after': downMs } = args
+  const settings = {
+    min,
+    max,
+    ...(downMs !== undefined && { downWindowMs: downMs }),
+    ...(cpu !== undefined && { cpu: usageTarget('--cpu', cpu, Number) }),
+    ...(memory !== undefined && { memory: usageTarget('--memory', memory, parseBytes) }),
+  }
+  if (url === undefined) {
+    if ((field ?? share) === undefined) return settings
+    throw usageError('--field and --per-instance are only for --url')
+  }
+  if (share === undefined) throw usageError('--url needs --per-instance')
+  const perInstance = requirePositive('--per-instance', share, Number(share))
+  const { username, password } = URL.parse(url) ?? {}
+  if (username || password) {
+    const message = 'every user of this machine can see the password in --url'
+    throw usageError(message, 'use "--url -", and type the URL or pass it on standard input')
+  }
+  const address = url === '-' ? (await readSecret(args.environment, 'URL'))?.trim() : url
+  if (address === undefined) return undefined
+  return { ...settings, url: { address, perInstance, ...(field !== undefined && { field }) } }
+}
+
+function usageTarget(option: string, given: string, parse: (amount: string) => number | undefined) {
+  const unit = given.endsWith('%') ? 'percent' : 'absolute'
+  const value = unit === 'percent' ? Number(given.slice(0, -1)) : parse(given)
+  return { unit, value: requirePositive(option, given, value) } as const
+}
+
+function requirePositive(option: string, given: string, value: number | undefined): number {
+  if (value !== undefined && Number.isFinite(value) && value > 0) return value
+  throw usageError(`${option} ${given} is not an amount above 0`)
+}
+
+type Change = NonNullable<AutoscalerDryRun['replay']>['changes'][number]
+
+const changeColumns = (nowMs: number): readonly Column<Change>[] => [
+  { name: 'when', cell: ({ atMs }) => agoText(atMs, nowMs) },
+  { name: 'from', cell: ({ from }) => String(from) },
+  { name: 'to', cell: ({ to }) => String(to) },
+  { name: 'cause', cell: ({ reason }) => reason },
+]
+
+function printDryRun(
+  args: TableArguments,
+  name: string,
+  { cpu, memory }: AutoscalerSettings,
+  { instances, replay, url }: AutoscalerDryRun,
+): void {
+  const { printLines, wallMs } = args.environment
+  if (replay !== null) {
+    const { startMs, startCount, changes } = replay
+    const start = `The history of ${name} begins ${agoText(startMs, wallMs())}`
+    printLines([`${start}, with a load for ${countText(startCount, 'instance')}.`])
+    if (changes.length > 0) printTable(args, changeColumns(wallMs()), changes)
+    else printLines(['The autoscaler would have kept that number.'])
+  } else if ((cpu ?? memory) !== undefined) {
+    printLines([`No instance of ${name} was measured in the last hour.`])
+  }
+  if (url !== null) {
+    printLines(['A URL has no history, so it is not replayed. The leader has read it once:'])
+    printTable({ ...args, fields: undefined }, readingColumns, [url])
+  }
+  printLines([`Nothing was changed: ${name} has ${countText(instances, 'instance')}.`])
+}

@@ -1,0 +1,51 @@
+/** The target of an autoscaler as an argument, and its metrics in tables. */
+import { templateOfService } from '../../../base/projects.ts'
+import { withServiceSuffix } from '../../../core/units/names.ts'
+import type { AutoscalerRow, MetricReading } from '../../../node/api/autoscalers/answers.ts'
+import { usageError } from '../command.ts'
+import { sizeText } from '../format.ts'
+import { completes } from '../options.ts'
+import type { Column } from '../output.ts'
+
+export const targetPositional = {
+  type: 'string',
+  demandOption: true,
+  describe: 'A template such as web@, or PROJECT/SERVICE',
+  ...completes('units'),
+} as const
+
+/** The name of the autoscaler for `web@`, `web@.service` or `shop/web`. Throws JGD_USAGE. */
+export function templateOf(target: string): string {
+  const [, project, service] = /^([\w-]+)\/([\w.-]+)$/.exec(target) ?? []
+  if (project !== undefined && service !== undefined) return templateOfService(project, service)
+  const name = withServiceSuffix(target)
+  if (/^[^/@]+@\.service$/.test(name)) return name
+  // The text is not quoted: it may be a URL with a password in the wrong place.
+  throw usageError('the target must be a template such as web@, or PROJECT/SERVICE')
+}
+
+const amountText = (metric: MetricReading['metric'], amount: number): string =>
+  metric === 'memory' ? sizeText(Math.round(amount)) : String(Number(amount.toFixed(3)))
+
+/** For example `cpu 70%, url 10 per instance from http://queue:8080`. */
+export function metricsText(row: AutoscalerRow): string {
+  const usage = (['cpu', 'memory'] as const).flatMap((metric) => {
+    const { value, unit } = row[metric] ?? {}
+    if (value === undefined) return []
+    return `${metric} ${unit === 'percent' ? `${value}%` : amountText(metric, value)}`
+  })
+  const url = row.url ? [`url ${row.url.perInstance} per instance from ${row.url.origin}`] : []
+  return [...usage, ...url].join(', ')
+}
+
+export const readingColumns: readonly Column<MetricReading>[] = [
+  { name: 'metric', cell: ({ metric }) => metric },
+  {
+    name: 'value',
+    cell: ({ metric, result }) =>
+      result ? `${amountText(metric, result.value)} ${metric === 'url' ? 'in all' : 'each'}` : '',
+  },
+  { name: 'target', cell: ({ metric, target }) => `${amountText(metric, target)} each` },
+  { name: 'needs', cell: ({ result }) => String(result?.needed ?? '') },
+  { name: 'note', cell: ({ note }) => note, colour: ({ result }) => (result ? undefined : 'red') },
+]

@@ -1,0 +1,26 @@
+import t from 'tap'
+import { replay } from '../../../src/core/autoscale/replay.ts'
+
+const rules = { min: 1, max: 10, downWindowMs: 300_000 }
+const goal = { metric: 'cpu', target: 0.5, assumed: 0.5 } as const
+const minutes = (count: number, total: number | null) => Array<number | null>(6 * count).fill(total)
+const replayOf = (...totals: (number | null)[][]) =>
+  replay(rules, { startMs: 0, stepMs: 10_000, metrics: [{ goal, totals: totals.flat() }] })
+
+t.test('a peak of load adds instances, which go five minutes after it', async (t) => {
+  const result = replayOf(minutes(1, null), minutes(9, 1), minutes(10, 4), minutes(40, 0.4))
+  t.match(result, { startMs: 60_000, startCount: 2 })
+  t.same(
+    result?.changes.map(({ atMs, from, to }) => [atMs / 1000, from, to]),
+    [
+      [600, 2, 6],
+      [615, 6, 8],
+      [1500, 8, 1],
+    ],
+  )
+})
+
+t.test('a gap in the history removes no instances', async (t) => {
+  t.same(replayOf(minutes(1, 4), minutes(59, null))?.changes, [])
+  t.equal(replayOf(minutes(60, null)), undefined)
+})
