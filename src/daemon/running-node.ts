@@ -22,6 +22,7 @@ import type { SlotUpdates } from '../node/disk-boot/slot-updates.ts'
 import { ownImageMethods, workerImages } from '../node/disk-boot/worker-images.ts'
 import { NodeLogs } from '../node/logs/node-logs.ts'
 import { NodeMetrics } from '../node/metrics/node-metrics.ts'
+import { MachinePower } from '../node/power/machine-power.ts'
 import { MachineReboot } from '../node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
 import { upgradeSilenceMs } from '../node/upgrade/trial.ts'
@@ -40,6 +41,7 @@ import { readDiskSpace } from '../platform/host-limits.ts'
 import { hasSystemd } from '../platform/host-units/manager.ts'
 import { networkNotifier } from '../platform/notifier.ts'
 import { networkUrlReader } from '../platform/url-reader.ts'
+import { systemPower } from '../platform/power.ts'
 import { directorySecretFiles } from '../platform/secret-files.ts'
 import { kernelEntropy } from '../platform/entropy.ts'
 import { localAddresses, systemHost } from '../platform/host.ts'
@@ -151,6 +153,7 @@ export class RunningNode {
   #agent: Agent | undefined
   #images: ImageCopies | undefined
   readonly #logs: NodeLogs
+  readonly #power: MachinePower
   #closeStreams: () => void = () => undefined
   /** This machine's default gateway on a link, and its name servers. */
   readonly #networkOf = followNodeNetwork({
@@ -194,6 +197,13 @@ export class RunningNode {
       log: this.#log,
       syslog: systemSyslog(),
     })
+    this.#power = new MachinePower({
+      machineId: files.machineId,
+      core: () => this.#startedCore(),
+      agent: () => this.#agent,
+      ...{ clock: this.#clock, log: this.#log, host: this.#host, power: systemPower() },
+      signal: this.#stopController.signal,
+    })
   }
 
   async start(): Promise<void> {
@@ -220,7 +230,7 @@ export class RunningNode {
       peers: await readPeers(disk),
       metrics: metricsRegistry.metrics,
       methods: this.#methods([nodeForwarder, blobs, engine.peerImages, nodeMetrics]),
-      ...this.#ownUpgrades(),
+      ...this.#leaderCalls(nodeForwarder),
       onFatal: (reason) => this.#exitAfterFailure(reason),
     })
     this.#core = core
@@ -315,10 +325,13 @@ export class RunningNode {
     })
   }
 
-  /** The leader upgrades its own machine through direct calls, not over a connection. */
-  #ownUpgrades(): Pick<ClusterCoreOptions, 'upgradeOwnMachine' | 'upgradeOwnImage'> {
+  /** The leader reaches its own machine through direct calls, not over a connection. */
+  #leaderCalls({
+    wakeFrom,
+  }: NodeForwarder): Pick<ClusterCoreOptions, 'upgradeOwnMachine' | 'upgradeOwnImage' | 'power'> {
     const [upgrade, reboot] = [this.#upgrade, this.#reboot]
     return {
+      power: { machinePower: this.#power, wakeFrom },
       ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),
       ...(reboot && { upgradeOwnImage: (request) => reboot.handle(request) }),
     }
@@ -675,6 +688,7 @@ export class RunningNode {
       saveSnapshot: (signal) => nodeForwarder.saveSnapshot(signal),
       readBoots: nodeForwarder.readBoots,
       wakeFrom: nodeForwarder.wakeFrom,
+      preparePowerOff: this.#power.prepare,
       bootRoutes: async (request) => {
         if (this.#bootService !== undefined) return this.#bootService.routes(request)
         throw new JangadaError('JGD_NOT_FOUND', 'this node does not serve network boot')
@@ -792,6 +806,7 @@ export class RunningNode {
       this.#etcdPorts.methods(),
       this.#agentMethods(),
       this.#logs.methods(),
+      this.#power.methods(),
       bootFileMethods(() => this.#images),
       ownImageMethods(
         () => this.#startedCore().store,

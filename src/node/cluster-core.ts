@@ -50,6 +50,7 @@ import { RefusalLog } from './enrol/refusals.ts'
 import { encryptSecretsAgain } from './enrol/rotate-ca.ts'
 import { ClusterKeys, sealSecretsFor } from './enrol/secrets.ts'
 import { restrictWorkers } from './enrol/worker-calls.ts'
+import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
 import { type KnownMember, toKnownMember } from './replica/member-directory.ts'
 import { noQuorumError } from './replica/errors.ts'
 import { transferLeadership } from './replica/leadership-transfer.ts'
@@ -153,6 +154,8 @@ export interface ClusterCoreOptions extends Pick<
   readonly upgradeOwnMachine?: (request: UpgradeRequest) => Promise<UpgradeAnswer>
   /** Like `upgradeOwnMachine`, for the system image. Set only on netbooted machines. */
   readonly upgradeOwnImage?: (request: ImageRequest) => Promise<MachineReport>
+  /** The calls by which the leader switches machines on and off. */
+  readonly power: Pick<PowerControllerOptions, 'machinePower' | 'wakeFrom'>
   /** Further calls from other machines that this machine answers. */
   readonly methods: readonly CallMethods[]
   /**
@@ -686,6 +689,8 @@ export class ClusterCore {
       startAutoscalers: (...args) => this.autoscaling.lead(...args),
       startAlerts: (...args) => void this.alerting.lead(...args),
       startJobs: (...args) => this.#startJobs(...args),
+      createPowerController: (context, leaderTerm, placement) =>
+        new PowerController({ ...this.#options.power, context, leaderTerm, placement }).afterPlan,
       encryptSecretsAgain: () => encryptSecretsAgain(this.enrol),
       upgradeMachine: (machine, request) => this.#upgradeMachine(machine, request),
       sendImageRequest: (machine, request) => this.#sendImageRequest(machine, request),

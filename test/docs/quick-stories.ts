@@ -147,4 +147,5 @@ export const quickStories: readonly Story[] = [
   ...[logs, api, etcd, fleet, hostUnits, kv, boot, operations, security],
   { page: 'docs/alerts.md' },
   { page: 'docs/dashboard.md' },
+  { page: 'docs/power.md' },
 ]

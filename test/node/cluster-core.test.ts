@@ -41,6 +41,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
   const operations = [...cluster.operations, members.put({ ...first, addedMs: 0 }, '1')]
   const log = createFirstMember(disk.mount(), cluster.clusterId, incarnation, operations)
   await time.runUntilSettled(log, 1000)
+  const unused = () => Promise.reject(new Error('this test switches no machine on or off'))
   const boot = async (): Promise<ClusterCore> => {
     const clock = newClock()
     const keyStatusOf: ClusterCore['keyStatusOf'] = (peer) => core.keyStatusOf(peer)
@@ -73,6 +74,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
       log: logTo(() => undefined),
       metrics: noMetrics,
       methods: [],
+      power: { machinePower: { prepare: unused, requestShutdown: unused }, wakeFrom: unused },
       onFatal,
     })
     await core.start()

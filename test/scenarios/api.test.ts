@@ -359,6 +359,14 @@ await t.test('members and machines', async (t) => {
   await api.call('undrainMachine', n2)
   await api.call('getCa')
   await api.call('rotateCa')
+  await api.call('setRolePreference', { ...n2, body: { preference: 'worker' } })
+  await waitFor(
+    rack,
+    'n2 is no member',
+    async () => (await api.call('listMembers')).members.length === 1,
+  )
+  await api.call('pauseUpgrade')
+  await api.call('powerOffMachine', { ...n2, body: {} })
   t.equal((await api.call('removeMachine', { ...n2, body: { force: true } })).status, 'left')
 })
 

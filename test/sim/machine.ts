@@ -35,6 +35,7 @@ import type { SimulatedNetwork } from './network.ts'
 import type { SimulatedReceivers } from './notifier.ts'
 import type { SimulatedUrls } from './url-reader.ts'
 import { simulatedHttps } from './pinned-https.ts'
+import { SimulatedPower } from './power.ts'
 import { SimulatedProcess } from './process.ts'
 import type { SimulatedProgram } from './program.ts'
 import type { SimulatedSystem } from './running-system.ts'
@@ -89,6 +90,7 @@ export class SimulatedMachine {
   readonly engine: SimulatedEngine
   readonly fencer: SimulatedFencer
   readonly systemd: SimulatedSystemd
+  readonly power: SimulatedPower
   readonly overlay = new SimulatedOverlay()
   readonly socketServer = new SimulatedSocketServer()
   readonly secretFiles = new SimulatedSecretFiles()
@@ -158,6 +160,7 @@ export class SimulatedMachine {
     })
     this.fencer = new SimulatedFencer(time, random.fork(), this.engine, spec.clockRate)
     this.systemd = new SimulatedSystemd(time)
+    this.power = new SimulatedPower(this, time)
     this.fencer.onKill = (id) => this.systemd.fence(id)
     this.#bootId = toHex(random.bytes(8))
     this.#clockRate = spec.clockRate
@@ -250,6 +253,10 @@ export class SimulatedMachine {
       program: this.program,
       recordsMetrics: this.recordsMetrics,
       system: this.system,
+      power: this.power,
+      sendWake: ({ macs, addresses }) => {
+        for (const host of addresses) this.#environment.machineAt(host)?.power.receive(macs)
+      },
       loopDelayMs: () => this.loopDelayMs,
       resourceChecks: {
         memory: async () => this.memory,

@@ -19,7 +19,10 @@ import { ClusterCore } from '../../src/node/cluster-core.ts'
 import { ownImageMethods } from '../../src/node/disk-boot/worker-images.ts'
 import { type IdentityFiles, readPeers } from '../../src/node/enrol/identity-files.ts'
 import { NodeLogs } from '../../src/node/logs/node-logs.ts'
+import { MachinePower } from '../../src/node/power/machine-power.ts'
+import type { WakeTarget } from '../../src/node/power/send-wake.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
+import type { CallMethods } from '../../src/node/wire/calls.ts'
 import { newSha256 } from '../../src/platform/digest.ts'
 import { NodeMetrics } from '../../src/node/metrics/node-metrics.ts'
 import { MachineReboot } from '../../src/node/upgrade/machine-reboot.ts'
@@ -36,6 +39,7 @@ import type { Log } from '../../src/ports/log.ts'
 import type { Metrics } from '../../src/ports/metrics.ts'
 import type { Notifier } from '../../src/ports/notifier.ts'
 import type { UrlReader } from '../../src/ports/url-reader.ts'
+import type { Power } from '../../src/ports/power.ts'
 import type { Program } from '../../src/ports/program.ts'
 import type { ResultDirectories } from '../../src/ports/result-directories.ts'
 import type { SecretFiles } from '../../src/ports/secret-files.ts'
@@ -98,6 +102,9 @@ export interface ProcessOptions {
   readonly program: Program | undefined
   /** Present on a machine whose system image can be upgraded. */
   readonly system: SimulatedSystem | undefined
+  readonly power: Power
+  /** Sends magic packets. All machines are on one link. */
+  readonly sendWake: (target: WakeTarget) => void
   readonly agentMetrics: Metrics
   readonly recordsMetrics: boolean
   readonly notifier: Notifier
@@ -133,6 +140,7 @@ export class SimulatedProcess {
   #images: ImageCopies | undefined
   readonly #upgrade: MachineUpgrade | undefined
   readonly #reboot: MachineReboot | undefined
+  readonly #power: MachinePower
 
   constructor(options: ProcessOptions) {
     this.clock = options.clock
@@ -173,6 +181,13 @@ export class SimulatedProcess {
     const { system, bootId, clock } = options
     const shared = { bootId, clock, log: this.#log, signal: new AbortController().signal }
     this.#reboot = system && new MachineReboot({ ...shared, system, agent: () => this.#agent })
+    const parts = { core: () => this.#core!, agent: () => this.#agent, power: options.power }
+    this.#power = new MachinePower({
+      ...shared,
+      ...parts,
+      host: this.#host(),
+      machineId: options.machine.id,
+    })
   }
 
   #createBlobs(): Blobs {
@@ -380,24 +395,30 @@ export class SimulatedProcess {
       log: this.#log,
       metrics: noMetrics,
       featureLevel: this.#options.featureLevel,
-      methods: [
-        nodeForwarder.methods(),
-        this.#apiForwarder.methods(),
-        this.blobs.methods(),
-        this.#peerImages.methods(),
-        this.#logs.methods(),
-        this.#metrics.methods(),
-        bootFileMethods(() => this.#images),
-        ownImageMethods(
-          () => this.#core!.store,
-          () => this.#images,
-        ),
-        ...[upgrade, reboot].flatMap((each) => each?.methods() ?? []),
-      ],
+      methods: this.#methods(nodeForwarder),
       ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),
       ...(reboot && { upgradeOwnImage: (request) => reboot.handle(request) }),
+      power: { machinePower: this.#power, wakeFrom: nodeForwarder.wakeFrom },
       onFatal: (reason) => this.#end(reason),
     })
+  }
+
+  #methods(nodeForwarder: NodeForwarder): readonly CallMethods[] {
+    return [
+      nodeForwarder.methods(),
+      this.#apiForwarder.methods(),
+      this.blobs.methods(),
+      this.#peerImages.methods(),
+      this.#logs.methods(),
+      this.#metrics.methods(),
+      this.#power.methods(),
+      bootFileMethods(() => this.#images),
+      ownImageMethods(
+        () => this.#core!.store,
+        () => this.#images,
+      ),
+      ...[this.#upgrade, this.#reboot].flatMap((each) => each?.methods() ?? []),
+    ]
   }
 
   #createNodeForwarder(files: IdentityFiles): NodeForwarder {
@@ -418,7 +439,10 @@ export class SimulatedProcess {
       },
       localUsage: () => Promise.resolve([]),
       localBoots: () => [],
-      localWake: async () => [],
+      localWake: async (target) => {
+        this.#options.sendWake(target)
+        return ['eth0']
+      },
     })
   }
 
@@ -519,6 +543,7 @@ export class SimulatedProcess {
       autoscalers: core.autoscaling,
       testReceiver: (name) => core.alerting.testReceiver(name),
       wakeFrom: nodeForwarder.wakeFrom,
+      preparePowerOff: this.#power.prepare,
       ...(this.#options.program && { program: this.#options.program }),
       ...(images && { importImage: (...args) => images.import(...args) }),
     })

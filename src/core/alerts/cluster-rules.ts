@@ -1,4 +1,5 @@
 /** The alert rules about the quorum and about certificates. */
+import { statusOf } from '../../base/machine-status.ts'
 import { listNames } from '../../base/text.ts'
 import type { MachineRecord, UserRecord } from '../records/schemas.ts'
 import type { Problem, Rule } from './rule.ts'
@@ -62,8 +63,10 @@ export const certificateExpiring: Rule = {
   *problems({ machines, users, commonWallMs }) {
     const isNear = (expiresMs: number): boolean => expiresMs - commonWallMs < expiryWarningMs
     for (const machine of machines) {
-      const { status, certificateExpiresMs = Infinity } = machine
-      yield status !== 'left' && isNear(certificateExpiresMs)
+      const { certificateExpiresMs = Infinity } = machine
+      const status = statusOf(machine)
+      // A machine that is off renews its certificate when it is woken.
+      yield status !== 'left' && status !== 'off' && isNear(certificateExpiresMs)
         ? machineCertificate(machine, certificateExpiresMs)
         : undefined
     }

@@ -1,5 +1,6 @@
 /** The alert rules about machines. */
 import { machineArgument } from '../../base/machine-argument.ts'
+import { statusOf } from '../../base/machine-status.ts'
 import type { ConditionType, MachineRecord } from '../records/schemas.ts'
 import type { ClusterFacts, Problem, Rule } from './rule.ts'
 
@@ -13,7 +14,9 @@ export const machineLost: Rule = {
   plural: 'machines are lost',
   command: 'jangada machines',
   problems: ({ machines }) =>
-    machines.values().map((machine) => (machine.status === 'lost' ? lossOf(machine) : undefined)),
+    machines
+      .values()
+      .map((machine) => (statusOf(machine) === 'lost' ? lossOf(machine) : undefined)),
 }
 
 const lossOf = (machine: MachineRecord): Problem => ({
@@ -37,10 +40,11 @@ function* conditionProblems(
   summaryOf: (name: string) => string,
 ): Generator<Problem | undefined> {
   for (const machine of machines) {
-    const { id, name, status, conditions = [] } = machine
+    const { id, name, conditions = [] } = machine
+    const status = statusOf(machine)
     const found = conditions.filter(({ type }) => types.some((each) => each === type))
     const description = found.map(({ message }) => message).join('. ')
-    yield status !== 'left' && found.length > 0
+    yield status !== 'left' && status !== 'off' && found.length > 0
       ? {
           subject: id,
           machine,

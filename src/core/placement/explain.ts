@@ -22,7 +22,8 @@ import {
 } from './constraints/list.ts'
 import { victimsOf } from './constraints/replaces.ts'
 import type { ObstacleCounts, UnplaceReason } from './decisions.ts'
-import type { SchedulerUnit, Snapshot } from './types.ts'
+import type { MachineState } from './scheduler-view.ts'
+import { asWoken, type SchedulerUnit, type Snapshot } from './types.ts'
 
 export interface MachineReason {
   readonly machine: MachineId
@@ -119,7 +120,7 @@ function reasonsFor(
     const machine = each.machine.id
     const isHere = each.units.has(unit.name)
     const obstacle =
-      obstacleOf(unit, each, cluster) ??
+      explainedObstacle(unit, each, cluster) ??
       (isHere ? engineReady.obstacle(unit, each, cluster) : oldCopy)
     if (isHere) {
       const mayFinish = drainFor(unit, each.machine) !== each.machine.drain
@@ -157,6 +158,23 @@ function reasonsFor(
 }
 
 /**
+ * A machine that is off can be woken. So the unit's rules explain more than the power, which is an obstacle only for a
+ * while.
+ */
+function explainedObstacle(
+  unit: SchedulerUnit,
+  state: MachineState,
+  cluster: SchedulerState,
+): Obstacle | undefined {
+  const { power } = state.machine
+  if (power !== 'off' && power !== 'waking') return obstacleOf(unit, state, cluster)
+  const woken = { ...state, machine: asWoken(state.machine) }
+  return (
+    obstacleOf(unit, woken, cluster) ?? { kind: power === 'off' ? 'machineOff' : 'machineWaking' }
+  )
+}
+
+/**
  * Returns a function that says whether an obstacle clears without operator action. A unit with `MachineOf=`
  * also waits for a peer that will be placed soon.
  */
@@ -174,7 +192,7 @@ function temporaryObstacles(cluster: SchedulerState): (obstacle: Obstacle) => bo
     const isPlacedSoon =
       unit?.wanted === true &&
       cluster.machines.values().some((state) => {
-        const obstacle = obstacleOf(unit, state, cluster)
+        const obstacle = explainedObstacle(unit, state, cluster)
         return obstacle === undefined || clearsSoon(obstacle)
       })
     soonPlaced.set(name, isPlacedSoon)

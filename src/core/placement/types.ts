@@ -16,6 +16,8 @@ export interface SchedulerMachine {
   readonly drain: 'none' | 'replacing' | 'now'
   /** The drain no longer waits for the instances of jobs to finish. They move like other units. */
   readonly movesJobInstances?: true
+  /** `switchingOff`: the machine is ready, but gets no units. With the other values, its status is `lost`. */
+  readonly power?: 'switchingOff' | 'off' | 'waking'
   readonly capacity: Capacity
   /**
    * The Jangada release on the machine has no fencer, so units with `Fencing=stop` are not placed there.
@@ -32,6 +34,12 @@ export interface SchedulerMachine {
    * `ranking.ts`. Never empty.
    */
   readonly lastChoiceConditions?: readonly ConditionType[]
+}
+
+/** The machine as it will be after it was woken. A boot clears the faults of its engine and its disk. */
+export function asWoken(machine: SchedulerMachine): SchedulerMachine {
+  const { power: _power, engineDown: _engine, diskReadOnly: _disk, ...rest } = machine
+  return { ...rest, status: 'ready' }
 }
 
 /** The part of a crash record that affects placement. */

@@ -82,6 +82,8 @@ export const features = {
   alerts: 5,
   /** `/jangada/jobs/NAME`, and the section `[X-JobInstance]` in unit files. */
   jobs: 5,
+  /** The field `power` of a machine. A leader of an earlier release would place units on a machine that shuts down. */
+  power: 5,
 } as const
 export type Feature = keyof typeof features
 

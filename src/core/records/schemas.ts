@@ -7,6 +7,7 @@ import { previousCasMax } from '../../base/previous-cas.ts'
 import { cutText } from '../../base/text.ts'
 import { senderRightsSchema } from './autoscale-schemas.ts'
 import { author, count, digest, hexId, text, timeMs, version } from './fields.ts'
+import { powerSchema } from './power-schemas.ts'
 import { containerAddressesSchema, encryptionSchema } from './service-schemas.ts'
 
 export { textMax } from './fields.ts'
@@ -172,6 +173,8 @@ export const machineSchema = Type.Object({
       byUpgrade: Type.Optional(Type.Literal(true)),
     }),
   ),
+  /** The machine is switched off on purpose, or is on its way on or off. */
+  power: Type.Optional(powerSchema),
   /** Absent on a healthy machine. The leader writes the conditions, and only when they change. */
   conditions: Type.Optional(conditionsSchema),
   /** The kernel's boot id. It changes when the machine restarts. */
@@ -867,6 +870,10 @@ export const clusterSettingsSchema = Type.Object({
     Type.Union([Type.Literal('off'), Type.Integer({ minimum: 1, maximum: 99 })]),
   ),
   imageGcFloorPercent: Type.Optional(Type.Integer({ minimum: 0, maximum: 98 })),
+  /** A machine that is idle for this long is switched off. Absent: never. */
+  powerOffIdleSeconds: Type.Optional(count),
+  /** The time in which a woken machine must become ready. */
+  powerOnSeconds: Type.Optional(count),
 })
 export type ClusterSettingsRecord = Type.Static<typeof clusterSettingsSchema>
 

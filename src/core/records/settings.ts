@@ -17,6 +17,8 @@ export const defaults = {
   overlayRange: '10.192.0.0/10',
   /** Every member keeps all results, and a member without a disk keeps them in memory. */
   resultsQuotaMib: 2048,
+  /** Servers need minutes for their self-test. */
+  powerOnSeconds: 300,
 } as const
 
 /**
@@ -68,12 +70,15 @@ const ceilingOf = ({
 const floorOf = ({ imageGcFloorPercent = defaults.imageGcFloorPercent }: ClusterSettingsRecord) =>
   imageGcFloorPercent
 
-/** Parses a whole number from `min` to `max`. Undefined for any other text; `fallback` for an empty text. */
-function percent(
+const idleSeconds = { min: 1, max: 7 * 86_400 }
+const powerOnSeconds = { min: 10, max: 3600 }
+
+/** Parses a whole number from `min` to `max`. Undefined for any other text. */
+function wholeNumber(
   text: string,
-  { fallback, min, max }: { readonly fallback: number; readonly min: number; readonly max: number },
+  { min, max }: { readonly min: number; readonly max: number },
 ): number | undefined {
-  const value = text === '' ? fallback : /^\d{1,2}$/.test(text) ? Number(text) : NaN
+  const value = /^\d{1,9}$/.test(text) ? Number(text) : NaN
   return value >= min && value <= max ? value : undefined
 }
 
@@ -152,14 +157,9 @@ export const settingsList: readonly Setting[] = [
       'percent of the disk in use at which the agent starts to remove images that no unit needs',
     read: (settings) => String(ceilingOf(settings)),
     withValue: (settings, text) => {
+      const bounds = { min: ceilingPercentMin, max: ceilingPercentMax }
       const ceiling =
-        text === 'off'
-          ? text
-          : percent(text, {
-              fallback: defaults.imageGcCeilingPercent,
-              min: ceilingPercentMin,
-              max: ceilingPercentMax,
-            })
+        text === 'off' ? text : wholeNumber(text || String(defaults.imageGcCeilingPercent), bounds)
       return ceiling === undefined ? undefined : { ...settings, imageGcCeilingPercent: ceiling }
     },
   },
@@ -169,8 +169,8 @@ export const settingsList: readonly Setting[] = [
     description: 'percent of the disk in use at which the agent stops removing images',
     read: (settings) => String(floorOf(settings)),
     withValue: (settings, text) => {
-      const fallback = defaults.imageGcFloorPercent
-      const floor = percent(text, { fallback, min: 0, max: ceilingPercentMax - 1 })
+      const bounds = { min: 0, max: ceilingPercentMax - 1 }
+      const floor = wholeNumber(text || String(defaults.imageGcFloorPercent), bounds)
       return floor === undefined ? undefined : { ...settings, imageGcFloorPercent: floor }
     },
   },
@@ -195,6 +195,28 @@ export const settingsList: readonly Setting[] = [
       const range = parseSubnet(text === '' ? defaults.overlayRange : text)
       const isAllowed = range !== undefined && range.prefixLength <= 20 && isPrivate(range)
       return isAllowed ? { ...settings, overlayRange: formatSubnet(range) } : undefined
+    },
+  },
+  {
+    name: 'power-off-idle-seconds',
+    values: `${idleSeconds.min} to ${idleSeconds.max}, or off`,
+    description: 'time after which a machine without units is switched off',
+    read: ({ powerOffIdleSeconds = 'off' }) => String(powerOffIdleSeconds),
+    withValue: (settings, text) => {
+      const { powerOffIdleSeconds: _before, ...others } = settings
+      if (text === '' || text === 'off') return others
+      const seconds = wholeNumber(text, idleSeconds)
+      return seconds === undefined ? undefined : { ...others, powerOffIdleSeconds: seconds }
+    },
+  },
+  {
+    name: 'power-on-seconds',
+    values: `${powerOnSeconds.min} to ${powerOnSeconds.max}`,
+    description: 'time in which a woken machine must become ready; then another one is woken',
+    read: (settings) => String(settings.powerOnSeconds ?? defaults.powerOnSeconds),
+    withValue: (settings, text) => {
+      const seconds = wholeNumber(text || String(defaults.powerOnSeconds), powerOnSeconds)
+      return seconds === undefined ? undefined : { ...settings, powerOnSeconds: seconds }
     },
   },
   {

@@ -9,6 +9,7 @@ import type { MachineId, Revision } from '../../base/ids.ts'
 import { isRestrictedLabel } from '../../base/restricted-label.ts'
 import { sameJson } from '../../base/same-json.ts'
 import * as keyspace from './keyspace.ts'
+import { powerAfterRegistration } from './power-schemas.ts'
 import type { RecordKind, Stored } from './record.ts'
 import { type EventRecord, type MachineRecord, withOverrides } from './schemas.ts'
 import type { Command, Compare, KeyValue, Operation } from '../store/types.ts'
@@ -227,6 +228,7 @@ function mayRegister(
       (label) => !isRestrictedLabel(label) || Object.hasOwn(overrides ?? {}, label),
     ) &&
     sameJson(after.drain, before?.value.drain) &&
+    sameJson(after.power, powerAfterRegistration(before?.value.power, after.bootId)) &&
     sameJson(after.conditions, before?.value.conditions)
   )
 }

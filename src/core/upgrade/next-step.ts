@@ -10,7 +10,7 @@ import type { UpgradeRecord } from '../records/upgrade-schemas.ts'
 export interface UpgradeMachine {
   readonly id: string
   readonly name: string
-  readonly status: 'ready' | 'lost'
+  readonly status: 'ready' | 'off' | 'lost'
   readonly role: 'leader' | 'voter' | 'standby' | 'worker'
   /** The machine's Raft member is lagging, or does not respond to the leader. */
   readonly isBehind: boolean
@@ -86,7 +86,8 @@ export function findRebootObstacle(
 
 /** The upgrade does not wait for an absent machine. A machine that the upgrade reboots is never absent. */
 const isAbsent = ({ absent, machine, turn }: Progress, { id, status }: UpgradeMachine): boolean =>
-  status === 'lost' && absent.includes(id) && !(id === machine && turn?.stage === 'reboot')
+  (status === 'off' || (status === 'lost' && absent.includes(id))) &&
+  !(id === machine && turn?.stage === 'reboot')
 
 function findUnhealthyMachine(
   upgrade: Progress,
@@ -94,7 +95,7 @@ function findUnhealthyMachine(
 ): string | undefined {
   const present = machines.filter((machine) => !isAbsent(upgrade, machine))
   for (const { name, status, isBehind, isUpgraded, hasEngine } of present) {
-    if (status === 'lost') return `${name} is lost`
+    if (status !== 'ready') return `${name} is ${status}`
     if (isBehind) return `${name} does not have all writes yet`
     // Only upgraded machines count. On any other machine, the upgrade cannot have broken the engine.
     if (isUpgraded && !hasEngine) return `the container engine of ${name} does not answer`

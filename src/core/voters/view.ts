@@ -11,7 +11,7 @@ export interface VoterMachine {
   readonly status: 'ready' | 'lost' | 'left'
   /** When the caller first saw the machine in this status, on the caller's monotonic clock. */
   readonly sinceMs: number
-  /** The machine may vote: its role ceiling, its disk and its version allow it. */
+  /** The machine may vote: its role ceiling, its disk and its version allow it, and it is not switched off. */
   readonly eligible: boolean
   /**
    * The machine was asked to start a member a moment ago, or its last member failed. It is not asked again

@@ -13,7 +13,12 @@ const { a, b, code, div, h1, h3, header, i, li, p, section, span, ul } = tags
 
 /** Up to this many machines are drawn with their names and meters. More become small tiles. */
 const slabsMax = 60
-const machineWords = { good: 'ready', waiting: 'with a problem', bad: 'lost', off: 'draining' }
+const machineWords = {
+  good: 'ready',
+  waiting: 'with a problem',
+  bad: 'lost',
+  off: 'off or draining',
+}
 
 type Details = NonNullable<ClusterPage['details']>
 
@@ -134,6 +139,7 @@ const tileLegend = (): Markup =>
     span('idle', ...[0, 2, 4].map((load) => i({ class: `tile load-${load}` })), 'busy'),
     span(i({ class: 'tile waiting' }), 'problem'),
     span(i({ class: 'tile bad' }), 'lost'),
+    span(i({ class: 'tile off' }), 'off or draining'),
   )
 
 /** A change keeps the objects of the other racks, so only one rack is drawn again. */

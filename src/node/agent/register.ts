@@ -2,6 +2,7 @@
 import type { MachineId } from '../../base/ids.ts'
 import { sameJson } from '../../base/same-json.ts'
 import { admissions, labels, machines } from '../../core/records/keyspace.ts'
+import { powerAfterRegistration } from '../../core/records/power-schemas.ts'
 import { type MachineRecord, withOverrides } from '../../core/records/schemas.ts'
 import type { Operation } from '../../core/store/types.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -16,7 +17,15 @@ import type { StoreAccess } from '../replica/store-access.ts'
  */
 export type MachineFacts = Omit<
   MachineRecord,
-  'v' | 'id' | 'status' | 'statusSinceMs' | 'roleCeiling' | 'overrides' | 'drain' | 'conditions'
+  | 'v'
+  | 'id'
+  | 'status'
+  | 'statusSinceMs'
+  | 'roleCeiling'
+  | 'overrides'
+  | 'drain'
+  | 'power'
+  | 'conditions'
 >
 
 export interface RegisterContext {
@@ -65,9 +74,7 @@ export async function register(
     ...(overrides === undefined
       ? {}
       : { overrides, metadata: withOverrides(facts.metadata, overrides) }),
-    ...(previousRecord?.drain === undefined ? {} : { drain: previousRecord.drain }),
-    // Only the leader changes the conditions. They stay valid until this agent has measured them again.
-    ...(previousRecord?.conditions === undefined ? {} : { conditions: previousRecord.conditions }),
+    ...fieldsOfOthers(previousRecord, facts.bootId),
     v: 1,
     id: machineId,
     status: 'ready',
@@ -93,6 +100,16 @@ export async function register(
     otherwise: [],
   })
   return result.succeeded ? 'written' : 'conflict'
+}
+
+/** The fields that only operators and the leader change. Conditions stay valid until this agent has measured them again. */
+function fieldsOfOthers(
+  previous: MachineRecord | undefined,
+  bootId: string,
+): Pick<MachineRecord, 'drain' | 'power' | 'conditions'> {
+  const { drain, conditions } = previous ?? {}
+  const power = powerAfterRegistration(previous?.power, bootId)
+  return { ...(drain && { drain }), ...(power && { power }), ...(conditions && { conditions }) }
 }
 
 function withEarlierFacts(facts: MachineFacts, previous: MachineRecord | undefined): MachineFacts {

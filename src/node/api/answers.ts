@@ -22,9 +22,10 @@ const unitCountField = integer('The number of units that are placed on the machi
 const isLeaderField = boolean('The member is the leader.')
 export const labelsField = map(string(), 'The labels of the machine.')
 
-export const machineStatusSchema = Type.Enum(['ready', 'lost', 'left'], {
+export const machineStatusSchema = Type.Enum(['ready', 'off', 'lost', 'left'], {
   title: 'MachineStatus',
-  description: '`lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving.',
+  description:
+    '`off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving.',
 })
 export const desiredStateSchema = Type.Enum(['inactive', 'loaded', 'launched'], {
   title: 'DesiredState',
@@ -262,7 +263,7 @@ export const statusCountsSchema = component(
     ...statusHeadSchema.properties,
     counts: Type.Object({
       members: integer('The number of members.'),
-      machines: Type.Object({ ready: integer(), lost: integer(), left: integer() }),
+      machines: Type.Object({ ready: integer(), off: integer(), lost: integer(), left: integer() }),
       units: map(integer(), 'The number of rows for each active state that occurs.'),
     }),
   },
@@ -298,6 +299,22 @@ export const drainSchema = nullable(
   { description: 'Null if the machine is not draining.' },
 )
 
+const powerSchema = component('Power', 'The machine is off on purpose, or on its way on or off.', {
+  state: oneOf(
+    ['draining', 'shutting-down', 'off', 'waking'],
+    '`draining`: the machine shuts down when its units have moved.',
+  ),
+  cause: oneOf(['operator', 'idle'], 'Why the machine is or was switched off.'),
+  sinceMs: time('When the machine entered the state; for `off`, when its shutdown began.'),
+})
+
+export const powerOffAnswerSchema = component('PowerOffAnswer', 'A machine that is switched off.', {
+  machine: machineIdField,
+  name: machineNameField,
+  power: powerSchema,
+})
+export type PowerOffAnswer = Shape<typeof powerOffAnswerSchema>
+
 export const machineDetailsSchema = component('MachineDetails', 'A machine of the cluster.', {
   ...machineRowSchema.properties,
   conditions: list(
@@ -319,6 +336,7 @@ export const machineDetailsSchema = component('MachineDetails', 'A machine of th
   capacity: described(amountsSchema, 'Units may reserve this much. `capacity.…` labels change it.'),
   reserved: described(amountsSchema, 'The units on the machine reserve this much.'),
   drain: drainSchema,
+  power: Type.Optional(powerSchema),
   unitsToMove: integer('The number of its units that may run elsewhere: all but global units.'),
   jobInstances: integer('How many of `unitsToMove` are instances of jobs, which finish first.'),
 })

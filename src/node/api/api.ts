@@ -6,6 +6,7 @@ import { bootRoutes } from './machines/boots.ts'
 import { connectRoutes } from './machines/connect.ts'
 import { drainRoutes } from './machines/drain.ts'
 import { enrolmentRoutes } from './machines/enrolment.ts'
+import { powerOffRoutes } from './machines/power-off.ts'
 import { execRoutes } from './units/exec.ts'
 import { caRoutes } from './cluster/ca.ts'
 import { auditRoutes } from './cluster/audit.ts'
@@ -82,6 +83,7 @@ const mainRoutes = [
   connectRoutes,
   bootRoutes,
   powerRoutes,
+  powerOffRoutes,
   drainRoutes,
   leaveRoutes,
   rebalanceRoutes,

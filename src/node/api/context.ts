@@ -4,6 +4,7 @@
  */
 import type { Author } from '../../base/author.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
+import type { WakeReport } from '../../core/power/stays-on.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'
@@ -25,7 +26,7 @@ import type { QuorumReport } from '../leader/quorum-report.ts'
 import type { MetricsHistory } from '../metrics/history-keeper.ts'
 import type { BootsOfNode } from '../boot/boots-call.ts'
 import type { BootRoutes } from '../boot/http.ts'
-import type { WakeRequest } from '../boot/wake.ts'
+import type { WakeFrom } from '../power/send-wake.ts'
 import type { RotationOutcome, RotationRequest } from '../enrol/rotate-ca.ts'
 import type { EnrolAnswer, EnrolRequest, RenewRequest } from '../enrol/messages.ts'
 import type { UserCertificateRequest } from '../enrol/users.ts'
@@ -115,11 +116,9 @@ export interface ApiContext {
   readonly saveSnapshot?: (signal: AbortSignal) => AsyncIterable<Uint8Array>
   /** The boots that this or another node has seen. Rejects with JGD_MACHINE_UNREACHABLE. */
   readonly readBoots: (machine: MachineId) => Promise<BootsOfNode>
-  /**
-   * Sends Wake-on-LAN packets from that machine, and resolves with the links on which it sent them: none if the
-   * sleeping machine is on another link. Rejects with JGD_MACHINE_UNREACHABLE.
-   */
-  readonly wakeFrom: (machine: MachineId, request: WakeRequest) => Promise<readonly string[]>
+  readonly wakeFrom: WakeFrom
+  /** Enables Wake-on-LAN on a machine. Rejects when the machine does not answer. */
+  readonly preparePowerOff: (machine: MachineId) => Promise<WakeReport>
   /** Lets the leader send a test to a receiver of alerts. Rejects with JGD_NOT_FOUND or JGD_NO_QUORUM. */
   readonly testReceiver: (name: string) => Promise<SendResult>
   /** Whether a secret of a project has this value. Only a voter can tell, so this may reject with JGD_UNREACHABLE. */

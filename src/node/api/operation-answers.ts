@@ -221,7 +221,7 @@ const releaseSchema = component(
 const upgradeMachineSchema = component('UpgradeMachine', 'A machine in an upgrade.', {
   ...machine,
   role: oneOf(['leader', 'voter', 'standby', 'worker']),
-  status: oneOf(['ready', 'lost']),
+  status: oneOf(['ready', 'off', 'lost']),
   version: string('The version that the machine runs now.'),
   isUpgraded: boolean('The machine runs the new release.'),
   isCurrent: boolean("It is this machine's turn."),

@@ -1,8 +1,10 @@
 /** Turns records into the rows of responses. A response holds only the fields that are named here. */
+import { statusOf } from '../../base/machine-status.ts'
 import { plainReasons } from '../../base/overlay.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
 import { type Capacity, noNeeds } from '../../base/resources.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
+import type { PowerRecord } from '../../core/records/power-schemas.ts'
 import type { Stored } from '../../core/records/record.ts'
 import { peerAddressOf } from '../../core/records/schemas.ts'
 import type {
@@ -64,14 +66,15 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
   for (const { value } of records.placements) {
     counts.set(value.machine, (counts.get(value.machine) ?? 0) + 1)
   }
-  return sortedMachines(records).map(({ id, name, address, status, metadata, conditions = [] }) => {
+  return sortedMachines(records).map((machine) => {
+    const { id, name, address, metadata, conditions = [] } = machine
     // The machines act on the report that the leader has accepted, which may differ from this machine's latest report.
     const encryption = records.overlaySubnets.get(id)?.encryption
     return {
       id,
       name,
       address,
-      status,
+      status: statusOf(machine),
       metadata,
       units: counts.get(id) ?? 0,
       conditions: conditions.map(conditionRow),
@@ -110,6 +113,7 @@ export function machineDetails(records: ClusterRecords, view: MemberView): Machi
       reserved: amounts(reserved.get(row.id) ?? noNeeds),
       drain: machine.drain ?? null,
       ...(remaining.get(row.id) ?? noRemainingUnits),
+      ...(machine.power && { power: powerRow(machine, machine.power) }),
       conditions: (machine.conditions ?? []).map((each) => ({
         ...conditionRow(each),
         message: each.message,
@@ -117,6 +121,15 @@ export function machineDetails(records: ClusterRecords, view: MemberView): Machi
     }
   })
 }
+
+export const powerRow = (
+  { status }: MachineRecord,
+  { state, cause, sinceMs }: PowerRecord,
+): NonNullable<MachineDetails['power']> => ({
+  state: state === 'off' && status === 'ready' ? 'shutting-down' : state,
+  cause,
+  sinceMs,
+})
 
 const amounts = ({ memoryBytes, nanoCpus }: Capacity): { memoryBytes: number; cpus: number } => ({
   memoryBytes,
@@ -327,7 +340,8 @@ function volumeText(records: ClusterRecords, unit: UnitRecord): string {
   const volume = volumeOf(records, unit)
   if (volume === undefined) return ''
   const machine = records.machines.get(volume.machine)
-  const status = machine?.status === 'ready' ? '' : `, which is ${machine?.status ?? 'gone'}`
+  const status =
+    machine?.status === 'ready' ? '' : `, which is ${machine ? statusOf(machine) : 'gone'}`
   return ` (its volume ${volume.name} is on ${machine?.name ?? volume.machine.slice(0, 8)}${status})`
 }
 

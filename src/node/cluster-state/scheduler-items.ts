@@ -77,13 +77,20 @@ export function toSchedulerMachine(
   record: MachineRecord,
   drainLeftMs: (deadline: DrainDeadline) => number,
 ): SchedulerMachine {
-  const { id, metadata, status, drain } = record
+  const { id, metadata, status, drain, power } = record
+  // An idle machine keeps a unit that has just arrived, and stays on. For an operator, the units move away.
+  const isEmptied = status === 'ready' && power?.cause === 'operator'
+  const drainForPower = isEmptied ? 'replacing' : 'none'
   return {
     id: machineId(id),
     metadata,
     status: status === 'ready' ? 'ready' : 'lost',
-    drain: drain === undefined ? 'none' : drainLeftMs('deadlineMs') <= 0 ? 'now' : 'replacing',
+    drain:
+      drain === undefined ? drainForPower : drainLeftMs('deadlineMs') <= 0 ? 'now' : 'replacing',
     ...(drainLeftMs('jobsDeadlineMs') <= 0 && { movesJobInstances: true }),
+    ...(power && {
+      power: status === 'ready' ? 'switchingOff' : power.state === 'waking' ? 'waking' : 'off',
+    }),
     capacity: capacityOf(record),
     // `Fencing=` came with the feature level of `failureKeys`.
     ...((record.featureLevel ?? firstFeatureLevel) < features.failureKeys

@@ -61,6 +61,12 @@ export interface LeaderControllersOptions {
   ) => void
   /** Starts the controller of `node/jobs`, which imports this folder. */
   readonly startJobs: (context: ControllerContext, leaderTerm: LeaderTerm) => void
+  /** Creates the controller of `node/power`, which imports this folder. Returns the function to call after each plan. */
+  readonly createPowerController: (
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+    placement: PlacementController,
+  ) => () => void
   readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
 }
 
@@ -152,7 +158,7 @@ export class LeaderControllers {
       liveness.msUntilFenced(machine, graceMs)
     const placement = new PlacementController(context, leaderTerm, msUntilFenced)
     this.#placement = placement
-    placement.start()
+    placement.start(this.#options.createPowerController(context, leaderTerm, placement))
     const voters = new VotersController({
       ...this.#options,
       leaderTerm,

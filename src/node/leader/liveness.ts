@@ -16,7 +16,7 @@ import {
 import { machines } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import { sleep } from '../../ports/clock.ts'
-import { putEvent } from '../cluster-state/events.ts'
+import { type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
 import type { RecordView } from '../cluster-state/record-view.ts'
 import {
@@ -351,32 +351,25 @@ export class LivenessController {
     const silentMs = Math.round(nowMs - (lastHeartbeatMs ?? leaderTerm.electedMs))
     this.#declaringLost.add(id)
     try {
-      const { name } = stored.value
+      const { power, ...machine } = stored.value
+      // Before its shutdown was recorded, a machine has no reason to fall silent.
+      const isOff = power?.state === 'off'
       const record = {
-        ...stored.value,
+        ...(isOff ? stored.value : machine),
         status: 'lost' as const,
         statusSinceMs: context.clock.wallMs(),
       }
       const answers = this.#probes.didRespond(id, lastHeartbeatMs)
-      const message =
-        `${name} (${id.slice(0, 8)}) is lost: no heartbeat for ${silentMs} ms` +
-        (answers === undefined
-          ? ''
-          : answers
-            ? agentHangsText
-            : ', and its operating system does not answer')
+      const event = isOff ? offEvent(machine) : lostEvent(machine, silentMs, answers)
       const written = await context.store.transact({
         compare: [unchanged(stored.key, stored)],
-        then: [
-          machines.put(record, id),
-          putEvent(context, { kind: 'machine.lost', severity: 'alarm', message, machine: id }),
-        ],
+        then: [machines.put(record, id), putEvent(context, { ...event, machine: id })],
         otherwise: [],
         term: leaderTerm.term,
       })
       // The record was changed first: the machine has just registered, or was removed.
       if (!written.succeeded) return
-      context.log.warn('machine lost', { machine: id, silentMs })
+      if (!isOff) context.log.warn('machine lost', { machine: id, silentMs })
       // Wait until the view shows the change. Until then, heartbeats would still be acknowledged.
       while ((this.#machines.revision ?? 0) < written.revision && !leaderTerm.signal.aborted) {
         await sleep(context.clock, 1, leaderTerm.signal)
@@ -384,6 +377,27 @@ export class LivenessController {
     } finally {
       this.#declaringLost.delete(id)
     }
+  }
+}
+
+const offEvent = ({ name }: MachineRecord): NewEvent => ({
+  kind: 'machine.off',
+  severity: 'info',
+  message: `${name} is off, and is woken when units wait for it`,
+})
+
+/** `answers`: whether the machine's kernel has answered a probe; undefined without a result. */
+function lostEvent(
+  { id, name }: MachineRecord,
+  silentMs: number,
+  answers: boolean | undefined,
+): NewEvent {
+  const probeText = answers ? agentHangsText : ', and its operating system does not answer'
+  const message = `${name} (${id.slice(0, 8)}) is lost: no heartbeat for ${silentMs} ms`
+  return {
+    kind: 'machine.lost',
+    severity: 'alarm',
+    message: answers === undefined ? message : message + probeText,
   }
 }
 

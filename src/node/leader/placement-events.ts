@@ -141,6 +141,7 @@ function causeOfMove(
 ): Pick<NewEvent, 'severity'> & { readonly cause: string } {
   if (from?.status === 'lost') return { severity: 'warning', cause: ', which is lost,' }
   if (from?.status !== 'ready') return { severity: 'info', cause: ', which leaves the cluster,' }
+  if (from.power !== undefined) return { severity: 'info', cause: ', which is being switched off,' }
   if (from.drain !== undefined) return { severity: 'info', cause: ', which is being drained,' }
   // The event that marked the placement as moving has the cause: a user's request, or a machine that starts nothing.
   return { severity: 'info', cause: '' }

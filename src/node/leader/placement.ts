@@ -108,6 +108,7 @@ export class PlacementController {
   #decisionsMax = decisionsMax
   /** Undefined before the first plan. */
   #unplaced: Plan['unplaced'] | undefined
+  #afterPlan: (() => void) | undefined
   #retryTimer: Timer | undefined
   #nextPlanTimer: Timer | undefined
   readonly #rateLimiter: ReplacementRateLimiter
@@ -156,7 +157,9 @@ export class PlacementController {
     return this.#unplaced?.size
   }
 
-  start(): void {
+  /** `afterPlan` is called after each plan, and so after each change of the records. */
+  start(afterPlan?: () => void): void {
+    this.#afterPlan = afterPlan
     // Prometheus sees the first failure as an increase only if the counter existed before.
     this.#context.metrics.count('jangada_placement_failures_total', {}, 0)
     this.#planTask.request()
@@ -178,6 +181,7 @@ export class PlacementController {
     try {
       await this.#planOnce()
       this.#isStuckReported = false
+      this.#afterPlan?.()
     } catch (error) {
       if (this.#leaderTerm.signal.aborted) return
       if (error instanceof RuleViolationError && this.#excludeFromPlanning(error)) {

@@ -1,4 +1,5 @@
 /** The machines as `core/upgrade` needs them. */
+import { statusOf } from '../../base/machine-status.ts'
 import {
   admissions,
   clusterSettings,
@@ -41,7 +42,9 @@ export function toUpgradeMachines(
     }),
   )
   const releases = new Map(upgraded.map(({ machine, sha256 }) => [machine, sha256]))
-  return machines.flatMap(({ id, name, status, conditions = [] }) => {
+  return machines.flatMap((machine) => {
+    const { id, name, conditions = [] } = machine
+    const status = statusOf(machine)
     if (status === 'left') return []
     const report = reportOf.get(id)
     const isUpgraded = upgrade !== undefined && releases.get(id) === upgrade.to.sha256
@@ -108,7 +111,10 @@ export async function readImageMachines(
 }
 
 /** Describes a volume of a unit on the machine. Some volumes have no record, for example `data-%H`. */
-async function findUnitVolume(store: RecordReader, machine: string): Promise<string | undefined> {
+export async function findUnitVolume(
+  store: RecordReader,
+  machine: string,
+): Promise<string | undefined> {
   for (const { value } of await listRecords(store, placements, 'local', { under: [machine] })) {
     const unit = await readLocalRecord(store, units, value.unit)
     if (unit === undefined) continue

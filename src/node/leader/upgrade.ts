@@ -92,7 +92,7 @@ export class UpgradeController {
     if (isOver || state === 'paused' || state === 'failed') return false
     const all = await this.#readMachines(upgrade.value)
     if (all === undefined) return true
-    if (await this.#cleanUp(upgrade, all)) return true
+    if ((await this.#cleanUp(upgrade, all)) || (await this.#recordOff(upgrade, all))) return true
     const step = nextUpgradeStep(upgrade.value, all)
     switch (step.kind) {
       case 'none':
@@ -177,17 +177,34 @@ export class UpgradeController {
       const stored = this.#views?.machines.get(machine.id)
       if (stored?.value.drain?.byUpgrade !== true) continue
       const isRebooting = machine.id === current && turn?.stage === 'reboot'
-      const isAbsent = machine.status === 'lost' && absent.includes(machine.id) && !isRebooting
+      const isAbsent = machine.status !== 'ready' && absent.includes(machine.id) && !isRebooting
       if (image !== undefined && !needsNoReboot(machine) && !isAbsent) continue
       await this.#transact(upgrade, upgrade.value, this.#imageSteps.undrain(stored))
       return true
     }
     if (image === undefined) return false
     const remaining = new Set(
-      all.flatMap((each) => (each.status === 'lost' || !needsNoReboot(each) ? [each.id] : [])),
+      all.flatMap((each) => (each.status !== 'ready' || !needsNoReboot(each) ? [each.id] : [])),
     )
     if (absent.every((id) => remaining.has(id))) return false
     await this.#write(upgrade, { absent: absent.filter((id) => remaining.has(id)) })
+    return true
+  }
+
+  /**
+   * A machine that was shutting down when the upgrade began must be upgraded when it is back. Resolves to true if it has
+   * written something.
+   */
+  async #recordOff(
+    upgrade: Stored<UpgradeRecord>,
+    all: readonly UpgradeMachine[],
+  ): Promise<boolean> {
+    const { state, absent } = upgrade.value
+    const missed = all.filter(
+      ({ id, status, isUpgraded }) => status === 'off' && !isUpgraded && !absent.includes(id),
+    )
+    if (state !== 'running' || missed.length === 0) return false
+    await this.#write(upgrade, { absent: [...absent, ...missed.map(({ id }) => id)] })
     return true
   }
 

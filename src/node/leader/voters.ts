@@ -163,7 +163,7 @@ export class VotersController {
       status,
       durable,
       sinceMs: this.#statusSinceMs(record),
-      eligible: this.#isEligible(record),
+      eligible: record.power === undefined && this.#isEligible(record),
       inBackoff: context.clock.monotonicMs() < (this.#backoffUntilMs.get(id) ?? 0),
       domain: failureDomain(record),
       preference: hasPreferences

@@ -3,6 +3,7 @@
  * from each run. So it loses and repeats no line when a connection breaks, or when the agent or the engine restarts.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { statusOf } from '../../base/machine-status.ts'
 import {
   isSameLine,
   LastLines,
@@ -278,11 +279,11 @@ export class LogSource {
     const { store, machineId } = this.#context
     const { id, name } = this.machine
     if (id === machineId) return undefined
-    const status = (await readLocalRecord(store, machines, id))?.value.status ?? 'left'
-    this.#status = status
-    return { ready: undefined, lost: `${name} is lost`, left: `${name} has left the cluster` }[
-      status
-    ]
+    const record = (await readLocalRecord(store, machines, id))?.value
+    this.#status = record?.status ?? 'left'
+    const status = record === undefined ? 'left' : statusOf(record)
+    if (status === 'ready') return undefined
+    return status === 'left' ? `${name} has left the cluster` : `${name} is ${status}`
   }
 
   #reasonOf(error: unknown): string {

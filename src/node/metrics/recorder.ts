@@ -1,5 +1,6 @@
 /** The leader keeps the latest report of each machine, and makes the finest frames of the history from them. */
 import { utf8 } from '../../base/bytes.ts'
+import { type MachineStatus, statusOf } from '../../base/machine-status.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
 import { clusterKey, type Frame, type RowKey, RowsBuilder } from '../../core/metrics/frame.ts'
 import {
@@ -53,7 +54,7 @@ export interface RecorderOptions {
 
 /** The facts about the cluster that no machine reports. */
 export interface ClusterFacts {
-  readonly machines: readonly Pick<MachineRecord, 'id' | 'status'>[]
+  readonly machines: readonly Pick<MachineRecord, 'id' | 'status' | 'power'>[]
   /** Undefined before the leader's first plan. */
   readonly unplacedUnits: number | undefined
   readonly storeUsedBytes: number
@@ -139,8 +140,8 @@ export class Recorder {
     const { revision } = this.#options.store()
     const last = this.#last
     this.#last = { revision, atMs: nowMs }
-    const machines = (status: MachineRecord['status']): number =>
-      facts.machines.filter((machine) => machine.status === status).length
+    const machines = (status: MachineStatus): number =>
+      facts.machines.filter((machine) => statusOf(machine) === status).length
     const units = (state: keyof UnitCounts): number =>
       reports.reduce((sum, { unitCounts }) => sum + unitCounts[state], 0)
     const values: Partial<Record<ClusterSeries, number | null>> = {

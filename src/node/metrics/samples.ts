@@ -1,5 +1,6 @@
 /** The metrics that are read for each scrape. Their series end with the container, the member or the leader's term. */
 import { noMember } from '../../base/ids.ts'
+import { statusOf } from '../../base/machine-status.ts'
 import { quotaAlarm } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { MetricLabels, MetricName, Sample } from '../../ports/metrics.ts'
@@ -101,8 +102,8 @@ export const leaderSamples = (
   machines: readonly MachineRecord[],
   unplacedUnits: number | undefined,
 ): Sample[] => [
-  ...(['ready', 'lost'] as const).flatMap((status) => {
-    const count = machines.filter((machine) => machine.status === status).length
+  ...(['ready', 'off', 'lost'] as const).flatMap((status) => {
+    const count = machines.filter((machine) => statusOf(machine) === status).length
     return samplesOf({ jangada_cluster_machines: count }, { status })
   }),
   ...samplesOf({ jangada_placement_unplaced_units: unplacedUnits }),

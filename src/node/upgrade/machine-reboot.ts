@@ -8,6 +8,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { RunningSystem } from '../../ports/running-system.ts'
 import type { Agent } from '../agent/agent.ts'
+import { stopUnitsAndShutDown } from '../agent/shut-down.ts'
 import type { CallMethods } from '../wire/calls.ts'
 import { failureText } from './failure-text.ts'
 import {
@@ -19,11 +20,6 @@ import {
 
 /** The polling interval while this machine is still copying the image. */
 const imageRetryMs = 1000
-const stopCheckMs = 100
-/** Shorter than `rebootMsMax`, so that the machine does not reboot after the leader has given up. */
-const stopMsMax = 10 * 60_000
-/** The time in which the shutdown must stop this node. After it, the units start again. */
-const shutdownMsMax = 5 * 60_000
 
 export interface MachineRebootOptions {
   readonly system: RunningSystem
@@ -99,7 +95,7 @@ export class MachineReboot {
   }
 
   async #reboot(work: Work): Promise<void> {
-    const { system, clock, log, signal } = this.#options
+    const { system, log } = this.#options
     const agent = this.#options.agent()
     // The node is still starting. The leader will repeat its request.
     if (agent === undefined) return
@@ -108,30 +104,11 @@ export class MachineReboot {
       rootImage: work.rootImage,
     })
     try {
-      // With live-restore, the engine leaves its containers running, and the shutdown would kill them.
-      agent.stopUnits()
-      await this.#waitUntilStopped(agent)
-      if (signal.aborted) return
-      await system.reboot()
-      await sleep(clock, shutdownMsMax, signal)
-      if (!signal.aborted) throw new Error('the machine does not shut down')
+      await stopUnitsAndShutDown(this.#options, agent, () => system.reboot())
     } catch (error) {
       this.#fail(work, 'cannot reboot', error)
-      agent.startUnits()
     } finally {
       this.#isRebooting = false
-    }
-  }
-
-  async #waitUntilStopped(agent: Pick<Agent, 'busyUnits'>): Promise<void> {
-    const { clock, signal } = this.#options
-    const endMs = clock.monotonicMs() + stopMsMax
-    while (!signal.aborted) {
-      const [unit] = agent.busyUnits()
-      if (unit === undefined) return
-      if (clock.monotonicMs() >= endMs)
-        throw new Error(`${unit} has not stopped after ${stopMsMax / 60_000} minutes`)
-      await sleep(clock, stopCheckMs, signal)
     }
   }
 

@@ -29,6 +29,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
   ],
   'Run the cluster': [
     page('boot', 'Blank machines', 'Boot machines over the network'),
+    page('power', 'Power', 'Switch machines off, and wake them when units wait'),
     page('security', 'Security', 'Tokens, users and certificates'),
     page('operations', 'Operations', 'Operate a cluster; all error codes'),
   ],

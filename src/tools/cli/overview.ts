@@ -20,7 +20,7 @@ Manage machines
   drain, undrain, leave     Move all units off a machine, for a time or for good
   rebalance                 Move units that fit better on another machine
   connect, accept-hardware  Reconnect a machine with a new address or hardware
-  boots, power              Follow machines that boot, and switch machines on
+  boots, power              Follow machines that boot; switch them on and off
 
 Set up a cluster
   init, up                  Create a cluster and run its node

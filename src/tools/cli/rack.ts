@@ -149,6 +149,16 @@ const defineHostCommand = (
     },
   })
 
+const wakeOnLan = defineCommand({
+  command: 'wake-on-lan',
+  describe: 'Switch hosts on when their magic packets pass the switch',
+  builder: (yargs) => yargs.options(rackOptions),
+  handler: async (args) => {
+    const { commands, context } = await args.environment.rack()
+    args.setExitCode(await commands.wakeOnLan(context, rackOf(args)))
+  },
+})
+
 const heal = defineCommand({
   command: 'heal [host]',
   describe: 'End the network faults of a host, or of all hosts',
@@ -215,6 +225,7 @@ export const rack = defineGroup('rack', 'Run a test cluster on this computer', [
   ),
   defineHostCommand('power-off', 'Cut the power of a host', 'powerOff'),
   defineHostCommand('power-on', 'Switch a host on', 'powerOn'),
+  wakeOnLan,
   defineHostCommand('cut', 'Disconnect a host from the network', 'cut'),
   heal,
   defineHostCommand('freeze', 'Pause all processes of a host', 'freeze'),

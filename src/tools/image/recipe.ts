@@ -19,6 +19,8 @@ export const rootPackages = [
   'conntrack',
   // `wg` configures the encryption of the overlay network.
   'wireguard-tools',
+  // `ethtool` enables Wake-on-LAN before the machine is switched off.
+  'ethtool',
   'ca-certificates',
   'kmod',
   'docker.io',

@@ -21,6 +21,7 @@ import { defaultRackName } from './names.ts'
 import { isAlive } from './processes.ts'
 import type { RackStatus } from './status.ts'
 import type { RackDependencies } from './until.ts'
+import { listenForWakeOnLan } from './wake-on-lan.ts'
 
 export interface RackCommandContext {
   readonly deps: RackDependencies
@@ -236,6 +237,22 @@ export async function dashboard(
   } finally {
     removeHandlers()
     for (const server of servers) server.close()
+  }
+}
+
+/** Runs until the user interrupts it, or the rack is removed. */
+export async function wakeOnLan(context: RackCommandContext, args: RackLocation): Promise<number> {
+  const rack = await openRack(context.deps, args)
+  const stop = await listenForWakeOnLan(rack, (machine) => context.print(`${machine} was woken`))
+  const removeHandlers = onInterrupt(rack.clock, async () => stop())
+  try {
+    context.print('the machines of the rack react to Wake-on-LAN until you press Ctrl-C')
+    while (await isAlive(rack.spec.switch)) await sleep(rack.clock, 1000)
+    context.print('the rack was removed')
+    return 0
+  } finally {
+    removeHandlers()
+    stop()
   }
 }
 

@@ -117,6 +117,7 @@ for dir in /lib/systemd/system-generators /lib/systemd/system-shutdown /usr/loca
   if [ -d $dir ]; then mount -t tmpfs -o ro tmpfs $dir; fi
 done
 cp -r --no-preserve=mode --remove-destination files/. /
+chmod 755 /usr/local/sbin/ethtool
 if [ -L binary ]; then
   rm -f /usr/local/bin/jangada
   : >/usr/local/bin/jangada

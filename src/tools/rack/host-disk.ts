@@ -9,6 +9,7 @@
  * | `etc-systemd`, `etc-docker` | `/etc/systemd`, `/etc/docker` |
  * | `docker`, `containerd`, `jangada` | in `/var/lib` |
  * | `journal` | `/var/log/journal` |
+ * | `wake-on-lan` | the setting that `ethtool` shows for `eth0` |
  * | the targets of the links in `shared` | at the same paths, without an overlay |
  * | the target of the link `binary` | `/usr/local/bin/jangada` |
  */
@@ -49,6 +50,7 @@ export async function prepareDisk(rack: RackSpec, host: HostSpec): Promise<void>
       'etc-systemd/journald.conf': journalSettings,
     }),
   ])
+  await writeFile(rackPaths(rack.stateDir).wakeOnLan(host.name), 'd\n')
   await symlink(await realpath(rack.stateDir), at('shared/state'))
   if (canShare(process.cwd())) await symlink(process.cwd(), at('shared/work'))
   if (rack.binary !== undefined) await symlink(await realpath(rack.binary), at('binary'))
@@ -94,12 +96,23 @@ function systemFiles(rack: RackSpec, host: HostSpec): Files {
     'etc/containerd/config.toml':
       'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n[debug]\nlevel = "warn"\n',
     'etc/modprobe.d/rack.conf': systemdModules.map((name) => `blacklist ${name}\n`).join(''),
+    'usr/local/sbin/ethtool': ethtoolScript(rackPaths(rack.stateDir).wakeOnLan(host.name)),
     // These settings of the computer do not apply to a host.
     'etc/fstab': '',
     'etc/default/docker': '',
     'etc/default/jangada': '',
   }
 }
+
+/** A virtual cable has no Wake-on-LAN. This script keeps the setting in `file`, where `wake-on-lan.ts` reads it. */
+const ethtoolScript = (file: string): string => `#!/bin/sh
+file='${file.replaceAll("'", `'\\''`)}'
+case "$*" in
+eth0) printf 'Settings for eth0:\\n\\tSupports Wake-on: g\\n\\tWake-on: %s\\n' "$(cat "$file")" ;;
+'-s eth0 wol '[gd]) echo "$4" >"$file" ;;
+*) exec /usr/sbin/ethtool "$@" ;;
+esac
+`
 
 const daemonSettings = (host: HostSpec, extraSettings: string): string =>
   JSON.stringify({

@@ -68,6 +68,7 @@ export function rackPaths(stateDir: string) {
     images: path.join(stateDir, 'images'),
     switch: path.join(stateDir, 'switch'),
     host: (name: string) => path.join(stateDir, 'hosts', name),
+    wakeOnLan: (name: string) => path.join(stateDir, 'hosts', name, 'wake-on-lan'),
     blank: (name: string) => path.join(stateDir, 'blanks', name),
   }
 }

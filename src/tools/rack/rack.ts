@@ -122,6 +122,10 @@ export class Rack {
     await startBlank(this.#deps, this.#layout, this.spec, machine)
   }
 
+  async isOn(name: string): Promise<boolean> {
+    return (await this.#findInit(this.machine(name))) !== undefined
+  }
+
   async powerOn(name: string): Promise<void> {
     if (this.machine(name).kind === 'blank') await this.blankUp(name)
     else await this.hostUp(name)

@@ -53,6 +53,16 @@ t.test(
   },
 )
 
+t.test('a machine that is off raises no alert', async (t) => {
+  const conditions = [{ type: 'DiskPressure', status: true, reason: '', message: '', sinceMs: 1 }]
+  const lost = machine({ status: 'lost', conditions, certificateExpiresMs: wallMs })
+  const off = { ...lost, power: { state: 'off', cause: 'idle', sinceMs: 1 } } as const
+  for (const rule of [machineLost, diskFillingUp, certificateExpiring]) {
+    const counts = [lost, off].map((each) => problemsOf(rule, { machines: [each] }).length)
+    t.same(counts, [1, 0], rule.name)
+  }
+})
+
 t.test('the quorum is at risk only when a silent voter leaves no reserve', async (t) => {
   const isAtRisk = (count: number, silent: number): boolean => {
     const voters = Array.from({ length: count }, (_, at) => ({

@@ -127,6 +127,7 @@ t.test('a worker registers itself, and cannot give itself another role', (t) => 
     'without a label set by an operator': { overrides: {} },
     'with another value for a label set by an operator': { metadata: { disk: 'ssd', zone: 'b' } },
     drained: { drain: { sinceMs: 1 } },
+    'switched off, to silence the alert': { power: { state: 'off', cause: 'idle', sinceMs: 1 } },
     'marked as left': { status: 'left' },
     'with an invented condition': {
       conditions: [{ type: 'X', status: true, reason: '', message: '', sinceMs: 1 }],

@@ -42,6 +42,11 @@ t.test('the machine whose turn it is comes before all others, whatever its statu
   t.match(step, { kind: 'upgrade', machine: { name: 'n5' } })
 })
 
+t.test('the upgrade does not wait for a machine that is off', async (t) => {
+  const machines = [{ ...leader, isUpgraded: true }, machine('n7', { status: 'off' })]
+  t.same(nextUpgradeStep(running, machines), { kind: 'finish' })
+})
+
 t.test('the upgrade waits while any machine is unhealthy', async (t) => {
   const step = (machines: readonly UpgradeMachine[]) => nextUpgradeStep(running, machines)
   t.match(step(changed(last, { status: 'lost' })), { kind: 'wait', why: 'n10 is lost' })

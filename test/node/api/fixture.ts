@@ -154,6 +154,7 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
       lastRounds: async () => [],
       readUrl: async () => ({ kind: 'number', value: 0 }),
     },
+    preparePowerOff: async () => ({ subnets: [], problem: '' }),
     testReceiver: async () => ({ kind: 'accepted' }),
     ...changes,
   }

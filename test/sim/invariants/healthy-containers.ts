@@ -24,7 +24,7 @@ export function healthyContainers({ records, machines }: SimulatedCluster): Inva
       gaps.update()
       const owner = readLabels(container.labels)
       if (owner === undefined) return
-      // An upgrade is about to reboot the machine.
+      // The machine is about to reboot for an upgrade, or to be switched off.
       if (machine.process?.agent?.keepsUnitsStopped === true) return
       const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container.id)
       if (owner.fenceGraceMs !== undefined && isFenced) return

@@ -6,6 +6,7 @@
 import * as Type from 'typebox'
 import { assertNever, assertPresent } from '../../../base/assert.ts'
 import { macPattern } from '../../../base/ids.ts'
+import { statusOf } from '../../../base/machine-status.ts'
 import type { AdmissionRecord, MachineRecord } from '../../records/schemas.ts'
 import type { DhcpClient } from '../dhcp/client.ts'
 import type { BootStep } from './step.ts'
@@ -344,7 +345,7 @@ function admissionStage(admission: AdmissionRecord): readonly BootStage[] {
 }
 
 function memberStage(machine: MachineRecord | undefined): readonly BootStage[] {
-  if (machine === undefined || machine.status === 'left') return []
+  if (machine === undefined || ['left', 'off'].includes(statusOf(machine))) return []
   const { status, statusSinceMs, conditions = [] } = machine
   const isEngineDown = conditions.some(({ type }) => type === 'EngineReady')
   const state = status === 'lost' ? 'failed' : isEngineDown ? 'running' : 'done'

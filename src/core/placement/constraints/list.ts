@@ -22,6 +22,7 @@ import { machineLost } from './machine-lost.ts'
 import { machineMetadata } from './machine-metadata.ts'
 import { machineOf } from './machine-of.ts'
 import { maxPerMachine } from './max-per-machine.ts'
+import { power } from './power.ts'
 import { readonlyFilesystem } from './readonly-filesystem.ts'
 import { replaces } from './replaces.ts'
 import { systemd } from './systemd.ts'
@@ -51,6 +52,7 @@ const constraints = {
   exclusions,
   systemd,
   crashLoop,
+  power,
   drain,
   engineReady,
   readonlyFilesystem,

@@ -5,10 +5,10 @@ import {
   matchesQuery,
   newestEntries,
 } from '../../audit/audit-entry.ts'
+import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { type AuditAnswer, auditAnswerSchema } from '../operation-answers.ts'
 import type { ApiContext } from '../context.ts'
-import { askMachines } from '../machines/ask-machines.ts'
 import { type Route, route } from '../route.ts'
 import * as Type from 'typebox'
 import { fieldsOf } from '../fields.ts'

@@ -2,9 +2,9 @@
  * When tokens and users were last seen. The times are not stored in records, because a read must not cause a write:
  * each machine keeps the times of the requests that it answered.
  */
+import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'
-import { askMachines } from '../machines/ask-machines.ts'
 
 export interface LastUses {
   /** `id`: the id of a token, or the name of a user. Null if none of the responding machines has seen a use. */

@@ -93,6 +93,7 @@ async function decide(
   const conflict = findSettingsConflict(value)
   if (conflict !== undefined) throw badRequest(conflict)
   if (value.etcd !== undefined) await readAndRequireFeature(context.store, 'etcd')
+  if (value.powerOffIdleSeconds !== undefined) await readAndRequireFeature(context.store, 'power')
   const compare = [unchanged(stored.key, stored)]
   if (changeTexts.length === 0) return { value: stored.value, compare, then: [] }
   const events = changeTexts.map((message) =>

@@ -21,7 +21,9 @@ export function stateTextOf(row: UnitRow): string {
   return subStateText(row).replaceAll(',', ', ')
 }
 
-export function machineHealthOf({ status, drain, conditions = [] }: MachineRecord): Health {
+export function machineHealthOf(machine: MachineRecord): Health {
+  const { status, drain, power, conditions = [] } = machine
+  if (power !== undefined) return 'off'
   if (status !== 'ready') return 'bad'
   if (conditions.length > 0) return 'waiting'
   return drain === undefined ? 'good' : 'off'

@@ -123,7 +123,7 @@ export interface MachineLink {
 
 export interface MachineSlot extends MachineLink {
   readonly health: Health
-  /** `ready`, `lost`, `draining`, or the conditions. */
+  /** `ready`, `lost`, `draining`, `switching off`, `off`, `waking`, or the conditions. */
   readonly state: string
   readonly role: 'leader' | 'voter' | 'standby' | 'worker'
   /** In percent of the machine; null without a recent sample. */

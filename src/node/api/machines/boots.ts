@@ -17,12 +17,12 @@ import type { AdmissionRecord, MachineRecord } from '../../../core/records/schem
 import { isWaiting } from '../../../core/trust/admission.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { BootsOfNode } from '../../boot/boots-call.ts'
+import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { slicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type BootRow, type BootsAnswer, bootsAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
-import { askMachines } from './ask-machines.ts'
 import { findByIdOrName } from './find-machine.ts'
 
 /** How long a result is cached, so that many status readers cause only one request to each boot node. */

@@ -2,6 +2,7 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { type ImageManifest, isImageName, isSha256 } from '../../../base/image-manifest.ts'
+import { statusOf } from '../../../base/machine-status.ts'
 import { bytesOfImage } from '../../../core/netboot/boot-files.ts'
 import { bootFiles, machines, profiles, systemImages } from '../../../core/records/keyspace.ts'
 import type { BootFilesRecord, MachineRecord } from '../../../core/records/schemas.ts'
@@ -108,7 +109,7 @@ function nodeRow(
   const machine = known.get(node.machine)
   const bytes = bytesOfImage(manifest, node)
   if (machine === undefined || (bytes === 0 && node.binary === undefined)) return undefined
-  return { id: machine.id, name: machine.name, status: machine.status, bytes }
+  return { id: machine.id, name: machine.name, status: statusOf(machine), bytes }
 }
 
 const deleteImage = ({ store }: ApiContext, name: string): Promise<{ name: string }> =>

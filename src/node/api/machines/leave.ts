@@ -76,7 +76,7 @@ async function decideLeave(
   await requireMayLeave(context, records, machine, rows, { force })
   if (!force) requireDrained(records, machine)
   const stored = await readRecord(context.store, machines, machine.id)
-  const { drain: _, ...rest } = machine
+  const { drain: _drain, power: _power, ...rest } = machine
   const record: MachineRecord = {
     ...rest,
     status: 'left',
@@ -139,7 +139,8 @@ async function requireMayLeave(
     )
   }
   if (force) return
-  if (status === 'lost') throw mayStillRunError(name)
+  // A machine that the cluster has switched off has stopped its units.
+  if (status === 'lost' && machine.power?.bootId === undefined) throw mayStillRunError(name)
   if (isVoter)
     requireReplacement(records, machine, voters.length, await readPreferences(context.store))
 }

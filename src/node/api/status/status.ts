@@ -5,6 +5,7 @@
  */
 import { isJangadaError } from '../../../base/errors.ts'
 import { revision } from '../../../base/ids.ts'
+import { statusOf } from '../../../base/machine-status.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { readEvents } from '../../cluster-state/events.ts'
 import type { MemberView } from '../../replica/store-access.ts'
@@ -130,8 +131,8 @@ export function countRows(
   { members, machines: all }: ClusterRecords,
   rows: readonly UnitRow[],
 ): StatusCounts['counts'] {
-  const machines = { ready: 0, lost: 0, left: 0 }
-  for (const { status } of all.values()) machines[status] += 1
+  const machines = { ready: 0, off: 0, lost: 0, left: 0 }
+  for (const machine of all.values()) machines[statusOf(machine)] += 1
   const units: Record<string, number> = {}
   for (const { active } of rows) units[active] = (units[active] ?? 0) + 1
   return { members: members.length, machines, units }

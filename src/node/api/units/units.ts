@@ -1,5 +1,6 @@
 /** Reads units: the lists, a single unit, and why it is or is not on a machine. */
 import { JangadaError } from '../../../base/errors.ts'
+import { statusOf } from '../../../base/machine-status.ts'
 import { hadMassLoss } from '../../../core/liveness/mass-loss.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord, PlacementRecord, UnitRecord } from '../../../core/records/schemas.ts'
@@ -254,13 +255,15 @@ function describeReplacementDelay(
   const isLost = ({ value }: Stored<PlacementRecord>): boolean =>
     machines.get(value.machine)?.status === 'lost'
   if (unitPlacements.length === 0 || !unitPlacements.every(isLost)) return ''
-  const machinesNotLeft = [...machines.values()].filter(({ status }) => status !== 'left')
-  const lost = machinesNotLeft.filter(({ status }) => status === 'lost')
+  const counted = [...machines.values()].filter((each) =>
+    ['ready', 'lost'].includes(statusOf(each)),
+  )
+  const lost = counted.filter(({ status }) => status === 'lost')
   const lostAtMs = lost.map(({ statusSinceMs }) => statusSinceMs)
-  if (!hadMassLoss(lostAtMs, machinesNotLeft.length)) return ''
+  if (!hadMassLoss(lostAtMs, counted.length)) return ''
   const perSecond = settings?.replacementsPerSecond ?? defaults.replacementsPerSecond
   return (
-    `; replacements are rate-limited: ${lost.length} of ${machinesNotLeft.length} machines were lost at the same time, and their units ` +
+    `; replacements are rate-limited: ${lost.length} of ${counted.length} machines were lost at the same time, and their units ` +
     `start elsewhere at ${perSecond} a second, higher priorities first`
   )
 }

@@ -1,11 +1,12 @@
 /** The resources that units use now, as their machines report them. */
+import { statusOf } from '../../../base/machine-status.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import { noNeeds } from '../../../base/resources.ts'
 import type { UnitUsage } from '../../agent/usage.ts'
+import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
-import { askMachines } from '../machines/ask-machines.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { type UsageAnswer, usageAnswerSchema, type UsageRow } from '../operation-answers.ts'
 import { type Rights, rightsOf, visibleTo } from '../rights.ts'
@@ -48,7 +49,7 @@ async function readUsage(
       ? [...records.machines.values()].filter(({ status }) => status === 'ready')
       : [findMachine(records, requestedMachine)]
   const answers = await askMachines(context, targets, context.unitUsage)
-  const lost = [...records.machines.values()].filter(({ status }) => status === 'lost')
+  const lost = [...records.machines.values()].filter((machine) => statusOf(machine) === 'lost')
   return {
     revision: records.revision,
     stale: stalenessOf(view),

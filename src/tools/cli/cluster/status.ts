@@ -73,6 +73,8 @@ function clusterLines(report: Report, nowMs: number): string[] {
   const { node, leader, members, machines, units, events } = report
   const voters = members.filter(({ role }) => role === 'voter')
   const ready = machines.filter((machine) => machine.status === 'ready')
+  const off = machines.filter((machine) => machine.status === 'off')
+  const offText = off.length === 0 ? '' : `, ${off.length} off`
   const launched = units.filter(({ desired }) => desired === 'launched')
   const running = launched.filter(({ active }) => active === 'active')
   // With Restart=no or on-failure, a unit may end normally. That is not a problem.
@@ -85,7 +87,7 @@ function clusterLines(report: Report, nowMs: number): string[] {
     ['node', `${node.name} (${node.role}), version ${node.version}`],
     ['leader', leader === null ? 'unknown' : `${leader.name ?? leader.memberId}`],
     ['voters', `${voters.map(({ name }) => name).join(', ')} (${quorum}, term ${report.term})`],
-    ['machines', `${ready.length} of ${machines.length} ready`],
+    ['machines', `${ready.length} of ${machines.length} ready${offText}`],
     ['units', `${running.length} of ${launched.length} running${endedText}`],
     ...(encryption === undefined ? [] : [['overlay', encryption]]),
     ['store', storeText(report)],

@@ -2,8 +2,8 @@
 
 export type RolePreference = 'auto' | 'voter' | 'worker'
 
-/** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
-export type MachineStatus = 'ready' | 'lost' | 'left'
+/** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
+export type MachineStatus = 'ready' | 'off' | 'lost' | 'left'
 
 /** How a value is written in JSON: as text, or as standard base64 of its bytes. */
 export type KvEncoding = 'utf8' | 'base64'
@@ -881,7 +881,7 @@ export interface ImageNodeRow {
   id: string
   /** The name of the machine. */
   name: string
-  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** How many bytes of the image the machine has. */
   bytes: number
@@ -896,7 +896,7 @@ export interface ImagePlanAnswer {
     /** The name of the machine. */
     name: string
     role: 'leader' | 'voter' | 'standby' | 'worker'
-    status: 'ready' | 'lost'
+    status: 'ready' | 'off' | 'lost'
     /** The version that the machine runs now. */
     version: string
     /** The machine runs the new release. */
@@ -1402,7 +1402,7 @@ export interface LeaveAnswer {
   id: string
   /** The name of the machine. */
   name: string
-  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The number of units that are still placed there or known to its engine. */
   units: number
@@ -1524,7 +1524,7 @@ export interface MachineDetails {
   name: string
   /** The IPv4 address of the machine. */
   address: string
-  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The labels of the machine. */
   metadata: Record<string, string>
@@ -1569,6 +1569,8 @@ export interface MachineDetails {
   reserved: Amounts
   /** Null if the machine is not draining. */
   drain: Drain | null
+  /** The machine is off on purpose, or on its way on or off. */
+  power?: Power
   /** The number of its units that may run elsewhere: all but global units. */
   unitsToMove: number
   /** How many of `unitsToMove` are instances of jobs, which finish first. */
@@ -1654,7 +1656,7 @@ export interface MachineRow {
   name: string
   /** The IPv4 address of the machine. */
   address: string
-  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The labels of the machine. */
   metadata: Record<string, string>
@@ -1689,7 +1691,7 @@ export interface MemberDetails {
   role: 'voter' | 'learner'
   /** The member is the leader. */
   isLeader: boolean
-  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The role that an operator prefers; `auto` leaves the choice to the cluster. */
   preference: RolePreference
@@ -2006,6 +2008,31 @@ export interface PlanUnitsRequest {
     file?: string
   }[]
   replace?: boolean
+}
+
+/** The machine is off on purpose, or on its way on or off. */
+export interface Power {
+  /** `draining`: the machine shuts down when its units have moved. */
+  state: 'draining' | 'shutting-down' | 'off' | 'waking'
+  /** Why the machine is or was switched off. */
+  cause: 'operator' | 'idle'
+  /** When the machine entered the state; for `off`, when its shutdown began. In Unix milliseconds. */
+  sinceMs: number
+}
+
+/** A machine that is switched off. */
+export interface PowerOffAnswer {
+  /** The id of the machine: 32 hex digits. */
+  machine: string
+  /** The name of the machine. */
+  name: string
+  /** The machine is off on purpose, or on its way on or off. */
+  power: Power
+}
+
+export interface PowerOffMachineRequest {
+  /** Switch the machine off even if it may not wake again, others need it to boot or wake, or its volumes are only in memory. */
+  force?: boolean
 }
 
 /** The result of Wake-on-LAN. */
@@ -2693,6 +2720,7 @@ export interface StatusCounts {
     members: number
     machines: {
       ready: number
+      off: number
       lost: number
       left: number
     }
@@ -3054,7 +3082,7 @@ export interface UpgradeMachine {
   /** The name of the machine. */
   name: string
   role: 'leader' | 'voter' | 'standby' | 'worker'
-  status: 'ready' | 'lost'
+  status: 'ready' | 'off' | 'lost'
   /** The version that the machine runs now. */
   version: string
   /** The machine runs the new release. */
@@ -3177,7 +3205,7 @@ export interface VolumeRow {
   machine: string
   /** The name of the machine. */
   machineName: string | null
-  /** `lost`: the machine sends no heartbeats. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The volume driver of the engine. */
   driver: string
@@ -3488,11 +3516,20 @@ export abstract class Operations {
     return this.requestJson({ method: 'GET', path: `/v1/boots`, query })
   }
 
-  /** Switches a machine on by Wake-on-LAN, from a node on its link. */
+  /** Switches a machine on by Wake-on-LAN, from a node on its link, or cancels its power-off. */
   powerOnMachine(id: string): Promise<PowerOnAnswer> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/machines/${encodeURIComponent(id)}/power-on`,
+    })
+  }
+
+  /** Moves the units of a machine and switches it off, or declares a lost machine off. */
+  powerOffMachine(id: string, body?: Loose<PowerOffMachineRequest>): Promise<PowerOffAnswer> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/machines/${encodeURIComponent(id)}/power-off`,
+      body,
     })
   }
 

@@ -9,7 +9,7 @@ import type { NodeClient } from '../node-client.ts'
 
 const pollMs = 500
 /** When no unit has left the machine within this time, the command prints why the remaining units stay. */
-const stuckMs = 10_000
+export const stuckMs = 10_000
 /** Limits on the number of units that are examined, and on the number of reasons that are printed. */
 const requestsMax = 20
 const reasonsMax = 5
@@ -114,7 +114,7 @@ function progressText({ unitsToMove, jobInstances, drain, status }: MachineDetai
 }
 
 /** Lists the units that remain on a draining machine, each with the reason why it stays. */
-async function remainingUnits(node: NodeClient, id: string): Promise<string[]> {
+export async function remainingUnits(node: NodeClient, id: string): Promise<string[]> {
   const { units } = await node.listUnits()
   const lines: string[] = []
   for (const row of units.filter(({ machine }) => machine === id).slice(0, requestsMax)) {

@@ -18,10 +18,7 @@ const columns: readonly Column<MachineDetails>[] = [
   { name: 'name', cell: ({ name }) => name },
   {
     name: 'status',
-    cell: ({ status, drain, conditions }) =>
-      [status, ...(drain === null ? [] : ['draining']), ...conditions.map(conditionText)].join(
-        ', ',
-      ),
+    cell: statusText,
     colour: statusColour,
   },
   { name: 'role', isExtra: true, cell: ({ role }) => role },
@@ -60,8 +57,19 @@ const pendingColumns = (nowMs: number): readonly Column<PendingMachine>[] => [
   },
 ]
 
+function statusText({ status, drain, power, conditions }: MachineDetails): string {
+  const powerText = status === 'off' ? 'waking' : 'switching off'
+  return [
+    status,
+    ...(power === undefined || power.state === 'off' ? [] : [powerText]),
+    ...(drain === null ? [] : ['draining']),
+    ...conditions.map(conditionText),
+  ].join(', ')
+}
+
 function statusColour({ status, drain, conditions }: MachineDetails): Colour | undefined {
   if (status === 'lost') return 'red'
+  if (status === 'off') return undefined
   return status === 'ready' && drain === null && conditions.length === 0 ? undefined : 'yellow'
 }
 

@@ -6,6 +6,7 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
 import { printJson } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
+import { off } from './power-off.ts'
 
 const pollMs = 1000
 /** Servers need minutes for their self-test before they send the first packet. */
@@ -34,7 +35,7 @@ const on = defineCommand({
       ])
       .epilogue(
         'A node on the link of the machine sends the packet. Wake-on-LAN must be enabled in the firmware of the ' +
-          'machine. The exit code is 1 if the machine does not boot in time.',
+          'machine. A power-off that still waits for units is cancelled. The exit code is 1 if the machine does not boot in time.',
       ),
   handler: async (args) => {
     const { environment, machine, block, json, setExitCode } = args
@@ -100,4 +101,4 @@ async function hasBegunToBoot(
   )
 }
 
-export const power = defineGroup('power', 'Switch machines on', [on])
+export const power = defineGroup('power', 'Switch machines on and off', [on, off])

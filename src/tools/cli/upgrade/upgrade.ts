@@ -29,7 +29,7 @@ function describeState(
   if (isUpgraded) return 'upgraded'
   if (skipReason !== undefined) return `not rebooted: ${skipReason}`
   if (isCurrent) return upgrade?.state === 'failed' ? 'failed' : 'upgrading'
-  return status === 'lost' ? 'lost; upgraded when it comes back' : 'waiting'
+  return status === 'ready' ? 'waiting' : `${status}; upgraded when it comes back`
 }
 
 const followOptions = {
@@ -158,12 +158,14 @@ async function showBinaryPlan(
   }
   const columns = columnsFor({ upgrade: null, machines }).filter(({ name }) => name !== 'state')
   printTable(args, columns, machines)
-  const lost = machines.filter(({ status }) => status === 'lost')
   environment.printLines([
     `${countText(machines.length, 'machine')} would change to ${version}, one after the other, in this order`,
-    ...(lost.length === 0
-      ? []
-      : [`lost, and upgraded when they come back: ${lost.map(({ name }) => name).join(', ')}`]),
+    ...(['lost', 'off'] as const).flatMap((absent) => {
+      const names = machines.flatMap(({ name, status }) => (status === absent ? [name] : []))
+      return names.length === 0
+        ? []
+        : [`${absent}, and upgraded when they come back: ${names.join(', ')}`]
+    }),
     'next: the same command with --yes',
   ])
 }
@@ -176,7 +178,7 @@ const namedUnitsMax = 3
 function describePlan({ isUpgraded, skipReason, status, unmovableUnits }: PlanRow): string {
   if (isUpgraded) return 'runs this image already'
   if (skipReason !== undefined) return `not rebooted: ${skipReason}`
-  if (status === 'lost') return 'lost; upgraded when it comes back'
+  if (status !== 'ready') return `${status}; upgraded when it comes back`
   if (unmovableUnits.length === 0) return 'drain, reboot'
   const more = unmovableUnits.length - namedUnitsMax
   const names = unmovableUnits.slice(0, namedUnitsMax).join(', ')

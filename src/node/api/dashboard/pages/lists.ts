@@ -71,7 +71,8 @@ export function volumesPage(source: PageSource): Page {
     dependsOn: `${live.volumes.revision} ${live.unitsRevision} ${live.machinesRevision}`,
   })
   if (answer === undefined) return loadingNotice
-  const healthOf = ({ status }: { status: string }): Health => (status === 'ready' ? 'good' : 'bad')
+  const healthOf = ({ status }: { status: string }): Health =>
+    status === 'ready' ? 'good' : status === 'off' ? 'off' : 'bad'
   const listed = answer.volumes.filter((volume) =>
     matches(query, healthOf(volume), () => [volume.name, volume.machineName ?? '']),
   )

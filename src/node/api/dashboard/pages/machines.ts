@@ -22,7 +22,8 @@ function loadsOf(source: PageSource): Loads {
   return loads
 }
 
-function stateOf({ status, drain, conditions = [] }: MachineRecord): string {
+function stateOf({ status, drain, power, conditions = [] }: MachineRecord): string {
+  if (power !== undefined) return status === 'ready' ? 'switching off' : power.state
   if (status !== 'ready') return status
   const texts = conditions.map(({ type, status: isTrue }) => (isTrue ? type : `not ${type}`))
   return [...(drain === undefined ? [] : ['draining']), ...texts].join(', ') || 'ready'

@@ -1,8 +1,8 @@
 /** Asks many machines the same question. */
-import { isJangadaError } from '../../../base/errors.ts'
-import { machineId, type MachineId } from '../../../base/ids.ts'
-import type { MachineRecord } from '../../../core/records/schemas.ts'
-import type { ApiContext } from '../context.ts'
+import { isJangadaError } from '../../base/errors.ts'
+import { machineId, type MachineId } from '../../base/ids.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { Log } from '../../ports/log.ts'
 
 /** The largest number of machines that are asked at the same time. */
 const concurrentRequestsMax = 32
@@ -15,7 +15,7 @@ export interface MachineAnswer<T> {
 
 /** Resolves with one answer for each machine, sorted by name. */
 export async function askMachines<T>(
-  { log }: Pick<ApiContext, 'log'>,
+  { log }: { readonly log: Log },
   machines: readonly MachineRecord[],
   ask: (machine: MachineId) => Promise<T>,
 ): Promise<MachineAnswer<T>[]> {

@@ -1,0 +1,22 @@
+/**
+ * No unit is placed on a machine that is being switched off. A machine that is off counts as lost in plans.
+ * `../wake-plan.ts` decides whether it is woken, and `../explain.ts` explains it with the obstacles of this file.
+ */
+import type { Constraint } from './constraint.ts'
+
+const texts = {
+  switchingOff: 'the machine is being switched off',
+  machineOff: 'the machine is off, and is woken if the unit fits no running machine',
+  machineWaking: 'the machine is being woken',
+}
+
+export const power: Constraint<{ readonly kind: keyof typeof texts }> = {
+  enforced: 'atPlacement',
+  labels: { switchingOff: 'being switched off', machineOff: 'off', machineWaking: 'being woken' },
+  obstacle: (_, { machine }) =>
+    machine.power === 'switchingOff' ? { kind: 'switchingOff' } : undefined,
+  describe: ({ kind }) => texts[kind],
+  isTemporary: () => true,
+  violation: (_, { machine }) =>
+    machine.power === 'switchingOff' ? texts.switchingOff : undefined,
+}

@@ -1,0 +1,160 @@
+/**
+ * Decides which machines are woken for the units that wait. The scheduler itself answers the question, as in Kubernetes'
+ * Cluster Autoscaler: it plans a copy of the cluster in which one machine after the other is ready. A machine is woken only
+ * if this leaves fewer units waiting.
+ */
+import type { MachineId, UnitName } from '../../base/ids.ts'
+import { inParts } from '../../base/parts.ts'
+import { withoutStoppingUnits } from './constraints/fencing.ts'
+import { obstacleOf } from './constraints/list.ts'
+import type { ObstacleCounts, Plan } from './decisions.ts'
+import { ObstacleCache } from './index/obstacle-cache.ts'
+import { planFrom } from './plan.ts'
+import { schedulerStateInParts, type SchedulerState } from './scheduler-state.ts'
+import type { MachineState } from './scheduler-view.ts'
+import { asWoken, type SchedulerUnit, type Snapshot } from './types.ts'
+
+/** The most machines that one plan wakes. The next plan continues, so a large farm does not start in one moment. */
+export const wakesMax = 32
+/** The most machines that one plan tries. Each try examines all waiting units. */
+const triesMax = 4 * wakesMax
+/** The most kinds of waiting units that are compared with the machines. Units of one kind have equal rules and needs. */
+const kindsMax = 1024
+
+export interface WakeInput {
+  /** Machines that were woken a moment ago. They are expected to take units, even if their engines do not answer yet. */
+  readonly starting: ReadonlySet<MachineId>
+  /** Machines that are off, and cannot be woken now. */
+  readonly unreachable: ReadonlySet<MachineId>
+}
+
+export interface WakePlan {
+  /** The machines to wake, each with the units that no longer wait once it is ready. */
+  readonly wakes: readonly { readonly machine: MachineId; readonly units: readonly UnitName[] }[]
+  /** Running or starting machines that will get a waiting unit. They are not idle. */
+  readonly needed: ReadonlySet<MachineId>
+}
+
+/** Global units wake no machine. Yields where the caller can do other work; `snapshot` must not change meanwhile. */
+export function* wakePlanInParts(
+  snapshot: Snapshot,
+  { starting, unreachable }: WakeInput,
+): Generator<undefined, WakePlan> {
+  const cluster = yield* schedulerStateInParts(withoutDelays(snapshot, starting))
+  const unplaced = new Map<UnitName, ObstacleCounts>()
+  const state = { cluster, obstacleCache: new ObstacleCache(cluster), unplaced }
+  const planAgain = () => planFrom(state, { runStates: new Map(), movesMax: undefined })
+  const first = yield* planAgain()
+  let waiting = [...unplaced.keys()].filter((name) => !isGlobal(cluster, name))
+  const sleeping = [...cluster.machines.values()].filter(
+    ({ machine }) => machine.power === 'off' && !unreachable.has(machine.id),
+  )
+  const candidates = yield* mostUsefulFirst(sleeping, waiting, cluster)
+  const wakes: WakePlan['wakes'][number][] = []
+  let kinds = yield* kindsOf(waiting, cluster)
+  let tries = 0
+  for (const candidate of candidates) {
+    if (waiting.length === 0 || wakes.length >= wakesMax || tries >= triesMax) break
+    if ((yield* countSuitable(kinds, candidate, cluster)) === 0) continue
+    tries += 1
+    const { machine } = candidate
+    cluster.setMachine(asWoken(machine))
+    yield* planAgain()
+    const units = waiting.filter((name) => !unplaced.has(name))
+    if (units.length === 0) {
+      cluster.setMachine(machine)
+      continue
+    }
+    wakes.push({ machine: machine.id, units })
+    waiting = waiting.filter((name) => unplaced.has(name))
+    kinds = yield* kindsOf(waiting, cluster)
+  }
+  return { wakes, needed: targetsOf(first, cluster) }
+}
+
+const isGlobal = (cluster: SchedulerState, name: UnitName): boolean =>
+  cluster.unit(name)?.rules.global === true
+
+const targetsOf = ({ decisions }: Plan, cluster: SchedulerState): Set<MachineId> =>
+  new Set(
+    decisions
+      .filter(({ kind, unit }) => (kind === 'place' || kind === 'move') && !isGlobal(cluster, unit))
+      .map(({ machine }) => machine),
+  )
+
+/**
+ * The cluster as it will be in a few minutes without further machines: woken machines are ready, stopping containers
+ * have freed their capacity, and no unit waits for its old copy to stop.
+ */
+const withoutDelays = (snapshot: Snapshot, starting: ReadonlySet<MachineId>): Snapshot => ({
+  ...snapshot,
+  machines: snapshot.machines.map((machine) => {
+    const isStarting = starting.has(machine.id) && machine.status === 'ready' && !machine.power
+    return machine.power === 'waking' || isStarting ? asWoken(machine) : machine
+  }),
+  placements: withoutStoppingUnits(snapshot).placements.map(
+    ({ fence: _fence, ...placement }) => placement,
+  ),
+  leaving: [],
+})
+
+/**
+ * Machines that suit more of the waiting units come first: a machine that one unit requires can often take the other
+ * units too. Among equals, larger machines come first, so that fewer are woken.
+ */
+function* mostUsefulFirst(
+  sleeping: readonly MachineState[],
+  waiting: readonly UnitName[],
+  cluster: SchedulerState,
+): Generator<undefined, MachineState[]> {
+  const kinds = yield* kindsOf(waiting, cluster)
+  const scored: { state: MachineState; suitable: number }[] = []
+  for (const state of sleeping) {
+    scored.push({ state, suitable: yield* countSuitable(kinds, state, cluster) })
+  }
+  return scored
+    .filter(({ suitable }) => suitable > 0)
+    .toSorted(({ state: { machine: a }, suitable }, { state: { machine: b }, suitable: other }) => {
+      const larger =
+        b.capacity.memoryBytes - a.capacity.memoryBytes || b.capacity.nanoCpus - a.capacity.nanoCpus
+      return other - suitable || larger || (a.id < b.id ? -1 : 1)
+    })
+    .map(({ state }) => state)
+}
+
+interface Kind {
+  readonly example: SchedulerUnit
+  count: number
+}
+
+function* kindsOf(
+  waiting: readonly UnitName[],
+  cluster: SchedulerState,
+): Generator<undefined, Kind[]> {
+  const kinds = new Map<string, Kind>()
+  yield* inParts(waiting, (name) => {
+    const example = cluster.unit(name)
+    if (example === undefined) return
+    const { rules, needs, crashes } = example
+    const key = JSON.stringify([rules, needs, crashes?.hold, ...cluster.machinesOf(name)])
+    const known = kinds.get(key)
+    if (known !== undefined) known.count += 1
+    else if (kinds.size < kindsMax) kinds.set(key, { example, count: 1 })
+  })
+  return [...kinds.values()]
+}
+
+/** The number of waiting units that the machine could run, each by itself. */
+function* countSuitable(
+  kinds: readonly Kind[],
+  state: MachineState,
+  cluster: SchedulerState,
+): Generator<undefined, number> {
+  const woken = { ...state, machine: asWoken(state.machine) }
+  let suitable = 0
+  yield* inParts(kinds, ({ example, count }) => {
+    if (obstacleOf(example, woken, cluster) === undefined) suitable += count
+  })
+  yield undefined
+  return suitable
+}

@@ -1,0 +1,38 @@
+/**
+ * Measures how long machines have been idle, on the leader's monotonic clock. A new leader starts from zero, so an
+ * election only delays a shutdown.
+ */
+
+/** After a machine could not be switched off, the leader leaves it alone for this long. */
+export const failureBackoffMs = 3_600_000
+
+export class IdleTimes {
+  /** By machine: when it was last in use. Lies in the future during a backoff. */
+  readonly #usedMs = new Map<string, number>()
+
+  /** A placement on the machine has changed, or the machine has another reason to stay on. */
+  markUsed(machine: string, nowMs: number): void {
+    const usedMs = this.#usedMs.get(machine)
+    if (usedMs !== undefined) this.#usedMs.set(machine, Math.max(usedMs, nowMs))
+  }
+
+  backOff(machine: string, nowMs: number): void {
+    this.#usedMs.set(machine, nowMs + failureBackoffMs)
+  }
+
+  /**
+   * The machines among `running` that were not used for `idleMs`, longest first. A machine that was missing from the last call starts
+   * from zero, so a woken machine stays on for at least `idleMs`.
+   */
+  due(running: readonly string[], idleMs: number, nowMs: number): string[] {
+    const ids = new Set(running)
+    for (const [id, usedMs] of this.#usedMs) {
+      if (!ids.has(id) && usedMs <= nowMs) this.#usedMs.delete(id)
+    }
+    for (const id of ids) if (!this.#usedMs.has(id)) this.#usedMs.set(id, nowMs)
+    const idleForMs = (id: string): number => nowMs - (this.#usedMs.get(id) ?? nowMs)
+    return running
+      .filter((id) => idleForMs(id) >= idleMs)
+      .toSorted((a, b) => idleForMs(b) - idleForMs(a))
+  }
+}

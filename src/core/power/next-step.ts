@@ -1,0 +1,60 @@
+/** Decides the leader's next step for a machine that is being switched off or woken (`records/power-schemas.ts`). */
+import { assertNever } from '../../base/assert.ts'
+import type { PowerRecord } from '../records/power-schemas.ts'
+import { type PowerFacts, whyNeeded, whyStaysOn } from './stays-on.ts'
+
+/** Exceeds the time that a machine allows for stopping its units and shutting down. */
+export const shutdownMsMax = 16 * 60_000
+
+export type PowerStep =
+  | { readonly kind: 'wait' }
+  /** The leader records the shutdown before it asks for it, so that the next leader does not report a lost machine. */
+  | { readonly kind: 'record-shutdown' }
+  | { readonly kind: 'request-shutdown' }
+  /** The machine takes units again. */
+  | { readonly kind: 'cancel'; readonly why: string; readonly isFailure: boolean }
+
+/** For a ready machine. `waitedMs`: how long the leader has seen the machine in this state. */
+export function nextShutdownStep(
+  { state, cause }: PowerRecord,
+  facts: PowerFacts,
+  waitedMs: number,
+): PowerStep {
+  switch (state) {
+    case 'draining': {
+      // A placement may have been committed just before the machine was closed to new units.
+      const why = cause === 'idle' ? whyStaysOn(facts) : whyNeeded(facts)?.text
+      if (why !== undefined) return { kind: 'cancel', why, isFailure: false }
+      return facts.unit === undefined ? { kind: 'record-shutdown' } : { kind: 'wait' }
+    }
+    case 'off':
+      if (facts.isMember)
+        return { kind: 'cancel', why: 'it has become a member of the Raft group', isFailure: false }
+      if (waitedMs < shutdownMsMax) return { kind: 'request-shutdown' }
+      return {
+        kind: 'cancel',
+        why: `it has not shut down within ${shutdownMsMax / 60_000} minutes`,
+        isFailure: true,
+      }
+    case 'waking':
+      return { kind: 'cancel', why: 'it is ready', isFailure: false }
+    default:
+      return assertNever(state)
+  }
+}
+
+/** A card ignores the packet while its machine is still shutting down, and packets can be lost. */
+export const resendMs = 5000
+
+export interface WakeAttempt {
+  /** How long the leader has seen the machine as waking. */
+  readonly waitedMs: number
+  /** The time since this leader last sent packets; Infinity if it has not. */
+  readonly sinceSentMs: number
+  readonly timeoutMs: number
+}
+
+export function nextWakeStep(attempt: WakeAttempt): 'send' | 'wait' | 'give-up' {
+  if (attempt.waitedMs >= attempt.timeoutMs) return 'give-up'
+  return attempt.sinceSentMs >= resendMs ? 'send' : 'wait'
+}

@@ -1,0 +1,115 @@
+/** The reasons for which a machine is not switched off. Each text follows "MACHINE stays on: ". */
+import { isIn, parseIpv4, parseSubnet } from '../../base/ipv4.ts'
+import { machineArgument } from '../../base/machine-argument.ts'
+import type { MachineRecord } from '../records/schemas.ts'
+import type { UpgradeRecord } from '../records/upgrade-schemas.ts'
+
+/** A machine with this label is never switched off for being idle. */
+export const staysOnLabel = { name: 'power-off', value: 'never' } as const
+
+export interface PowerFacts {
+  readonly machine: MachineRecord
+  /** All machines, including `machine`. */
+  readonly machines: readonly MachineRecord[]
+  /** The machine runs a voter or a standby. */
+  readonly isMember: boolean
+  readonly upgrade: Pick<UpgradeRecord, 'state' | 'absent'> | undefined
+  /** The machine has got the binary of that upgrade. */
+  readonly isUpgraded: boolean
+  /** After a boot, the machine would wait until an operator admits it. */
+  readonly needsApproval: boolean
+  /** A unit on the machine that is not global and has not ended, or that still holds capacity while it stops. */
+  readonly unit: string | undefined
+  /** A volume on the machine: its name, or `for UNIT`. */
+  readonly volume: string | undefined
+  /** A volume on the machine that a unit needs which should run. */
+  readonly neededVolume: string | undefined
+}
+
+/** A machine's answer to the question whether it can be woken. */
+export interface WakeReport {
+  /** The subnets of all its links, such as `10.77.0.0/24`. */
+  readonly subnets: readonly string[]
+  /** Why its network card would not wake it; empty if Wake-on-LAN is enabled. */
+  readonly problem: string
+}
+
+export interface Reason {
+  readonly text: string
+  /** The next step for an operator. */
+  readonly hint: string
+}
+
+/** Why the cluster needs the machine. No option overrides these reasons. */
+export function whyNeeded(facts: PowerFacts): Reason | undefined {
+  const { machine, isMember, upgrade, isUpgraded } = facts
+  if (isMember) {
+    const hint = `run "jangada members demote ${machineArgument(machine)}" first`
+    return { text: 'it runs a member of the Raft group', hint }
+  }
+  // A completed upgrade continues for the machines that were absent, as soon as they are back.
+  const wasAbsent = upgrade?.state === 'done' && upgrade.absent.includes(machine.id)
+  const isCatchingUp = wasAbsent && machine.status === 'ready' && !isUpgraded
+  if (upgrade?.state !== 'running' && !isCatchingUp) return undefined
+  return { text: 'an upgrade is running', hint: 'wait until it ends: jangada upgrade status' }
+}
+
+/** Why the machine would lose data, or would not come back by itself. */
+export function whyNotRestartable({
+  machine,
+  needsApproval,
+  volume,
+}: PowerFacts): string | undefined {
+  if (!machine.durable && volume !== undefined)
+    return `it has no disk, so its volume ${volume} would be deleted`
+  return needsApproval ? 'an operator must admit it after each boot' : undefined
+}
+
+/** Why the leader does not switch the machine off by itself, as far as the records show. */
+export function whyStaysOn(facts: PowerFacts): string | undefined {
+  const { machine, unit, neededVolume } = facts
+  const { name, value } = staysOnLabel
+  if (unit !== undefined) return `${unit} is placed there`
+  if (neededVolume !== undefined) return `a unit needs its volume ${neededVolume}`
+  if (machine.metadata[name] === value) return `it has the label ${name}=${value}`
+  // An operator who drains a machine is probably working on it.
+  if (machine.drain !== undefined) return 'it is drained'
+  return whyNeeded(facts)?.text ?? whyNotRestartable(facts)
+}
+
+/**
+ * Why this machine, or another one that is off, could not be woken and booted afterwards. Machines that are being
+ * switched off do not count as help, so two machines never rely on each other.
+ */
+export function whyNotWakeable(
+  { machine, machines }: Pick<PowerFacts, 'machine' | 'machines'>,
+  { subnets, problem }: WakeReport,
+): string | undefined {
+  if (problem !== '') return problem
+  const others = machines.filter(({ id }) => id !== machine.id)
+  const staying = others.filter(({ status, power }) => status === 'ready' && power === undefined)
+  const sleeping = others.filter(({ power }) => power !== undefined)
+  for (const subnet of subnets) {
+    const needsSender = [machine, ...sleeping].some(({ address }) => isAnyIn(subnet, [address]))
+    const hasSender = staying.some((each) => isAnyIn(subnet, [each.address, ...servedBy(each)]))
+    if (needsSender && !hasSender)
+      return `no other machine on ${subnet} could send Wake-on-LAN packets`
+    const hasBootNode = staying.some((each) => isAnyIn(subnet, servedBy(each)))
+    if (isAnyIn(subnet, servedBy(machine)) && !hasBootNode)
+      return `it is the last boot node on ${subnet}`
+  }
+  const bootsFromNetwork = machine.rootImage !== undefined && machine.hasBootSlot !== true
+  return bootsFromNetwork && !staying.some((each) => servedBy(each).length > 0)
+    ? 'it boots over the network, and no other machine serves network boot'
+    : undefined
+}
+
+/** A restricted worker is never a boot node, even if its record says so: the worker writes that record itself. */
+const servedBy = ({ roleCeiling, bootAddresses = [] }: MachineRecord): readonly string[] =>
+  roleCeiling === 'voter' ? bootAddresses : []
+
+function isAnyIn(subnetText: string, addresses: readonly string[]): boolean {
+  const subnet = parseSubnet(subnetText)
+  const parsed = addresses.flatMap((text) => parseIpv4(text) ?? [])
+  return subnet !== undefined && parsed.some((address) => isIn(subnet, address))
+}

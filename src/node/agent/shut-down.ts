@@ -1,0 +1,49 @@
+/** Stops the units of this machine, and then reboots it or switches it off. */
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { Agent } from './agent.ts'
+
+const stopCheckMs = 100
+/** Shorter than the leader's limits, so that the machine does not shut down after the leader has given up. */
+const stopMsMax = 10 * 60_000
+/** The time in which the shutdown must stop this node. After it, the units start again. */
+const shutdownMsMax = 5 * 60_000
+
+export type StoppableAgent = Pick<Agent, 'stopUnits' | 'startUnits' | 'busyUnits'>
+
+interface Context {
+  readonly clock: Clock
+  /** Aborts when the node stops. */
+  readonly signal: AbortSignal
+}
+
+/** `shutDown` begins the shutdown. Resolves when the node stops. After any failure, starts the units again and rejects. */
+export async function stopUnitsAndShutDown(
+  context: Context,
+  agent: StoppableAgent,
+  shutDown: () => Promise<void>,
+): Promise<void> {
+  const { clock, signal } = context
+  try {
+    // With live-restore, the engine leaves its containers running, and the shutdown would kill them.
+    agent.stopUnits()
+    await waitUntilStopped(context, agent)
+    if (signal.aborted) return
+    await shutDown()
+    await sleep(clock, shutdownMsMax, signal)
+    if (!signal.aborted) throw new Error('the machine does not shut down')
+  } catch (error) {
+    agent.startUnits()
+    throw error
+  }
+}
+
+async function waitUntilStopped({ clock, signal }: Context, agent: StoppableAgent): Promise<void> {
+  const endMs = clock.monotonicMs() + stopMsMax
+  while (!signal.aborted) {
+    const [unit] = agent.busyUnits()
+    if (unit === undefined) return
+    if (clock.monotonicMs() >= endMs)
+      throw new Error(`${unit} has not stopped after ${stopMsMax / 60_000} minutes`)
+    await sleep(clock, stopCheckMs, signal)
+  }
+}

@@ -1,0 +1,149 @@
+/** Switches machines off: sets `power` in a machine's record. The leader's power controller does the rest. */
+import * as Type from 'typebox'
+import { describeError, JangadaError } from '../../../base/errors.ts'
+import { machineId } from '../../../base/ids.ts'
+import { machineArgument } from '../../../base/machine-argument.ts'
+import {
+  type PowerFacts,
+  whyNeeded,
+  whyNotRestartable,
+  whyNotWakeable,
+} from '../../../core/power/stays-on.ts'
+import { machines } from '../../../core/records/keyspace.ts'
+import type { PowerRecord } from '../../../core/records/power-schemas.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type { MachineRecord } from '../../../core/records/schemas.ts'
+import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import {
+  commitAndAwaitLocal,
+  type Decision,
+  readRecord,
+  unchanged,
+} from '../../cluster-state/record-access.ts'
+import { readPowerFacts } from '../../power/facts.ts'
+import { type PowerOffAnswer, powerOffAnswerSchema } from '../answers.ts'
+import { readAndRequireFeature } from '../cluster/feature-level.ts'
+import type { ApiContext } from '../context.ts'
+import { type Route, route } from '../route.ts'
+import { powerRow } from '../rows.ts'
+import { findMachine } from './find-machine.ts'
+
+const powerOffSchema = Type.Object({
+  force: Type.Optional(
+    Type.Boolean({
+      description:
+        'Switch the machine off even if it may not wake again, others need it to boot or wake, or its volumes are only in memory.',
+    }),
+  ),
+})
+
+export const powerOffRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'POST',
+    url: '/v1/machines/:id/power-off',
+    access: 'admin',
+    schema: {
+      operationId: 'powerOffMachine',
+      summary: 'Moves the units of a machine and switches it off, or declares a lost machine off',
+      body: powerOffSchema,
+      responses: { 200: powerOffAnswerSchema },
+    },
+    handler: ({ params: { id }, body: { force = false } }) =>
+      commitAndAwaitLocal(context.store, () => decidePowerOff(context, id, force)),
+  }),
+]
+
+async function decidePowerOff(
+  context: ApiContext,
+  text: string,
+  force: boolean,
+): Promise<Decision<PowerOffAnswer>> {
+  await readAndRequireFeature(context.store, 'power')
+  const store = slicedReader(context)
+  const all = (await listRecords(store, machines, 'linearizable')).map(({ value }) => value)
+  const { id } = findMachine({ machines: new Map(all.map((each) => [each.id, each])) }, text)
+  const stored = await readMachine(context, id)
+  const machine = stored.value
+  const { name, status, bootId } = machine
+  const answerWith = (power: PowerRecord) => ({
+    machine: id,
+    name,
+    power: powerRow(machine, power),
+  })
+  if (machine.power?.state === 'waking') {
+    throw new JangadaError('JGD_CONFLICT', `${name} is being woken for units that wait`, {
+      hint: 'try again when it is ready',
+    })
+  }
+  if (machine.power !== undefined)
+    return { value: answerWith(machine.power), compare: [], then: [] }
+  await requireMayPowerOff(context, await readPowerFacts(store, machine, all), force)
+  const order = { cause: 'operator', sinceMs: context.clock.wallMs() } as const
+  const power: PowerRecord =
+    status === 'ready' ? { ...order, state: 'draining', bootId } : { ...order, state: 'off' }
+  const message =
+    status === 'ready'
+      ? `${name} is being switched off: its units move to other machines`
+      : `${name} was lost, and is declared off: it is woken when units wait for it`
+  return {
+    value: answerWith(power),
+    compare: [unchanged(stored.key, stored)],
+    then: [
+      machines.put({ ...machine, power }, id),
+      putEvent(context, { kind: 'machine.power-off', severity: 'info', message, machine: id }),
+    ],
+  }
+}
+
+/** Throws JGD_CONFLICT or JGD_MACHINE_UNREACHABLE. */
+async function requireMayPowerOff(
+  context: ApiContext,
+  facts: PowerFacts,
+  force: boolean,
+): Promise<void> {
+  const { id, name, status } = facts.machine
+  const refusal = (why: string, hint: string): JangadaError =>
+    new JangadaError('JGD_CONFLICT', `${name} is not switched off: ${why}`, { hint })
+  const needed = whyNeeded(facts)
+  if (needed !== undefined) throw refusal(needed.text, needed.hint)
+  if (status !== 'ready') return
+  // Even with `force`, the card is enabled where possible. A machine that does not answer could not shut down either.
+  const report = await context.preparePowerOff(machineId(id)).catch((error: unknown) => {
+    const message = `${name} cannot be asked to switch off: ${describeError(error)}`
+    const hint = 'check in "jangada machines --full" that it is ready and runs this release'
+    throw new JangadaError('JGD_MACHINE_UNREACHABLE', message, { hint, cause: error })
+  })
+  const why = force ? undefined : (whyNotRestartable(facts) ?? whyNotWakeable(facts, report))
+  if (why === undefined) return
+  const command = `jangada power off ${machineArgument(facts.machine)} --force`
+  throw refusal(why, `correct this, or switch it off anyway: ${command}`)
+}
+
+/** Lets a machine take units again that has not begun to shut down. Throws JGD_CONFLICT if it has. */
+export const cancelPowerOff = (context: ApiContext, id: string): Promise<void> =>
+  commitAndAwaitLocal(context.store, async () => {
+    const stored = await readMachine(context, id)
+    const { power, ...machine } = stored.value
+    if (power === undefined) return { value: undefined, compare: [], then: [] }
+    if (power.state !== 'draining') {
+      throw new JangadaError('JGD_CONFLICT', `${machine.name} is already shutting down`, {
+        hint: 'try again when "jangada machines" shows it as off',
+      })
+    }
+    const message = `${machine.name} stays on: an operator has cancelled its power-off`
+    const event = { kind: 'machine.stays-on', severity: 'info', message, machine: id } as const
+    return {
+      value: undefined,
+      compare: [unchanged(stored.key, stored)],
+      then: [machines.put(machine, id), putEvent(context, event)],
+    }
+  })
+
+async function readMachine({ store }: ApiContext, id: string): Promise<Stored<MachineRecord>> {
+  const stored = await readRecord(store, machines, id)
+  // The record was read a moment ago, and machine records are never deleted.
+  if (stored === undefined) throw new Error(`the record of machine ${id} no longer exists`)
+  return stored
+}

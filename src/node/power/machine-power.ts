@@ -1,0 +1,142 @@
+/** The calls by which a machine is asked to switch off, and this machine's answers to them. */
+import * as Type from 'typebox'
+import { JangadaError } from '../../base/errors.ts'
+import type { MachineId } from '../../base/ids.ts'
+import { formatSubnet, parseIpv4 } from '../../base/ipv4.ts'
+import { cutText } from '../../base/text.ts'
+import type { WakeReport } from '../../core/power/stays-on.ts'
+import { machines } from '../../core/records/keyspace.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { Host } from '../../ports/host.ts'
+import type { Log } from '../../ports/log.ts'
+import type { Power } from '../../ports/power.ts'
+import { type StoppableAgent, stopUnitsAndShutDown } from '../agent/shut-down.ts'
+import { readRecord, type RecordReader } from '../cluster-state/record-access.ts'
+import { checker } from '../replica/wire-schemas.ts'
+import { failureText } from '../upgrade/failure-text.ts'
+import type { CallMethods } from '../wire/calls.ts'
+import type { PeerConnections } from '../wire/peer-connections.ts'
+
+/** Restricted workers may send neither call (`workerCalls`). */
+const prepareMethod = 'power.prepare'
+const shutDownMethod = 'power.shut-down'
+/** Long enough for three runs of ethtool. */
+const callTimeoutMs = 7000
+const subnetsMax = 256
+const problemMax = 512
+
+const problem = Type.String({ maxLength: problemMax })
+const checkWakeReport = checker(
+  Type.Object({
+    subnets: Type.Array(Type.String({ maxLength: 18 }), { maxItems: subnetsMax }),
+    problem,
+  }),
+)
+const checkShutdownAnswer = checker(Type.Object({ problem }))
+
+export interface MachinePowerOptions {
+  readonly machineId: MachineId
+  readonly host: Pick<Host, 'facts'>
+  readonly power: Power
+  readonly core: () => {
+    readonly store: RecordReader
+    readonly address: string
+    readonly connections: PeerConnections
+  }
+  /** Undefined while the node starts. */
+  readonly agent: () => StoppableAgent | undefined
+  readonly clock: Clock
+  readonly log: Log
+  readonly signal: AbortSignal
+}
+
+export class MachinePower {
+  readonly #options: MachinePowerOptions
+  #isShuttingDown = false
+  /** Why the last shutdown failed, until the leader has been told; otherwise empty. */
+  #problem = ''
+
+  constructor(options: MachinePowerOptions) {
+    this.#options = options
+  }
+
+  methods(): CallMethods {
+    return {
+      calls: new Map<string, () => Promise<unknown>>([
+        [prepareMethod, () => this.#prepare()],
+        [shutDownMethod, () => this.#handleShutdownRequest()],
+      ]),
+      streamingCalls: new Map(),
+    }
+  }
+
+  /** Enables Wake-on-LAN on this or another machine. Rejects when the machine does not answer. */
+  readonly prepare = async (machine: MachineId): Promise<WakeReport> =>
+    machine === this.#options.machineId
+      ? this.#prepare()
+      : checkWakeReport(await this.#call(machine, prepareMethod))
+
+  /**
+   * Asks another machine to shut down. The request may be repeated. Resolves with the reason why an earlier request has
+   * failed, or with an empty text. Rejects when the machine does not answer.
+   */
+  readonly requestShutdown = async (machine: MachineId): Promise<string> =>
+    checkShutdownAnswer(await this.#call(machine, shutDownMethod)).problem
+
+  async #call(machine: MachineId, method: string): Promise<unknown> {
+    const calls = await this.#options.core().connections.callStreamTo(machine)
+    return calls.call(method, {}, callTimeoutMs)
+  }
+
+  async #prepare(): Promise<WakeReport> {
+    const { power, core } = this.#options
+    const links = power.links()
+    const { address } = core()
+    const own = links.find((link) => link.address === address)
+    const cause =
+      own === undefined
+        ? `none of its links has its address ${address}`
+        : await power.enableWakeOnLan(own.name)
+    const subnets = links.flatMap(({ address: text, prefixLength }) => {
+      const parsed = parseIpv4(text)
+      return parsed === undefined ? [] : [formatSubnet({ address: parsed, prefixLength })]
+    })
+    return { subnets: subnets.slice(0, subnetsMax), problem: cutText(cause ?? '', problemMax) }
+  }
+
+  async #handleShutdownRequest(): Promise<{ readonly problem: string }> {
+    await this.#requireOrder()
+    const [answer, agent] = [{ problem: this.#problem }, this.#options.agent()]
+    this.#problem = ''
+    if (answer.problem === '' && agent !== undefined && !this.#isShuttingDown)
+      void this.#shutDown(agent)
+    return answer
+  }
+
+  /** The machine obeys its record and not the call, so a late call from an earlier leader has no effect. */
+  async #requireOrder(): Promise<void> {
+    const { core, machineId, host } = this.#options
+    const { bootId } = await host.facts()
+    const power = (await readRecord(core().store, machines, machineId))?.value.power
+    if (power?.state === 'off' && power.bootId === bootId) return
+    throw new JangadaError('JGD_CONFLICT', 'the record of this machine orders no shutdown')
+  }
+
+  async #shutDown(agent: StoppableAgent): Promise<void> {
+    const { power, log } = this.#options
+    this.#isShuttingDown = true
+    log.info('the cluster switches this machine off')
+    try {
+      await stopUnitsAndShutDown(this.#options, agent, async () => {
+        // The units may have taken minutes to stop.
+        await this.#requireOrder()
+        await power.powerOff()
+      })
+    } catch (error) {
+      this.#problem = cutText(failureText(error), problemMax)
+      log.warn('cannot switch this machine off', { cause: this.#problem })
+    } finally {
+      this.#isShuttingDown = false
+    }
+  }
+}

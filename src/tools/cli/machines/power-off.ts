@@ -1,0 +1,85 @@
+import { machineArgument } from '../../../base/machine-argument.ts'
+import { defineCommand, type GlobalArguments } from '../command.ts'
+import { countText } from '../format.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
+import { printJson } from '../output.ts'
+import { findMachine, remainingUnits, stuckMs } from './drain-machine.ts'
+import { machinePositional } from './machine-positional.ts'
+
+const pollMs = 500
+
+export const off = defineCommand({
+  command: 'off <machine>',
+  describe: 'Move the units off a machine, and switch it off until units wait for it',
+  builder: (yargs) =>
+    yargs
+      .positional('machine', machinePositional)
+      .options({
+        force: {
+          type: 'boolean',
+          describe: 'Also if it may not wake again, or its volumes are only in memory',
+        },
+        block: {
+          type: 'boolean',
+          default: true,
+          describe: 'Wait until the machine is off; --no-block returns immediately',
+        },
+      })
+      .example('$0 power off n4', '')
+      .epilogue(
+        'The cluster wakes the machine when units wait for it. To keep it off, drain it first. For a lost machine, the ' +
+          'command only declares that it is off. See "jangada docs power".',
+      ),
+  handler: async (args) => {
+    const { environment, machine, force, block, json, setExitCode } = args
+    const node = openNode(args)
+    const answer = await node.powerOffMachine(machine, { ...(force && { force }) })
+    const print = (line: string): void => {
+      if (!json) environment.printLines(`${line}\n`)
+    }
+    const isOff =
+      answer.power.state === 'off' ||
+      (block && (await waitUntilOff(args, node, answer.machine, print)))
+    if (isOff) print(`${answer.name} is off`)
+    else if (block) setExitCode(1)
+    else print(`${answer.name} is being switched off`)
+    if (json) printJson(environment, { ...answer, isOff })
+  },
+})
+
+/** Resolves with false when the power-off was cancelled, or the user interrupts the wait. */
+async function waitUntilOff(
+  { environment }: GlobalArguments,
+  node: NodeClient,
+  id: string,
+  print: (line: string) => void,
+): Promise<boolean> {
+  const { stderr, monotonicMs, sleep, signal } = environment
+  let last = { text: '', atMs: 0, isExplained: false }
+  for (;;) {
+    const machine = await findMachine(node, id)
+    const { name, status, power, unitsToMove } = machine
+    if (status === 'off') return true
+    if (power === undefined) {
+      const outcome = status === 'lost' ? 'was lost before its shutdown' : 'is on'
+      stderr([`${name} ${outcome}`, `next: jangada events --machine ${machineArgument(machine)}`])
+      return false
+    }
+    const isMoving = power.state === 'draining' && unitsToMove > 0
+    const text = `${name}: ${isMoving ? `${countText(unitsToMove, 'unit')} to move` : 'shutting down'}`
+    if (text !== last.text) {
+      print(text)
+      last = { text, atMs: monotonicMs(), isExplained: false }
+    } else if (isMoving && !last.isExplained && monotonicMs() - last.atMs >= stuckMs) {
+      last.isExplained = true
+      for (const line of await remainingUnits(node, id)) print(`  ${line}`)
+      print('waiting for these units. Ctrl-C stops waiting; the power-off continues')
+    }
+    if (signal.aborted) {
+      const cancel = `jangada power on ${machineArgument(machine)}`
+      stderr(['interrupted; the power-off continues', `next: to cancel it: ${cancel}`])
+      return false
+    }
+    await sleep(pollMs)
+  }
+}

@@ -1,0 +1,87 @@
+import t from 'tap'
+import { runWithoutPause } from '../../../src/base/parts.ts'
+import type { SchedulerMachine, Snapshot } from '../../../src/core/placement/types.ts'
+import { type WakeInput, wakePlanInParts, wakesMax } from '../../../src/core/placement/wake-plan.ts'
+import { gib, id, machine, unit } from './fixture.ts'
+
+const off = (n: number, changes: Partial<SchedulerMachine> = {}): SchedulerMachine => ({
+  ...machine(n, {}, 'lost'),
+  power: 'off',
+  ...changes,
+})
+const range = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1)
+const needing = (gibs: number, count: number) =>
+  range(count).map((n) => unit(`app@${n}.service`, {}, true, { memoryBytes: gibs * gib }))
+
+const planOf = (snapshot: Partial<Snapshot>, input: Partial<WakeInput> = {}) =>
+  runWithoutPause(
+    wakePlanInParts(
+      { machines: [], units: [], placements: [], ...snapshot },
+      { starting: new Set(), unreachable: new Set(), ...input },
+    ),
+  )
+const woken = (...args: Parameters<typeof planOf>): number[] =>
+  planOf(...args).wakes.map((wake) => Number.parseInt(wake.machine, 16))
+
+t.test('only as many machines are woken as the waiting units fill', async (t) => {
+  const machines = [machine(1), off(2), off(3), off(4)]
+  t.same(woken({ machines, units: needing(2, 2) }), [])
+  t.same(woken({ machines, units: needing(2, 4) }), [2])
+  t.same(woken({ machines, units: needing(2, 5) }), [2, 3])
+  t.same(woken({ machines, units: needing(5, 1) }), [], 'a unit that is too large for all')
+  const large = off(5, { capacity: { memoryBytes: 16 * gib, nanoCpus: 2e9 } })
+  t.same(woken({ machines: [...machines, large], units: needing(2, 7) }), [5])
+  const farm = range(2 * wakesMax).map((n) => off(n))
+  t.equal(woken({ machines: farm, units: needing(4, 100) }).length, wakesMax)
+})
+
+t.test('the rules of the units choose the machines', async (t) => {
+  const machines = [off(1), off(2), off(3, { metadata: { gpu: 'yes' } })]
+  const gpu = unit('gpu.service', { metadata: { gpu: ['yes'] } })
+  t.same(woken({ machines, units: [unit('any.service'), gpu] }), [3], 'one machine takes both')
+  const rivals = ['a', 'b'].map((name) => unit(`db-${name}.service`, { conflicts: ['db-*'] }))
+  t.same(woken({ machines, units: rivals }), [1, 2])
+  const withVolume = unit('db.service', {}, true, { volumes: ['data'] })
+  const volumes = [{ name: 'data', machine: id(2) }]
+  t.same(woken({ machines, units: [withVolume], volumes }), [2])
+  const placements = [{ unit: withVolume.name, machine: id(2) }]
+  t.same(
+    woken({ machines, units: [withVolume], volumes, placements }),
+    [2],
+    'a unit that is still placed there',
+  )
+})
+
+t.test('a global unit wakes no machine, but takes capacity on a woken one', async (t) => {
+  const everywhere = unit('agent.service', { global: true, priority: 90 }, true, {
+    memoryBytes: 2 * gib,
+  })
+  const machines = [off(1), off(2)]
+  t.same(woken({ machines, units: [everywhere] }), [])
+  t.same(woken({ machines, units: [everywhere, ...needing(2, 2)] }), [1, 2])
+})
+
+t.test('lost, drained and unreachable machines are not woken', async (t) => {
+  const machines = [machine(1, {}, 'lost'), off(2, { drain: 'replacing' }), off(3), off(4)]
+  t.same(woken({ machines, units: needing(4, 4) }, { unreachable: new Set([id(3)]) }), [4])
+})
+
+t.test('capacity that is on its way counts', async (t) => {
+  const units = needing(4, 1)
+  t.same(woken({ machines: [off(1), off(2, { power: 'waking' })], units }), [])
+  const machines = [off(1), { ...machine(2), engineDown: true } as const]
+  t.same(woken({ machines, units }), [1])
+  const whileStarting = planOf({ machines, units }, { starting: new Set([id(2)]) })
+  t.same(whileStarting, { wakes: [], needed: new Set([id(2)]) }, 'an engine that still starts')
+  const { name, needs } = needing(4, 2)[1]!
+  const leaving = [{ unit: name, machine: id(2), needs }]
+  t.same(woken({ machines: [off(1), machine(2)], units, leaving }), [], 'a container that stops')
+})
+
+t.test('a machine is woken for a fenced unit that must leave its machine', async (t) => {
+  const alone = unit('alone.service', { fencing: 'stop' })
+  const fence = { isLeaving: false, hasStopped: false }
+  const placements = [{ unit: alone.name, machine: id(1), fence }]
+  const machines = [machine(1, {}, 'ready', 'replacing'), off(2), off(3)]
+  t.same(woken({ machines, units: [alone], placements }), [2])
+})

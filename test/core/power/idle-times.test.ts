@@ -1,0 +1,19 @@
+import t from 'tap'
+import { failureBackoffMs, IdleTimes } from '../../../src/core/power/idle-times.ts'
+
+t.test('the idle time starts again after use, and after a boot', async (t) => {
+  const times = new IdleTimes()
+  t.same(times.due(['a', 'b', 'c'], 100, 1000), [])
+  times.markUsed('a', 1050)
+  t.same(times.due(['a', 'b'], 100, 1100), ['b'])
+  t.same(times.due(['a', 'b', 'c'], 100, 1150), ['b', 'a'], 'c was off in between')
+})
+
+t.test('a backoff outlasts use', async (t) => {
+  const times = new IdleTimes()
+  times.backOff('a', 0)
+  times.markUsed('a', 10)
+  t.same(times.due([], 100, 20), [])
+  t.same(times.due(['a'], 100, failureBackoffMs), [])
+  t.same(times.due(['a'], 100, failureBackoffMs + 100), ['a'])
+})

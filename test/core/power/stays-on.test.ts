@@ -1,0 +1,56 @@
+import t from 'tap'
+import { type PowerFacts, whyNotWakeable, whyStaysOn } from '../../../src/core/power/stays-on.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas.ts'
+
+const machine = (address: string, changes: Partial<MachineRecord> = {}): MachineRecord =>
+  ({
+    ...{ id: address, name: 'n1', address, metadata: {} },
+    ...{ status: 'ready', durable: true, roleCeiling: 'voter' },
+    ...changes,
+  }) as MachineRecord
+const own = machine('10.0.1.1')
+const power = { state: 'off', cause: 'idle', sinceMs: 1 } as const
+
+t.test('an empty machine stays on while the cluster needs it, or it would lose data', async (t) => {
+  const why = (facts: Partial<PowerFacts>, changes: Partial<MachineRecord> = {}) =>
+    whyStaysOn({
+      ...{ machine: { ...own, ...changes }, machines: [], upgrade: undefined },
+      ...{ isMember: false, isUpgraded: false, needsApproval: false },
+      ...{ unit: undefined, volume: undefined, neededVolume: undefined },
+      ...facts,
+    })
+  t.equal(why({}), undefined)
+  t.match(why({ unit: 'web.service' }), 'web.service is placed there')
+  t.match(why({ isMember: true }), 'member')
+  t.match(why({ needsApproval: true }), 'must admit it')
+  t.match(why({}, { metadata: { 'power-off': 'never' } }), 'label')
+  t.match(why({}, { drain: { sinceMs: 1 } }), 'drained')
+  t.equal(why({ volume: 'data' }), undefined, 'a disk keeps an unused volume')
+  t.match(why({ volume: 'data' }, { durable: false }), 'data would be deleted')
+  t.match(why({ volume: 'data', neededVolume: 'data' }), 'needs its volume data')
+  t.match(why({ upgrade: { state: 'running', absent: [] } }), 'upgrade')
+  const missed = { state: 'done' as const, absent: [own.id] }
+  t.match(why({ upgrade: missed }), 'upgrade')
+  t.equal(why({ upgrade: missed, isUpgraded: true }), undefined)
+})
+
+t.test('every link with a sleeping machine keeps a sender, and its last boot node', async (t) => {
+  const report = { subnets: ['10.0.1.0/24', '10.0.2.0/24'], problem: '' }
+  const why = (others: readonly MachineRecord[], changes: Partial<MachineRecord> = {}) =>
+    whyNotWakeable({ machine: { ...own, ...changes }, machines: [own, ...others] }, report)
+  const neighbour = machine('10.0.1.2')
+  t.equal(why([neighbour]), undefined)
+  t.match(why([machine('10.0.9.2')]), 'no other machine on 10.0.1.0/24')
+  t.match(why([{ ...neighbour, status: 'lost' }]), 'no other machine')
+  t.match(why([{ ...neighbour, power }]), 'no other machine', 'a neighbour that shuts down')
+  const sleeper = machine('10.0.2.7', { status: 'lost', power })
+  t.match(why([neighbour, sleeper]), 'no other machine on 10.0.2.0/24')
+
+  const bootNode = { bootAddresses: ['10.0.2.1'] }
+  const second = { ...neighbour, bootAddresses: ['10.0.2.2'] }
+  t.match(why([neighbour], bootNode), 'last boot node on 10.0.2.0/24')
+  t.equal(why([second, sleeper], bootNode), undefined)
+  t.match(why([{ ...second, roleCeiling: 'worker' }], bootNode), 'last boot node')
+  t.match(why([neighbour], { rootImage: 'a' }), 'no other machine serves network boot')
+  t.equal(why([neighbour], { rootImage: 'a', hasBootSlot: true }), undefined)
+})
