@@ -103,6 +103,7 @@ async function environment(): Promise<CliEnvironment> {
       return { privateKeyPem: key.privateKeyPem, csrPem: await crypto.createCsr(key, name) }
     },
     openFile,
+    saveFiles: async (...args) => (await import('./platform/save-files.ts')).saveFiles(...args),
     projectFiles: async () => (await import('./platform/project-files.ts')).projectFiles(),
     monotonicMs: () => clock.monotonicMs(),
     wallMs: () => clock.wallMs(),

@@ -34,8 +34,8 @@ export const importRules: Readonly<Record<string, Rule>> = {
     ],
   },
   'tools/cli': {
-    folders: ['base', 'core/units', 'core/trust', 'core/compose'],
-    packages: ['yargs'],
+    folders: ['base', 'core/units', 'core/trust', 'core/compose', 'core/jobs'],
+    packages: ['yargs', 'csv-parse', 'csv-stringify'],
     types: ['ports', 'node/api', 'daemon', 'tools/rack', 'tools/offline'],
   },
   platform: {

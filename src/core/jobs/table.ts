@@ -8,7 +8,11 @@ import { placeholders } from '../units/words.ts'
 const blockRowsMax = 1000
 const blockBytesMax = 256 * 1024
 
-export function rowCount({ table }: Pick<JobSpec, 'table'>): number {
+type CountedTable =
+  | { readonly kind: 'range'; readonly first: number; readonly last: number }
+  | { readonly kind: 'blocks'; readonly blocks: readonly { readonly rows: number }[] }
+
+export function rowCount({ table }: { readonly table?: CountedTable | undefined }): number {
   if (table === undefined) return 1
   if (table.kind === 'range') return table.last - table.first + 1
   return table.blocks.reduce((sum, { rows }) => sum + rows, 0)

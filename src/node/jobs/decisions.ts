@@ -95,6 +95,7 @@ async function requireFreeName(store: RecordReader, name: string): Promise<void>
   if (existing?.value.desired === 'removed') {
     throw new JangadaError('JGD_CONFLICT', `the job ${name} is still being removed`, {
       hint: 'try again in a moment',
+      details: { isBeingRemoved: true },
     })
   }
   if (existing !== undefined) {

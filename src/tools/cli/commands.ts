@@ -20,6 +20,7 @@ import { compose } from './compose/compose.ts'
 import { context } from './contexts/context.ts'
 import { docs } from './docs.ts'
 import { image } from './images/image.ts'
+import { job } from './jobs/job.ts'
 import { kv } from './kv/kv.ts'
 import { admit } from './machines/admit.ts'
 import { boots } from './machines/boots.ts'
@@ -61,6 +62,7 @@ import { upgrade } from './upgrade/upgrade.ts'
 
 export const commands: readonly CommandModule[] = [
   ...[start, stop, restart, submit, load, unload, destroy, verify, plan, exec, compose, autoscale],
+  job,
   ...[units, unitFiles, cat, status, logs, top, why, volumes],
   ...[machines, metadata, drain, undrain, leave, rebalance, connect, acceptHardware],
   ...[boots, power],

@@ -3,6 +3,7 @@
  * only a part.
  */
 import type { ImageManifest } from '../../base/image-manifest.ts'
+import type { ResultFile } from '../../base/jobs.ts'
 import type { InitConfig, JoinConfig, MachineConfig, Ports, UpConfig } from '../../daemon/config.ts'
 import type { JoinProgress } from '../../daemon/membership.ts'
 import type { ImageRow } from '../../node/api/answers.ts'
@@ -72,6 +73,14 @@ export interface CliEnvironment {
   ) => Promise<{ readonly privateKeyPem: string; readonly csrPem: string }>
   /** Rejects when the file cannot be read. */
   readonly openFile: (path: string) => Promise<CliFile>
+  /**
+   * Creates a directory with these files, and resolves with the names that no file in it can have, such as `../x`. Rejects
+   * with JGD_CONFLICT if the directory exists.
+   */
+  readonly saveFiles: (
+    directory: string,
+    files: readonly ResultFile[],
+  ) => Promise<readonly string[]>
   /** The files and variables that Compose files refer to. */
   readonly projectFiles: () => Promise<ProjectFiles>
   readonly monotonicMs: () => number

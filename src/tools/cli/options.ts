@@ -4,6 +4,7 @@ import { parseBytes } from '../../core/units/docker-values.ts'
 const unitsMs: Readonly<Record<string, number>> = {
   s: 1000,
   m: 60_000,
+  min: 60_000,
   h: 3_600_000,
   d: 86_400_000,
 }
@@ -27,6 +28,7 @@ export type ValueKind =
   | 'machines'
   | 'pending-machines'
   | 'projects'
+  | 'jobs'
   | 'services'
   | 'contexts'
   | 'files'
@@ -74,7 +76,7 @@ export const duration = (describe: string) =>
   ({ type: 'string', requiresArg: true, describe, coerce: durationMs }) as const
 
 export function durationMs(value: string): number {
-  const match = /^(\d{1,6})([smhd])$/.exec(lastOf(value))
+  const match = /^(\d{1,6})([smhd]|min)$/.exec(lastOf(value))
   const unitMs = unitsMs[match?.[2] ?? '']
   if (unitMs === undefined) throw new Error(`"${value}" is not a duration such as 30s, 12h or 7d`)
   return Number(match?.[1]) * unitMs

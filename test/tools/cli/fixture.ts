@@ -15,6 +15,7 @@ import { userConfigFiles } from '../../../src/platform/config-files.ts'
 import { createPrivateFile } from '../../../src/platform/file-tree.ts'
 import { openHttpClient } from '../../../src/platform/http-client.ts'
 import { openListener } from '../../../src/platform/http-server.ts'
+import { saveFiles } from '../../../src/platform/save-files.ts'
 import type { Terminal } from '../../../src/ports/terminal.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
@@ -137,6 +138,7 @@ const testEnvironment = (
     return { privateKeyPem: key.privateKeyPem, csrPem: await crypto.createCsr(key, name) }
   },
   openFile: notAvailable,
+  saveFiles,
   projectFiles: notAvailable,
   readImageManifest: async () => undefined,
   monotonicMs: () => performance.now(),

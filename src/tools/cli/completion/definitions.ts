@@ -70,6 +70,7 @@ const kindsByName: readonly (readonly [RegExp, ValueKind])[] = [
   [/^machine$/, 'machines'],
   [/^project-name$/, 'projects'],
   [/^services?$/, 'services'],
+  [/^job$/, 'jobs'],
   [/^context$/, 'contexts'],
   [/(?:^|-)(?:files?|socket|out|output)$/, 'files'],
   [/(?:^|-)(?:dir|directory)$/, 'directories'],

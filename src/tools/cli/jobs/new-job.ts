@@ -1,0 +1,181 @@
+/** Turns a command line into the request for a new job. */
+import type { InferredOptionTypes } from 'yargs'
+import { isJangadaError } from '../../../base/errors.ts'
+import { jobLimits } from '../../../base/jobs.ts'
+import { rowCount } from '../../../core/jobs/table.ts'
+import { withServiceSuffix } from '../../../core/units/names.ts'
+import { type GlobalArguments, usageError } from '../command.ts'
+import type { JobSummary, NewJob, StartedJob } from '../generated/api.ts'
+import { openNode } from '../node-client.ts'
+import { completes, duration, durationMs, text, wholeNumber } from '../options.ts'
+import type { CommandOutput } from '../output-filter.ts'
+import { pollMs } from '../unit-changes/options.ts'
+import { unitOfFile } from '../units/unit-names.ts'
+import { tableUpload } from './table-file.ts'
+
+/** The leader removes a job within this time. */
+const removedWithinMs = 30_000
+
+/** An option whose value `parse` converts. */
+const parsed = <T>(describe: string, parse: (value: string) => T) => {
+  const option = text(describe)
+  return { ...option, coerce: (value: string): T => parse(option.coerce(value)) }
+}
+
+function rangeOf(value: string) {
+  const [, first, last] = /^(\d{1,15})\.\.(\d{1,15})$/.exec(value) ?? []
+  if (first === undefined) throw new Error(`"${value}" is not a range such as 1..1000`)
+  return { kind: 'range', first: Number(first), last: Number(last) } as const
+}
+
+function ratePerSecondOf(value: string): number {
+  const [, count, unit = 's'] = /^(\d+(?:\.\d+)?)(?:\/(s|m|min|h|d))?$/.exec(value) ?? []
+  if (!(Number(count) > 0)) throw new Error(`"${value}" is not a rate such as 10/s or 30/min`)
+  return (Number(count) * 1000) / durationMs(`1${unit}`)
+}
+
+/** Returns a function from the number of all rows to the number of those that may fail. */
+function allowanceOf(value: string): (total: number) => number {
+  if (/^\d{1,15}$/.test(value)) return (total) => Math.min(total, Number(value))
+  const percent = Number(/^(\d+(?:\.\d+)?)%$/.exec(value)?.[1])
+  if (percent <= 100) return (total) => Math.floor((total * percent) / 100)
+  throw new Error(`"${value}" is neither a number of rows nor a share such as 5%`)
+}
+
+/** The options that also apply to a job of one row. */
+export const limitOptions = {
+  attempts: wholeNumber(
+    'Try a row this often before it has failed (default 1)',
+    1,
+    jobLimits.attempts,
+  ),
+  timeout: duration('Time limit of each attempt, such as 10min'),
+  deadline: duration('Time limit of the whole job'),
+  retention: duration('Remove the job and its results this long after its end (default 7d)'),
+} as const
+
+export const jobOptions = {
+  table: {
+    ...text('File with the rows, as CSV or JSON lines; - is standard input'),
+    nargs: 1,
+    ...completes('files'),
+  },
+  range: parsed('Numbers in place of a table, such as 1..1000. Their column is N', rangeOf),
+  batch: wholeNumber('Give each instance up to this many rows', 1, jobLimits.batchRows),
+  parallel: wholeNumber(
+    'Most instances at a time (default: one for each processor)',
+    1,
+    jobLimits.parallel,
+  ),
+  rate: parsed('Most instances that start in a time, such as 10/s or 30/min', ratePerSecondOf),
+  'allow-failures': parsed(
+    'Succeed with up to N or P% failed rows, and start no more rows after more failures',
+    allowanceOf,
+  ),
+  ...limitOptions,
+} as const
+
+export type JobArguments = GlobalArguments & Partial<InferredOptionTypes<typeof jobOptions>>
+
+/** The unit file of a job. */
+export interface JobFile {
+  readonly file: string
+  readonly fileName: string
+  /** The default name of the job: `load` for `jobs/load@.service`. */
+  readonly name: string
+}
+
+export const jobFilePositional = {
+  type: 'string',
+  demandOption: true,
+  describe: 'Unit file of a container, or the name of a template or unit in the cluster',
+  ...completes('units', 'files'),
+} as const
+
+/** Reads the file that `word` names, or else the file of the cluster's unit. Rejects with JGD_USAGE. */
+export async function readJobFile(args: GlobalArguments, word: string): Promise<JobFile> {
+  const name = unitOfFile(word).replace(/@?(?:\.service)?$/, '')
+  const candidates = [...new Set([withServiceSuffix(word), `${word}@.service`])]
+  const isPath = word.includes('/') || /\.\w+$/.test(word)
+  for (const fileName of isPath ? [word, ...candidates] : candidates) {
+    const file = await args.environment.readFile(fileName)
+    if (file !== undefined) return { file, fileName, name }
+  }
+  for (const fileName of word.includes('/') ? [] : candidates) {
+    try {
+      return { file: (await openNode(args).getUnit(fileName)).file, fileName, name }
+    } catch (error) {
+      if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
+    }
+  }
+  throw usageError(`${word} is neither a file nor a unit of the cluster`, 'jangada unit-files')
+}
+
+/** Uploads the table, and resolves with the body of `startJob`. */
+export async function readNewJob(
+  args: JobArguments,
+  { file, fileName }: Omit<JobFile, 'name'>,
+): Promise<NewJob> {
+  const table = await readTable(args)
+  const settings = {
+    batch: args.batch,
+    parallel: args.parallel,
+    ratePerSecond: args.rate,
+    attempts: args.attempts,
+    failuresAllowed: args['allow-failures']?.(Math.max(0, rowCount({ table }))),
+    timeoutMs: args.timeout,
+    deadlineMs: args.deadline,
+    retentionMs: args.retention,
+  }
+  const given = Object.entries(settings).filter(([, value]) => value !== undefined)
+  return { file, fileName, ...(table && { table }), ...Object.fromEntries(given) }
+}
+
+async function readTable(args: JobArguments): Promise<NewJob['table']> {
+  const { environment, table: path, range } = args
+  if (path === undefined) return range
+  if (range !== undefined) throw usageError('--table and --range exclude each other')
+  const isInput = path === '-'
+  if (isInput && args['token-file'] === '-') {
+    throw usageError('--table and --token-file cannot both read standard input')
+  }
+  const uploaded = new AbortController()
+  const chunks = isInput
+    ? environment.terminal.read(AbortSignal.any([environment.signal, uploaded.signal]))
+    : (await environment.openFile(path)).chunks
+  const upload = tableUpload(isInput ? 'standard input' : path, chunks)
+  try {
+    return await openNode(args).uploadJobTable(upload)
+  } finally {
+    uploaded.abort()
+  }
+}
+
+/** Starts the job, and prints the warnings about its file. It waits if a job of this name is still being removed. */
+export async function startJob(
+  args: GlobalArguments,
+  name: string,
+  body: NewJob,
+): Promise<JobSummary> {
+  const { environment } = args
+  const endMs = environment.monotonicMs() + removedWithinMs
+  for (;;) {
+    try {
+      const { job, warnings } = await openNode(args).startJob(name, body)
+      if (!args.json) printWarnings(environment, warnings)
+      return job
+    } catch (error) {
+      const details = isJangadaError(error) ? (error.details as object | undefined) : undefined
+      const mayRetry = details !== undefined && 'isBeingRemoved' in details
+      if (!mayRetry || environment.monotonicMs() >= endMs) throw error
+      await environment.sleep(pollMs)
+    }
+  }
+}
+
+export const printWarnings = ({ stderr }: CommandOutput, warnings: StartedJob['warnings']): void =>
+  stderr(
+    warnings.map(
+      ({ file, line, reason }) => `warning: ${file}${line ? `:${line}` : ''}: ${reason}`,
+    ),
+  )

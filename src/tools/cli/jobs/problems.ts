@@ -1,0 +1,93 @@
+/** Explains why a job makes no progress, and why its rows have failed. */
+import { isJangadaError } from '../../../base/errors.ts'
+import { jobNameOf } from '../../../base/jobs.ts'
+import { reasonsByMachine } from '../../../base/reasons-text.ts'
+import { cutText } from '../../../base/text.ts'
+import { withoutColours } from '../colour.ts'
+import type { JobResult, JobSummary } from '../generated/api.ts'
+import type { NodeClient } from '../node-client.ts'
+import { remedyLines } from '../units/remedies.ts'
+import { unitStateText } from '../units/unit-row.ts'
+import { readResults } from './result-stream.ts'
+
+const failuresShown = 3
+const outputLinesShown = 5
+const lineLengthMax = 200
+
+/** An explanation is an addition to the state of a job. So a refusal, as for the scope `monitor`, is not an error. */
+const orNothing = <T>(explanation: Promise<readonly T[]>): Promise<readonly T[]> =>
+  explanation.catch((error: unknown) => {
+    if (isJangadaError(error)) return []
+    throw error
+  })
+
+/** Empty unless the job is blocked, or has instances of which none runs. It examines the whole cluster. */
+export function explainStall(node: NodeClient, job: JobSummary): Promise<readonly string[]> {
+  if (job.isBlocked) return Promise.resolve([`${job.name} starts no more rows: ${job.message}`])
+  return orNothing(explainInstances(node, job))
+}
+
+async function explainInstances(
+  node: NodeClient,
+  { name: job, running, waiting }: JobSummary,
+): Promise<readonly string[]> {
+  if (running + waiting === 0) return []
+  const instances = (await node.listUnits()).units.filter(
+    ({ name, desired }) => jobNameOf(name) === job && desired === 'launched',
+  )
+  if (instances.some(({ active }) => active === 'active')) return []
+  const starting = instances.find(({ active, message }) => active === 'activating' && message)
+  if (starting !== undefined) return [`${starting.name} is ${unitStateText(starting)}`]
+  const [unplaced] = instances
+  if (unplaced === undefined || instances.some(({ machine }) => machine !== null)) return []
+  const { machines } = await node.explainUnit(unplaced.name)
+  if (machines.some(({ verdict }) => verdict !== 'refused')) return []
+  return [
+    `${unplaced.name} has no machine: ${reasonsByMachine(machines) || 'the cluster has none'}`,
+    ...remedyLines(machines),
+    `for details: jangada why ${unplaced.name}`,
+  ]
+}
+
+/** The first rows that have failed, without their files. */
+export const readFailures = (node: NodeClient, job: JobSummary): Promise<readonly JobResult[]> =>
+  orNothing(collectFailures(node, job))
+
+async function collectFailures(node: NodeClient, { name, failed }: JobSummary) {
+  const query = { failed: true, files: false, limit: failuresShown }
+  const failures: JobResult[] = []
+  if (failed > 0) for await (const each of readResults(node, name, query)) failures.push(each)
+  return failures
+}
+
+/** The reason of each failure, and the end of its output. */
+export function failureLines(job: JobSummary, failures: readonly JobResult[]): readonly string[] {
+  const more = job.failed - failures.length
+  return [
+    ...failures.flatMap((failure) => [
+      cutText(failureText(failure), 2 * lineLengthMax),
+      ...lastLines(failure.output).map((line) => `  | ${cutText(line, lineLengthMax)}`),
+    ]),
+    ...(more > 0 && failures.length > 0 ? [`and ${more} more`] : []),
+  ]
+}
+
+function failureText({ row, values, machineName, attempt, message }: JobResult): string {
+  const pairs = Object.entries(values).map(([name, value]) => `${name}=${value}`)
+  const columns = pairs.length === 0 ? '' : ` (${cutText(pairs.join(' '), 60)})`
+  const where = machineName === '' ? '' : ` on ${machineName}`
+  return `row ${row}${columns} failed${where}${attempt > 1 ? ` in attempt ${attempt}` : ''}: ${message}`
+}
+
+function lastLines(output: string): readonly string[] {
+  const text = withoutColours(output).trimEnd()
+  return text === '' ? [] : text.split(/\r?\n/).slice(-outputLinesShown)
+}
+
+/** The commands that a user may want next. */
+export function nextStep({ name, state, done, failed, total }: JobSummary): string {
+  if (state === 'running') return `next: jangada job wait ${name}, or jangada logs -f '${name}@*'`
+  if (done === total) return `next: jangada job results ${name}`
+  const results = `jangada job results ${name}${failed > 0 ? ' --failed' : ''}`
+  return `next: ${results}, or jangada job rerun ${name}`
+}

@@ -1,0 +1,87 @@
+/** Shows the progress of a job on one line. */
+import { escapeControlCharacters } from '../../../base/control-characters.ts'
+import type { Colour } from '../colour.ts'
+import { durationText } from '../format.ts'
+import type { JobSummary } from '../generated/api.ts'
+import type { CommandEnvironment, Line } from '../output-filter.ts'
+
+/** The least time between two lines where they cannot replace each other, as in the log of a CI run. */
+const plainLineEveryMs = 10_000
+const columnsDefault = 80
+
+export const stateText = ({ state, isBlocked, isStopping }: JobSummary): string =>
+  isStopping ? 'stopping' : isBlocked ? 'blocked' : state
+
+export const stateColour = ({ state, isBlocked }: JobSummary): Colour | undefined =>
+  state === 'failed' || isBlocked ? 'red' : state === 'stopped' ? 'yellow' : undefined
+
+/** For example `12.5/s`, or `3.0/min` for slow rows. Empty while the rate is unknown. */
+export function rateText({ rowsPerSecond: rate }: JobSummary): string {
+  if (rate === null) return ''
+  const [count, unit] =
+    rate >= 1 ? [rate, 's'] : rate >= 1 / 60 ? [rate * 60, 'min'] : [rate * 3600, 'h']
+  return `${count.toFixed(count < 100 ? 1 : 0)}/${unit}`
+}
+
+/** For example `12.5/s, 8 running, 420 of 1000 done, 3 failed, 46s left`. */
+export function progressText(job: JobSummary): string {
+  const { state, total, done, failed, running, waiting, interruptions, leftMs } = job
+  const isRunning = state === 'running'
+  return [
+    isRunning && stateText(job) !== state ? stateText(job) : '',
+    total > 1 ? rateText(job) : '',
+    isRunning ? `${running} running` : '',
+    waiting > 0 ? `${waiting} waiting` : '',
+    `${done} of ${total} done`,
+    `${failed} failed`,
+    leftMs === null ? '' : `${durationText(leftMs)} left`,
+    interruptions > 0 && !isRunning ? `${interruptions} interrupted` : '',
+  ]
+    .filter((part) => part !== '')
+    .join(', ')
+}
+
+/** A line on standard error. On a terminal, each text replaces the previous one. */
+export class ProgressLine {
+  readonly #environment: CommandEnvironment
+  /** The last text. On a terminal, it is empty unless the cursor is behind this text. */
+  #text = ''
+  #printedMs = -Infinity
+
+  constructor(environment: CommandEnvironment) {
+    this.#environment = environment
+  }
+
+  get #isReplaced(): boolean {
+    const { isErrorTty, colourVariables } = this.#environment
+    return isErrorTty && colourVariables.TERM !== 'dumb'
+  }
+
+  show(text: string): void {
+    const { stderr, unfiltered, monotonicMs, isOutputTty, terminal } = this.#environment
+    if (text === this.#text) return
+    if (this.#isReplaced) {
+      // After a wrap, the carriage return would reach only the second half of the line.
+      const width = ((isOutputTty && terminal.size().columns) || columnsDefault) - 1
+      const shown = escapeControlCharacters(text).slice(0, width)
+      if (shown !== this.#text) unfiltered.stderr(`\r${shown.padEnd(this.#text.length)}`)
+      this.#text = shown
+    } else if (monotonicMs() >= this.#printedMs + plainLineEveryMs) {
+      stderr(`${text}\n`)
+      this.#text = text
+      this.#printedMs = monotonicMs()
+    }
+  }
+
+  /** Prints lines that stay. */
+  print(lines: readonly Line[]): void {
+    this.clear()
+    this.#environment.stderr(lines)
+  }
+
+  clear(): void {
+    if (!this.#isReplaced || this.#text === '') return
+    this.#environment.unfiltered.stderr(`\r${' '.repeat(this.#text.length)}\r`)
+    this.#text = ''
+  }
+}

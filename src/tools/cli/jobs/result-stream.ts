@@ -1,0 +1,43 @@
+/** Reads the stream of a job's results. */
+import { JangadaError } from '../../../base/errors.ts'
+import { jobLimits } from '../../../base/jobs.ts'
+import { lineBatches } from '../../../base/text-lines.ts'
+import type { JobResult, JobResultLine } from '../../../node/api/jobs/answers.ts'
+import type { NodeClient } from '../node-client.ts'
+
+/** JSON at most doubles the files of a row. Their names may take as much again, with an escape for each character. */
+const lineLengthMax = 8 * jobLimits.resultBytes
+
+const tooLongError = (): JangadaError =>
+  new JangadaError('JGD_TOO_LARGE', 'the node sent a result that is too large')
+
+const cutOffError = (): JangadaError =>
+  new JangadaError('JGD_UNREACHABLE', 'the connection broke, so the results are incomplete', {
+    hint: 'run the command again',
+  })
+
+/** Yields the results in the order of the rows. Throws unless the node has confirmed that there are no more. */
+export async function* readResults(
+  node: NodeClient,
+  job: string,
+  query: Parameters<NodeClient['readJobResults']>[1],
+): AsyncGenerator<JobResult> {
+  const chunks = await node.readJobResults(job, query)
+  for await (const lines of lineBatches(chunks, lineLengthMax, tooLongError)) {
+    for (const text of lines) {
+      const line = parseLine(text)
+      if ('error' in line) throw JangadaError.fromBody(line.error)
+      if ('count' in line) return
+      yield line.result
+    }
+  }
+  throw cutOffError()
+}
+
+function parseLine(text: string): JobResultLine {
+  try {
+    return JSON.parse(text) as JobResultLine
+  } catch {
+    throw cutOffError()
+  }
+}

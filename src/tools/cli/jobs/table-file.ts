@@ -1,0 +1,177 @@
+/** Reads the table of a job from CSV or JSON lines, and converts it to the body of `uploadJobTable`. */
+import { utf8 } from '../../../base/bytes.ts'
+import { describeError, type JangadaError } from '../../../base/errors.ts'
+import { jobLimits } from '../../../base/jobs.ts'
+import { lineBatches } from '../../../base/text-lines.ts'
+import { findColumnsProblem, findRowProblem } from '../../../core/jobs/table.ts'
+import { usageError } from '../command.ts'
+
+/** JSON may write each character as an escape of six. */
+const lineLengthMax = 6 * jobLimits.rowBytes
+/** The keys of this many JSON objects are the columns. Later lines are sent as they are read, so they cannot add any. */
+const sampleLines = 1000
+const chunkLength = 64 * 1024
+/** A decoder puts this character in the place of bytes that are not UTF-8. */
+const replacementCharacter = '\ufffd'
+const notUtf8 = 'the line is not UTF-8: save the table with that encoding'
+
+/** The first record has the names of the columns. */
+interface TableRecord {
+  readonly line: number
+  readonly values: readonly string[]
+}
+
+type Refuse = (line: number, reason: string) => JangadaError
+
+/** Holds little in memory, whatever the size of the table. Throws JGD_USAGE with the name of the file and the line. */
+export async function* tableUpload(
+  fileName: string,
+  source: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  const refuse: Refuse = (line, reason) =>
+    usageError(`${fileName}:${line}: ${reason}`, '"jangada docs jobs" describes tables')
+  const { first, chunks } = await peek(source)
+  if (first === '[') throw refuse(1, 'write one JSON object in each line, without an array')
+  let [columns, chunk] = [undefined as readonly string[] | undefined, '']
+  for await (const { line, values } of (first === '{' ? jsonRecords : csvRecords)(chunks, refuse)) {
+    const problem = columns ? findRowProblem(columns, values) : findColumnsProblem(values)
+    if (problem !== undefined) throw refuse(line, columns ? `the row ${problem}` : problem)
+    columns ??= values
+    chunk += `${JSON.stringify(values)}\n`
+    if (chunk.length < chunkLength) continue
+    yield utf8(chunk)
+    chunk = ''
+  }
+  if (columns === undefined) throw refuse(1, 'the table is empty')
+  yield utf8(chunk)
+}
+
+/** Finds the first visible character. It tells the format, because no column of a CSV file can begin with `{`. */
+async function peek(source: AsyncIterable<Uint8Array>) {
+  const [iterator, decoder] = [source[Symbol.asyncIterator](), new TextDecoder()]
+  const read: Uint8Array[] = []
+  let text = ''
+  while (text.trim() === '' && text.length < lineLengthMax) {
+    const next = await iterator.next()
+    if (next.done === true) break
+    read.push(next.value)
+    text += decoder.decode(next.value, { stream: true })
+  }
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    try {
+      yield* read
+      yield* { [Symbol.asyncIterator]: () => iterator }
+    } finally {
+      await iterator.return?.()
+    }
+  }
+  return { first: text.trim()[0], chunks: chunks() }
+}
+
+/** Reads RFC 4180, with any line ends and an optional byte order mark. `line` is the last line of a record. */
+async function* csvRecords(
+  chunks: AsyncIterable<Uint8Array>,
+  refuse: Refuse,
+): AsyncGenerator<TableRecord> {
+  const { parse } = await import('csv-parse')
+  const records: TableRecord[] = []
+  const parser = parse({
+    bom: true,
+    skip_empty_lines: true,
+    // `findRowProblem` has the clearer message.
+    relax_column_count: true,
+    max_record_size: lineLengthMax,
+    record_delimiter: ['\r\n', '\n', '\r'],
+    on_record: (values, { lines }) => void records.push({ line: lines, values }),
+  })
+  async function* parsedAfter(step: (done: (error?: Error | null) => void) => void) {
+    const error = await new Promise<Error | null | undefined>(step)
+    for (const record of records.splice(0)) {
+      if (record.values.join().includes(replacementCharacter)) throw refuse(record.line, notUtf8)
+      yield record
+    }
+    if (error) throw refuse(parser.info.lines, `the CSV is not valid: ${error.message}`)
+  }
+  // The callbacks of `write` and `end` get the same errors.
+  parser.on('error', () => undefined)
+  for await (const chunk of chunks) yield* parsedAfter((done) => parser.write(chunk, done))
+  yield* parsedAfter((done) => parser.end(done))
+}
+
+interface JsonLine {
+  readonly line: number
+  readonly object: ReadonlyMap<string, string>
+}
+
+/** A key that a line lacks gets an empty value. */
+async function* jsonRecords(
+  chunks: AsyncIterable<Uint8Array>,
+  refuse: Refuse,
+): AsyncGenerator<TableRecord> {
+  const [objects, sample] = [jsonObjects(chunks, refuse), [] as JsonLine[]]
+  try {
+    while (sample.length < sampleLines) {
+      const next = await objects.next()
+      if (next.done === true) break
+      sample.push(next.value)
+    }
+    const known = new Set(sample.flatMap(({ object }) => [...object.keys()]))
+    const columns = [...known]
+    const toRecord = ({ line, object }: JsonLine): TableRecord => {
+      const added = object.keys().find((key) => !known.has(key))
+      if (added === undefined) return { line, values: columns.map((key) => object.get(key) ?? '') }
+      const key = JSON.stringify(added)
+      throw refuse(
+        line,
+        `the key ${key} is not in the first ${sampleLines} rows: add it to the first row`,
+      )
+    }
+    yield { line: 1, values: columns }
+    yield* sample.map(toRecord)
+    for await (const each of objects) yield toRecord(each)
+  } finally {
+    await objects.return(undefined)
+  }
+}
+
+async function* jsonObjects(
+  chunks: AsyncIterable<Uint8Array>,
+  refuse: Refuse,
+): AsyncGenerator<JsonLine, undefined> {
+  let line = 0
+  const tooLong = () => refuse(line + 1, 'the line is too long')
+  for await (const texts of lineBatches(chunks, lineLengthMax, tooLong)) {
+    for (const text of texts) {
+      line += 1
+      if (text.includes(replacementCharacter)) throw refuse(line, notUtf8)
+      if (text.trim() !== '') yield { line, object: parseObject(text, (why) => refuse(line, why)) }
+    }
+  }
+}
+
+/** TypeScript lacks these parts of ES2026. */
+const exactJson = JSON as unknown as {
+  parse(
+    text: string,
+    revive: (key: string, value: unknown, at: { source: string }) => unknown,
+  ): object
+  rawJSON(text: string): unknown
+}
+
+/** A value that is not a string becomes its JSON. A number keeps its digits, because it may be an id of 64 bits. */
+function parseObject(text: string, refuse: (reason: string) => JangadaError): JsonLine['object'] {
+  if (!text.trimStart().startsWith('{')) throw refuse('the line is not a JSON object')
+  try {
+    const object = exactJson.parse(text, (_key, value, { source }) =>
+      typeof value === 'number' ? exactJson.rawJSON(source) : value,
+    )
+    return new Map(
+      Object.entries(object).map(([key, value]) => [
+        key,
+        typeof value === 'string' ? value : JSON.stringify(value),
+      ]),
+    )
+  } catch (error) {
+    throw refuse(`the line is not valid JSON: ${describeError(error)}`)
+  }
+}

@@ -1,0 +1,161 @@
+/** Waits for a job, through leader changes and restarts of the node. */
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import type { GlobalArguments } from '../command.ts'
+import { interruptedCode } from '../environment.ts'
+import { durationText } from '../format.ts'
+import type { JobSummary } from '../generated/api.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
+import { printJson } from '../output.ts'
+import { explainStall, failureLines, nextStep, readFailures } from './problems.ts'
+import { ProgressLine, progressText, stateColour } from './progress.ts'
+
+/** The short pause applies while a job may end at any moment. */
+const pollMs = { short: 100, usual: 500 }
+/** A machine that has lost power closes no connection. */
+const answerMsMax = 15_000
+/** Enough for a reboot of the node's machine. */
+const outageMsMax = 300_000
+/** The first and the longest pause before a job without progress is examined. */
+const stallMs = { first: 2000, max: 60_000 }
+
+const outageCodes = new Set(['JGD_UNREACHABLE', 'JGD_NO_QUORUM', 'JGD_OVERLOADED'])
+export const isOutage = (error: unknown): boolean =>
+  isJangadaError(error) && outageCodes.has(error.code)
+
+/** A client for a few short requests. It gives up after `answerMsMax`, and does not warn about stale answers. */
+export function impatientNode(args: GlobalArguments): NodeClient {
+  const { environment } = args
+  const signal = AbortSignal.any([environment.signal, environment.timeout(answerMsMax)])
+  return openNode({ ...args, environment: { ...environment, signal, stderr: () => undefined } })
+}
+
+export interface JobUpdate {
+  readonly job: JobSummary
+  /** Why `job` may be out of date. Empty if it is current. */
+  readonly outage: string
+}
+
+/**
+ * Yields the state of the job again and again, until it has ended or the user interrupts. Throws JGD_NOT_FOUND when the
+ * job is removed, and the node's error after `outageMsMax` without an answer.
+ */
+export async function* followJob(
+  args: GlobalArguments,
+  first: JobSummary,
+): AsyncGenerator<JobUpdate> {
+  const { sleep, signal, monotonicMs } = args.environment
+  const startMs = monotonicMs()
+  let [update, answeredMs] = [{ job: first, outage: '' }, startMs]
+  for (;;) {
+    yield update
+    if (update.job.state !== 'running') return
+    const isNearEnd = (update.job.leftMs ?? monotonicMs() - startMs) < 3000
+    await sleep(isNearEnd && update.outage === '' ? pollMs.short : pollMs.usual)
+    if (signal.aborted) return
+    try {
+      const { job, stale } = await impatientNode(args).getJob(first.name)
+      if (job.createdMs !== first.createdMs) throw replacedError(first.name)
+      // A worker may forward this request to a member that has not seen the rerun yet.
+      update = { job: job.round < first.round ? first : job, outage: stale ? 'no quorum' : '' }
+      answeredMs = monotonicMs()
+    } catch (error) {
+      if (!isOutage(error) || monotonicMs() - answeredMs > outageMsMax) throw error
+      update = { ...update, outage: 'the node does not answer' }
+    }
+  }
+}
+
+const replacedError = (name: string): JangadaError =>
+  new JangadaError('JGD_NOT_FOUND', `the job ${name} was removed, and another job has its name`, {
+    hint: `jangada job status ${name}`,
+  })
+
+/** Finds out why a job makes no progress. It asks less and less often, because the requests are expensive. */
+export class StallWatch {
+  readonly #args: GlobalArguments
+  #finishedRows = -1
+  #pauseMs = stallMs.first
+  #dueMs = 0
+  #explanation = ''
+
+  constructor(args: GlobalArguments) {
+    this.#args = args
+  }
+
+  /** Resolves with the lines of a new explanation, or with none. */
+  async check(job: JobSummary): Promise<readonly string[]> {
+    const nowMs = this.#args.environment.monotonicMs()
+    if (job.done + job.failed !== this.#finishedRows) {
+      this.#finishedRows = job.done + job.failed
+      this.#pauseMs = stallMs.first
+      this.#dueMs = nowMs + stallMs.first
+    }
+    if (job.state !== 'running' || (nowMs < this.#dueMs && !job.isBlocked)) return []
+    this.#pauseMs = Math.min(stallMs.max, 2 * this.#pauseMs)
+    this.#dueMs = nowMs + this.#pauseMs
+    const lines = await explainStall(impatientNode(this.#args), job)
+    if (lines.length === 0 || lines.join() === this.#explanation) return []
+    this.#explanation = lines.join()
+    return lines
+  }
+}
+
+/** Shows the progress line. Resolves with the job when it has ended, or with undefined after Ctrl-C. */
+export async function waitForEnd(
+  args: GlobalArguments,
+  first: JobSummary,
+): Promise<JobSummary | undefined> {
+  const [line, stall] = [new ProgressLine(args.environment), new StallWatch(args)]
+  try {
+    for await (const { job, outage } of followJob(args, first)) {
+      if (job.state !== 'running') return job
+      if (args.json) continue
+      const explanation = outage === '' ? await stall.check(job) : []
+      if (explanation.length > 0) line.print(explanation)
+      line.show(`${job.name}: ${outage === '' ? '' : `${outage}; `}${progressText(job)}`)
+    }
+  } finally {
+    line.clear()
+  }
+  args.setExitCode(interruptedCode)
+  if (!args.json) {
+    const { name } = first
+    args.environment.stderr([`the job ${name} keeps running. To stop it: jangada job stop ${name}`])
+  }
+  return undefined
+}
+
+/** Prints a job that has ended, or whose end the command does not wait for. */
+export function printJob({ environment, json }: GlobalArguments, job: JobSummary): void {
+  if (json) return printJson(environment, { job })
+  const { name, state, message, startedMs, endedMs } = job
+  const time = endedMs === null ? '' : ` after ${durationText(endedMs - startedMs)}`
+  const reason = state === 'failed' ? `, because ${message}` : ''
+  const verb = { text: state === 'running' ? 'is running' : state, colour: stateColour(job) }
+  environment.printLines([[`${name} `, verb, `${time}${reason}: ${progressText(job)}`]])
+}
+
+/** Waits for the job and reports its end. The exit code is 0 only if the job has succeeded. */
+export async function waitForSuccess(args: GlobalArguments, first: JobSummary): Promise<void> {
+  const job = await waitForEnd(args, first)
+  if (job === undefined) return
+  if (job.state !== 'succeeded') args.setExitCode(1)
+  const { stderr } = args.environment
+  if (!args.json) stderr(failureLines(job, await readFailures(impatientNode(args), job)))
+  printJob(args, job)
+  if (!args.json) stderr([nextStep(job)])
+}
+
+export const detachOption = {
+  detach: { alias: 'd', type: 'boolean', describe: 'Do not wait for the end of the job' },
+} as const
+
+/** Like `waitForSuccess`, but with `--detach` it only prints the job. */
+export async function waitUnlessDetached(
+  args: GlobalArguments & { readonly detach: boolean | undefined },
+  job: JobSummary,
+): Promise<void> {
+  if (args.detach !== true) return waitForSuccess(args, job)
+  printJob(args, job)
+  if (!args.json) args.environment.stderr([nextStep(job)])
+}

@@ -1,0 +1,36 @@
+/** Runs the commands of jobs against a node without a leader. The tests write the records of the leader. */
+import type { Test } from 'tap'
+import type { JobRow } from '../../../../src/base/jobs.ts'
+import { rowCount } from '../../../../src/core/jobs/table.ts'
+import type { ApiContext } from '../../../../src/node/api/context.ts'
+import { TableReader } from '../../../../src/node/jobs/tables.ts'
+import { type JobsNode, recordOf } from '../../../node/api/jobs/fixture.ts'
+import { unitFile } from '../../../node/api/fixture.ts'
+import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
+import { makeTestCluster, type TestCluster } from '../fixture.ts'
+
+export interface JobsCluster extends TestCluster {
+  readonly node: JobsNode
+}
+
+/** The commands find the file `load.service`. */
+export async function makeJobsCluster(
+  t: Test,
+  apiChanges: Partial<ApiContext> = {},
+): Promise<JobsCluster> {
+  const blobs = memoryBlobs()
+  const exists = async (digest: string): Promise<boolean> => blobs.stored.has(digest)
+  const cluster = await makeTestCluster(t, { blobs: { ...blobs, exists }, ...apiChanges })
+  cluster.files.set('load.service', unitFile())
+  return { ...cluster, node: { ...cluster.node, blobs } }
+}
+
+/** The values of all rows, as the leader would read them. */
+export async function rowsOf(node: JobsNode, job: string): Promise<JobRow['values'][]> {
+  const { spec } = (await recordOf(node, job))!
+  const [reader, rows] = [new TableReader(node.blobs, spec), [] as JobRow['values'][]]
+  for (let row = 1; row <= rowCount(spec); row += 1) {
+    rows.push((await reader.read(row, new AbortController().signal)).values)
+  }
+  return rows
+}

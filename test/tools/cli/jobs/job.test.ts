@@ -1,0 +1,226 @@
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import path from 'node:path'
+import t from 'tap'
+import { utf8 } from '../../../../src/base/bytes.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import { jobs } from '../../../../src/core/records/keyspace.ts'
+import { openHttpClient } from '../../../../src/platform/http-client.ts'
+import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
+import { unitFile } from '../../../node/api/fixture.ts'
+import { changeStatus, recordOf, storeResults } from '../../../node/api/jobs/fixture.ts'
+import { pipedTerminal } from '../fixture.ts'
+import { makeJobsCluster, rowsOf } from './fixture.ts'
+
+/** The bytes of a file, in one chunk. Standard input arrives byte by byte in these tests. */
+const asFile = (content: string | Uint8Array): Partial<CliEnvironment> => ({
+  openFile: async () => ({
+    bytes: 0,
+    chunks: (async function* () {
+      yield typeof content === 'string' ? utf8(content) : content
+    })(),
+  }),
+})
+
+/** Each pause of the command runs the next step, and takes three seconds. */
+function stepping(...steps: readonly (() => unknown)[]): Partial<CliEnvironment> {
+  let pauses = 0
+  return { sleep: async () => void (await steps[pauses++]?.()), monotonicMs: () => 3000 * pauses }
+}
+
+t.test('the options become the settings of the job', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  const options = '--range 1..50 --batch 5 --parallel 2 --rate 30/min --attempts 3'
+  const limits = '--allow-failures 5% --timeout 10min --deadline 1h --retention 2d'
+  t.match(await jangada(`job start load ${options} ${limits} --detach`), {
+    code: 0,
+    out: 'load is running: 0 running, 0 of 50 done, 0 failed\n',
+  })
+  t.match((await recordOf(node, 'load'))?.spec, {
+    ...{ batch: 5, parallel: 2, ratePerSecond: 0.5, attempts: 3, failuresAllowed: 2 },
+    ...{ timeoutMs: 600_000, deadlineMs: 3_600_000, retentionMs: 172_800_000 },
+  })
+  t.match((await jangada('job ls')).out, /^load +running +0 +0\/50 +0 /m)
+  t.match((await jangada(['__complete', 'jangada job status l'])).out, /^load$/m)
+  for (const wrong of [
+    '--range 5',
+    '--rate 0/s',
+    '--allow-failures 101%',
+    '--range 1..2 --table x',
+  ]) {
+    t.equal((await jangada(`job start load --name other ${wrong}`)).code, 2, wrong)
+  }
+  t.match((await jangada('job start absent')).err, 'absent is neither a file nor a unit')
+})
+
+t.test('a template of the cluster is the file of a job, and its warnings are shown', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await node.ask('PUT', '/v1/units/frame@.service', { file: unitFile('busybox', 'Restart=always') })
+  t.match(await jangada('job start frame -d'), {
+    code: 0,
+    err: 'warning: frame@.service:5: Restart= has no effect',
+  })
+  t.match(await jangada('job start frame@ -d'), { code: 1, err: 'the job frame exists already' })
+  t.equal((await jangada('job rm frame')).code, 0)
+  const finishRemoval = () => node.store.put({ kind: 'delete', key: jobs.key('frame') })
+  t.equal((await jangada('job start frame@.service -d', stepping(finishRemoval))).code, 0)
+})
+
+t.test('tables are read as CSV or as JSON lines', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  const start = async (name: string, text: string) => {
+    const terminal = pipedTerminal(text)
+    t.equal((await jangada(`job start load -d --name ${name} --table -`, { terminal })).code, 0)
+    return rowsOf(node, name)
+  }
+  t.strictSame(await start('csv', '\ufeffNAME,SAYS\r\n"Ann, B.","a ""b""\nc"\r\n\nZoë,'), [
+    { NAME: 'Ann, B.', SAYS: 'a "b"\nc' },
+    { NAME: 'Zoë', SAYS: '' },
+  ])
+  t.strictSame(await start('json', '\ufeff{"ID":12345678901234567890}\r\n\n{"TAGS":[1.0,"a"]}'), [
+    { ID: '12345678901234567890', TAGS: '' },
+    { ID: '', TAGS: '[1.0,"a"]' },
+  ])
+})
+
+t.test('a faulty table is refused with its line, and starts nothing', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  for (const [content, message] of [
+    ['', 'people:1: the table is empty'],
+    ['A\n', 'the table has no rows'],
+    ['first name\nAnn\n', 'people:1: the column "first name" cannot be a variable'],
+    [`A,B\n${`1,${'2'.repeat(999)}\n`.repeat(200)}3\n`, 'people:202: the row has 1 values'],
+    ['A\n1\n"2\n', 'people:3: the CSV is not valid: Quote Not Closed'],
+    [Uint8Array.of(65, 10, 0xe9, 10), 'people:2: the line is not UTF-8'],
+    ['[{"A":1}]', 'people:1: write one JSON object in each line'],
+    ['{"A":1}\n{"A":\n', 'people:2: the line is not valid JSON'],
+    [
+      `${'{"A":1}\n'.repeat(1000)}{"B":1}`,
+      'people:1001: the key "B" is not in the first 1000 rows',
+    ],
+  ] as const) {
+    t.match((await jangada('job start load --table people', asFile(content))).err, message)
+  }
+  t.equal(await recordOf(node, 'load'), undefined)
+})
+
+t.test('the wait survives a restart of the node, and reports the rows that failed', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  let isDown = false
+  const openNode: CliEnvironment['openNode'] = (target) => ({
+    request: (request) =>
+      isDown
+        ? Promise.reject(new JangadaError('JGD_UNREACHABLE', 'refused'))
+        : openHttpClient(target).request(request),
+  })
+  const failure = { status: 'failed', message: 'exit code 3', values: { N: '2' } } as const
+  const steps = stepping(
+    () => changeStatus(node, 'load', { running: 1, done: 1 }),
+    () => (isDown = true),
+    () => (isDown = false),
+    () => changeStatus(node, 'load', { isBlocked: true, message: 'the disk is full' }),
+    async () => {
+      await storeResults(node, 'load', [{ row: 2, ...failure, output: 'oh\u001b[2J\n' }])
+      const ending = { state: 'failed', message: '1 row has failed', failed: 1 } as const
+      await changeStatus(node, 'load', ending)
+    },
+  )
+  const changes = { ...steps, openNode, isErrorTty: true }
+  const { code, out, err } = await jangada('job start load --range 1..2', changes)
+  t.equal(code, 1)
+  t.match(
+    err,
+    '\rload: 1 running, 1 of 2 done, 0 failed\rload: the node does not answer; 1 running',
+  )
+  t.match(err, '\rload starts no more rows: the disk is full\n')
+  const reason = 'row 2 (N=2) failed on n1: exit code 3\n  | oh\\u001b[2J\n'
+  t.match(err, reason)
+  t.match(out, 'load failed, because 1 row has failed: 1 of 2 done, 1 failed')
+  t.match(
+    (await jangada('job status load')).out,
+    `${reason}\nnext: jangada job results load --failed`,
+  )
+  t.equal(JSON.parse((await jangada('job status load --json')).out).failures[0].row, 2)
+})
+
+t.test('the wait says why no instance has a machine, and Ctrl-C leaves the job', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  const interrupt = new AbortController()
+  const file = unitFile('busybox', '[X-Fleet]\nMachineMetadata=disk=tape')
+  const steps = stepping(
+    async () => {
+      await node.ask('PUT', '/v1/units/load@1.service', { file, desired: 'launched' })
+      await changeStatus(node, 'load', { waiting: 1 })
+    },
+    () => undefined,
+    () => interrupt.abort(),
+  )
+  const { code, err } = await jangada('job start load', { ...steps, signal: interrupt.signal })
+  t.equal(code, 130)
+  t.match(err, /load@1.service has no machine: .*disk=tape[^]*jangada why load@1.service/)
+  t.notMatch(err, '\r', 'a log gets whole lines')
+  t.equal((await recordOf(node, 'load'))?.desired, 'running')
+  const end = stepping(() => changeStatus(node, 'load', { state: 'stopped' }))
+  t.match(await jangada('job stop load', end), { code: 0, out: 'load stopped' })
+  const succeed = stepping(() => changeStatus(node, 'load', { state: 'succeeded', done: 1 }))
+  const rerun = await jangada('job rerun load --json', succeed)
+  t.match([rerun.code, rerun.err, JSON.parse(rerun.out).job], [0, /^$/, { round: 2, done: 1 }])
+})
+
+t.test('the CSV has the table, the outcome, and a column for each small text', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await jangada('job start load -d --table t', asFile('NAME,status\n"A,B",new\nC,old\n'))
+  const file = (name: string, text: string) => ({ name, bytes: utf8(text) })
+  await storeResults(node, 'load', [
+    {
+      row: 1,
+      values: { NAME: 'A,B', status: 'new' },
+      files: [file('ms', '-5\n'), file('big', 'x'.repeat(2000))],
+    },
+    { row: 2, values: { NAME: 'C', status: 'old' }, files: [file('ms', '=1+1')], output: 'a\nb\n' },
+  ])
+  const outcome = 'done,0,n1,1970-01-01T00:00:01.000Z,1970-01-01T00:00:03.500Z,2.500,1,0,'
+  t.equal(
+    (await jangada('job results load --logs')).out,
+    'row,NAME,table:status,status,exit_code,machine,started,finished,seconds,attempt,interruptions,message,file:ms,other_files,output\n' +
+      `1,"A,B",new,${outcome},-5,big,\n2,C,old,${outcome},'=1+1,,"a\nb"\n`,
+  )
+  const [, second = ''] = (await jangada('job results load --format json')).out.split('\n')
+  t.match(JSON.parse(second), { row: 2, machineName: 'n1', files: { ms: { text: '=1+1' } } })
+})
+
+t.test('--output never writes outside its directory, and replaces nothing', async (t) => {
+  const { jangada, node, socket } = await makeJobsCluster(t)
+  await jangada('job start load -d')
+  const names = ['a/b', 'a/b/c', '../../escaped', '/absolute', 'bell\u0007', 'last']
+  const files = names.map((name) => ({ name, bytes: Uint8Array.of(255) }))
+  await storeResults(node, 'load', [{ row: 1, files }])
+  const directory = path.join(path.dirname(socket), 'out')
+  const { code, err } = await jangada(`job results load --output ${directory}`)
+  t.same([code, err.match(/no file can be saved/g)?.length], [1, 4])
+  t.same(readdirSync(directory, { recursive: true }).toSorted(), ['1', '1/a', '1/a/b', '1/last'])
+  t.same([...readFileSync(`${directory}/1/a/b`)], [255])
+  t.notOk(existsSync(path.join(directory, '../escaped')))
+  t.match(
+    (await jangada(`job results load --output ${directory}`)).err,
+    'exists, and is not replaced',
+  )
+})
+
+t.test('results that are cut off are an error', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await jangada('job start load -d')
+  await storeResults(node, 'load', [{ row: 1 }])
+  const { text } = await node.ask('GET', '/v1/jobs/load/results')
+  for (const length of [0, 20, text.indexOf('\n') + 1]) {
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      yield utf8(text.slice(0, length))
+    }
+    const openNode: CliEnvironment['openNode'] = (target) => ({
+      request: async (request) =>
+        request.path.endsWith('/results')
+          ? { status: 200, chunks: chunks() }
+          : openHttpClient(target).request(request),
+    })
+    t.match(await jangada('job results load', { openNode }), { code: 1, err: 'incomplete' })
+  }
+})
