@@ -43,16 +43,27 @@ export async function* readResults(
   signal: AbortSignal,
   { onlyFailed = false } = {},
 ): AsyncGenerator<RowResult> {
-  const stored = await listRecords(store, jobPacks, 'linearizable', { under: [name] })
-  const packs = stored.map(({ value }) => value)
-  const cache = new PackCache(blobs)
-  const slices = new TimeSlices(clock)
-  for (const [row, index] of packOfEachRow(total, packs).entries()) {
-    const pack = packs[index]
+  const readIndex = async () => {
+    const stored = await listRecords(store, jobPacks, 'linearizable', { under: [name] })
+    const packs = stored.map(({ value }) => value)
+    return { packs, packOf: packOfEachRow(total, packs) }
+  }
+  const [cache, slices] = [new PackCache(blobs), new TimeSlices(clock)]
+  let index = await readIndex()
+  for (let row = 1; row <= total; row += 1) {
+    const pack = index.packs[index.packOf[row] ?? -1]
     if (pack === undefined || (onlyFailed && pack.failed.length === 0)) continue
-    const result = await cache.take(pack, row, signal).catch((error: unknown) => {
-      throw isJangadaError(error, 'JGD_NOT_FOUND') ? missingResultError(name, row) : error
-    })
+    let result: RowResult | undefined
+    try {
+      result = await cache.take(pack, row, signal)
+    } catch (error) {
+      if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
+      // The leader may have merged the pack into another one since the index was read.
+      index = await readIndex()
+      const hasMoved = index.packs.every(({ digest }) => digest !== pack.digest)
+      if (!hasMoved || index.packOf[row] === -1) throw missingResultError(name, row)
+      row -= 1
+    }
     if (result !== undefined && (!onlyFailed || result.status === 'failed')) yield result
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }

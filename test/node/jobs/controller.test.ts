@@ -108,6 +108,23 @@ t.test('a short failure of a member does not cost a stopped job its last results
   t.ok(farm.status!.done >= 6)
 })
 
+t.test('a slow reader finds the results of packs that were merged meanwhile', async (t) => {
+  const farm = new Farm(3)
+  await farm.start(100)
+  await farm.time.runFor(30_000)
+  const results = farm.results()
+  const rows = [(await results.next()).value?.row]
+  await farm.finish()
+  const used = await keysOf(farm, jobPacks.prefix)
+  for (const digest of farm.blobs.stored.keys()) {
+    if (!used.includes(jobPacks.key('farm', digest))) farm.blobs.stored.delete(digest)
+  }
+  for await (const { row } of results) rows.push(row)
+  t.same([rows.length, new Set(rows).size], [100, 100])
+  farm.blobs.stored.clear()
+  await t.rejects(countOwnResults(farm), { message: /no member has the result of row 1 / })
+})
+
 t.test('no instance becomes a host unit', async (t) => {
   const farm = new Farm(1)
   const file = '[Service]\nExecStart=/usr/bin/docker run busybox\n[X-Fleet]\nRunAs=host\n'
