@@ -51,6 +51,22 @@ t.test('a user at a terminal is prompted, and the password is not shown', async 
   t.equal((await jangada('registry login ghcr.io', { terminal: interrupted })).code, 130)
 })
 
+t.test('a user name and a password that are pasted together both arrive', async (t) => {
+  const { node, jangada } = await makeTestCluster(t)
+  for (const [at, newline] of ['\r', '\n', '\r\n'].entries()) {
+    const chunks = [Buffer.from(`ci${newline}secret ${at}${newline}`)]
+    const terminal = {
+      ...pipedTerminal('', { isInputTty: true }),
+      async *read() {
+        yield* chunks.splice(0)
+      },
+    }
+    const result = await jangada('registry login docker.io', { terminal })
+    t.match(result, { code: 0, err: /: ci\nPassword: \n$/ })
+    t.same(await openCredentials(node, 'docker.io'), { username: 'ci', password: `secret ${at}` })
+  }
+})
+
 t.test('wrong usage changes nothing', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const terminal = pipedTerminal('secret')

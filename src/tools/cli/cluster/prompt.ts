@@ -11,31 +11,62 @@ type PromptEnvironment = Pick<CommandEnvironment, 'terminal' | 'stderr' | 'signa
  * Asks a question and resolves with the typed answer, or undefined when the user pressed Ctrl-C or Ctrl-D.
  * The terminal shows the typed text only with `echo`.
  */
-export async function prompt(
-  { terminal, stderr, signal, unfiltered }: PromptEnvironment,
-  question: string,
-  { echo }: { readonly echo: boolean },
-): Promise<string | undefined> {
-  stderr(question)
+type Ask = (question: string, options: { readonly echo: boolean }) => Promise<string | undefined>
+
+/** Asks one question; see `Ask`. */
+export const prompt = (environment: PromptEnvironment, ...question: Parameters<Ask>) =>
+  dialogue(environment, (ask) => ask(...question))
+
+/**
+ * Runs `talk`, which asks questions one after the other. The user may paste all answers at once: the input after one
+ * answer belongs to the next, and the terminal does not show it in between.
+ */
+export async function dialogue<T>(
+  environment: PromptEnvironment,
+  talk: (ask: Ask) => Promise<T>,
+): Promise<T> {
+  const { terminal, stderr, signal, unfiltered } = environment
   const restore = terminal.makeRaw()
-  const typed: number[] = []
-  const echoDecoder = new TextDecoder()
+  const keys = keysOf(terminal.read(signal))
   try {
-    for await (const bytes of terminal.read(signal)) {
-      for (const byte of bytes) {
-        if (byte === 3 || byte === 4) return undefined
-        if (byte === 13 || byte === 10) return fromUtf8(Uint8Array.from(typed))
-        if (byte === 127 || byte === 8) erase(typed, echo ? unfiltered.stderr : () => undefined)
-        else if (byte >= 32 && typed.length < answerBytesMax) {
-          typed.push(byte)
-          if (echo) unfiltered.stderr(echoDecoder.decode(Uint8Array.of(byte), { stream: true }))
-        }
-      }
-    }
-    return undefined
+    return await talk(async (question, { echo }) => {
+      stderr(question)
+      const answer = await readAnswer(keys, echo ? unfiltered.stderr : () => undefined)
+      stderr('\n')
+      return answer
+    })
   } finally {
+    await keys.return(undefined)
     restore()
-    stderr('\n')
+  }
+}
+
+/** Yields each byte, but only the first of the CR LF that ends a pasted line. */
+async function* keysOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<number, undefined> {
+  let previous = 0
+  for await (const bytes of chunks) {
+    for (const byte of bytes) {
+      if (previous !== 13 || byte !== 10) yield byte
+      previous = byte
+    }
+  }
+}
+
+async function readAnswer(
+  keys: AsyncIterator<number, undefined>,
+  show: (text: string) => void,
+): Promise<string | undefined> {
+  const typed: number[] = []
+  const decoder = new TextDecoder()
+  for (;;) {
+    const { value: byte } = await keys.next()
+    if (byte === undefined || byte === 3 || byte === 4) return undefined
+    if (byte === 13 || byte === 10) return fromUtf8(Uint8Array.from(typed))
+    if (byte === 127 || byte === 8) erase(typed, show)
+    else if (byte >= 32 && typed.length < answerBytesMax) {
+      typed.push(byte)
+      show(decoder.decode(Uint8Array.of(byte), { stream: true }))
+    }
   }
 }
 

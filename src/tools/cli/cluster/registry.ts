@@ -7,7 +7,7 @@ import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
-import { prompt, readPiped } from './prompt.ts'
+import { dialogue, readPiped } from './prompt.ts'
 
 const registryPositional = {
   type: 'string',
@@ -66,15 +66,22 @@ async function readCredentials(
   { environment, ...args }: Pick<GlobalArguments, 'environment'> & LoginOptions,
   registry: string,
 ): Promise<Credentials | undefined> {
-  const isInteractive = environment.terminal.isInputTty && args['password-stdin'] !== true
-  const username =
-    args.username ??
-    (isInteractive ? await prompt(environment, `User name for ${registry}: `, { echo: true }) : '')
+  if (!environment.terminal.isInputTty || args['password-stdin'] === true) {
+    return credentialsOf(args.username ?? '', () => readPiped(environment))
+  }
+  return dialogue(environment, async (ask) => {
+    const username = args.username ?? (await ask(`User name for ${registry}: `, { echo: true }))
+    return credentialsOf(username, () => ask('Password: ', { echo: false }))
+  })
+}
+
+async function credentialsOf(
+  username: string | undefined,
+  readPassword: () => Promise<string | undefined>,
+): Promise<Credentials | undefined> {
   if (username === undefined) return undefined
   if (username === '') throw usageError('--username is missing')
-  const password = isInteractive
-    ? await prompt(environment, 'Password: ', { echo: false })
-    : await readPiped(environment)
+  const password = await readPassword()
   if (password === undefined) return undefined
   if (password === '') throw usageError('the password is empty')
   return { username, password }
