@@ -368,6 +368,23 @@ t.test(
   },
 )
 
+t.test('a lost machine misses only the output of units that have run on it', async (t) => {
+  const cluster = await startCluster(3)
+  const [n1, n2] = cluster.machines as [SimulatedMachine, SimulatedMachine]
+  await startOn(cluster, n1, web)
+  await startOn(cluster, n2, db)
+  print(n2, db, 'db is up')
+  await cluster.runFor(5000)
+  n2.losePower()
+  await cluster.runFor(3000)
+  const { texts, notices } = await read(cluster, n1, `unit=*&machine=${n2.name}`)
+  t.same(texts, ['db is up'])
+  t.same(
+    notices.map((message) => /\w+\.service/.exec(message)?.[0]),
+    [db],
+  )
+})
+
 t.test('an engine that hangs delays nobody, and its copy is shown', async (t) => {
   const cluster = await startCluster(3)
   const [n1, n2] = cluster.machines as [SimulatedMachine, SimulatedMachine]

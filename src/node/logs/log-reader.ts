@@ -217,17 +217,20 @@ class LogReader {
       readings.push(reading)
       this.#inBackground(reading)
     }
-    const readEarlier = async (unit: string, machine: string): Promise<void> => {
+    const readEarlier = async (unit: string, machine: string, isGuess = false): Promise<void> => {
       const source = await this.#addSource(byName.get(unit), machine)
-      if (source !== undefined) await this.#readBacklog(source, finder)
+      if (source !== undefined) await this.#readBacklog(source, finder, isGuess)
     }
     const finder = new CopyFinder(this.#context, [...byName.keys()], (entries) => {
       for (const { unit, machine } of entries) read(readEarlier(unit, machine))
     })
     for (const source of placed) read(this.#readBacklog(source, finder))
     for (const { value } of units) {
-      for (const machine of await this.#earlierMachines(value))
-        read(readEarlier(value.name, machine))
+      const earlier = await this.#earlierMachines(value)
+      for (const machine of earlier) read(readEarlier(value.name, machine))
+      const named = this.#query.machine
+      if (named !== undefined && !earlier.includes(named))
+        read(readEarlier(value.name, named, true))
     }
     const allRead = finder.done.then(() => Promise.all(readings))
     this.#inBackground(allRead.then(() => this.#collector.release()))
@@ -236,15 +239,18 @@ class LogReader {
     await this.#followPlacements()
   }
 
-  /** The machines where the unit has ended or failed, which may have no copies, and the machine of the query. */
+  /** The machines where the unit has ended or failed, which may have no copies. */
   async #earlierMachines({ name, ended }: UnitRecord): Promise<readonly string[]> {
     const crash = await readLocalRecord(this.#context.store, crashes, name)
     const failed = crash?.value.failures.at(-1)?.machine
-    return [ended?.machine, failed, this.#query.machine].filter((machine) => machine !== undefined)
+    return [ended?.machine, failed].filter((machine) => machine !== undefined)
   }
 
-  /** Resolves when the collector has the past lines. The source then goes on to follow, if the query wants that. */
-  async #readBacklog(source: LogSource, finder: CopyFinder): Promise<void> {
+  /**
+   * Resolves when the collector has the past lines. The source then goes on to follow, if the query wants that.
+   * `isGuess`: the query names the machine, but no record says that the unit has run there.
+   */
+  async #readBacklog(source: LogSource, finder: CopyFinder, isGuess = false): Promise<void> {
     const { unit, isExpected: isPlaced } = source
     const share = Math.floor(backlogSizeMax / this.#sources.size)
     const sizeMax = isPlaced ? share : Math.min(share, earlierSizeMax)
@@ -255,7 +261,7 @@ class LogReader {
     }
     const own = await source.readBacklog(sizeMax, () => this.#collector.onProgress())
     if (source.isFailing) {
-      const copies = await source.readCopies(finder, sizeMax)
+      const copies = await source.readCopies(finder, sizeMax, isGuess)
       this.#collector.add({ ...copies, unit, isCurrent: isPlaced, emit })
       return follow()
     }

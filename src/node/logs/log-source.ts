@@ -152,9 +152,10 @@ export class LogSource {
 
   /**
    * Reads the copies of the runs that `readBacklog` did not get: all runs if the machine has failed, and otherwise
-   * those that it has lost, for example in a restart without a disk.
+   * those that it has lost, for example in a restart without a disk. With `isGuess`, only a copy shows that the unit
+   * has ever run on the machine, so nothing counts as missing without one.
    */
-  async readCopies(finder: CopyFinder, sizeMax: number): Promise<Backlog> {
+  async readCopies(finder: CopyFinder, sizeMax: number, isGuess = false): Promise<Backlog> {
     const { tail, previous, select } = this.#context
     const { unit } = this
     const failure = this.#failure
@@ -170,7 +171,7 @@ export class LogSource {
       found.add(await select(lines))
     }
     const lines = this.#toRecords(found.lines)
-    if (failure === undefined) return { lines, notices: [] }
+    if (failure === undefined || (isGuess && runs.length === 0)) return { lines, notices: [] }
     const last = shown.flatMap((copy) => copy.lines).at(-1)
     const missing =
       last === undefined
