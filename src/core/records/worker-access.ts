@@ -12,11 +12,12 @@ import * as keyspace from './keyspace.ts'
 import { powerAfterRegistration } from './power-schemas.ts'
 import type { RecordKind, Stored } from './record.ts'
 import { type EventRecord, type MachineRecord, withOverrides } from './schemas.ts'
-import type { Command, Compare, KeyValue, Operation } from '../store/types.ts'
+import type { Command, Compare, KeyValue, Operation, RangeAnswer } from '../store/types.ts'
 
 /** The current records of the store. */
 export interface CurrentRecords {
   get(key: string): KeyValue | undefined
+  range(range: KeyRange): RangeAnswer
 }
 
 /** A read of one key, or of the range [`key`, `rangeEnd`). */
@@ -164,7 +165,7 @@ function mayPut(
   const event = read<EventRecord>(keyspace.events)
   if (event !== undefined) {
     const isKeyRight = keyspace.isRefusalKey(key) === (event.after.kind === keyspace.refusalKind)
-    return current === undefined && isKeyRight && mayReport(machine, event.after)
+    return current === undefined && isKeyRight && mayReport(machine, event.after, records)
   }
   if (!isGuarded(key, current, compare)) return false
   if (key === keyspace.machines.key(machine)) {
@@ -192,13 +193,30 @@ interface Changed<T> {
 
 /**
  * An event about a refused request names the machine that sent the request. All other events of a worker name
- * the worker itself. A worker cannot write an event in the name of a user or of the leader, nor about alerts or access.
+ * the worker itself. A worker cannot write an event in the name of a user, the leader or another machine, nor about
+ * alerts or access.
  */
-const mayReport = (machine: MachineId, event: EventRecord): boolean =>
+const mayReport = (machine: MachineId, event: EventRecord, records: CurrentRecords): boolean =>
   (event.machine === machine || event.kind === keyspace.refusalKind) &&
-  (event.author === undefined || event.author.kind === 'node') &&
+  (event.author === undefined ||
+    (event.author.kind === 'node' && isOwnName(machine, event.author.name, records))) &&
   (event.fromMachine ?? event.units) === undefined &&
   !/^(alert|receiver|quorum|user|token)\./.test(event.kind)
+
+/**
+ * Whether the machine was admitted under this name, or is the only machine that has it now. A worker registers with a
+ * name of its own choice, so its record alone proves nothing.
+ */
+function isOwnName(machine: MachineId, name: string, records: CurrentRecords): boolean {
+  const admission = records.get(keyspace.admissions.key(machine))
+  if (admission !== undefined && keyspace.admissions.read(admission)?.value.name === name)
+    return true
+  const hasName = (item: KeyValue | undefined): boolean =>
+    item !== undefined && keyspace.machines.read(item)?.value.name === name
+  if (!hasName(records.get(keyspace.machines.key(machine)))) return false
+  const all = records.range(keyspace.machines.range)
+  return all.kind === 'range' && !all.result.more && all.result.items.filter(hasName).length === 1
+}
 
 /** Whether the machine's record keeps the fields that only operators and the leader may change. */
 function mayRegister(

@@ -1,9 +1,14 @@
 /** Writes this machine's record: when the agent starts, and whenever the leader asks for it. */
+import type { Author } from '../../base/author.ts'
 import type { MachineId } from '../../base/ids.ts'
 import { sameJson } from '../../base/same-json.ts'
 import { admissions, labels, machines } from '../../core/records/keyspace.ts'
 import { powerAfterRegistration } from '../../core/records/power-schemas.ts'
-import { type MachineRecord, withOverrides } from '../../core/records/schemas.ts'
+import {
+  type AdmissionRecord,
+  type MachineRecord,
+  withOverrides,
+} from '../../core/records/schemas.ts'
 import type { Operation } from '../../core/store/types.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
@@ -89,7 +94,7 @@ export async function register(
   if (isNewlyReady) {
     const message = `${facts.name} (${machineId.slice(0, 8)}) is ready at ${facts.address}`
     const event = { kind: 'machine.ready', severity: 'info', message, machine: machineId } as const
-    then.push(putEvent(context, { ...event, author: { kind: 'node', name: facts.name } }))
+    then.push(putEvent(context, { ...event, author: authorOf(facts, admission?.value) }))
   }
   const result = await store.transact({
     compare: [
@@ -111,6 +116,12 @@ function fieldsOfOthers(
   const power = powerAfterRegistration(previous?.power, bootId)
   return { ...(drain && { drain }), ...(power && { power }), ...(conditions && { conditions }) }
 }
+
+/** A restricted worker may sign with a new name only after it has registered (`core/records/worker-access.ts`). */
+const authorOf = (facts: MachineFacts, admission: AdmissionRecord | undefined): Author => ({
+  kind: 'node',
+  name: admission?.roleCeiling === 'worker' ? admission.name : facts.name,
+})
 
 function withEarlierFacts(facts: MachineFacts, previous: MachineRecord | undefined): MachineFacts {
   // The key is on the same disk as the boot slots, so a machine with an unchanged key still has its slots.

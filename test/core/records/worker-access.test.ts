@@ -167,6 +167,32 @@ t.test('only an operator gives a worker a restricted label', (t) => {
   t.end()
 })
 
+t.test('a worker cannot sign an event with the name of another machine', (t) => {
+  const localStore = cluster()
+  const rename = (id: MachineId, name: string) =>
+    localStore.put(keyspace.machines.put({ ...machineOf(id), name }, id))
+  const maySign = (name: string): boolean => {
+    const author = { kind: 'node', name } as const
+    const event = eventRecord(1, {
+      kind: 'x',
+      severity: 'info',
+      message: '',
+      machine: worker,
+      author,
+    })
+    return mayWrite(worker, transaction([keyspace.events.put(event, 'k')]), localStore.store)
+  }
+  rename(other, 'two')
+  t.ok(maySign('one'), 'the name of its admission')
+  t.notOk(maySign('two'))
+  t.notOk(maySign('three'), 'a name that it has not registered')
+  rename(worker, 'three')
+  t.ok(maySign('three'))
+  rename(worker, 'two')
+  t.notOk(maySign('two'), 'not even after it has taken that name')
+  t.end()
+})
+
 t.test('a worker reports its events and volumes', (t) => {
   const localStore = cluster()
   const may = (...operations: readonly Operation[]): boolean =>
