@@ -2,6 +2,7 @@
 import * as Type from 'typebox'
 
 const unit = Type.String({ description: 'The name of the unit.' })
+const machine = Type.String({ description: 'The id of the machine.' })
 const machineName = Type.String({ description: 'The name of the machine.' })
 
 const startSchema = Type.Object(
@@ -21,12 +22,29 @@ const lineSchema = Type.Object(
       description: 'When the line was printed: ms since 1970 on its machine, with a fraction.',
     }),
     unit,
-    machine: Type.String({ description: 'The id of the machine.' }),
+    machine,
     machineName,
     stream: Type.Union([Type.Literal('stdout'), Type.Literal('stderr')]),
     text: Type.String({ description: 'Without the newline. It may contain control characters.' }),
   },
   { title: 'LogLine' },
+)
+
+const packedLinesSchema = Type.Object(
+  {
+    kind: Type.Literal('lines'),
+    origins: Type.Array(Type.Object({ unit, machine, machineName })),
+    originIndexes: Type.Array(Type.Integer(), {
+      description: 'For each line, its index in `origins`.',
+    }),
+    firstUs: Type.Integer({ description: 'When the first line was printed, in µs since 1970.' }),
+    afterUs: Type.Array(Type.Integer(), {
+      description: 'For each line, its time minus `firstUs`.',
+    }),
+    isStderr: Type.Array(Type.Boolean()),
+    texts: Type.Array(Type.String()),
+  },
+  { title: 'LogLines', description: 'Consecutive lines. With `packed`, it replaces `line`.' },
 )
 
 const noticeSchema = Type.Object(
@@ -45,10 +63,15 @@ const noticeSchema = Type.Object(
   { title: 'LogNotice' },
 )
 
-export const logRecordSchema = Type.Union([startSchema, lineSchema, noticeSchema], {
-  title: 'LogRecord',
-})
-export type LogRecord = Readonly<Type.Static<typeof logRecordSchema>>
+export const logRecordSchema = Type.Union(
+  [startSchema, lineSchema, packedLinesSchema, noticeSchema],
+  {
+    title: 'LogRecord',
+  },
+)
+/** An item as it is sent. */
+export type SentLogRecord = Readonly<Type.Static<typeof logRecordSchema>>
+export type LogRecord = Exclude<SentLogRecord, { kind: 'lines' }>
 export type LogLine = Extract<LogRecord, { kind: 'line' }>
 export type LogNotice = Extract<LogRecord, { kind: 'notice' }>
 

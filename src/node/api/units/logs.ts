@@ -2,11 +2,17 @@
 import * as Type from 'typebox'
 import { utf8 } from '../../../base/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
+import { packLines } from '../../../base/packed-lines.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type LogQuery, openLogs } from '../../logs/log-reader.ts'
-import { type LogRecord, logRecordSchema } from '../../logs/log-records.ts'
+import {
+  type LogLine,
+  type LogRecord,
+  logRecordSchema,
+  type SentLogRecord,
+} from '../../logs/log-records.ts'
 import { grepLengthMax, tailMax } from '../../logs/messages.ts'
 import { isPattern } from '../../logs/unit-selection.ts'
 import type { ApiContext } from '../context.ts'
@@ -16,7 +22,7 @@ import { jsonLines } from '../responses.ts'
 import { hasAccess, hasMachineAccess, requireAccess, type Rights, rightsOf } from '../rights.ts'
 import { type Route, route } from '../route.ts'
 
-export type { LogLine, LogRecord } from '../../logs/log-records.ts'
+export type { LogLine, LogRecord, SentLogRecord } from '../../logs/log-records.ts'
 
 const tailDefault = 10
 /** The requests that a node answers at the same time. Each may hold `backlogSizeMax` for a client that does not read. */
@@ -57,7 +63,27 @@ const logsQuery = Type.Object({
       'Goes on with new lines, also of later runs and of later units that match a pattern.',
   }),
   previous: Type.Boolean({ default: false, description: 'Only the run before the current one.' }),
+  packed: Type.Optional(
+    Type.Boolean({
+      description: 'Sends many lines in one item, which is faster to write and to read.',
+    }),
+  ),
 })
+
+/** Replaces each sequence of lines with one item. */
+function pack(records: readonly LogRecord[]): SentLogRecord[] {
+  const items: SentLogRecord[] = []
+  let lines: LogLine[] = []
+  for (const record of records) {
+    if (record.kind === 'line') lines.push(record)
+    else {
+      if (lines.length > 0) items.push(packLines(lines))
+      lines = []
+      items.push(record)
+    }
+  }
+  return lines.length > 0 ? [...items, packLines(lines)] : items
+}
 
 export function logRoutes(context: ApiContext): Route[] {
   /** The open requests, by the id of their token or user. Root has the empty id. */
@@ -75,6 +101,7 @@ export function logRoutes(context: ApiContext): Route[] {
   async function* encode(
     batches: AsyncIterable<readonly LogRecord[]>,
     id: string,
+    isPacked: boolean,
   ): AsyncGenerator<Uint8Array> {
     // Other requests may have begun since the first check.
     requireRoom(id)
@@ -82,7 +109,8 @@ export function logRoutes(context: ApiContext): Route[] {
     open.add(request)
     try {
       for await (const records of batches) {
-        yield utf8(records.map((record) => `${JSON.stringify(record)}\n`).join(''))
+        const items = isPacked ? pack(records) : records
+        yield utf8(items.map((item) => `${JSON.stringify(item)}\n`).join(''))
       }
     } finally {
       open.delete(request)
@@ -108,7 +136,7 @@ export function logRoutes(context: ApiContext): Route[] {
         requireRoom(id)
         const logQuery = await toLogQuery(context, rightsOf(caller), query)
         const batches = await openLogs(context, logQuery, client.disconnectSignal)
-        return reply.type('application/x-ndjson').stream(encode(batches, id))
+        return reply.type('application/x-ndjson').stream(encode(batches, id, query.packed === true))
       },
     }),
   ]

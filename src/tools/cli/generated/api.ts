@@ -1427,6 +1427,27 @@ export interface LogLine {
   text: string
 }
 
+/** Consecutive lines. With `packed`, it replaces `line`. */
+export interface LogLines {
+  kind: 'lines'
+  origins: readonly {
+    /** The name of the unit. */
+    unit: string
+    /** The id of the machine. */
+    machine: string
+    /** The name of the machine. */
+    machineName: string
+  }[]
+  /** For each line, its index in `origins`. */
+  originIndexes: readonly number[]
+  /** When the first line was printed, in µs since 1970. */
+  firstUs: number
+  /** For each line, its time minus `firstUs`. */
+  afterUs: readonly number[]
+  isStderr: readonly boolean[]
+  texts: readonly string[]
+}
+
 export interface LogNotice {
   kind: 'notice'
   code: 'missing' | 'resumed' | 'started' | 'ended' | 'waiting'
@@ -1436,7 +1457,7 @@ export interface LogNotice {
   unit?: string
 }
 
-export type LogRecord = LogStart | LogLine | LogNotice
+export type LogRecord = LogStart | LogLine | LogLines | LogNotice
 
 /** The first item. */
 export interface LogStart {
@@ -3965,6 +3986,8 @@ export abstract class Operations {
        * @default false
        */
       previous?: boolean
+      /** Sends many lines in one item, which is faster to write and to read. */
+      packed?: boolean
     }>,
   ): Promise<AsyncIterable<Uint8Array>> {
     return this.requestStream({ method: 'GET', path: `/v1/logs`, query })

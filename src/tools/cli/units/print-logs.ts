@@ -1,6 +1,7 @@
 /** Requests and prints the output of units, for `logs`, `compose logs` and `status`. */
 import { utf8 } from '../../../base/bytes.ts'
-import type { LogLine, LogRecord } from '../../../node/api/units/logs.ts'
+import { unpackLines } from '../../../base/packed-lines.ts'
+import type { LogLine, LogRecord, SentLogRecord } from '../../../node/api/units/logs.ts'
 import { labelColour } from '../colour.ts'
 import { jsonLineBatches } from '../json-lines.ts'
 import type { NodeClient, QueryOf } from '../node-client.ts'
@@ -14,7 +15,10 @@ export async function* readLogs(
   node: NodeClient,
   query: LogsQuery,
 ): AsyncGenerator<readonly LogRecord[]> {
-  yield* jsonLineBatches<LogRecord>(await node.readLogs(query))
+  const response = await node.readLogs({ ...query, packed: true })
+  for await (const items of jsonLineBatches<SentLogRecord>(response)) {
+    for (const item of items) yield item.kind === 'lines' ? unpackLines(item) : [item]
+  }
 }
 
 /** A unit on a machine. */

@@ -1,0 +1,62 @@
+/**
+ * Many lines of output as one value. JSON takes a fifth of the time for it that it takes for an object for each line
+ * (docs/bench/dashboard.md).
+ */
+
+interface Origin {
+  unit: string
+  machine: string
+  machineName: string
+}
+
+interface Line extends Origin {
+  readonly kind: 'line'
+  /** In ms since 1970, exact to the µs. */
+  readonly atMs: number
+  readonly stream: 'stdout' | 'stderr'
+  readonly text: string
+}
+
+/** Invariant: `originIndexes`, `afterUs`, `isStderr` and `texts` have an item for each line. */
+export interface PackedLines {
+  kind: 'lines'
+  origins: Origin[]
+  originIndexes: number[]
+  /** The time of the first line, in µs since 1970. JSON is faster for the small differences to it. */
+  firstUs: number
+  afterUs: number[]
+  isStderr: boolean[]
+  texts: string[]
+}
+
+export function packLines(lines: readonly Line[]): PackedLines {
+  const origins: Origin[] = []
+  /** By machine, then by unit. */
+  const indexes = new Map<string, Map<string, number>>()
+  const indexOf = ({ unit, machine, machineName }: Line): number => {
+    const known = indexes.get(machine)?.get(unit)
+    if (known !== undefined) return known
+    indexes.set(machine, (indexes.get(machine) ?? new Map()).set(unit, origins.length))
+    return origins.push({ unit, machine, machineName }) - 1
+  }
+  const firstUs = Math.round((lines[0]?.atMs ?? 0) * 1000)
+  return {
+    kind: 'lines',
+    origins,
+    originIndexes: lines.map(indexOf),
+    firstUs,
+    afterUs: lines.map(({ atMs }) => Math.round(atMs * 1000) - firstUs),
+    isStderr: lines.map(({ stream }) => stream === 'stderr'),
+    texts: lines.map(({ text }) => text),
+  }
+}
+
+export function unpackLines(packed: PackedLines): Line[] {
+  const { origins, originIndexes, firstUs, afterUs, isStderr, texts } = packed
+  return texts.map((text, at) => {
+    const { unit, machine, machineName } = origins[originIndexes[at] as number] as Origin
+    const atMs = (firstUs + (afterUs[at] as number)) / 1000
+    const stream = isStderr[at] === true ? 'stderr' : 'stdout'
+    return { kind: 'line', atMs, unit, machine, machineName, stream, text }
+  })
+}
