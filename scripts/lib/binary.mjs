@@ -7,7 +7,7 @@ import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:
 import path from 'node:path'
 import { UserError, capture, filesUnder, hashOf, inRoot, pinnedNode } from './project.mjs'
 import { root, say, seconds } from './project.mjs'
-import { bundle } from './bundle.mjs'
+import { bundle, bundleNameOf, separatePackages } from './bundle.mjs'
 import { buildDashboard } from './dashboard.mjs'
 import { buildDocsSite } from './docs-site.mjs'
 import { loaders } from './loaders.mjs'
@@ -45,7 +45,7 @@ const output = inRoot('dist/jangada')
 const inputsHashFile = inRoot('dist/.jangada-inputs')
 const buildDirectory = inRoot('.cache/build')
 /**
- * esbuild's metafile, which lists every file in the bundle. The SBOM of a release lists the packages of these
+ * The outputs of esbuild's metafiles, which list every file in the bundles. The SBOM of a release lists the packages of these
  * files.
  */
 export const bundleContentsFile = path.join(buildDirectory, 'bundle.json')
@@ -67,14 +67,8 @@ export async function buildBinary() {
   say('build: dist/jangada')
   mkdirSync(buildDirectory, { recursive: true })
   mkdirSync(path.dirname(output), { recursive: true })
-  const { metafile } = await bundle('src/main.ts', path.join(buildDirectory, 'main.cjs'))
-  writeFileSync(bundleContentsFile, JSON.stringify(metafile))
-  await makeEntry()
-  const programFiles = ['main.cjs', 'main.cache'].map((name) => [
-    name,
-    path.join(buildDirectory, name),
-  ])
-  await makeBlob({ ...assets, ...Object.fromEntries(programFiles) })
+  makeEntry()
+  await makeBlob({ ...assets, ...(await makeBundles()) })
   await embedInNode()
   writeFileSync(inputsHashFile, inputs)
   const megabytes = (statSync(output).size / 1e6).toFixed(0)
@@ -106,21 +100,35 @@ function assetFiles() {
   return assets
 }
 
-/**
- * Writes the script that the binary runs first, and the program that this script loads: a function and its
- * code cache.
- */
-async function makeEntry() {
+/** Writes the script that the binary runs first. */
+function makeEntry() {
   const { version } = JSON.parse(readFileSync(inRoot('package.json'), 'utf8'))
   const entry = readFileSync(inRoot('scripts/lib/entry.cjs'), 'utf8')
   writeFileSync(
     path.join(buildDirectory, 'entry.cjs'),
     entry.replaceAll('JANGADA_VERSION', JSON.stringify(version).slice(1, -1)),
   )
-  const main = path.join(buildDirectory, 'main.cjs')
-  const program = readFileSync(main, 'latin1')
-  writeFileSync(main, `(function (exports, require, module, __filename, __dirname) {${program}\n})`)
-  await writeCodeCache('main.cjs', 'main.cache', buildDirectory)
+}
+
+/** Writes the bundles that entry.cjs loads, each as a function with its code cache. Resolves like `assetFiles`. */
+async function makeBundles() {
+  const entries = [
+    ['main', './src/main.ts'],
+    ...separatePackages.map((name) => [bundleNameOf(name), name]),
+  ]
+  const parameters = 'exports, require, module, __filename, __dirname, loadBundle'
+  const outputs = {}
+  const files = {}
+  for (const [name, entry] of entries) {
+    const [script, cache] = [`${name}.cjs`, `${name}.cache`]
+    for (const each of [script, cache]) files[each] = path.join(buildDirectory, each)
+    Object.assign(outputs, (await bundle(entry, files[script])).metafile.outputs)
+    const program = readFileSync(files[script], 'latin1')
+    writeFileSync(files[script], `(function (${parameters}) {${program}\n})`)
+    await writeCodeCache(script, cache, buildDirectory)
+  }
+  writeFileSync(bundleContentsFile, JSON.stringify({ outputs }))
+  return files
 }
 
 async function makeBlob(assets) {

@@ -1,9 +1,9 @@
 /**
- * Bundles the TypeScript into the two CommonJS files of the binary. Node 24 cannot start a single executable
+ * Bundles the TypeScript into the CommonJS files of the binary. Node 24 cannot start a single executable
  * from an ES module with a code cache, so the format is CommonJS.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
-import { inRoot } from './project.mjs'
+import { inRoot, root } from './project.mjs'
 
 /**
  * Packages that other packages load but that this program never calls. dockerode's packages for ssh and
@@ -26,6 +26,13 @@ const stubbedPackages = [
  * side effects.
  */
 const treeShakenPackages = ['typebox']
+
+/**
+ * Large packages that most processes never load. Each is a bundle of its own, because a process keeps the whole source of
+ * a bundle in memory. `loadBundle` comes from entry.cjs.
+ */
+export const separatePackages = ['@peculiar/x509', 'dbus-native', 'nodemailer', 're2js']
+export const bundleNameOf = (name) => name.replace('@', '').replace('/', '-')
 
 /** An optional native package. msgpackr works without it when loading it fails. */
 const absentPackages = ['msgpackr-extract']
@@ -60,6 +67,9 @@ const packagesPlugin = {
       path,
       namespace: 'string-width',
     }))
+    build.onResolve({ filter: exactly(separatePackages) }, ({ path, kind }) =>
+      kind === 'entry-point' ? undefined : { path, namespace: 'separate' },
+    )
     build.onResolve({ filter: /.*/ }, dropUnusedModules(build))
     build.onResolve({ filter: exactly(absentPackages) }, ({ path }) => ({
       path,
@@ -70,6 +80,9 @@ const packagesPlugin = {
     })
     build.onLoad({ filter: /.*/, namespace: 'string-width' }, () => {
       return { contents: stringWidthSource, loader: 'js' }
+    })
+    build.onLoad({ filter: /.*/, namespace: 'separate' }, ({ path }) => {
+      return { contents: `module.exports = loadBundle('${bundleNameOf(path)}')`, loader: 'js' }
     })
     build.onLoad({ filter: /.*/, namespace: 'absent' }, ({ path }) => {
       return { contents: absentSource(path), loader: 'js' }
@@ -96,12 +109,13 @@ const dropUnusedModules = (build) => async (request) => {
   return { ...resolved, sideEffects: false }
 }
 
-/** Bundles `entry` and everything that it imports into `outfile`. */
+/** Bundles `entry`, a file or a package, and everything that it imports into `outfile`. */
 export async function bundle(entry, outfile) {
   const esbuild = await import('esbuild')
   const { version } = JSON.parse(readFileSync(inRoot('package.json'), 'utf8'))
   const built = await esbuild.build({
-    entryPoints: [inRoot(entry)],
+    entryPoints: [entry],
+    absWorkingDir: root,
     outfile,
     bundle: true,
     platform: 'node',

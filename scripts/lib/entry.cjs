@@ -1,6 +1,6 @@
 /**
  * The first script that the binary runs. The program itself is an embedded asset. It is compiled only for
- * commands other than `--version`, because compiling its three megabytes takes as long as the rest of a
+ * commands other than `--version`, because compiling its megabytes takes as long as the rest of a
  * start.
  *
  * The build inserts the version. The code cache is valid only for the V8 flags that it was made with
@@ -8,17 +8,19 @@
  */
 'use strict'
 
-function load() {
+/** Runs a bundle, and returns its exports. */
+function loadBundle(name) {
   const { getRawAsset } = require('node:sea')
   const { Script } = require('node:vm')
-  const text = (name) => Buffer.from(getRawAsset(name)).latin1Slice()
-  const script = new Script(text('main.cjs'), {
-    filename: process.execPath,
-    cachedData: Buffer.from(getRawAsset('main.cache')),
+  const script = new Script(Buffer.from(getRawAsset(`${name}.cjs`)).latin1Slice(), {
+    filename: name === 'main' ? process.execPath : `${process.execPath}/${name}`,
+    cachedData: Buffer.from(getRawAsset(`${name}.cache`)),
   })
-  script.runInThisContext()(exports, require, module, __filename, __dirname)
+  const loaded = { exports: {} }
+  script.runInThisContext()(loaded.exports, require, loaded, __filename, __dirname, loadBundle)
+  return loaded.exports
 }
 
 if (process.argv.length === 3 && process.argv[2] === '--version') {
   process.stdout.write('JANGADA_VERSION\n')
-} else load()
+} else loadBundle('main')
