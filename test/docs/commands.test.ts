@@ -16,7 +16,8 @@ const locationsOf = (stories: readonly Story[]): Set<string> =>
 
 t.test('each command of a block belongs to a story, or has a reason', async (t) => {
   const quick = locationsOf(quickStories)
-  const long = locationsOf(slowStories).difference(quick)
+  const inBlocks = slowStories.filter((story) => story.commands === undefined)
+  const long = locationsOf(inBlocks).difference(quick)
   const others = commands.filter(({ location }) => !quick.has(location) && !long.has(location))
   t.same(
     pages.flatMap((page) => page.problems),
@@ -59,9 +60,13 @@ t.test('the parser accepts every jangada command of every page', async (t) => {
   t.same(refused, [])
   const inline = pages.flatMap((page) => page.inlineCommands).map(({ text }) => text)
   const complete = await completeInlineCommands()
+  const run = new Set(
+    [inlineStory(complete), ...slowStories].flatMap(commandsOf).map(({ text }) => text),
+  )
+  const onlyParsed = complete.map(({ text }) => text).filter((text) => !run.has(text))
   t.comment(
     `${inline.length} in the text, ${new Set(inline).size} distinct, ${complete.length} complete, ` +
-      `${commandsOf(inlineStory(complete)).length} in test:long`,
+      `${complete.length - onlyParsed.length} in test:long; only parsed: ${onlyParsed.join(', ')}`,
   )
 })
 

@@ -6,7 +6,7 @@ import { type Command, readPage, userPages } from './pages.ts'
 import { parseJangada } from './parse.ts'
 import type { Story } from './story.ts'
 
-/** These need a machine outside of a cluster, or one that has failed, boots or is being upgraded. Scenarios run them. */
+/** These need a machine outside of a cluster, or one that has failed, boots or is being upgraded: `situation-stories.ts`. */
 const needsAnotherSituation = new RegExp(
   '^dist/|wal\\.aside|^jangada (rack|init|up|join|leave|recover|accept-hardware|admit|power|upgrade|' +
     'image (build|import)|snapshot restore|volumes forget)\\b',

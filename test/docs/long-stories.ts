@@ -1,5 +1,6 @@
 /** The stories that `npm run test:long -- docs` tells. `test/long/docs.ts` gives each part its rack. */
 import type { Command } from './pages.ts'
+import { install, situationStories } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
 const beginsWith =
@@ -57,8 +58,6 @@ export const blank = { mac: '52:54:00:12:34:56', uuid: '4c4c4544-0000-4000-8000-
 const blankId = blank.uuid.replaceAll('-', '')
 const isAdmission = beginsWith(/^jangada (machines --pending|admit)/)
 const nodeAnswers = 'eventually jangada quorum'
-const install =
-  'install dist/jangada /usr/local/bin/; cp systemd/jangada.service /etc/systemd/system/'
 
 /** Three hosts with nothing of Jangada become a cluster, which is then upgraded. */
 const installation: readonly Story[] = [
@@ -93,21 +92,6 @@ const installation: readonly Story[] = [
       mkdir -p release; cp dist/jangada release; echo next >>release/jangada
       (cd release; sha256sum jangada >SHA256SUMS)`,
     steps: { 'jangada upgrade status': { after: 'cmp release/jangada /usr/local/bin/jangada' } },
-  },
-  {
-    page: 'docs/fleet.md',
-    selects: beginsWith(/^ssh /),
-    prepare: `ssh-keygen -q -N '' -t ed25519 -f key; cp key.pub authorized_keys
-      id sshd || useradd --system sshd; mkdir -p /run/sshd; usermod -p '*' root
-      LD_LIBRARY_PATH=$(echo openssh/usr/lib/*-linux-gnu) $PWD/openssh/usr/sbin/sshd -r -f /dev/null -h $PWD/key \\
-        -o StrictModes=no -o AuthorizedKeysFile=$PWD/authorized_keys`,
-    steps: {
-      ssh: {
-        on: 'n2',
-        before: `eval $(ssh-agent); ssh-add key; ssh-keyscan 10.77.0.1 >/etc/ssh/ssh_known_hosts`,
-        after: 'eventually curl -sf --unix-socket /tmp/jangada.sock http://node/fleet/v1/state',
-      },
-    },
   },
 ]
 
@@ -187,4 +171,36 @@ const postgresql: readonly Story[] = [
   },
 ]
 
-export const longStories = { start, demo, release, installation, blankMachine, images, postgresql }
+const listsUnit = /^hello@1\.service\s.*\sactive\s+running/m
+
+const fleet: readonly Story[] = [
+  {
+    page: 'docs/fleet.md',
+    prepare: `jangada start examples/hello@.service hello@1
+      ssh-keygen -q -N '' -t ed25519 -f key; cp key.pub authorized_keys
+      id sshd || useradd --system sshd; mkdir -p /run/sshd; usermod -p '*' root
+      LD_LIBRARY_PATH=$(echo openssh/usr/lib/*-linux-gnu) $PWD/openssh/usr/sbin/sshd -r -f /dev/null -h $PWD/key \\
+        -o StrictModes=no -o AuthorizedKeysFile=$PWD/authorized_keys`,
+    steps: {
+      fleetctl: { prints: listsUnit },
+      'fleetctl --endpoint=unix:///tmp': { on: 'n2', prints: listsUnit },
+      ssh: {
+        on: 'n2',
+        before: `eval $(ssh-agent); ssh-add key; ssh-keyscan 10.77.0.1 >/etc/ssh/ssh_known_hosts`,
+        after: 'eventually curl -sf --unix-socket /tmp/jangada.sock http://node/fleet/v1/state',
+      },
+    },
+  },
+]
+
+export const longStories = {
+  fleet,
+  ...situationStories,
+  start,
+  demo,
+  release,
+  installation,
+  blankMachine,
+  images,
+  postgresql,
+}

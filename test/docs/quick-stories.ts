@@ -76,7 +76,7 @@ const etcd: Story = {
 
 const fleet: Story = {
   page: 'docs/fleet.md',
-  selects: ({ text }) => !text.startsWith('ssh '),
+  selects: ({ text }) => !/^(ssh|fleetctl) /.test(text),
   steps: { curl: { prints: /"primaryIP":"10\.77\.0\.2"/ } },
   cleanUp: 'jangada user rm alice',
 }

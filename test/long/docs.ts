@@ -14,6 +14,7 @@ import { openRack, rackDown } from '../../src/tools/rack/lifecycle.ts'
 import { defaultRackName, defaultStateDir } from '../../src/tools/rack/names.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { debianPrograms } from '../bench/debian-programs.ts'
+import { buildFleetctl } from '../docs/fleetctl.ts'
 import { completeInlineCommands, inlineStory } from '../docs/inline-story.ts'
 import { blank, longStories } from '../docs/long-stories.ts'
 import { repository } from '../docs/pages.ts'
@@ -39,14 +40,33 @@ async function onDefaultRack(t: Test, stories: readonly Story[]): Promise<void> 
   await tellAll(t, stories)
 }
 
-async function machines(t: Test): Promise<void> {
-  const blanks = [{ ...blank, memoryMb: 2048, diskBytes: 8 * 2 ** 30 }]
-  const rack = await startRack(t, { hosts: 3, blanks })
+/** Removes Jangada from all hosts. */
+async function uninstall(rack: Rack): Promise<void> {
   const asNew = `umount ${jangadaPath}; rm ${jangadaPath}; rm /lib/systemd/system/jangada.service
     mkdir /etc/systemd/system; systemctl daemon-reload`
   for (const { name } of rack.spec.hosts) await rack.sh(name, ['sh', '-ec', asNew])
+}
+
+async function lifecycle(t: Test): Promise<void> {
+  const rack = await startRack(t, { hosts: 3 })
+  await uninstall(rack)
+  const stage = { rack: async () => rack, timeoutMs: 180_000 }
+  for (const story of longStories.lifecycle) await tell(t, stage, story)
+}
+
+async function fleet(t: Test): Promise<void> {
+  const fleetctl = await buildFleetctl()
   const openssh = await debianPrograms(['openssh-server', 'libwrap0'])
   symlinkSync(openssh, path.join(prepareDirectory('docs/fleet.md'), 'openssh'))
+  const rack = await startRack(t, { hosts: 2, cluster: {} })
+  for (const { name } of rack.spec.hosts) await rack.sh(name, ['cp', fleetctl, '/usr/local/bin'])
+  await tellAll(t, longStories.fleet, rack)
+}
+
+async function machines(t: Test): Promise<void> {
+  const blanks = [{ ...blank, memoryMb: 2048, diskBytes: 8 * 2 ** 30 }]
+  const rack = await startRack(t, { hosts: 3, blanks })
+  await uninstall(rack)
   await tellAll(t, longStories.installation, rack)
 
   const kernelArguments = `kernel-arguments=${emulationArguments.join(' ')}`
@@ -85,7 +105,10 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
   images: async (t) =>
     tellAll(t, longStories.images, await startRack(t, { hosts: 1, cluster: {} })),
   postgresql,
+  fleet,
   inline,
+  lifecycle,
+  rack: (t) => onDefaultRack(t, longStories.ownRack),
 }
 
 const names = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(parts)

@@ -1,0 +1,168 @@
+/**
+ * Runs the commands within sentences that need a machine that is new, has failed or is being upgraded, or a rack of
+ * their own. `inline-story.ts` runs the others.
+ */
+import { type Command, readPage, userPages } from './pages.ts'
+import type { Story } from './story.ts'
+
+const inlineCommands = userPages.flatMap((name) => readPage(name).inlineCommands)
+
+/** The commands with exactly these texts, in this order. Throws if no page shows one of them any more. */
+const shown = (...texts: readonly string[]): Command[] =>
+  texts.map((text) => {
+    const command = inlineCommands.find((each) => each.text === text)
+    if (command === undefined) throw new Error(`no page shows "${text}": remove it from its story`)
+    return command
+  })
+
+const page = 'docs/README.md'
+export const install =
+  'install dist/jangada /usr/local/bin/; cp systemd/jangada.service /etc/systemd/system/'
+const emptyState = 'find /var/lib/jangada -mindepth 1 -delete'
+/** The node prints its log to standard error. */
+const inForeground = { fill: { ' up': ' up 2>&1' }, followsWhile: 'true' }
+
+const firstMachine: Story = {
+  page,
+  commands: shown(
+    'jangada init --voters 5',
+    'jangada init --admission POLICY',
+    'jangada init',
+    'jangada accept-hardware',
+    'jangada up',
+    'jangada up --link eth0',
+  ),
+  prepare: install,
+  fill: { POLICY: 'sticky' },
+  steps: { 'jangada init': { before: emptyState, prints: /A1\./ }, 'jangada up': inForeground },
+  cleanUp: `systemctl start jangada; eventually jangada quorum
+    jangada token --voter --uses 9 | grep -om1 'J1[.][^[:space:]]*' >token`,
+}
+
+/** A script that makes a host a new machine of the cluster. */
+const join = `systemctl stop jangada || true; ${emptyState}; ${install}; systemctl daemon-reload
+  jangada join 10.77.0.1 --token-file token; systemctl start jangada
+  eventually sh -c 'jangada machines | grep "$(hostname).* ready"'`
+
+const settled = `eventually sh -c 'jangada quorum | grep "3 voters"'`
+
+const moreMachines: Story = {
+  page,
+  commands: shown(
+    'jangada leave',
+    'jangada leave --force',
+    'jangada leave n2',
+    'jangada leave n2 --force',
+  ),
+  steps: { 'jangada leave': { on: 'n2', before: join } },
+}
+
+const admission: Story = {
+  page,
+  commands: shown('jangada power on MACHINE', 'jangada admit ID', 'jangada admit MACHINE'),
+  // The machine is on and admitted already. `long-stories.ts` admits one that waits.
+  fill: { ID: '$(cat n2.id)', MACHINE: '$(cat n2.id)' },
+  steps: {
+    'jangada power': { on: 'n2', before: `${join}; cp /etc/machine-id n2.id`, prints: /is on/ },
+  },
+}
+
+const upgrade: Story = {
+  page,
+  commands: shown(
+    'jangada upgrade FILE',
+    'jangada upgrade pause',
+    'jangada upgrade status',
+    'jangada upgrade resume',
+    'jangada upgrade back',
+    'jangada upgrade accept',
+  ),
+  // Appended bytes make another build with the same behaviour.
+  prepare: `mkdir -p release; cp dist/jangada release; echo next >>release/jangada
+    (cd release; sha256sum jangada >SHA256SUMS)`,
+  steps: {
+    'jangada upgrade FILE': {
+      on: 'n3',
+      before: `${join}; ${settled}`,
+      fill: { FILE: 'release/jangada' },
+    },
+    'jangada upgrade pause': {
+      before: 'jangada upgrade release/jangada --yes --no-block --interval 1s',
+      isRepeated: true,
+    },
+    'jangada upgrade status': { prints: /paused/, isRepeated: true },
+    'jangada upgrade resume': { after: 'cmp release/jangada /usr/local/bin/jangada' },
+    'jangada upgrade back': { after: 'cmp dist/jangada /usr/local/bin/jangada' },
+    'jangada upgrade accept': { before: 'jangada upgrade release/jangada --yes --interval 1s' },
+  },
+}
+
+const imagesAndVolumes: Story = {
+  page,
+  commands: shown(
+    'jangada image import FILE --sha256 HASH',
+    'jangada volumes forget NAME',
+    'jangada volumes forget postgres-1',
+  ),
+  prepare: `for name in data postgres-1; do
+      printf '%s\\n' '[Service]' "ExecStart=/usr/bin/docker run --init -v $name:/data busybox:jangada sleep 1d" >$name.service
+    done
+    jangada start data.service postgres-1.service; jangada unload data postgres-1`,
+  fill: { NAME: 'data', FILE: 'rescue.tar.zst', HASH: '$(sha256sum rescue.tar.zst | cut -c 1-64)' },
+  steps: {
+    // No machine boots this image, so any two files will do.
+    'jangada image': {
+      before: 'jangada image pack --name rescue --kernel /bin/true --initramfs /bin/false',
+    },
+  },
+}
+
+const disasters: Story = {
+  page,
+  commands: shown(
+    'jangada recover',
+    'jangada recover --yes',
+    'jangada snapshot verify /var/lib/jangada/wal.aside-TIME/snapshots/….snapshot',
+    'jangada snapshot restore FILE',
+  ),
+  prepare: 'jangada kv put saved yes; jangada snapshot save cluster.snapshot',
+  fill: { FILE: 'cluster.snapshot' },
+  steps: {
+    'jangada recover': { before: 'systemctl stop jangada' },
+    // The recovered log begins with a snapshot. This one stands in for that of a damaged log.
+    'jangada snapshot verify': { fill: { '.aside-TIME': '', '…': '*' } },
+    'jangada snapshot restore': {
+      before: emptyState,
+      after: 'systemctl start jangada; eventually jangada kv get saved',
+    },
+  },
+}
+
+/** For three hosts with nothing of Jangada. */
+const lifecycle = [firstMachine, moreMachines, admission, upgrade, imagesAndVolumes, disasters]
+
+/** These start the rack themselves. */
+const ownRack: readonly Story[] = [
+  {
+    page,
+    commands: shown(
+      'dist/jangada rack up',
+      'dist/jangada rack exec n1 --',
+      'dist/jangada rack dashboard n1',
+      'jangada rack dashboard n1',
+    ),
+    steps: {
+      // The page says to put these words before a command.
+      'dist/jangada rack exec': { fill: { ' --': ' -- jangada machines' }, prints: /n3/ },
+      'dist/jangada rack dashboard': { followsWhile: 'true', prints: /127\.0\.0\.1/ },
+      'jangada rack dashboard': {
+        on: 'computer',
+        before: 'PATH=$PWD/dist:$PATH',
+        followsWhile: 'true',
+        prints: /127\.0\.0\.1/,
+      },
+    },
+  },
+]
+
+export const situationStories = { lifecycle, ownRack }
