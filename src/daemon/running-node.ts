@@ -52,6 +52,7 @@ import {
   openListener,
 } from '../platform/http-server.ts'
 import { EarlyOptimization } from '../platform/early-optimization.ts'
+import { MemorySaver } from '../platform/memory-saver.ts'
 import { watchLoopDelay } from '../platform/loop-delay.ts'
 import { openMetrics, type MetricsRegistry } from '../platform/metrics.ts'
 import { type TlsStreams, tlsStreams } from '../platform/streams.ts'
@@ -414,7 +415,7 @@ export class RunningNode {
   #watchLoad(core: ClusterCore, metricsRegistry: MetricsRegistry, nodeMetrics: NodeMetrics): void {
     nodeMetrics.start()
     void this.#watchLoopDelay(core, metricsRegistry)
-    void this.#optimizeWhenBusy(core)
+    void this.#tuneV8(core)
   }
 
   async #watchLoopDelay(core: ClusterCore, metricsRegistry: MetricsRegistry): Promise<void> {
@@ -431,13 +432,15 @@ export class RunningNode {
   }
 
   /** Load is measured as the number of API requests plus applied log entries. */
-  async #optimizeWhenBusy(core: ClusterCore): Promise<void> {
+  async #tuneV8(core: ClusterCore): Promise<void> {
     const { signal } = this.#stopController
     const optimization = new EarlyOptimization()
+    const memorySaver = new MemorySaver()
     while (!signal.aborted) {
       const requests = this.#listeners.reduce((sum, each) => sum + each.requestCount(), 0)
       optimization.update(requests + (core.memberStore?.member.store.appliedIndex ?? 0))
       await sleep(this.#clock, 1000, signal)
+      memorySaver.update({ isMember: core.memberStore !== undefined })
     }
   }
 

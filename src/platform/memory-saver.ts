@@ -1,0 +1,22 @@
+/**
+ * Makes V8 return unused memory to the system. V8 does so by itself only in a process that allocates almost nothing, and
+ * the heartbeats of a node are too much for that. So a node keeps about 20 MB of garbage and empty pages
+ * (docs/bench/footprint.md).
+ */
+import { setFlagsFromString } from 'node:v8'
+
+export class MemorySaver {
+  readonly #setFlag: (flag: string) => void
+  #isOn = false
+
+  constructor(setFlag: (flag: string) => void = setFlagsFromString) {
+    this.#setFlag = setFlag
+  }
+
+  /** The saver is off on a member, because its more frequent collections would delay Raft's messages. */
+  update({ isMember }: { readonly isMember: boolean }): void {
+    if (this.#isOn === !isMember) return
+    this.#isOn = !isMember
+    this.#setFlag(this.#isOn ? '--memory-saver-mode' : '--no-memory-saver-mode')
+  }
+}
