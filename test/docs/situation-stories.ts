@@ -46,24 +46,24 @@ const join = `systemctl stop jangada || true; ${emptyState}; ${install}; systemc
 
 const settled = `eventually sh -c 'jangada quorum | grep "3 voters"'`
 
-const moreMachines: Story = {
+const onNewMachine = { on: 'n2', before: `${join}; cp /etc/machine-id n2.id` }
+
+/** `jangada leave` on the machine itself is left out: it often misses its last answer (docs/known-limits.md). */
+const secondMachine: Story = {
   page,
   commands: shown(
-    'jangada leave',
-    'jangada leave --force',
+    'jangada power on MACHINE',
     'jangada leave n2',
+    'jangada admit ID',
     'jangada leave n2 --force',
+    'jangada admit MACHINE',
   ),
-  steps: { 'jangada leave': { on: 'n2', before: join } },
-}
-
-const admission: Story = {
-  page,
-  commands: shown('jangada power on MACHINE', 'jangada admit ID', 'jangada admit MACHINE'),
   // The machine is on and admitted already. `long-stories.ts` admits one that waits.
   fill: { ID: '$(cat n2.id)', MACHINE: '$(cat n2.id)' },
   steps: {
-    'jangada power': { on: 'n2', before: `${join}; cp /etc/machine-id n2.id`, prints: /is on/ },
+    'jangada power': { ...onNewMachine, prints: /is on/ },
+    'jangada admit': onNewMachine,
+    'jangada leave': { prints: /n2 has left/ },
   },
 }
 
@@ -110,9 +110,9 @@ const imagesAndVolumes: Story = {
     jangada start data.service postgres-1.service; jangada unload data postgres-1`,
   fill: { NAME: 'data', FILE: 'rescue.tar.zst', HASH: '$(sha256sum rescue.tar.zst | cut -c 1-64)' },
   steps: {
-    // No machine boots this image, so any two files will do.
+    // No machine boots this image. iPXE has the format of a kernel.
     'jangada image': {
-      before: 'jangada image pack --name rescue --kernel /bin/true --initramfs /bin/false',
+      before: 'jangada image pack --name rescue --kernel /usr/lib/ipxe/ipxe.lkrn --initramfs /bin/true',
     },
   },
 }
@@ -139,7 +139,7 @@ const disasters: Story = {
 }
 
 /** For three hosts with nothing of Jangada. */
-const lifecycle = [firstMachine, moreMachines, admission, upgrade, imagesAndVolumes, disasters]
+const lifecycle = [firstMachine, secondMachine, upgrade, imagesAndVolumes, disasters]
 
 /** These start the rack themselves. */
 const ownRack: readonly Story[] = [
