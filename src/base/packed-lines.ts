@@ -1,5 +1,5 @@
 /**
- * Many lines of output as one value. JSON takes a fifth of the time for it that it takes for an object for each line
+ * Many lines of output as one value. Writing and reading it as JSON takes a third of the time of an object for each line
  * (docs/bench/dashboard.md).
  */
 

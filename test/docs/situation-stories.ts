@@ -112,7 +112,8 @@ const imagesAndVolumes: Story = {
   steps: {
     // No machine boots this image. iPXE has the format of a kernel.
     'jangada image': {
-      before: 'jangada image pack --name rescue --kernel /usr/lib/ipxe/ipxe.lkrn --initramfs /bin/true',
+      before:
+        'jangada image pack --name rescue --kernel /usr/lib/ipxe/ipxe.lkrn --initramfs /bin/true',
     },
   },
 }
