@@ -92,7 +92,7 @@ t.test('a template follows its CPU load, and a new leader waits a whole window',
 
   // The history now has frames with the low load for the times that the leader's clock will show next.
   load.cpus = 0.55
-  next!.stepWall(-50_000)
+  next!.stepWall(-100_000)
   t.ok(await cluster.runUntil(() => running(cluster).length > 2, 50_000), 'old frames are not used')
 })
 
@@ -115,10 +115,13 @@ t.test('a URL scales to zero and back, and its failure removes nothing', async (
   t.match(await lastRound(cluster), { state: 'no-data', reason: /no data \(ECONNREFUSED\)/ })
   t.equal((await eventMessages(cluster, 'autoscaler.stalled')).length, 1)
 
+  // A URL answers the first round of a new leader, so only the window can hold the instances.
   cluster.urls.bodies.set(address, '0')
-  await waitForCount(cluster, 0)
-  cluster.urls.bodies.set(address, '1')
+  const lostMs = cluster.time.nowMs
   cluster.leader!.machine.losePower()
+  await waitForCount(cluster, 0)
+  t.ok(cluster.time.nowMs - lostMs >= settings.downWindowMs, 'the new leader has waited')
+  cluster.urls.bodies.set(address, '1')
   await waitForCount(cluster, 1)
 
   await setDesiredState(cluster, 'worker@1.service', 'loaded')
