@@ -377,12 +377,11 @@ t.test('a lost machine misses only the output of units that have run on it', asy
   await cluster.runFor(5000)
   n2.losePower()
   await cluster.runFor(3000)
-  const { texts, notices } = await read(cluster, n1, `unit=*&machine=${n2.name}`)
-  t.same(texts, ['db is up'])
-  t.same(
-    notices.map((message) => /\w+\.service/.exec(message)?.[0]),
-    [db],
-  )
+  const ofWeb = await read(cluster, n1, `unit=${web}&machine=${n2.name}`)
+  t.same(ofWeb.notices, [`${web} is not on that machine now; see "jangada why ${web}"`])
+  const ofDb = await read(cluster, n1, `unit=${db}&machine=${n2.name}`)
+  t.same(ofDb.texts, ['db is up'])
+  t.match(ofDb.notices.at(-1), /is lost: only a copy of the last lines of db.service/)
 })
 
 t.test('an engine that hangs delays nobody, and its copy is shown', async (t) => {
