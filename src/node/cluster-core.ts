@@ -36,6 +36,7 @@ import { RecordView } from './cluster-state/record-view.ts'
 import { parseUnitFilesAhead } from './cluster-state/unit-files.ts'
 import type { JobBlobs } from './jobs/context.ts'
 import { Jobs } from './jobs/jobs.ts'
+import { ScheduleController } from './schedules/controller.ts'
 import type { ControllerContext, LeaderTerm } from './leader/context.ts'
 import { type QuorumReport, quorumReportSchema } from './leader/quorum-report.ts'
 import { LeaderControllers } from './leader/leader-controllers.ts'
@@ -691,6 +692,9 @@ export class ClusterCore {
       startJobs: (...args) => this.#startJobs(...args),
       createPowerController: (context, leaderTerm, placement) =>
         new PowerController({ ...this.#options.power, context, leaderTerm, placement }).afterPlan,
+      startSchedules: (...args) => new ScheduleController(...args),
+      machineId: this.#options.machineId,
+      memberMachines: () => this.#memberMachines(),
       encryptSecretsAgain: () => encryptSecretsAgain(this.enrol),
       upgradeMachine: (machine, request) => this.#upgradeMachine(machine, request),
       sendImageRequest: (machine, request) => this.#sendImageRequest(machine, request),

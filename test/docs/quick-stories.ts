@@ -133,6 +133,7 @@ export const quickStories: readonly Story[] = [
   gettingStarted,
   readme,
   compose,
+  { page: 'docs/schedules.md' },
   { page: 'docs/placement.md' },
   {
     page: 'docs/autoscaling.md',

@@ -192,6 +192,15 @@ await t.test('jobs', async (t) => {
   }
 })
 
+await t.test('schedules', async () => {
+  const schedule = { path: ['yearly'] }
+  const body = { cron: '@yearly', timeZone: 'Europe/Lisbon', job: { file: unitFile('') } }
+  await api.call('putSchedule', { ...schedule, body })
+  await api.call('listSchedules')
+  for (const id of ['pauseSchedule', 'resumeSchedule', 'removeSchedule'])
+    await api.call(id, schedule)
+})
+
 await t.test("fleet's API", async (t) => {
   const unit = { path: ['fleet.service'] }
   const options = [

@@ -89,6 +89,24 @@ await t.test('a full results store is reported, and no result is lost', async (t
   t.match(results[2]?.message, /its results exceed 4 MiB/)
 })
 
+const scheduledJobs = async (): Promise<JobSummary[]> => {
+  const text = await retryJangada(rack, host, 'job', 'ls', '--json')
+  return (JSON.parse(text) as { jobs: JobSummary[] }).jobs.filter((job) => job.schedule === 'tick')
+}
+
+/** Creates a schedule that runs every two seconds, and waits for its first job. */
+async function startSchedule(): Promise<void> {
+  await writeFile(
+    host,
+    'tick.service',
+    '[Service]\nExecStart=/usr/bin/docker run busybox:jangada true\n',
+  )
+  const times = ['--cron', '*/2 * * * * *', '--time-zone', 'Europe/Lisbon']
+  const options = [...times, '--overlap', 'allow', '--keep', '100']
+  await jangada(rack, host, 'job', 'schedule', 'create', '/run/jobs/tick.service', ...options)
+  await waitFor(rack, 'the schedule has a job', async () => (await scheduledJobs()).length > 0)
+}
+
 await t.test('the leader loses power: only its running rows run again', async (t) => {
   // The first six rows finish at once. The others wait until the power is cut.
   const wait = 'while [ $$N -gt 6 ] && [ ! -e /host/go ]; do sleep 0.2; done'
@@ -99,6 +117,7 @@ await t.test('the leader loses power: only its running rows run again', async (t
     const units = await Promise.all(hosts.map((each) => unitsOn(rack, each)))
     return units.flat().length === 6 && units[hosts.indexOf(leader)]
   })
+  await startSchedule()
   await rack.powerOff(leader)
   const survivors = hosts.filter((name) => name !== leader)
   await touchOnAll(survivors, 'go')
@@ -113,4 +132,32 @@ await t.test('the leader loses power: only its running rows run again', async (t
   const again = results.filter(({ interruptions }) => interruptions > 0)
   t.same(again.map(({ row }) => `load@${row}.service`).toSorted(), interrupted.toSorted())
   t.ok(again.every(({ machineName }) => survivors.includes(machineName)))
+})
+
+await t.test('the next leader continues the schedule, and no time starts two jobs', async (t) => {
+  const before = (await scheduledJobs()).length
+  await waitFor(
+    rack,
+    'the next leader starts a job',
+    async () => (await scheduledJobs()).length > before,
+  )
+  await jangada(rack, host, 'job', 'schedule', 'pause', 'tick')
+  const names = await waitFor(rack, 'all jobs of the schedule have succeeded', async () => {
+    const jobs = await scheduledJobs()
+    return (
+      jobs.every(({ state }) => state === 'succeeded') && jobs.map(({ name }) => name).toSorted()
+    )
+  })
+  const events = await jangada(rack, host, 'events', '--lines', '1000')
+  t.same(events.match(/tick-\w+(?= was started)/g), names)
+  const timeOf = (name = ''): number =>
+    Date.parse(name.replace(/^tick-(.{4})(..)(.{5})(..)/, '$1-$2-$3:$4:'))
+  const times = (timeOf(names.at(-1)) - timeOf(names[0])) / 2000 + 1
+  // On a busy computer, the election may take longer than the time between two runs.
+  t.equal(
+    /tick has (?:missed|skipped)/.test(events),
+    names.length < times,
+    'no run is lost silently',
+  )
+  t.comment(`${names.length} jobs for ${times} times`)
 })

@@ -29,6 +29,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
       'typebox',
       '@bufbuild/protobuf',
       're2js',
+      'croner',
       'node:zlib',
       'node:async_hooks',
     ],

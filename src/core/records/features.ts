@@ -84,6 +84,8 @@ export const features = {
   jobs: 5,
   /** The field `power` of a machine. A leader of an earlier release would place units on a machine that shuts down. */
   power: 5,
+  /** `/jangada/schedules/NAME`. A leader of an earlier release would never start their jobs. */
+  schedules: 5,
 } as const
 export type Feature = keyof typeof features
 

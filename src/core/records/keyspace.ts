@@ -6,6 +6,7 @@ import { autoscalerSchema } from './autoscale-schemas.ts'
 import { etcdV2NodeSchema } from './etcd-v2-schemas.ts'
 import * as jobSchemas from './job-schemas.ts'
 import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
+import { scheduleSchema, scheduleStatusSchema } from './schedule-schemas.ts'
 import * as schemas from './schemas.ts'
 import {
   descriptionSchema,
@@ -65,6 +66,14 @@ export const jobInterruptions = defineRecords<
 export const autoscalers = defineRecords<typeof autoscalerSchema, [template: string]>(
   'autoscalers',
   autoscalerSchema,
+)
+export const schedules = defineRecords<typeof scheduleSchema, [name: string]>(
+  'schedules',
+  scheduleSchema,
+)
+export const scheduleStatuses = defineRecords<typeof scheduleStatusSchema, [schedule: string]>(
+  'schedule-status',
+  scheduleStatusSchema,
 )
 export const placements = defineRecords<
   typeof schemas.placementSchema,
@@ -251,7 +260,7 @@ export const eventKey = (atMs: number, randomHex: string, event?: EventClass): s
 
 function suffixOf({ kind, severity }: EventClass): string {
   if (kind === refusalKind) return refusalSuffix
-  return kind.startsWith('unit.') && severity === 'info' ? routineSuffix : ''
+  return /^(?:unit|job)\./.test(kind) && severity === 'info' ? routineSuffix : ''
 }
 
 /** The kind of an event about a client or machine that was refused. */

@@ -35,8 +35,8 @@ export interface EventQuotas {
   readonly refusals: number
   readonly others: number
   /**
-   * Routine events say that a unit was started, placed or stopped. They count among `others`, but displace another
-   * event only while they are no more than this. So the start of 50,000 units leaves the events about machines.
+   * Routine events say that a unit or job was started, placed or stopped. They count among `others`, but displace
+   * another event only while they are no more than this. So the start of 50,000 units leaves the events about machines.
    */
   readonly routine: number
 }

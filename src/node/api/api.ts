@@ -14,6 +14,7 @@ import { metricsRoutes } from './cluster/metrics.ts'
 import { eventRoutes } from './cluster/events.ts'
 import { imageRoutes } from './machines/images.ts'
 import { jobRoutes } from './jobs/jobs.ts'
+import { scheduleRoutes } from './jobs/schedules.ts'
 import { kvRoutes } from './kv/kv.ts'
 import { kvLeaseRoutes } from './kv/leases.ts'
 import { kvQuotaRoutes } from './kv/quota.ts'
@@ -96,6 +97,7 @@ const mainRoutes = [
   blobRoutes,
   jobRoutes,
   autoscalerRoutes,
+  scheduleRoutes,
   logRoutes,
   execRoutes,
   tokenRoutes,

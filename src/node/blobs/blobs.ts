@@ -12,7 +12,14 @@ import { describeError, isJangadaError, JangadaError } from '../../base/errors.t
 import { KeyedQueues } from '../../base/keyed-queues.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
 import type { JobSpec } from '../../core/records/job-schemas.ts'
-import { jobPacks, jobs, placements, projects, units } from '../../core/records/keyspace.ts'
+import {
+  jobPacks,
+  jobs,
+  placements,
+  projects,
+  schedules,
+  units,
+} from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import type { Disk } from '../../ports/disk.ts'
@@ -358,10 +365,12 @@ async function readUsedBlobs(
   consistency: 'local' | 'linearizable',
 ): Promise<ReadonlySet<string>> {
   const found = await listRecords(store, projects, consistency)
+  // Schedules come first: a schedule may create a job and be removed between the two reads.
+  const allSchedules = await listRecords(store, schedules, consistency)
   const allJobs = await listRecords(store, jobs, consistency)
   return new Set([
     ...found.flatMap(({ value }) => value.revisions.flatMap(({ blobs }) => blobs)),
-    ...allJobs.flatMap(({ value }) => blobsOfJob(value.spec)),
+    ...[...allSchedules, ...allJobs].flatMap(({ value }) => blobsOfJob(value.spec)),
   ])
 }
 

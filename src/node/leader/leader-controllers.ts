@@ -17,6 +17,7 @@ import { ImageHolders } from './image-holders.ts'
 import { LeaseController } from './leases.ts'
 import { LivenessController, type LivenessOptions } from './liveness.ts'
 import { MachineConditions } from './machine-conditions.ts'
+import { MemberClocks } from './member-clocks.ts'
 import { PlacementController } from './placement.ts'
 import type { QuorumReport } from './quorum-report.ts'
 import { Reachability } from './reachability.ts'
@@ -67,6 +68,14 @@ export interface LeaderControllersOptions {
     leaderTerm: LeaderTerm,
     placement: PlacementController,
   ) => () => void
+  /** Starts the controller of `node/schedules`, which imports this folder. */
+  readonly startSchedules: (
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+    clocks: MemberClocks,
+  ) => void
+  readonly machineId: string
+  readonly memberMachines: () => readonly string[]
   readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
 }
 
@@ -122,10 +131,10 @@ export class LeaderControllers {
     this.#voters = undefined
   }
 
-  async #start(): Promise<void> {
-    const { context, term, connections, peerPort } = this.#options
+  /** Resolves when this member has applied an entry of its own term, or the term has ended. */
+  async #waitForOwnEntry(): Promise<void> {
+    const { context } = this.#options
     const { signal } = this.#abort
-    const electedMs = context.clock.monotonicMs()
     while (!signal.aborted) {
       try {
         await context.store.member.barrier()
@@ -135,12 +144,20 @@ export class LeaderControllers {
         await sleep(context.clock, barrierRetryMs, signal)
       }
     }
+  }
+
+  async #start(): Promise<void> {
+    const { context, term, connections, peerPort } = this.#options
+    const { signal } = this.#abort
+    const electedMs = context.clock.monotonicMs()
+    await this.#waitForOwnEntry()
     if (signal.aborted) return
     const leaderTerm: LeaderTerm = { term, electedMs, signal }
     const states = new UnitStates(context, leaderTerm)
     const crashLoops = new CrashLoops(context, leaderTerm)
     const conditions = new MachineConditions(context, leaderTerm)
     const endedUnits = new EndedUnits(context, leaderTerm)
+    const clocks = new MemberClocks({ ...this.#options, clock: context.clock }, electedMs)
     const liveness = new LivenessController({
       ...this.#options,
       leaderTerm,
@@ -150,7 +167,10 @@ export class LeaderControllers {
         endedUnits.receive(machine, reports)
         this.imageHolders.receive(machine, reports, context.clock.monotonicMs())
       },
-      onHeartbeat: (heartbeat) => conditions.receive(heartbeat),
+      onHeartbeat: (heartbeat) => {
+        conditions.receive(heartbeat)
+        clocks.receive(heartbeat)
+      },
     })
     this.#liveness = liveness
     this.#leases = new LeaseController(context, leaderTerm)
@@ -175,6 +195,7 @@ export class LeaderControllers {
     this.#options.startAutoscalers(context, leaderTerm)
     this.#options.startAlerts(context, leaderTerm, { placement, quorum })
     this.#options.startJobs(context, leaderTerm)
+    this.#options.startSchedules(context, leaderTerm, clocks)
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
     void keepSecretsEncrypted(context, leaderTerm, this.#options.encryptSecretsAgain)

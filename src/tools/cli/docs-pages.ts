@@ -20,6 +20,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
   'Run containers': [
     page('compose', 'Compose files', 'Run Compose files'),
     page('jobs', 'Jobs', 'Run containers to completion, once or for each row of a table'),
+    page('schedules', 'Schedules', 'Start jobs at the times of cron expressions'),
     page('placement', 'Placement', 'Where units run'),
     page('autoscaling', 'Autoscaling', 'Let the number of instances follow the load'),
     page('networks', 'Networks', 'Networks and ports across machines'),

@@ -29,6 +29,7 @@ export type ValueKind =
   | 'pending-machines'
   | 'projects'
   | 'jobs'
+  | 'schedules'
   | 'services'
   | 'contexts'
   | 'files'

@@ -3,7 +3,8 @@ import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
-import { projects, units } from '../../../src/core/records/keyspace.ts'
+import { projects, schedules, units } from '../../../src/core/records/keyspace.ts'
+import type { ScheduleRecord } from '../../../src/core/records/schedule-schemas.ts'
 import { Blobs } from '../../../src/node/blobs/blobs.ts'
 import type { CallContext, CallStream } from '../../../src/node/wire/calls.ts'
 import { newSha256, sha256OfText } from '../../../src/platform/digest.ts'
@@ -155,6 +156,31 @@ t.test('a blob is kept while a unit that belongs to no project uses it', async (
   cluster.store.put(unitWithBlob())
   await cluster.time.runFor(70 * minuteMs)
   t.same(cluster.holders, ['a'])
+})
+
+t.test('all members keep the table of a schedule that has no job', async (t) => {
+  const cluster = new Cluster()
+  await cluster.upload('a')
+  const schedule: ScheduleRecord = {
+    ...{ v: 1, name: 'load', isPaused: true, rights: { isPrivileged: false } },
+    settings: {
+      cron: '@yearly',
+      timeZone: 'UTC',
+      missed: 'skip',
+      graceMs: 1000,
+      overlap: 'forbid',
+      keep: 1,
+    },
+    spec: {
+      file: '',
+      attempts: 1,
+      retentionMs: 1000,
+      table: { kind: 'blocks', columns: ['A'], blocks: [{ digest, rows: 1 }] },
+    },
+  }
+  cluster.store.put(schedules.put(schedule, 'load'))
+  await cluster.time.runFor(70 * minuteMs)
+  t.same(cluster.holders, ['a', 'b', 'c'])
 })
 
 t.test('a client that is told that a blob exists has another hour to deploy it', async (t) => {

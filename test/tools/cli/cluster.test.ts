@@ -7,7 +7,7 @@ import {
   placements,
   states,
   systemImages,
-  units,
+  units as unitRecords,
 } from '../../../src/core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../src/core/records/schemas.ts'
 import { parseToken } from '../../../src/core/trust/token-text.ts'
@@ -454,7 +454,7 @@ t.test('a drain says that it waits for the instance of a job', async (t) => {
   const spec = { file: unitFile('busybox'), attempts: 1, retentionMs: 1000 }
   const instance = firstAttempt({ name: 'load', spec }, '1.1', [{ row: 1, values: {} }])
   const record = unitOf(spec, 'load@1.service', instance, { desired: 'launched', submittedMs: 0 })
-  node.store.put(units.put(record, record.name))
+  node.store.put(unitRecords.put(record, record.name))
   node.store.put(placement(record.name, ids.n2))
   let nowMs = 0
   const sleep = async (ms: number): Promise<void> => {

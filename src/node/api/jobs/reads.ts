@@ -47,7 +47,7 @@ export async function findOwnJob(
   return found
 }
 
-async function readListing(context: ApiContext): Promise<Listing> {
+export async function readListing(context: ApiContext): Promise<Listing> {
   const view = await viewOrUnreachable(context)
   return { revision: view.revision, stale: stalenessOf(view) }
 }

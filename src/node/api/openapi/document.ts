@@ -71,6 +71,7 @@ const pathParameters: Readonly<Record<string, string>> = {
   members: 'The name of the machine, its id, or at least four digits of its id.',
   projects: 'The name of the project.',
   jobs: 'The name of the job.',
+  schedules: 'The name of the schedule.',
   blobs: 'The SHA-256 of the blob, in lower-case hex.',
   tokens: 'The id of the token.',
   users: 'The name of the user.',

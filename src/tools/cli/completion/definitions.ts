@@ -71,6 +71,7 @@ const kindsByName: readonly (readonly [RegExp, ValueKind])[] = [
   [/^project-name$/, 'projects'],
   [/^services?$/, 'services'],
   [/^job$/, 'jobs'],
+  [/^schedule$/, 'schedules'],
   [/^context$/, 'contexts'],
   [/(?:^|-)(?:files?|socket|out|output)$/, 'files'],
   [/(?:^|-)(?:dir|directory)$/, 'directories'],

@@ -1,4 +1,4 @@
-/** The names that completion offers: those of units, machines, projects, jobs, services and contexts. */
+/** The names that completion offers: those of units, machines, projects, jobs, schedules, services and contexts. */
 import { assertNever } from '../../../base/assert.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
 import { type ProjectArguments, readProject, readRevision } from '../compose/project.ts'
@@ -55,6 +55,8 @@ async function requestNames(args: ProjectArguments, kind: ValueKind): Promise<re
       return (await node.listPendingMachines()).machines.map(machineArgument)
     case 'projects':
       return (await node.listProjects()).projects.map(nameOf)
+    case 'schedules':
+      return (await node.listSchedules()).schedules.map(nameOf)
     case 'jobs':
       return (await node.listJobs()).jobs.map(nameOf)
     case 'services':

@@ -1892,6 +1892,40 @@ export interface NewJob {
   retentionMs?: number
 }
 
+/** A job, and when it starts. */
+export interface NewSchedule {
+  /**
+   * A cron expression with five fields, or with six if the first is the second.
+   * @maxLength 256
+   */
+  cron: string
+  /**
+   * The time zone of `cron`, such as `Europe/Lisbon`. The default is `UTC`.
+   * @maxLength 64
+   */
+  timeZone?: string
+  /** `skip`, the default: a missed run never starts. `run-once`: the latest one starts late. */
+  missed?: 'skip' | 'run-once'
+  /**
+   * A run that is later than this is missed. The default is 5 minutes.
+   * @min 1000
+   * @max 31622400000
+   */
+  graceMs?: number
+  /** While an earlier job runs, a run is skipped (`forbid`, the default), starts too (`allow`), or stops that job (`replace`). */
+  overlap?: 'forbid' | 'allow' | 'replace'
+  /**
+   * The number of jobs that the schedule keeps. The default is 5.
+   * @min 1
+   * @max 100
+   */
+  keep?: number
+  /** The file, the table and the settings of a job. */
+  job: NewJob
+  /** Replace the schedule if it exists. */
+  replace?: boolean
+}
+
 /** The node that received the request, even if it forwards other requests. */
 export interface NodeAnswer {
   /** The id of the machine: 32 hex digits. */
@@ -2568,6 +2602,72 @@ export interface RunTransactionRequest {
   }[]
 }
 
+/** A schedule with its next and last run. */
+export interface Schedule {
+  /** The name of the schedule. Its jobs are `NAME-TIME`. */
+  name: string
+  /**
+   * A cron expression with five fields, or with six if the first is the second.
+   * @maxLength 256
+   */
+  cron: string
+  /**
+   * The time zone of `cron`, such as `Europe/Lisbon`. The default is `UTC`.
+   * @maxLength 64
+   */
+  timeZone: string
+  /** `skip`, the default: a missed run never starts. `run-once`: the latest one starts late. */
+  missed: 'skip' | 'run-once'
+  /**
+   * A run that is later than this is missed. The default is 5 minutes.
+   * @min 1000
+   * @max 31622400000
+   */
+  graceMs: number
+  /** While an earlier job runs, a run is skipped (`forbid`, the default), starts too (`allow`), or stops that job (`replace`). */
+  overlap: 'forbid' | 'allow' | 'replace'
+  /**
+   * The number of jobs that the schedule keeps. The default is 5.
+   * @min 1
+   * @max 100
+   */
+  keep: number
+  /** The schedule starts no jobs. */
+  isPaused: boolean
+  /** When the next run is due. Null while the schedule is paused. In Unix milliseconds. */
+  nextMs: number | null
+  /** Null before the first run. */
+  lastRun: {
+    /** When the run was due. In Unix milliseconds. */
+    scheduledMs: number
+    /** `failed`: the job could not be created. */
+    outcome: 'started' | 'skipped' | 'missed' | 'failed'
+    /** Why no job was started. Otherwise empty. */
+    reason: string
+  } | null
+  /** The latest job of the schedule. Null if it has none, or if that job is removed. */
+  lastJob: {
+    name: string
+    state: 'running' | 'succeeded' | 'failed' | 'stopped'
+  } | null
+}
+
+/** The schedule after a change. */
+export interface ScheduleChange {
+  /** A schedule with its next and last run. */
+  schedule: Schedule
+}
+
+/** The schedules of the cluster. */
+export interface SchedulesAnswer {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the answer is current; otherwise its age. */
+  stale: Staleness
+  /** Sorted by name. */
+  schedules: readonly Schedule[]
+}
+
 /** A secret. The API never returns its value: only the machines that run its units receive it. */
 export interface SecretRow {
   /** The name by which unit files refer to the secret. */
@@ -2796,6 +2896,19 @@ export interface StoreStatus {
   userQuotaBytes: number | null
   /** When the store began to refuse writes; null while it accepts them. In Unix milliseconds. */
   fullSinceMs: number | null
+}
+
+/** A new or replaced schedule. */
+export interface StoredSchedule {
+  /** A schedule with its next and last run. */
+  schedule: Schedule
+  /** The settings of the file that have no effect, or an unexpected one. */
+  warnings: readonly {
+    file: string
+    /** 0: no single line. */
+    line: number
+    reason: string
+  }[]
 }
 
 export interface SubmitUnitRequest {
@@ -3939,6 +4052,44 @@ export abstract class Operations {
     return this.requestJson({
       method: 'DELETE',
       path: `/v1/autoscalers/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** Lists the schedules with their next and last runs. */
+  listSchedules(): Promise<SchedulesAnswer> {
+    return this.requestJson({ method: 'GET', path: `/v1/schedules` })
+  }
+
+  /** Creates or replaces a schedule. */
+  putSchedule(name: string, body: Loose<NewSchedule>): Promise<StoredSchedule> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/schedules/${encodeURIComponent(name)}`,
+      body,
+    })
+  }
+
+  /** Removes a schedule. Its jobs stay. */
+  removeSchedule(name: string): Promise<ScheduleChange> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/schedules/${encodeURIComponent(name)}`,
+    })
+  }
+
+  /** Pauses a schedule. Its running jobs continue. */
+  pauseSchedule(name: string): Promise<ScheduleChange> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/schedules/${encodeURIComponent(name)}/pause`,
+    })
+  }
+
+  /** Resumes a schedule with its next run. */
+  resumeSchedule(name: string): Promise<ScheduleChange> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/schedules/${encodeURIComponent(name)}/resume`,
     })
   }
 

@@ -7,6 +7,7 @@ import { interruptions, ls, status } from './inspect.ts'
 import { jobPositional } from './job-positional.ts'
 import { jobFilePositional, jobOptions, readJobFile, readNewJob, startJob } from './new-job.ts'
 import { results } from './results.ts'
+import { scheduleGroup } from './schedule.ts'
 import { detachOption, printJob, waitForEnd, waitForSuccess, waitUnlessDetached } from './wait.ts'
 
 const waitingText =
@@ -76,5 +77,5 @@ const rm = defineCommand({
 })
 
 export const job = defineGroup('job', 'Run containers to completion, and collect their results', [
-  ...[start, ls, status, wait, results, interruptions, stop, rerun, rm],
+  ...[start, ls, status, wait, results, interruptions, stop, rerun, rm, scheduleGroup],
 ])

@@ -3,7 +3,9 @@ import type { RowResult } from '../../../../src/core/jobs/results.ts'
 import { toRanges } from '../../../../src/core/jobs/rows.ts'
 import type { JobStatusRecord } from '../../../../src/core/records/job-schemas.ts'
 import { jobPacks, jobs, jobStatuses } from '../../../../src/core/records/keyspace.ts'
+import type { TokenRecord } from '../../../../src/core/records/schemas.ts'
 import { readLocalRecord } from '../../../../src/node/cluster-state/record-access.ts'
+import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { encodeResults } from '../../../../src/node/jobs/packs.ts'
 import { storeBlob } from '../../../../src/node/jobs/tables.ts'
 import { type MemoryBlobs, memoryBlobs } from '../../jobs/memory-blobs.ts'
@@ -17,6 +19,16 @@ export async function makeJobsNode(): Promise<JobsNode> {
   const blobs = memoryBlobs()
   const exists = async (digest: string): Promise<boolean> => blobs.stored.has(digest)
   return { ...(await makeNode({ blobs: { ...blobs, exists } })), blobs }
+}
+
+/** The options of a request with a new token. */
+export async function tokenOf(
+  node: Node,
+  rights: Pick<TokenRecord, 'scope'> & Partial<TokenRecord>,
+) {
+  const request = { roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...rights } as const
+  const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
+  return { listener: 'tls', bearer: text } as const
 }
 
 export const recordOf = async ({ store }: Node, name: string) =>

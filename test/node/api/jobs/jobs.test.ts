@@ -1,12 +1,10 @@
 import t from 'tap'
 import { utf8 } from '../../../../src/base/bytes.ts'
 import { jobInterruptions } from '../../../../src/core/records/keyspace.ts'
-import type { TokenRecord } from '../../../../src/core/records/schemas.ts'
 import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
-import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { findUnitProblem, firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
 import { type Answer, type AskOptions, ids, machine, type Node, unitFile } from '../fixture.ts'
-import { changeStatus, makeJobsNode, recordOf, storeResults } from './fixture.ts'
+import { changeStatus, makeJobsNode, recordOf, storeResults, tokenOf } from './fixture.ts'
 
 const file = unitFile()
 const range = (last: number) => ({ kind: 'range', first: 1, last })
@@ -23,12 +21,6 @@ function upload({ ask }: Node, text: string, options: AskOptions = {}): Promise<
     for (let at = 0; at < bytes.length; at += 4099) yield bytes.subarray(at, at + 4099)
   }
   return ask('POST', '/v1/job-tables', undefined, { ...options, upload: chunks() })
-}
-
-async function tokenOf(node: Node, rights: Pick<TokenRecord, 'scope'> & Partial<TokenRecord>) {
-  const request = { roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...rights } as const
-  const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
-  return { listener: 'tls', bearer: text } as const
 }
 
 t.test('a job is started, listed, stopped, run again and removed', async (t) => {

@@ -1,0 +1,26 @@
+/** The terms and limits of schedules that clients and the leader share. docs/schedules.md explains them. */
+import { jobLimits } from './jobs.ts'
+
+/** With the time that `scheduledJobName` appends, the name is still that of a job. */
+export const scheduleNamePattern = '^[A-Za-z0-9][A-Za-z0-9_.-]{0,99}$'
+
+/** The policies for a run that could not start within its grace time. */
+export const missedPolicies = ['skip', 'run-once'] as const
+/** The policies for a run that is due while an earlier job runs. Kubernetes' CronJob has the same. */
+export const overlapPolicies = ['forbid', 'allow', 'replace'] as const
+
+export const scheduleLimits = {
+  /** The jobs that one schedule keeps. */
+  keep: 100,
+  /** The jobs that all schedules keep together. The other half is for running jobs, and for those that users start. */
+  keptByAll: jobLimits.jobs / 2,
+  /** The jobs of one schedule that run at the same time. */
+  running: 20,
+} as const
+
+/** For example `2027-03-28T01:00:00Z`. */
+export const utcText = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19)}Z`
+
+/** For example `backup-20270328T010000Z`. The time is in UTC, because a local time can occur twice. */
+export const scheduledJobName = (schedule: string, atMs: number): string =>
+  `${schedule}-${utcText(atMs).replaceAll(/[-:]/g, '')}`

@@ -1,0 +1,60 @@
+/** The records of schedules. docs/decisions/a-scheduled-time-runs-once.md explains how they work together. */
+import * as Type from 'typebox'
+import {
+  missedPolicies,
+  overlapPolicies,
+  scheduleLimits,
+  scheduleNamePattern,
+} from '../../base/schedules.ts'
+import { text, timeMs, version } from './fields.ts'
+import { jobNameSchema, jobRightsSchema, jobSpecSchema } from './job-schemas.ts'
+
+export const scheduleSettingsSchema = Type.Object({
+  cron: Type.String({ maxLength: 256 }),
+  timeZone: Type.String({ maxLength: 64 }),
+  missed: Type.Enum(missedPolicies),
+  /** A run that is later than this is missed. */
+  graceMs: Type.Integer({ minimum: 1000, maximum: 366 * 86_400_000 }),
+  overlap: Type.Enum(overlapPolicies),
+  /** Older jobs are removed if they have ended. */
+  keep: Type.Integer({ minimum: 1, maximum: scheduleLimits.keep }),
+})
+export type ScheduleSettings = Type.Static<typeof scheduleSettingsSchema>
+
+/** `/jangada/schedules/NAME`: the schedule as a user wants it. Only the API writes it. */
+export const scheduleSchema = Type.Object({
+  v: version,
+  name: Type.String({ pattern: scheduleNamePattern }),
+  settings: scheduleSettingsSchema,
+  /** Each job gets a copy of this field and the next. */
+  spec: jobSpecSchema,
+  rights: jobRightsSchema,
+  isPaused: Type.Boolean(),
+})
+export type ScheduleRecord = Type.Static<typeof scheduleSchema>
+
+export const runOutcomes = ['started', 'skipped', 'missed', 'failed'] as const
+
+/** `/jangada/schedule-status/NAME`: the leader writes it in the transaction that creates a job. */
+export const scheduleStatusSchema = Type.Object({
+  v: version,
+  /**
+   * The leader has handled the runs up to this time. It goes back when the clock does. The API removes it to make the
+   * schedule begin now.
+   */
+  checkedMs: Type.Optional(timeMs),
+  /** The first and last time of each series of runs that have had their turn. The latest series comes last. */
+  series: Type.Array(Type.Tuple([timeMs, timeMs])),
+  /** The jobs that the schedule has created, oldest first. Some may be removed. */
+  jobs: Type.Array(jobNameSchema),
+  lastRun: Type.Optional(
+    Type.Object({
+      scheduledMs: timeMs,
+      outcome: Type.Enum(runOutcomes),
+      /** Why no job was started. Otherwise empty. */
+      reason: text,
+    }),
+  ),
+})
+export type ScheduleStatusRecord = Type.Static<typeof scheduleStatusSchema>
+export type ScheduledRun = NonNullable<ScheduleStatusRecord['lastRun']>

@@ -1,0 +1,59 @@
+/** The requests and answers about schedules. */
+import * as Type from 'typebox'
+import { jobStates } from '../../../core/records/job-schemas.ts'
+import { runOutcomes, scheduleSettingsSchema } from '../../../core/records/schedule-schemas.ts'
+import { listingSchema } from '../answers.ts'
+import { boolean, component, fieldsOf, list, oneOf, string, time } from '../fields.ts'
+import { nullable, type Shape } from '../responses.ts'
+import { jobWarningsSchema, newJobSchema } from './answers.ts'
+
+const settingsFields = fieldsOf(scheduleSettingsSchema, {
+  cron: 'A cron expression with five fields, or with six if the first is the second.',
+  timeZone: 'The time zone of `cron`, such as `Europe/Lisbon`. The default is `UTC`.',
+  missed: '`skip`, the default: a missed run never starts. `run-once`: the latest one starts late.',
+  graceMs: 'A run that is later than this is missed. The default is 5 minutes.',
+  overlap:
+    'While an earlier job runs, a run is skipped (`forbid`, the default), starts too (`allow`), or stops that job (`replace`).',
+  keep: 'The number of jobs that the schedule keeps. The default is 5.',
+})
+
+export const newScheduleSchema = component('NewSchedule', 'A job, and when it starts.', {
+  ...Type.Partial(Type.Object(settingsFields)).properties,
+  cron: settingsFields.cron,
+  job: newJobSchema,
+  replace: Type.Optional(boolean('Replace the schedule if it exists.')),
+})
+export type NewSchedule = Type.Static<typeof newScheduleSchema>
+
+export const scheduleRowSchema = component('Schedule', 'A schedule with its next and last run.', {
+  name: string('The name of the schedule. Its jobs are `NAME-TIME`.'),
+  ...settingsFields,
+  isPaused: boolean('The schedule starts no jobs.'),
+  nextMs: nullable(time('When the next run is due. Null while the schedule is paused.')),
+  lastRun: nullable(
+    Type.Object({
+      scheduledMs: time('When the run was due.'),
+      outcome: oneOf([...runOutcomes], '`failed`: the job could not be created.'),
+      reason: string('Why no job was started. Otherwise empty.'),
+    }),
+    { description: 'Null before the first run.' },
+  ),
+  lastJob: nullable(Type.Object({ name: string(), state: oneOf([...jobStates]) }), {
+    description: 'The latest job of the schedule. Null if it has none, or if that job is removed.',
+  }),
+})
+export type ScheduleRow = Shape<typeof scheduleRowSchema>
+
+export const schedulesAnswerSchema = component('SchedulesAnswer', 'The schedules of the cluster.', {
+  ...listingSchema.properties,
+  schedules: list(scheduleRowSchema, 'Sorted by name.'),
+})
+
+export const scheduleChangeSchema = component('ScheduleChange', 'The schedule after a change.', {
+  schedule: scheduleRowSchema,
+})
+
+export const storedScheduleSchema = component('StoredSchedule', 'A new or replaced schedule.', {
+  schedule: scheduleRowSchema,
+  warnings: jobWarningsSchema,
+})

@@ -1,0 +1,214 @@
+/** The routes of schedules. docs/schedules.md explains them for users. */
+import { JangadaError } from '../../../base/errors.ts'
+import { scheduledJobName, scheduleNamePattern } from '../../../base/schedules.ts'
+import { jobStatuses, schedules, scheduleStatuses } from '../../../core/records/keyspace.ts'
+import type { ScheduleRecord, ScheduleSettings } from '../../../core/records/schedule-schemas.ts'
+import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import {
+  commitAndAwaitLocal,
+  type Decision,
+  readLocalRecord,
+  type RecordReader,
+} from '../../cluster-state/record-access.ts'
+import { calendarOf, expressionError } from '../../schedules/calendar.ts'
+import {
+  decidePause,
+  decidePut,
+  decideRemoveSchedule,
+  type FoundSchedule,
+  readSchedule,
+} from '../../schedules/decisions.ts'
+import { readAndRequireFeature } from '../cluster/feature-level.ts'
+import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
+import { type Rights, rightsOf } from '../rights.ts'
+import { type Route, route } from '../route.ts'
+import { hasJobAccess, requireJobAccess, requireMayRerun } from './access.ts'
+import { checkNewJob } from './new-job.ts'
+import { readListing } from './reads.ts'
+import {
+  type NewSchedule,
+  newScheduleSchema,
+  scheduleChangeSchema,
+  type ScheduleRow,
+  schedulesAnswerSchema,
+  storedScheduleSchema,
+} from './schedule-answers.ts'
+
+/** A token needs access to all jobs that the schedule can have. */
+const allJobsOf = (schedule: string): string => `${schedule}-*`
+
+export const scheduleRoutes = (context: ApiContext): Route[] => [
+  listRoute(context),
+  putRoute(context),
+  changeRoute(context, {
+    method: 'POST',
+    url: '/v1/schedules/:name/pause',
+    operationId: 'pauseSchedule',
+    summary: 'Pauses a schedule. Its running jobs continue',
+    decide: (found) => decidePause(context, found, true),
+  }),
+  changeRoute(context, {
+    method: 'POST',
+    url: '/v1/schedules/:name/resume',
+    operationId: 'resumeSchedule',
+    summary: 'Resumes a schedule with its next run',
+    decide: (found, sender) => {
+      const { name, rights } = found.schedule.value
+      requireMayRerun(sender, { name: allJobsOf(name), rights })
+      return decidePause(context, found, false)
+    },
+  }),
+  changeRoute(context, {
+    method: 'DELETE',
+    url: '/v1/schedules/:name',
+    operationId: 'removeSchedule',
+    summary: 'Removes a schedule. Its jobs stay',
+    decide: (found) => decideRemoveSchedule(context, found),
+  }),
+]
+
+const listRoute = (context: ApiContext): Route =>
+  route({
+    method: 'GET',
+    url: '/v1/schedules',
+    access: 'monitor',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'listSchedules',
+      summary: 'Lists the schedules with their next and last runs',
+      responses: { 200: schedulesAnswerSchema },
+    },
+    handler: async ({ caller }) => {
+      const [listing, store] = [await readListing(context), slicedReader(context)]
+      const rows: ScheduleRow[] = []
+      for (const { value } of await listRecords(store, schedules, 'local')) {
+        if (!hasJobAccess(rightsOf(caller), allJobsOf(value.name), value)) continue
+        rows.push(await readRow(store, value, context.clock.wallMs()))
+      }
+      return { ...listing, schedules: rows }
+    },
+  })
+
+const putRoute = (context: ApiContext): Route =>
+  route({
+    method: 'PUT',
+    url: '/v1/schedules/:name',
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: {
+      operationId: 'putSchedule',
+      summary: 'Creates or replaces a schedule',
+      body: newScheduleSchema,
+      responses: { 200: storedScheduleSchema },
+    },
+    handler: async ({ params: { name }, body, caller, client }) => {
+      const { store, clock } = context
+      const sender = rightsOf(caller)
+      requireNameAndAccess(sender, name)
+      await readAndRequireFeature(store, 'schedules')
+      const settings = settingsOf(body)
+      const nextMs = (await calendarOf(settings)).next(clock.wallMs())
+      if (nextMs === undefined) throw expressionError(settings.cron, 'no date matches it')
+      const given = { fileName: `${name}.service`, ...body.job }
+      const firstJob = scheduledJobName(name, nextMs)
+      const { warnings, ...job } = await checkNewJob(
+        context,
+        sender,
+        firstJob,
+        given,
+        client.disconnectSignal,
+      )
+      const schedule = await commitAndAwaitLocal(store, async () => {
+        const found = await readOwnSchedule(store, sender, name)
+        if (found !== undefined && body.replace !== true) throw nameTakenError(name)
+        return decidePut(
+          { ...context, store: slicedReader(context) },
+          { name, settings, ...job },
+          found,
+        )
+      })
+      return { schedule: await readRow(store, schedule, clock.wallMs()), warnings }
+    },
+  })
+
+interface Change extends Pick<Route, 'method'> {
+  readonly url: `/v1/schedules/:name${'' | '/pause' | '/resume'}`
+  readonly operationId: string
+  readonly summary: string
+  readonly decide: (found: FoundSchedule, sender: Rights) => Decision<ScheduleRecord>
+}
+
+const changeRoute = (
+  { store, clock }: ApiContext,
+  { method, url, decide, ...schema }: Change,
+): Route =>
+  route({
+    method,
+    url,
+    access: 'deploy',
+    limitedTokens: 'filtered',
+    schema: { ...schema, responses: { 200: scheduleChangeSchema } },
+    handler: async ({ params: { name }, caller }) => {
+      const sender = rightsOf(caller)
+      requireNameAndAccess(sender, name)
+      const schedule = await commitAndAwaitLocal(store, async () => {
+        const found = await readOwnSchedule(store, sender, name)
+        if (found !== undefined) return decide(found, sender)
+        throw new JangadaError('JGD_NOT_FOUND', `the cluster has no schedule ${name}`, {
+          hint: 'see "jangada job schedule ls"',
+        })
+      })
+      return { schedule: await readRow(store, schedule, clock.wallMs()) }
+    },
+  })
+
+function requireNameAndAccess(sender: Rights, name: string): void {
+  if (!new RegExp(scheduleNamePattern).test(name)) {
+    throw badRequest(
+      `${JSON.stringify(name.slice(0, 256))} is not a name for a schedule`,
+      'use up to 100 letters, digits, "_", "." and "-", and begin with a letter or a digit',
+    )
+  }
+  requireJobAccess(sender, allJobsOf(name))
+}
+
+/** Rejects with JGD_FORBIDDEN if the schedule's jobs may run on machines that the sender's token does not cover. */
+async function readOwnSchedule(
+  store: RecordReader,
+  sender: Rights,
+  name: string,
+): Promise<FoundSchedule | undefined> {
+  const found = await readSchedule(store, name)
+  if (found !== undefined) requireJobAccess(sender, allJobsOf(name), found.schedule.value)
+  return found
+}
+
+const nameTakenError = (name: string): JangadaError =>
+  new JangadaError('JGD_CONFLICT', `the schedule ${name} exists already`, {
+    hint: 'add --replace, or choose another name with --name',
+  })
+
+function settingsOf(given: NewSchedule): ScheduleSettings {
+  const { cron, timeZone = 'UTC', missed = 'skip', graceMs = 300_000 } = given
+  const { overlap = 'forbid', keep = 5 } = given
+  return { cron: cron.trim().replaceAll(/\s+/g, ' '), timeZone, missed, graceMs, overlap, keep }
+}
+
+async function readRow(
+  store: RecordReader,
+  { name, settings, isPaused }: ScheduleRecord,
+  nowMs: number,
+): Promise<ScheduleRow> {
+  const status = (await readLocalRecord(store, scheduleStatuses, name))?.value
+  const lastName = status?.jobs.at(-1)
+  const job =
+    lastName === undefined ? undefined : await readLocalRecord(store, jobStatuses, lastName)
+  return {
+    ...{ name, ...settings, isPaused },
+    nextMs: isPaused ? null : ((await calendarOf(settings)).next(nowMs) ?? null),
+    lastRun: status?.lastRun ?? null,
+    lastJob: job === undefined ? null : { name: job.value.name, state: job.value.state },
+  }
+}

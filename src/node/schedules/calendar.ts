@@ -1,0 +1,50 @@
+/** Evaluates cron expressions with croner. Every call gets its time as an argument, and none starts a timer. */
+import { JangadaError } from '../../base/errors.ts'
+import type { ScheduleSettings } from '../../core/records/schedule-schemas.ts'
+import type { Calendar } from '../../core/schedules/due.ts'
+
+let library: Promise<typeof import('croner')> | undefined
+
+/** Rejects with JGD_BAD_REQUEST if the expression or the time zone is not valid. */
+export async function calendarOf({
+  cron: expression,
+  timeZone,
+}: Pick<ScheduleSettings, 'cron' | 'timeZone'>): Promise<Calendar> {
+  const { Cron } = await (library ??= import('croner'))
+  requireTimeZone(timeZone)
+  // With `no-wildcard`, "30 1,13 * * *" runs twice on the days when the clocks change too, as with Debian's cron.
+  const options = {
+    timezone: timeZone,
+    mode: '5-or-6-parts',
+    fixedTimeRule: 'no-wildcard',
+  } as const
+  // croner reads a text with a colon as a single date.
+  if (expression.includes(':')) throw expressionError(expression, 'it has a colon')
+  const validation = Cron.validate(expression, options)
+  if (!validation.valid)
+    throw expressionError(expression, validation.message.replace(/^Cron\w*: /, ''))
+  const cron = new Cron(expression, options)
+  return {
+    next: (afterMs) => cron.nextRun(new Date(afterMs))?.getTime(),
+    latest: (untilMs) => cron.previousRuns(1, new Date(untilMs + 1))[0]?.getTime(),
+  }
+}
+
+export const expressionError = (expression: string, problem: string): JangadaError =>
+  new JangadaError(
+    'JGD_BAD_REQUEST',
+    `cannot use the cron expression ${JSON.stringify(expression)}: ${problem}`,
+    {
+      hint: 'write MINUTE HOUR DAY MONTH WEEKDAY, such as "30 3 * * mon-fri"',
+    },
+  )
+
+function requireTimeZone(timeZone: string): void {
+  try {
+    new Intl.DateTimeFormat('en-US', { timeZone }).resolvedOptions()
+  } catch {
+    throw new JangadaError('JGD_BAD_REQUEST', `${JSON.stringify(timeZone)} is not a time zone`, {
+      hint: 'use a name such as Europe/Lisbon or UTC: see "timedatectl list-timezones"',
+    })
+  }
+}

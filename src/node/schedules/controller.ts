@@ -1,0 +1,154 @@
+/** The leader's schedule controller: starts the jobs of schedules when they are due, and removes their old jobs. */
+import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { describeError } from '../../base/errors.ts'
+import type { Revision } from '../../base/ids.ts'
+import { jobs, jobStatuses, schedules } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import type { ScheduleRecord } from '../../core/records/schedule-schemas.ts'
+import { findDue } from '../../core/schedules/due.ts'
+import { type EarlierJob, outdatedJobs } from '../../core/schedules/earlier-jobs.ts'
+import type { Timer } from '../../ports/clock.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { type Decision, readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
+import type { RecordView } from '../cluster-state/record-view.ts'
+import { decideRemove, decideStop, type FoundJob } from '../jobs/decisions.ts'
+import { type ControllerContext, type LeaderTerm, viewOf } from '../leader/context.ts'
+import type { MemberClocks } from '../leader/member-clocks.ts'
+import { calendarOf } from './calendar.ts'
+import { readSchedule } from './decisions.ts'
+import { decideDue } from './runs.ts'
+
+/** The longest wait for a time on the wall clock, which may be changed meanwhile. Also the pause after an error. */
+const waitMsMax = 5000
+/** The pause after a lost race, and while the time is not known. */
+const retryMs = 50
+
+/** A schedule needs no step while its record is unchanged and the wall clock is in this span. */
+interface Idle {
+  readonly modRevision: Revision
+  readonly fromMs: number
+  readonly untilMs: number
+}
+
+export class ScheduleController {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #clocks: Pick<MemberClocks, 'wallMs'>
+  readonly #schedules: RecordView<ScheduleRecord, [string]>
+  readonly #task = new CoalescedTask(() => this.#run())
+  /** By key. */
+  #idle = new Map<string, Idle>()
+  /** Set only while a schedule exists that is not paused. */
+  #timer: Timer | undefined
+
+  /** Runs until the leader's term ends. */
+  constructor(
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+    clocks: Pick<MemberClocks, 'wallMs'>,
+  ) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#clocks = clocks
+    this.#schedules = viewOf(context, schedules, leaderTerm, () => this.#task.request())
+    leaderTerm.signal.addEventListener('abort', () => this.#timer?.cancel())
+  }
+
+  async #run(): Promise<void> {
+    const { clock } = this.#context
+    const { signal } = this.#leaderTerm
+    const active = [...this.#schedules.items.values()].filter(({ value }) => !value.isPaused)
+    const idle = new Map<string, Idle>()
+    const slices = new TimeSlices(clock)
+    this.#timer?.cancel()
+    for (const schedule of active) {
+      const nowMs = this.#clocks.wallMs()
+      if (nowMs === undefined || signal.aborted) break
+      idle.set(schedule.key, await this.#stepUnlessIdle(schedule, nowMs))
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    this.#idle = idle
+    if (active.length === 0 || signal.aborted) return
+    const nextMs = Math.min(...idle.values().map(({ untilMs }) => untilMs))
+    const nowMs = this.#clocks.wallMs()
+    const delayMs = nowMs === undefined || idle.size < active.length ? retryMs : nextMs - nowMs
+    this.#timer = clock.after(Math.max(1, Math.min(waitMsMax, delayMs)), () => this.#task.request())
+  }
+
+  /** Never rejects. */
+  async #stepUnlessIdle(
+    { key, modRevision, value: { name } }: Stored<ScheduleRecord>,
+    nowMs: number,
+  ): Promise<Idle> {
+    const idle = this.#idle.get(key)
+    if (idle?.modRevision === modRevision && idle.fromMs <= nowMs && nowMs < idle.untilMs)
+      return idle
+    try {
+      return { modRevision, fromMs: nowMs, untilMs: await this.#step(name, nowMs) }
+    } catch (error) {
+      if (!this.#leaderTerm.signal.aborted) {
+        this.#context.log.warn('cannot run a schedule', {
+          schedule: name,
+          cause: describeError(error),
+        })
+      }
+      return { modRevision, fromMs: nowMs, untilMs: nowMs + waitMsMax }
+    }
+  }
+
+  /** Resolves with the time of the next step. A step may be repeated, or interrupted at any point. */
+  async #step(name: string, nowMs: number): Promise<number> {
+    const found = await readSchedule(this.#context.store, name)
+    if (found === undefined || found.schedule.value.isPaused) return Infinity
+    const { settings } = found.schedule.value
+    const calendar = await calendarOf(settings)
+    let status = found.status?.value
+    const due = findDue(settings, status ?? { series: [] }, calendar, nowMs)
+    if (due !== undefined) {
+      const decision = await decideDue(
+        this.#context,
+        found,
+        due,
+        await this.#readJobs(name, status?.jobs),
+      )
+      if (!(await this.#commit(decision))) return nowMs + retryMs
+      status = decision.value
+    }
+    const { toStop, toRemove } = outdatedJobs(settings, await this.#readJobs(name, status?.jobs))
+    // The record of a job can be large, so each job gets its own transaction.
+    for (const { compare, then } of [
+      ...toStop.map(decideStop),
+      ...toRemove.map((job) => decideRemove(this.#context, job)),
+    ]) {
+      const guards = [...compare, unchanged(found.schedule.key, found.schedule)]
+      if (!(await this.#commit({ compare: guards, then }))) return nowMs + retryMs
+    }
+    return calendar.next(nowMs) ?? Infinity
+  }
+
+  /** Leaves out the jobs that are removed, and jobs of the same name that a user has started since. */
+  async #readJobs(
+    schedule: string,
+    names: readonly string[] = [],
+  ): Promise<(FoundJob & EarlierJob)[]> {
+    const { store, clock } = this.#context
+    const slices = new TimeSlices(clock)
+    const found: (FoundJob & EarlierJob)[] = []
+    for (const name of names) {
+      const job = await readLocalRecord(store, jobs, name)
+      const status = await readLocalRecord(store, jobStatuses, name)
+      if (status && job?.value.schedule === schedule && job.value.desired !== 'removed') {
+        found.push({ job, status, name, isRunning: status.value.state === 'running' })
+      }
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    return found
+  }
+
+  /** False if a record has changed since it was read. */
+  async #commit({ compare, then }: Omit<Decision<unknown>, 'value'>): Promise<boolean> {
+    if (then.length === 0) return true
+    const { term } = this.#leaderTerm
+    return (await this.#context.store.transact({ compare, then, otherwise: [], term })).succeeded
+  }
+}

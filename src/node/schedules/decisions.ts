@@ -1,0 +1,132 @@
+/** Decides how the records of a schedule change when a user asks for it. The caller checks the sender's rights. */
+import { JangadaError } from '../../base/errors.ts'
+import { scheduledJobName, scheduleLimits } from '../../base/schedules.ts'
+import { sumOf } from '../../base/sum.ts'
+import { schedules, scheduleStatuses } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import type { ScheduleRecord, ScheduleStatusRecord } from '../../core/records/schedule-schemas.ts'
+import type { Compare, Operation } from '../../core/store/types.ts'
+import { type EventWriter, type NewEvent, putEvent } from '../cluster-state/events.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import {
+  type Decision,
+  readLocalRecord,
+  readRecord,
+  type RecordReader,
+  unchanged,
+} from '../cluster-state/record-access.ts'
+import type { DecisionContext } from '../jobs/decisions.ts'
+import { jobEvent } from '../jobs/events.ts'
+
+export interface FoundSchedule {
+  readonly schedule: Stored<ScheduleRecord>
+  /** Undefined until the leader has seen the schedule. */
+  readonly status: Stored<ScheduleStatusRecord> | undefined
+}
+
+/** Reads linearizably. Undefined if the schedule does not exist. */
+export async function readSchedule(
+  store: RecordReader,
+  name: string,
+): Promise<FoundSchedule | undefined> {
+  const schedule = await readRecord(store, schedules, name)
+  return schedule && { schedule, status: await readLocalRecord(store, scheduleStatuses, name) }
+}
+
+/** The conditions that neither record of the schedule was written since it was read. */
+export const guardsOf = (name: string, found: FoundSchedule | undefined): Compare[] => [
+  unchanged(schedules.key(name), found?.schedule),
+  unchanged(scheduleStatuses.key(name), found?.status),
+]
+
+/** The event names one of the schedule's jobs, so that tokens that are limited to these jobs see it. */
+export const putScheduleEvent = (
+  writer: EventWriter,
+  { name, atMs = writer.clock.wallMs() }: { readonly name: string; readonly atMs?: number },
+  { kind, severity, message }: Pick<NewEvent, 'kind' | 'severity' | 'message'>,
+): Operation =>
+  putEvent(
+    writer,
+    jobEvent(scheduledJobName(name, atMs), {
+      kind: `schedule.${kind}`,
+      severity,
+      message: `the schedule ${name} ${message}`,
+    }),
+  )
+
+const putChangeEvent = (writer: EventWriter, name: string, kind: string): Operation =>
+  putScheduleEvent(writer, { name }, { kind, severity: 'info', message: `was ${kind}` })
+
+/** Makes the leader ignore the times that have passed, so that they do not count as missed. */
+function beginNow({ schedule, status }: FoundSchedule): Operation[] {
+  if (status === undefined) return []
+  const { checkedMs: _, ...rest } = status.value
+  return [scheduleStatuses.put(rest, schedule.value.name)]
+}
+
+/** Creates a schedule, or replaces `found`. A paused schedule stays paused. Throws JGD_TOO_MANY. */
+export async function decidePut(
+  context: DecisionContext,
+  fields: Omit<ScheduleRecord, 'v' | 'isPaused'>,
+  found: FoundSchedule | undefined,
+): Promise<Decision<ScheduleRecord>> {
+  const { name, settings } = fields
+  await requireRoom(context.store, name, settings.keep)
+  const before = found?.schedule.value
+  const schedule: ScheduleRecord = { v: 1, ...fields, isPaused: before?.isPaused ?? false }
+  const hasSameTimes =
+    before?.settings.cron === settings.cron && before.settings.timeZone === settings.timeZone
+  return {
+    value: schedule,
+    compare: guardsOf(name, found),
+    then: [
+      schedules.put(schedule, name),
+      ...(found === undefined || hasSameTimes ? [] : beginNow(found)),
+      putChangeEvent(context, name, found === undefined ? 'created' : 'replaced'),
+    ],
+  }
+}
+
+async function requireRoom(store: RecordReader, name: string, keep: number): Promise<void> {
+  const all = await listRecords(store, schedules, 'local')
+  const kept = sumOf(all, ({ value }) => (value.name === name ? 0 : value.settings.keep))
+  if (kept + keep <= scheduleLimits.keptByAll) return
+  const message = `all schedules together may keep ${scheduleLimits.keptByAll} jobs, and the others keep ${kept}`
+  throw new JangadaError('JGD_TOO_MANY', message, {
+    hint: 'use a smaller --keep, or remove a schedule: see "jangada job schedule ls"',
+  })
+}
+
+/** Pauses or resumes a schedule. Its jobs do not change. */
+export function decidePause(
+  context: EventWriter,
+  found: FoundSchedule,
+  isPaused: boolean,
+): Decision<ScheduleRecord> {
+  const schedule = { ...found.schedule.value, isPaused }
+  const { name } = schedule
+  const writes = [
+    schedules.put(schedule, name),
+    ...beginNow(found),
+    putChangeEvent(context, name, isPaused ? 'paused' : 'resumed'),
+  ]
+  const then = found.schedule.value.isPaused === isPaused ? [] : writes
+  return { value: schedule, compare: guardsOf(name, found), then }
+}
+
+/** Removes a schedule. Its jobs stay until their retention time is over. */
+export function decideRemoveSchedule(
+  context: EventWriter,
+  found: FoundSchedule,
+): Decision<ScheduleRecord> {
+  const { value, key } = found.schedule
+  return {
+    value,
+    compare: [unchanged(key, found.schedule)],
+    then: [
+      { kind: 'delete', key },
+      { kind: 'delete', key: scheduleStatuses.key(value.name) },
+      putChangeEvent(context, value.name, 'removed'),
+    ],
+  }
+}

@@ -1,0 +1,103 @@
+/** Turns a run that is due into the one transaction that creates its job and records its time. */
+import { isJangadaError } from '../../base/errors.ts'
+import { scheduledJobName, utcText } from '../../base/schedules.ts'
+import { cutText } from '../../base/text.ts'
+import { clockErrorMsMax } from '../../core/conditions/clock-in-sync.ts'
+import { textMax } from '../../core/records/fields.ts'
+import { scheduleStatuses } from '../../core/records/keyspace.ts'
+import type {
+  ScheduledRun,
+  ScheduleRecord,
+  ScheduleStatusRecord,
+} from '../../core/records/schedule-schemas.ts'
+import type { Due } from '../../core/schedules/due.ts'
+import { type EarlierJob, findOverlap } from '../../core/schedules/earlier-jobs.ts'
+import type { Operation } from '../../core/store/types.ts'
+import type { Decision } from '../cluster-state/record-access.ts'
+import { type DecisionContext, decideStart } from '../jobs/decisions.ts'
+import { type FoundSchedule, guardsOf, putScheduleEvent } from './decisions.ts'
+
+/** `earlier`: the jobs of the schedule that exist, oldest first. The value is the new status. */
+export async function decideDue(
+  context: DecisionContext,
+  found: FoundSchedule,
+  due: Due,
+  earlier: readonly EarlierJob[],
+): Promise<Decision<ScheduleStatusRecord>> {
+  const { name } = found.schedule.value
+  const before = found.status?.value
+  const run =
+    due.runMs === undefined
+      ? undefined
+      : await decideRun(context, found.schedule.value, due.runMs, earlier)
+  const missed =
+    due.missed &&
+    ({ scheduledMs: due.missed.lastMs, outcome: 'missed', reason: missedReason } as const)
+  const lastRun = run?.value ?? missed ?? before?.lastRun
+  const jobs = earlier.map((job) => job.name)
+  if (run?.value.outcome === 'started') jobs.push(scheduledJobName(name, run.value.scheduledMs))
+  const status: ScheduleStatusRecord = { v: 1, ...due.progress, jobs, ...(lastRun && { lastRun }) }
+  return {
+    value: status,
+    compare: [...guardsOf(name, found), ...(run?.compare ?? [])],
+    then: [
+      scheduleStatuses.put(status, name),
+      ...timeEvents(context, found, due),
+      ...(run?.then ?? []),
+    ],
+  }
+}
+
+const missedReason = 'the cluster had no leader, or the clock has jumped'
+
+async function decideRun(
+  context: DecisionContext,
+  { name, settings, spec, rights }: ScheduleRecord,
+  scheduledMs: number,
+  earlier: readonly EarlierJob[],
+): Promise<Decision<ScheduledRun>> {
+  const withoutJob = (outcome: 'skipped' | 'failed', reason: string): Decision<ScheduledRun> => {
+    const verb = outcome === 'skipped' ? 'has skipped' : 'could not start'
+    const message = `${verb} the run of ${utcText(scheduledMs)}, because ${reason}`
+    const event = { kind: outcome, severity: 'warning', message } as const
+    return {
+      value: { scheduledMs, outcome, reason: cutText(reason, textMax) },
+      compare: [],
+      then: [putScheduleEvent(context, { name, atMs: scheduledMs }, event)],
+    }
+  }
+  const overlap = findOverlap(settings, earlier)
+  if (overlap !== undefined) return withoutJob('skipped', overlap)
+  try {
+    const job = { name: scheduledJobName(name, scheduledMs), spec, rights, schedule: name }
+    const start = await decideStart(context, job)
+    return { ...start, value: { scheduledMs, outcome: 'started', reason: '' } }
+  } catch (error) {
+    const isRefusal = isJangadaError(error) && ['JGD_CONFLICT', 'JGD_TOO_MANY'].includes(error.code)
+    if (isRefusal) return withoutJob('failed', error.message)
+    throw error
+  }
+}
+
+/** The events about missed runs, and about a clock that has gone back. */
+function timeEvents(
+  context: DecisionContext,
+  { schedule, status }: FoundSchedule,
+  { missed, progress }: Due,
+): Operation[] {
+  const warn = (kind: string, message: string): Operation[] => [
+    putScheduleEvent(context, schedule.value, { kind, severity: 'warning', message }),
+  ]
+  if (missed !== undefined) {
+    const [first, last] = [utcText(missed.firstMs), utcText(missed.lastMs)]
+    const runs = first === last ? `the run of ${first}` : `the runs from ${first} to ${last}`
+    return warn('missed', `has missed ${runs}, because ${missedReason}`)
+  }
+  const [beforeMs = 0, nowMs = 0] = [status?.value.checkedMs, progress.checkedMs]
+  if (beforeMs - nowMs <= clockErrorMsMax) return []
+  const step = `from ${utcText(beforeMs)} or later to ${utcText(nowMs)}`
+  return warn(
+    'clock-set-back',
+    `continues with its next run, after the clock has gone back ${step}`,
+  )
+}

@@ -1,0 +1,131 @@
+/** `jangada job schedule`: starts jobs at the times of a cron expression. */
+import { missedPolicies, overlapPolicies, scheduleLimits } from '../../../base/schedules.ts'
+import { defineCommand, defineGroup } from '../command.ts'
+import { agoText, durationText } from '../format.ts'
+import type { Schedule } from '../generated/api.ts'
+import { openNode } from '../node-client.ts'
+import { choice, duration, tableOptions, text, wholeNumber } from '../options.ts'
+import { type Column, printJson, printTable } from '../output.ts'
+import { jobFilePositional, jobOptions, printWarnings, readJobFile, readNewJob } from './new-job.ts'
+
+const scheduleOptions = {
+  cron: {
+    ...text('When to start: MINUTE HOUR DAY MONTH WEEKDAY, or a name such as @daily'),
+    demandOption: true,
+  },
+  'time-zone': text('Time zone of --cron, such as Europe/Lisbon (default UTC)'),
+  missed: choice('Policy for runs that were missed (default skip)', missedPolicies),
+  grace: duration('A run that is later than this is missed (default 5m)'),
+  overlap: choice('Policy while an earlier job runs (default forbid)', overlapPolicies),
+  keep: wholeNumber('Number of jobs to keep (default 5)', 1, scheduleLimits.keep),
+  name: text('Name of the schedule (default: that of the file)'),
+  replace: { type: 'boolean', describe: 'Replace the schedule if it exists' },
+} as const
+
+const create = defineCommand({
+  command: 'create <file>',
+  describe: 'Start a job at the times of a cron expression',
+  builder: (yargs) =>
+    yargs
+      .positional('file', jobFilePositional)
+      .options({ ...scheduleOptions, ...jobOptions })
+      .example('$0 job schedule create backup.service --cron "0 3 * * *"', '')
+      .epilogue(
+        'Each run is a job with the name NAME-TIME. The schedule keeps a copy of the file and the table.',
+      ),
+  handler: async (args) => {
+    const { environment, cron, missed, grace: graceMs, overlap, keep, replace } = args
+    const file = await readJobFile(args, args.file)
+    const settings = { timeZone: args['time-zone'], missed, graceMs, overlap, keep, replace }
+    const given = Object.entries(settings).filter(([, value]) => value !== undefined)
+    const body = { cron, job: await readNewJob(args, file), ...Object.fromEntries(given) }
+    const answer = await openNode(args).putSchedule(args.name ?? file.name, body)
+    if (args.json) return printJson(environment, answer)
+    printWarnings(environment, answer.warnings)
+    environment.printLines([stateText(answer.schedule, environment.wallMs())])
+  },
+})
+
+/** For example `2027-03-28 03:00:00`, in the schedule's time zone. Swedish writes dates as ISO 8601 does. */
+const localText = (atMs: number, { timeZone }: Schedule): string =>
+  new Date(atMs).toLocaleString('sv-SE', { timeZone })
+
+function stateText(schedule: Schedule, nowMs: number): string {
+  const { name, nextMs, timeZone } = schedule
+  if (nextMs === null) return `The schedule ${name} is paused`
+  const next = `${localText(nextMs, schedule)} ${timeZone}, in ${durationText(nextMs - nowMs)}`
+  return `The schedule ${name} runs next at ${next}`
+}
+
+/** The state of the last run's job, or else what has happened to the run. */
+const resultOf = ({ lastRun, lastJob }: Schedule): string =>
+  (lastRun?.outcome === 'started' ? lastJob?.state : undefined) ?? lastRun?.outcome ?? ''
+
+const columns = (nowMs: number): readonly Column<Schedule>[] => [
+  { name: 'schedule', cell: ({ name }) => name },
+  { name: 'cron', cell: ({ cron }) => cron },
+  { name: 'zone', cell: ({ timeZone }) => timeZone },
+  { name: 'next', cell: (row) => (row.nextMs === null ? 'paused' : localText(row.nextMs, row)) },
+  { name: 'last', cell: ({ lastRun }) => (lastRun ? agoText(lastRun.scheduledMs, nowMs) : '') },
+  { name: 'result', cell: resultOf },
+  { name: 'job', isExtra: true, cell: ({ lastJob }) => lastJob?.name ?? '' },
+  { name: 'missed', isExtra: true, cell: ({ missed }) => missed },
+  { name: 'grace', isExtra: true, cell: ({ graceMs }) => durationText(graceMs) },
+  { name: 'overlap', isExtra: true, cell: ({ overlap }) => overlap },
+  { name: 'keep', isExtra: true, cell: ({ keep }) => String(keep) },
+  { name: 'reason', isExtra: true, cell: ({ lastRun }) => lastRun?.reason ?? '' },
+]
+
+const ls = defineCommand({
+  command: 'ls',
+  describe: 'List the schedules with their next and last runs',
+  builder: (yargs) => yargs.options(tableOptions),
+  handler: async (args) => {
+    const { environment, json } = args
+    const answer = await openNode(args).listSchedules()
+    const empty =
+      'the cluster has no schedules. To create one: jangada job schedule create FILE --cron @daily'
+    if (json) printJson(environment, answer)
+    else printTable(args, columns(environment.wallMs()), answer.schedules, empty)
+  },
+})
+
+const change = (
+  verb: string,
+  describe: string,
+  operation: 'pauseSchedule' | 'resumeSchedule' | 'removeSchedule',
+  resultText: typeof stateText = stateText,
+) =>
+  defineCommand({
+    command: `${verb} <schedule>`,
+    describe,
+    builder: (yargs) =>
+      yargs.positional('schedule', {
+        type: 'string',
+        demandOption: true,
+        describe: 'Name of the schedule',
+      }),
+    handler: async (args) => {
+      const { environment, json } = args
+      const answer = await openNode(args)[operation](args.schedule)
+      if (json) printJson(environment, answer)
+      else environment.printLines([resultText(answer.schedule, environment.wallMs())])
+    },
+  })
+
+export const scheduleGroup = defineGroup(
+  'schedule',
+  'Start jobs at the times of cron expressions',
+  [
+    create,
+    ls,
+    change('pause', 'Start no jobs until the schedule is resumed', 'pauseSchedule'),
+    change('resume', 'Continue a paused schedule with its next run', 'resumeSchedule'),
+    change(
+      'rm',
+      'Remove a schedule, and keep its jobs',
+      'removeSchedule',
+      ({ name }) => `Removed the schedule ${name}`,
+    ),
+  ],
+)

@@ -1,0 +1,68 @@
+import { equal } from 'node:assert'
+import fc from 'fast-check'
+import t from 'tap'
+import type { ScheduleSettings } from '../../../src/core/records/schedule-schemas.ts'
+import { type Calendar, findDue, type Progress } from '../../../src/core/schedules/due.ts'
+
+const hourMs = 3_600_000
+const year = 365 * 24
+const hourly: Calendar = {
+  next: (afterMs) => (Math.floor(afterMs / hourMs) + 1) * hourMs,
+  latest: (untilMs) => Math.floor(untilMs / hourMs) * hourMs,
+}
+
+/** Follows an hourly schedule with a grace time of 15 minutes while the clock shows these hours. */
+function follow(missed: ScheduleSettings['missed'], hours: readonly number[]) {
+  let progress: Progress = { series: [] }
+  const history = { runs: [] as number[], missed: [] as number[][] }
+  for (const hour of hours) {
+    const due = findDue({ missed, graceMs: hourMs / 4 }, progress, hourly, hour * hourMs)
+    progress = due?.progress ?? progress
+    if (due?.runMs !== undefined) history.runs.push(due.runMs / hourMs)
+    if (due?.missed) history.missed.push([due.missed.firstMs / hourMs, due.missed.lastMs / hourMs])
+  }
+  return history
+}
+
+t.test('a schedule begins with its next time, and each time runs once', async (t) => {
+  t.same(follow('run-once', [10.1, 10.5, 11, 11, 11.1, 12.25]), { runs: [11, 12], missed: [] })
+})
+
+t.test('the policy decides about the latest missed run', async (t) => {
+  t.same(follow('skip', [10.5, 13.5, 13.6, 14]), { runs: [14], missed: [[11, 13]] })
+  t.same(follow('run-once', [10.5, 13.5, 13.6, 14]), { runs: [13, 14], missed: [[11, 12]] })
+  t.same(follow('skip', [10.5, 13.1]), { runs: [13], missed: [[11, 12]] }, 'within the grace time')
+})
+
+t.test('a clock that goes back repeats no run', async (t) => {
+  t.same(follow('run-once', [10.5, 11, 12, 10.9, 11, 11.5, 12, 13]), {
+    runs: [11, 12, 13],
+    missed: [],
+  })
+  t.same(
+    follow('run-once', [year - 0.5, year, 0.2, year + 0.5, year + 1]),
+    { runs: [year, year + 1], missed: [] },
+    'a visit to 1970',
+  )
+})
+
+t.test('a clock that was ahead does not silence the schedule', async (t) => {
+  t.same(
+    follow('skip', [10.5, 11, 11 + year, 11.5, 12, 11 + year]).runs,
+    [11, 11 + year, 12, 11 + year],
+    'and the run a year later is not lost',
+  )
+  t.same(follow('skip', [10.5, 11, 13, 11.5, 12, 13, 14]).runs, [11, 13, 12, 14])
+})
+
+t.test('no time runs twice while the clock jumps within a day', async () => {
+  const hours = fc.array(
+    fc.integer({ min: 0, max: 96 }).map((quarters) => quarters / 4),
+    { maxLength: 16, size: 'max' },
+  )
+  const property = fc.property(fc.constantFrom('skip', 'run-once'), hours, (missed, clock) => {
+    const { runs } = follow(missed, clock)
+    equal(new Set(runs).size, runs.length)
+  })
+  fc.assert(property, { numRuns: 1000, seed: 1 })
+})

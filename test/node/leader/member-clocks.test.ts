@@ -1,0 +1,25 @@
+import t from 'tap'
+import { MemberClocks } from '../../../src/node/leader/member-clocks.ts'
+import type { RelayedHeartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
+
+t.test('a new leader waits until most members agree on the time, but not for ever', async (t) => {
+  let nowMs = 0
+  const clock = { monotonicMs: () => nowMs, wallMs: () => 900_000 + nowMs }
+  const clocks = new MemberClocks(
+    { clock, machineId: 'a', memberMachines: () => ['a', 'b', 'c'] },
+    0,
+  )
+  const hear = (machine: string): void =>
+    clocks.receive({
+      machine,
+      ageMs: 0,
+      heartbeat: { wallMs: 100_000 + nowMs },
+    } as RelayedHeartbeat)
+  t.equal(clocks.wallMs(), undefined)
+  for (const machine of ['b', 'worker-1', 'worker-2']) hear(machine)
+  t.equal(clocks.wallMs(), undefined, 'workers do not count')
+  nowMs = 5000
+  t.equal(clocks.wallMs(), 905_000, 'without a majority, its own clock counts')
+  hear('c')
+  t.equal(clocks.wallMs(), 105_000)
+})
