@@ -135,6 +135,34 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.unit }} uses more than 90 % of its memory limit. See "jangada top".'
+      - alert: JangadaJobFailed
+        expr: max by (job) (jangada_alerts_firing{rule="JangadaJobFailed"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A job has failed. See "jangada job ls".'
+      - alert: JangadaJobBlocked
+        expr: max by (job) (jangada_jobs{state="blocked"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A job starts no more rows. See "jangada job ls".'
+      - alert: JangadaJobNotPlaced
+        expr: max by (job) (jangada_alerts_firing{rule="JangadaJobNotPlaced"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'No machine may run the instances of a job. See "jangada alerts".'
+      - alert: JangadaResultsFillingUp
+        expr: max by (job) (jangada_job_results_bytes / jangada_job_results_quota_bytes) > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The results of jobs use more than 80 % of their quota. Remove jobs with "jangada job rm".'
       - alert: JangadaBootsFailing
         expr: sum by (job, reason) (increase(jangada_boot_failures_total[15m])) > 5
         for: 5m

@@ -72,6 +72,9 @@ export interface ResultFile {
 /** The name of the instance whose first attempt begins with this row. */
 export const instanceName = (job: string, firstRow: number): string => `${job}@${firstRow}.service`
 
+/** The name that stands for all instances of a job in events, alerts and metrics. */
+export const templateOfJob = (job: string): string => `${job}@.service`
+
 /** The job to which a unit of this name may belong. Only the unit's file tells whether it does. */
 export const jobNameOf = (unit: string): string | undefined =>
   /^([^@]+)@\d+\.service$/.exec(unit)?.[1]

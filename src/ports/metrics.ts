@@ -51,6 +51,11 @@ export const metricHelp = {
   jangada_heartbeat_failures_total: 'Heartbeats that a voter did not acknowledge.',
   jangada_images_removed_bytes_total: 'Disk space freed by the removal of images.',
   jangada_images_removed_total: 'Images removed because no unit needed them.',
+  jangada_job_results_bytes: 'Size of the results of all jobs. Only the leader has this metric.',
+  jangada_job_results_quota_bytes:
+    'Quota for the results of all jobs. Only the leader has this metric.',
+  jangada_job_rows: 'Rows of a running job, by state. Only the leader has this metric.',
+  jangada_jobs: 'Jobs, by state. Only the leader has this metric.',
   jangada_log_copies_bytes: "Memory of this member's copies of the last lines of containers.",
   jangada_machine_condition: '1 while the condition reports a problem, otherwise 0.',
   jangada_machine_cpu_cores: 'Processors of this machine.',

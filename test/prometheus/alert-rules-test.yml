@@ -266,3 +266,53 @@ tests:
           - exp_labels: { job: jangada, severity: warning, reason: no-offer }
             exp_annotations:
               summary: 'Network boots fail (no-offer). See "jangada boots".'
+  - interval: 1m
+    input_series:
+      - series: 'jangada_alerts_firing{job="jangada",instance="n1",rule="JangadaJobFailed"}'
+        values: 0x5 1x30
+    alert_rule_test:
+      - { alertname: JangadaJobFailed, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaJobFailed
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: jangada, severity: warning }
+            exp_annotations:
+              summary: 'A job has failed. See "jangada job ls".'
+  - interval: 1m
+    input_series:
+      - series: 'jangada_jobs{job="jangada",instance="n1",state="blocked"}'
+        values: 0x5 1x30
+    alert_rule_test:
+      - { alertname: JangadaJobBlocked, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaJobBlocked
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: jangada, severity: warning }
+            exp_annotations:
+              summary: 'A job starts no more rows. See "jangada job ls".'
+  - interval: 1m
+    input_series:
+      - series: 'jangada_alerts_firing{job="jangada",instance="n1",rule="JangadaJobNotPlaced"}'
+        values: 0x5 1x30
+    alert_rule_test:
+      - { alertname: JangadaJobNotPlaced, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaJobNotPlaced
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: jangada, severity: warning }
+            exp_annotations:
+              summary: 'No machine may run the instances of a job. See "jangada alerts".'
+  - interval: 1m
+    input_series:
+      - series: 'jangada_job_results_bytes{job="jangada",instance="n1"}'
+        values: 50x5 90x30
+      - series: 'jangada_job_results_quota_bytes{job="jangada",instance="n1"}'
+        values: 100x35
+    alert_rule_test:
+      - { alertname: JangadaResultsFillingUp, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaResultsFillingUp
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: jangada, severity: warning }
+            exp_annotations:
+              summary: 'The results of jobs use more than 80 % of their quota. Remove jobs with "jangada job rm".'

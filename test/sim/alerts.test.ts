@@ -4,8 +4,10 @@ import type { alertmanagerPayload } from '../../src/core/alerts/formats.ts'
 import { rules } from '../../src/core/alerts/rules.ts'
 import { notifications, users } from '../../src/core/records/keyspace.ts'
 import type { AlertsAnswer, ReceiversAnswer } from '../../src/node/api/alerts/answers.ts'
+import { decideRemove } from '../../src/node/jobs/decisions.ts'
 import { eventMessages, startCluster, write } from './cluster-helpers.ts'
 import type { SimulatedCluster } from './cluster.ts'
+import { changeJob, jobFile, range, startJob } from './job-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
 import type { Attempt } from './notifier.ts'
 import {
@@ -48,6 +50,21 @@ async function replaceLeader(cluster: SimulatedCluster): Promise<void> {
   await cluster.runUntil(() => machine.process?.server !== undefined, limitMs)
 }
 
+/** The failed instance of `full` and the waiting ones of `stuck` stay, and must not count as units. */
+async function causeProblemsOfJobs(cluster: SimulatedCluster): Promise<void> {
+  await request(cluster, 'PATCH', '/v1/settings', { settings: { 'results-quota-mib': '1' } })
+  const large = { kind: 'write', path: '/results/large', text: 'x'.repeat(2 ** 20) } as const
+  for (const { engine } of cluster.machines) {
+    const programOf = engine.programOf.bind(engine)
+    engine.programOf = (spec) =>
+      spec.Cmd?.includes('fill') ? [large, { kind: 'exit', code: 1 }] : programOf(spec)
+  }
+  await startJob(cluster, 'full', { file: jobFile('fill') })
+  await startJob(cluster, 'broken', { file: jobFile('exit 3') })
+  const file = jobFile('true', '', 'MachineMetadata=disk=tape')
+  await startJob(cluster, 'stuck', { file, table: range(3) })
+}
+
 /** Causes one problem for each rule. `lost` loses power, and `sick` has the other problems of machines. */
 async function causeProblems(
   cluster: SimulatedCluster,
@@ -57,6 +74,7 @@ async function causeProblems(
   await startUnit(cluster, 'good.service', unitFile(''))
   await startUnit(cluster, 'bad.service', unitFile('', { command: 'sh -c "sleep 1;exit 3"' }))
   await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+  await causeProblemsOfJobs(cluster)
   sick.engine.imageStore.otherInodes = 920_000
   sick.kernelTables = [{ kind: 'own-descriptors', used: 1000, max: 1024 }]
   sick.foreignDhcpServer = { server: '10.0.0.99', subnet: '10.0.0.0/24' }
@@ -76,6 +94,7 @@ async function causeProblems(
 
 async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine): Promise<void> {
   for (const name of ['bad', 'homeless']) await destroyUnit(cluster, `${name}.service`)
+  for (const name of ['full', 'broken', 'stuck']) await changeJob(cluster, name, decideRemove)
   await request(cluster, 'DELETE', '/v1/users/alice')
   sick.engine.imageStore.otherInodes = 0
   sick.kernelTables = []
@@ -94,6 +113,9 @@ t.test('every rule fires once and is resolved once', async (t) => {
     `JangadaClockSkew: the clock of ${sick.name} is wrong`,
     `JangadaDiskFillingUp: a disk of ${sick.name} is filling up`,
     `JangadaForeignDhcpServer: ${sick.name} sees a foreign DHCP server`,
+    'JangadaJobBlocked: the job full is blocked',
+    'JangadaJobFailed: the job broken has failed',
+    'JangadaJobNotPlaced: the job stuck finds no machine',
     `JangadaMachineLost: ${lost.name} is lost`,
     `JangadaNearLimit: ${sick.name} is near a limit of sockets, files or processes`,
     'JangadaQuorumAtRisk: the cluster cannot lose another voter',

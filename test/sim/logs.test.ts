@@ -10,6 +10,7 @@ import { linesOf } from '../support/fixed-logs.ts'
 import { startCluster, timeoutMs, votersOf } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
+import { jobFile, range, startJob, waitForJob } from './job-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
 import {
   destroyUnit,
@@ -484,3 +485,17 @@ t.test(
     )
   },
 )
+
+t.test('a pattern follows the instances of a job, which leave no copies', async (t) => {
+  const cluster = await startCluster(3)
+  const reader = await follow(cluster, cluster.machines[0]!, 'unit=load@*')
+  const file = jobFile('echo line ${N};sleep 1')
+  await startJob(cluster, 'load', { file, table: range(40), parallel: 10 })
+  await waitForJob(cluster, 'load')
+  await cluster.runFor(3000)
+  t.same(reader.texts.toSorted(), numbered(1, 40).toSorted())
+  t.match(reader.notices, { length: 1, 0: /^no unit matches load@\S+ yet$/ })
+  for (const { counters } of cluster.machines) {
+    t.equal(counters.countsOf('jangada_engine_calls_total').get('watchLogs'), undefined)
+  }
+})

@@ -8,6 +8,7 @@ import type { MachineLoads } from '../../src/node/metrics/messages.ts'
 import { putKey, timeoutMs, votersOf, write } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
+import { jobFile, range, startJob } from './job-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
 import {
   machinesRunning,
@@ -251,4 +252,41 @@ t.test('series end with their container and with leadership, and follow the sett
   const later = await withToken()
   t.notMatch(later, /secret|jangada_cluster_|follower_lag|unplaced/)
   t.equal(changesOf(later), changesOf(full) + 1)
+})
+
+t.test('the instances of a job count only under its name', async (t) => {
+  const cluster = await startCluster()
+  const leader = cluster.leader!.machine
+  const file = jobFile('sleep 8', '', `MachineID=${leader.id}`)
+  await startJob(cluster, 'load', { file, table: range(100), parallel: 2 })
+  await startJob(cluster, 'stuck', { file: jobFile('true', '', 'MachineMetadata=planet=mars') })
+  const cpuSeconds: number[] = []
+  let text = ''
+  for (let scrapes = 0; scrapes < 7; scrapes += 1) {
+    await cluster.runFor(4300)
+    text = await get<string>(cluster, leader, '/metrics')
+    cpuSeconds.push(Number(/cpu_usage_seconds_total load@\.service +(\S+)$/m.exec(text)?.[1]))
+  }
+  t.ok(
+    cpuSeconds.every((value, at) => value > (cpuSeconds[at - 1] ?? 0)),
+    'the counter outlasts the instances',
+  )
+  t.notMatch(text, /load@\d/)
+  for (const line of [
+    'jangada_container_memory_working_set_bytes load@.service  2097152',
+    'jangada_job_rows load done 6',
+    'jangada_job_rows stuck waiting 1',
+    'jangada_jobs running 2',
+    'jangada_machine_units active 0',
+    'jangada_placement_unplaced_units 0',
+  ]) {
+    t.match(text, `${line}\n`)
+  }
+  const pointsFor = async (unit: string) =>
+    pointsOf(await historyOn(cluster, leader, `/units/${unit}`), 'memoryBytes')
+  t.ok((await pointsFor('load@.service')).length > 0)
+  for (const row of [1, 3, 5]) t.same(await pointsFor(`load@${row}.service`), [])
+  await request(cluster, 'PATCH', '/v1/settings', { settings: { status: 'counts' } })
+  await cluster.runFor(1500)
+  t.notMatch(await get<string>(cluster, leader, '/metrics'), /load|stuck/)
 })

@@ -1,8 +1,25 @@
 /** The form of an alert rule, and the facts about the cluster that rules read. */
 import type { AlertRecord } from '../records/alert-schemas.ts'
+import type { JobStatusRecord } from '../records/job-schemas.ts'
 import type { CrashRecord, MachineRecord, UnitStateRecord, UserRecord } from '../records/schemas.ts'
 
-/** The cluster as the leader sees it. A rule iterates over each `Iterable` at most once. */
+export interface JobFacts extends JobStatusRecord {
+  /** The schedule that has created the job. */
+  readonly schedule: string | undefined
+  /** Orders jobs by their age, whatever the clocks say. */
+  readonly createRevision: number
+}
+
+interface UnplacedUnit {
+  readonly unit: string
+  /** A text such as `no machine fits: …`. */
+  readonly reason: string
+}
+
+/**
+ * The cluster as the leader sees it. A rule iterates over each `Iterable` at most once. The facts about units leave out
+ * the instances of jobs.
+ */
 export interface ClusterFacts {
   /** The leader's wall clock. */
   readonly wallMs: number
@@ -12,8 +29,10 @@ export interface ClusterFacts {
   readonly voters: readonly { readonly name: string; readonly answers: boolean }[]
   readonly users: readonly UserRecord[]
   readonly isStoreFull: boolean
-  /** The units that should run, and that no machine may run. `reason` is a text such as `no machine fits: …`. */
-  readonly unplacedUnits: Iterable<{ readonly unit: string; readonly reason: string }>
+  readonly jobs: readonly JobFacts[]
+  /** The units that should run, and that no machine may run. */
+  readonly unplacedUnits: Iterable<UnplacedUnit>
+  readonly unplacedInstances: Iterable<UnplacedUnit & { readonly job: string }>
   /** The crash records of the current files of units that should run. */
   readonly crashes: Iterable<CrashRecord>
   /** The states of current placements on ready or lost machines. States for which `mayBeFailing` is false may be missing. */

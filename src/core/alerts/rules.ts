@@ -1,5 +1,6 @@
 /** The rules that the leader evaluates, the most urgent first. `docs/alerts.md` has a row for each. */
 import { certificateExpiring, quorumAtRisk } from './cluster-rules.ts'
+import { jobBlocked, jobFailed, jobNotPlaced } from './job-rules.ts'
 import {
   clockSkew,
   diskFillingUp,
@@ -15,6 +16,9 @@ export const rules: readonly Rule[] = [
   machineLost,
   unitFailing,
   unitNotPlaced,
+  jobBlocked,
+  jobFailed,
+  jobNotPlaced,
   diskFillingUp,
   nearLimit,
   clockSkew,

@@ -43,6 +43,13 @@ export const givenNameLabel = 'jangada.name'
 /** The label with the name of the job whose instance a container is. */
 export const jobLabel = 'jangada.job'
 
+/** Undefined for a container that is no instance of a job. */
+export const jobOf = ({
+  labels,
+}: {
+  readonly labels: Readonly<Record<string, string>>
+}): string | undefined => (labels[jobLabel] === '' ? undefined : labels[jobLabel])
+
 /**
  * Writes all labels, even empty ones. Otherwise a container could inherit the omitted label from an image made with
  * `docker commit`.

@@ -11,7 +11,7 @@ import { toHex } from '../../base/bytes.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/coalesced-task.ts'
-import { hostUnitOf, jobLabel, ownerOf } from '../../core/reconcile/labels.ts'
+import { hostUnitOf, jobOf, ownerOf } from '../../core/reconcile/labels.ts'
 import { recordImagePull } from '../../core/reconcile/history.ts'
 import { hostDependencies } from '../../core/reconcile/host-units.ts'
 import { reconcile } from '../../core/reconcile/reconcile.ts'
@@ -255,6 +255,14 @@ export class Agent {
   /** The states of all units that are placed on this machine or have a container on it. */
   unitStates(): readonly UnitStateRecord[] {
     return this.#reports.states
+  }
+
+  /** An instance's container outlasts its placement for a moment. */
+  isJobInstance({ unit, hash, containerId }: UnitStateRecord): boolean {
+    const spec = this.#placedUnits.specOf(unit as UnitName, hash)
+    if (spec !== undefined) return spec.job !== undefined
+    const container = this.#engineWatch.containers?.find(({ id }) => id === containerId)
+    return container !== undefined && jobOf(container) !== undefined
   }
 
   /** Whether the container engine has answered the latest request for its containers. */
@@ -504,7 +512,7 @@ export class Agent {
   async #savePreviousRun(unit: UnitName, id: string): Promise<void> {
     const container = this.#engineWatch.containers?.find((each) => each.id === id)
     // The result of an instance has its output, and many instances would displace the runs of all other units.
-    if (container?.labels[jobLabel]) return
+    if (container !== undefined && jobOf(container) !== undefined) return
     return this.#previousRuns.save(unit, id, (container && ownerOf(container)?.generation) ?? 0)
   }
 
@@ -647,11 +655,12 @@ export class Agent {
     for (const [unit, unitState] of unitStates) {
       const history = this.#history.get(unit)
       // Once the store has recorded that a unit ended, the recorded message already contains the container's
-      // last output.
-      const isEndRecorded = placed.get(unit)?.ended !== undefined
-      const message = isEndRecorded
-        ? unitState.message
-        : this.#lastOutputLines.explain(unit, history, unitState.message)
+      // last output. The result of an instance has its output too.
+      const isInstance = this.#placedUnits.specOf(unit, history?.hash ?? '')?.job !== undefined
+      const message =
+        isInstance || placed.get(unit)?.ended !== undefined
+          ? unitState.message
+          : this.#lastOutputLines.explain(unit, history, unitState.message)
       const state = stateOf(
         unit,
         { ...unitState, message },
@@ -665,9 +674,9 @@ export class Agent {
         },
       )
       hasChanged = this.#reports.set(state, nowMs) || hasChanged
-      if (state.health === 'unhealthy') unhealthyCount += 1
+      if (state.health === 'unhealthy' && !isInstance) unhealthyCount += 1
       const events = this.#unitEvents.stateChanged(reportedStates.get(unit), state, history, nowMs)
-      if (!this.#placedUnits.specOf(unit, state.hash)?.job)
+      if (events.length > 0 && !this.isJobInstance(state))
         for (const event of events) void this.#writeEvent(event)
       if (state.containerId !== reportedStates.get(unit)?.containerId)
         this.#containerChanged(state, nowMs)
@@ -714,6 +723,7 @@ export class Agent {
     const owner = ownerOf(container)
     if (owner?.clusterId !== clusterId) return
     metrics.count('jangada_unit_out_of_memory_total')
+    if (jobOf(container) !== undefined) return
     const { id, memoryLimitBytes } = container
     const subject = { unit: owner.unit, machine }
     const nowMs = clock.monotonicMs()

@@ -188,17 +188,18 @@ export class ImageGc {
         return this.#finish(disk)
       }
       const key = placementsKey(this.#options.placedUnits)
-      const decision = await this.#decide(disk, bounds)
-      if (decision?.kind === 'nothing-to-remove') {
+      const references = await neededImages(this.#options, this.#options.placedUnits)
+      if (references === undefined) return
+      const decision = await this.#decide(disk, bounds, references)
+      if (decision.kind === 'nothing-to-remove') {
         this.#finish(disk)
         return this.#warnOfNoSpace(disk, bounds)
       }
       this.#noSpaceSinceMs = undefined
-      if (decision?.kind !== 'remove') return
+      if (decision.kind !== 'remove') return
       this.#cleanup ??= { percentBefore: usedPercent(disk), images: 0, freedBytes: 0 }
       for (const image of decision.images) {
-        // A unit that was placed here in the meantime may need the image.
-        if (this.#options.signal.aborted || key !== placementsKey(this.#options.placedUnits)) break
+        if ((await this.#mayNeedOtherImages(key, references)) || this.#options.signal.aborted) break
         disk = await this.#remove(image, disk, this.#cleanup)
         if (!needsCleanup({ disk, bounds, isRunning: true })) break
       }
@@ -207,11 +208,22 @@ export class ImageGc {
     }
   }
 
-  /** Undefined while it is not known which images the units need. */
-  async #decide(disk: DiskSpace, bounds: Bounds): Promise<ImageGcDecision | undefined> {
-    const { containers, placedUnits, clock } = this.#options
-    const references = await neededImages(this.#options, placedUnits)
-    if (references === undefined) return undefined
+  /**
+   * Whether a unit that was placed here after `key` may need an image besides `references`. The instances of a job
+   * change the placements all the time, which alone must not prevent a cleanup.
+   */
+  async #mayNeedOtherImages(key: string, references: ReadonlySet<string>): Promise<boolean> {
+    const { placedUnits } = this.#options
+    if (key === placementsKey(placedUnits)) return false
+    return (await neededImages(this.#options, placedUnits))?.isSubsetOf(references) !== true
+  }
+
+  async #decide(
+    disk: DiskSpace,
+    bounds: Bounds,
+    references: ReadonlySet<string>,
+  ): Promise<ImageGcDecision> {
+    const { containers, clock } = this.#options
     const neededIds = new Set<string>()
     for (const reference of references) {
       const id = await containers.imageId(reference)

@@ -167,7 +167,8 @@ function withAgentValues(
     Labels: {
       ...container.Labels,
       ...labels,
-      ...(spec.job && { [jobLabel]: spec.job.job }),
+      // An empty label replaces that of the image.
+      [jobLabel]: spec.job?.job ?? '',
       // Scripts that run as root trust this label, so neither the file nor the image may set it.
       [givenNameLabel]: (spec.mayRunOnHost && spec.containerName) ?? '',
     },

@@ -1,7 +1,7 @@
 /** Gives `node/logs` the output of this machine's units: containers, previous runs and journals. */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { lastItems, type OutputLine } from '../../base/output-lines.ts'
-import { ownerOf } from '../../core/reconcile/labels.ts'
+import { jobOf, ownerOf } from '../../core/reconcile/labels.ts'
 import type { ContainerFacts, Containers, LogOptions } from '../../ports/containers.ts'
 import type { HostUnits } from '../../ports/host-units.ts'
 import { journalId, type LocalRuns, type Run } from '../logs/runs.ts'
@@ -92,6 +92,7 @@ export class UnitRuns implements LocalRuns {
       unit,
       id,
       generation,
+      isJobInstance: jobOf(container) !== undefined,
       isRunning: () => this.#running.has(id),
       read: (options, signal) => this.#readContainer(unit, id, options, signal),
       watch: (listener, signal) =>

@@ -1,6 +1,6 @@
 /** Measures the memory and processors that the units of this machine use, for other machines and the API. */
 import * as Type from 'typebox'
-import { hostUnitOf, ownerOf } from '../../core/reconcile/labels.ts'
+import { hostUnitOf, jobOf, ownerOf } from '../../core/reconcile/labels.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { ResourceUsage } from '../../ports/usage.ts'
 import { checker } from '../replica/wire-schemas.ts'
@@ -29,6 +29,8 @@ export const checkUsage = checker(usageSchema)
 export interface MeasuredContainer {
   readonly id: string
   readonly unit: string
+  /** The job of which the unit is an instance. */
+  readonly job?: string | undefined
   /** On the wall clock. */
   readonly startedAtMs: number | undefined
   /** Undefined without a limit. */
@@ -74,7 +76,8 @@ export class Usage {
         const { id, state, startedAtMs, memoryLimitBytes } = container
         const owner = ownerOf(container) ?? hostUnitOf(container)
         const isMeasured = state === 'running' && owner?.clusterId === clusterId
-        return isMeasured ? [{ id, unit: owner.unit, startedAtMs, memoryLimitBytes }] : []
+        const job = jobOf(container)
+        return isMeasured ? [{ id, unit: owner.unit, job, startedAtMs, memoryLimitBytes }] : []
       })
       .slice(0, containersMax)
     const usages = await containers.usage(running.map(({ id }) => id))

@@ -3,7 +3,16 @@ import type { ClusterFacts } from '../../core/alerts/rule.ts'
 import { mayBeFailing } from '../../core/alerts/unit-rules.ts'
 import { describeObstacleCounts } from '../../core/placement/explain.ts'
 import { features, firstFeatureLevel } from '../../core/records/features.ts'
-import { generationOf, members, quotaAlarm, states, users } from '../../core/records/keyspace.ts'
+import {
+  generationOf,
+  jobs,
+  jobStatuses,
+  members,
+  quotaAlarm,
+  states,
+  users,
+} from '../../core/records/keyspace.ts'
+import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, viewOf } from '../leader/context.ts'
 import type { AlertSources } from '../leader/leader-controllers.ts'
 
@@ -30,6 +39,8 @@ export class FactSource {
       states: viewOf(context, suspectStates, leaderTerm, ignoreChange),
       members: viewOf(context, members, leaderTerm, ignoreChange),
       users: viewOf(context, users, leaderTerm, ignoreChange),
+      jobs: viewOf(context, jobs, leaderTerm, ignoreChange),
+      jobStatuses: viewOf(context, jobStatuses, leaderTerm, ignoreChange),
       quota: viewOf(context, quotaAlarm, leaderTerm, ignoreChange),
     }
   }
@@ -63,17 +74,33 @@ export class FactSource {
         })),
       users: this.#views.users.values,
       isStoreFull: this.#views.quota.get('alarm') !== undefined,
-      unplacedUnits: this.#unplacedUnits(),
+      jobs: this.#jobs(),
+      unplacedUnits: this.#unplaced().filter(({ job }) => job === ''),
+      unplacedInstances: this.#unplaced().filter(({ job }) => job !== ''),
       crashes: this.#crashes(),
       unitStates: this.#unitStates(),
     }
   }
 
-  *#unplacedUnits(): ClusterFacts['unplacedUnits'] {
+  #jobs(): ClusterFacts['jobs'] {
+    return [...this.#views.jobs.items.values()].flatMap(({ value, createRevision }) => {
+      const status = this.#views.jobStatuses.get(value.name)?.value
+      if (status === undefined || value.desired === 'removed') return []
+      return { ...status, schedule: value.schedule, createRevision }
+    })
+  }
+
+  /** Empty for a unit that is no instance of a job. */
+  #jobOf(unit: string): string {
+    const record = this.#leader.placement.records.units.get(unit)?.value
+    return (record && unitFileOf(record).job) ?? ''
+  }
+
+  *#unplaced(): Generator<{ unit: string; job: string; reason: string }, undefined> {
     for (const [unit, counts] of this.#leader.placement.unplaced) {
       // The first two are reported as failing. Replacements that wait for the rate limit start by themselves.
       if (counts.crashPause ?? counts.startLimitHit ?? counts.rateLimited) continue
-      yield { unit, reason: describeObstacleCounts(counts) }
+      yield { unit, job: this.#jobOf(unit), reason: describeObstacleCounts(counts) }
     }
   }
 
@@ -81,7 +108,8 @@ export class FactSource {
     const { crashes, units } = this.#leader.placement.records
     for (const { value: crash } of crashes.items.values()) {
       const unit = units.get(crash.unit)?.value
-      if (unit?.desired === 'launched' && unit.hash === crash.hash) yield crash
+      const isCurrent = unit?.desired === 'launched' && unit.hash === crash.hash
+      if (isCurrent && this.#jobOf(crash.unit) === '') yield crash
     }
   }
 
@@ -93,6 +121,7 @@ export class FactSource {
       const isCurrent =
         placement?.value.desired === 'launched' && generationOf(placement) === state.generation
       if (!isCurrent || machine === undefined || machine.status === 'left') continue
+      if (this.#jobOf(state.unit) !== '') continue
       yield { ...state, machineName: machine.name, isMachineLost: machine.status === 'lost' }
     }
   }

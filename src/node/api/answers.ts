@@ -98,6 +98,8 @@ export const machineRowSchema = component('MachineRow', 'A machine, as the statu
 })
 export type MachineRow = Shape<typeof machineRowSchema>
 
+const jobField = Type.Optional(string('The job of which the unit is an instance.'))
+
 export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields of a UnitRow.', {
   name: unitNameField,
   desired: desiredStateSchema,
@@ -109,7 +111,8 @@ export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields
     "systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, " +
       '`crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost.',
   ),
-  image: Type.Optional(string('The image of the container.')),
+  image: Type.Optional(string('The image of the container. That of a job is not public.')),
+  job: jobField,
   hash: hashField,
   restarts: integer('How often the machine has restarted the unit.'),
   ...fieldsOf(records.unitStateSchema, {
@@ -264,7 +267,7 @@ export const statusCountsSchema = component(
     counts: Type.Object({
       members: integer('The number of members.'),
       machines: Type.Object({ ready: integer(), off: integer(), lost: integer(), left: integer() }),
-      units: map(integer(), 'The number of rows for each active state that occurs.'),
+      units: map(integer(), 'The number of rows for each active state that occurs, without jobs.'),
     }),
   },
 )
@@ -376,6 +379,7 @@ const unitFileRowSchema = component('UnitFileRow', 'A unit file, without its tex
   state: described(desiredStateSchema, 'The state that the unit has reached.'),
   isTemplate: isTemplateField,
   isGlobal: isGlobalField,
+  job: jobField,
   description: string('`Description=` of the file.'),
   targets: list(
     Type.Object({

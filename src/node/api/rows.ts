@@ -1,4 +1,5 @@
 /** Turns records into the rows of responses. A response holds only the fields that are named here. */
+import { jobNameOf } from '../../base/jobs.ts'
 import { statusOf } from '../../base/machine-status.ts'
 import { plainReasons } from '../../base/overlay.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
@@ -227,8 +228,17 @@ export function* unitRowsInParts(
     if (rows.length === rowsBefore) {
       rows.push(unplacedRow(unit, records.crashes.get(unit.name), volumeText(records, unit)))
     }
+    const job = jobOfUnit(records, unit.name)
+    if (job !== undefined) rows.push(...rows.splice(rowsBefore).map((row) => ({ ...row, job })))
   })
   return rows
+}
+
+/** An instance keeps its rows for a moment after its record is deleted. Only its name tells its job then. */
+function jobOfUnit({ units, jobs }: ClusterRecords, name: string): string | undefined {
+  const [job, record] = [jobNameOf(name), units.get(name)]
+  if (job === undefined) return undefined
+  return record !== undefined ? unitFileOf(record).job : jobs.has(job) ? job : undefined
 }
 
 export const isTemplate = (name: string): boolean => {
@@ -466,7 +476,7 @@ function placeOf(
 /** The public fields of a unit. Only the fields that are named here are public. */
 export function publicUnitRow(row: UnitRow): PublicUnitRow {
   const { name, desired, machine, machineName, machineAddress } = row
-  const { active, sub, image, hash, restarts, health, outOfMemory } = row
+  const { active, sub, image, hash, restarts, health, outOfMemory, job } = row
   return {
     name,
     desired,
@@ -475,7 +485,8 @@ export function publicUnitRow(row: UnitRow): PublicUnitRow {
     machineAddress,
     active,
     sub,
-    ...(image === undefined ? {} : { image }),
+    // The image of an instance may be a value of its row.
+    ...(job === undefined ? image !== undefined && { image } : { job }),
     hash,
     restarts,
     ...(health && { health }),

@@ -20,7 +20,7 @@ import type { OverlaySubnetRecord } from '../../core/records/service-schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { Consistency } from '../replica/store-access.ts'
-import { listRecords } from './follow.ts'
+import { listAll, listRecords } from './follow.ts'
 import type { RecordReader } from './record-access.ts'
 import { snapshotInParts } from './scheduler-input.ts'
 import { parseUnitFiles } from './unit-files.ts'
@@ -34,6 +34,8 @@ export interface ClusterRecords {
   /** By name, sorted by name. */
   readonly units: ReadonlyMap<string, UnitRecord>
   readonly placements: readonly Stored<PlacementRecord>[]
+  /** The names of all jobs. */
+  readonly jobs: ReadonlySet<string>
   /** Set while the store is full. */
   readonly storeFull: QuotaAlarmRecord | undefined
   /** By unit: the units that were recently in a crash loop. */
@@ -114,6 +116,7 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
   const volumes = await read<VolumeRecord>(keyspace.volumes)
   const subnets = await read<OverlaySubnetRecord>(keyspace.overlaySubnets)
   const [alarm] = await read<QuotaAlarmRecord>(keyspace.quotaAlarm)
+  const jobs = await listAll(store, keyspace.jobs.range, 'local', { at, keysOnly: true })
   const [settings] = first.items
   return {
     revision: at,
@@ -122,6 +125,7 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
     members: members.map(({ value }) => value),
     units: new Map(units.map(({ value }) => [value.name, value])),
     placements,
+    jobs: new Set(jobs.items.map(({ key }) => keyspace.jobs.partsOf(key)[0])),
     storeFull: alarm?.value,
     leaving: leaving.map(({ value }) => value),
     volumes: volumes.map(({ value }) => value),

@@ -1,4 +1,5 @@
 /** The events about jobs. Instances cause none, because a million of them would displace all other events. */
+import { templateOfJob } from '../../base/jobs.ts'
 import type { JobStatusRecord } from '../../core/records/job-schemas.ts'
 import type { NewEvent } from '../cluster-state/events.ts'
 
@@ -6,7 +7,7 @@ import type { NewEvent } from '../cluster-state/events.ts'
 export const jobEvent = (
   job: string,
   event: Pick<NewEvent, 'kind' | 'severity' | 'message'>,
-): NewEvent => ({ ...event, unit: `${job}@.service` })
+): NewEvent => ({ ...event, unit: templateOfJob(job) })
 
 /** The events for a change of a job's status. */
 export function eventsBetween(

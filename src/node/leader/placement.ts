@@ -19,6 +19,7 @@ import { sleep, type Timer } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import type { ChangeTrackingView } from '../cluster-state/record-view.ts'
+import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from './context.ts'
 import { DrainDeadlines } from './drain-deadlines.ts'
 import { type MsUntilFenced, Fences } from './fence.ts'
@@ -152,9 +153,15 @@ export class PlacementController {
     this.#updater = this.#newUpdater()
   }
 
-  /** The number of wanted units for which the last plan has found no machine. Undefined before the first plan. */
+  /**
+   * The number of wanted units for which the last plan has found no machine, without the instances of jobs, which
+   * often wait for each other. Undefined before the first plan.
+   */
   get unplacedUnits(): number | undefined {
-    return this.#unplaced?.size
+    return this.#unplaced?.keys().reduce((count, name) => {
+      const record = this.records.units.get(name)?.value
+      return record === undefined || unitFileOf(record).job !== undefined ? count : count + 1
+    }, 0)
   }
 
   /** `afterPlan` is called after each plan, and so after each change of the records. */

@@ -2,6 +2,8 @@
  * Copies the last lines of this machine's containers to two members on other machines, so that the lines survive the
  * loss of this machine. Each round reads the runs that have printed since the last one. So an idle container causes
  * no work, and a container that prints without pause causes one short read in each round.
+ *
+ * The instances of jobs have no copies. Their results have their output, and they would displace the lines of all other units.
  */
 import { inBatches } from '../../base/batches.ts'
 import { CoalescedTask } from '../../base/coalesced-task.ts'
@@ -92,7 +94,9 @@ export class CopySender {
    * only while the unit is placed here.
    */
   #trackNewRuns(): void {
-    const newRuns = this.#options.runs.list().filter((run) => !this.#tracked.has(keyOf(run)))
+    const newRuns = this.#options.runs
+      .list()
+      .filter((run) => run.isJobInstance !== true && !this.#tracked.has(keyOf(run)))
     for (const run of newRuns) {
       const state = { isStale: true, watch: undefined, roundsAfterRemoval: 0 }
       this.#tracked.set(keyOf(run), { ...state, run, copy: copyOf(run, []) })

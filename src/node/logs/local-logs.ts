@@ -187,7 +187,14 @@ class UnitFollower {
   }
 
   async *batches(): AsyncGenerator<LogBatch> {
-    this.#context.runs.watch(() => this.#updateTask.request(), this.#signal)
+    let summary = this.#summarizeRuns()
+    // An update reads the unit's previous run from the disk, and the runs of other units may change many times a second.
+    const updateIfChanged = (): void => {
+      const before = summary
+      summary = this.#summarizeRuns()
+      if (summary !== before) this.#updateTask.request()
+    }
+    this.#context.runs.watch(updateIfChanged, this.#signal)
     this.#updateTask.request()
     while (!this.#signal.aborted) {
       await this.#queue.waitForItems()
@@ -199,6 +206,17 @@ class UnitFollower {
 
   stop(): void {
     this.#stop.abort()
+  }
+
+  /** Undefined while the engine is down. */
+  #summarizeRuns(): string | undefined {
+    try {
+      const runs = this.#context.runs.currentRunsOf(this.#request.unit)
+      return runs.map((run) => `${run.id} ${run.isRunning()}`).join()
+    } catch (error) {
+      if (isJangadaError(error, 'JGD_ENGINE_DOWN')) return undefined
+      throw error
+    }
   }
 
   #fail(error: unknown): void {

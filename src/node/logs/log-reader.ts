@@ -12,6 +12,7 @@ import { sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
+import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { BacklogCollector } from './backlog-collector.ts'
 import { BoundedQueue } from './bounded-queue.ts'
 import { CopyFinder } from './copy-finder.ts'
@@ -190,6 +191,9 @@ class LogReader {
     if (machine === undefined || !mayReadMachine(machine) || this.#sources.has(key))
       return undefined
     const source = new LogSource(this.#context, unit.value.name, machine, unit.createRevision)
+    // A pattern may match a million instances of a job, and each runs only once.
+    source.announcesRuns =
+      this.#selection.names.has(source.unit) || unitFileOf(unit.value).job === undefined
     if (!this.#activate(source)) return undefined
     this.#sources.set(key, source)
     if (this.#sources.size <= 2 * sourcesMax) return source

@@ -71,6 +71,8 @@ export type Emit = (records: readonly (LogLine | LogNotice)[]) => Promise<void>
 export class LogSource {
   readonly unit: string
   readonly machine: MachineRecord
+  /** Whether a notice announces each new run. */
+  announcesRuns = true
   readonly #context: SourceContext
   /** See `ReadRequest`. */
   readonly #generationMin: number
@@ -233,7 +235,7 @@ export class LogSource {
       this.#failure = undefined
       notices.push(notice('resumed', `the output of ${this.#name} continues`, unit))
     }
-    if (!this.#runs.has(run) && this.#failure === undefined) {
+    if (this.announcesRuns && !this.#runs.has(run) && this.#failure === undefined) {
       notices.push(notice('started', `${unit} started on ${machine.name}`, unit))
     }
     if (isAfterGap === true) {

@@ -11,6 +11,7 @@ export interface Run {
   readonly id: string
   /** The generation of the container's placement. Absent for a journal. */
   readonly generation?: number
+  readonly isJobInstance?: boolean
   /** Present if the container is removed, and only its lines from this time on were saved. */
   readonly savedSinceUs?: number
   /** Whether more lines may come. */

@@ -2,17 +2,20 @@
 import * as Type from 'typebox'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { finestStepMs } from '../../core/metrics/series.ts'
-import { clusterSettings } from '../../core/records/keyspace.ts'
+import { clusterSettings, jobStatuses } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas.ts'
+import { defaults } from '../../core/records/settings.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Host } from '../../ports/host.ts'
 import type { Sample } from '../../ports/metrics.ts'
 import type { Agent } from '../agent/agent.ts'
-import { follow } from '../cluster-state/follow.ts'
+import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { follow, listRecords } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
 import { HistoryKeeper, type HistoryKeeperOptions } from './history-keeper.ts'
+import { jobRowSamples, jobTotalSamples, JobUsage } from './jobs.ts'
 import { countUnits, type Measurement, reportOf } from './reports.ts'
 import {
   containerSamples,
@@ -35,7 +38,7 @@ type Detail = ClusterSettingsRecord['status']
 
 export interface NodeMetricsOptions extends HistoryKeeperOptions {
   /** Called only after the node has started. */
-  readonly agent: () => Pick<Agent, 'usage' | 'unitStates'>
+  readonly agent: () => Pick<Agent, 'usage' | 'unitStates' | 'isJobInstance'>
   readonly host: Pick<Host, 'usage'>
   /** Returns the metrics of the process and `samples` in Prometheus' text format. */
   readonly render: (samples: readonly Sample[]) => Promise<string>
@@ -45,6 +48,7 @@ export class NodeMetrics {
   readonly history: HistoryKeeper
   readonly #options: NodeMetricsOptions
   readonly #settings = new RecordView(clusterSettings, () => undefined)
+  readonly #jobUsage = new JobUsage()
   readonly #measure: () => Promise<Measurement>
   readonly #texts: Readonly<Record<Detail, () => Promise<string>>>
   /** The running calls for the texts of other machines, by id. Callers share them, so each machine has at most one. */
@@ -103,7 +107,12 @@ export class NodeMetrics {
 
   async #samples(detail: Detail): Promise<readonly Sample[]> {
     const { machine, containers, unitCounts } = await this.#measure()
+    const jobs = await this.#jobSamples(detail)
     const { memberStore, leaderControllers, machineRecords } = this.#options.core()
+    const named = [
+      ...containers.filter(({ job }) => job === undefined),
+      ...this.#jobUsage.containers,
+    ]
     const counts = [
       ...unitSamples(unitCounts),
       ...(leaderControllers ? leaderSamples(machineRecords, leaderControllers.unplacedUnits) : []),
@@ -113,7 +122,22 @@ export class NodeMetrics {
       ...(memberStore ? [...raftSamples(memberStore.member), ...storeSamples(memberStore)] : []),
       { name: 'jangada_metrics_history_bytes', labels: {}, value: this.history.bytes },
       ...(detail === 'off' ? [] : counts),
-      ...(detail === 'full' ? containers.flatMap(containerSamples) : []),
+      ...(detail === 'full' ? named.flatMap(containerSamples) : []),
+      ...jobs,
+    ]
+  }
+
+  /** Only the leader has these, so that a sum over all nodes counts everything once. */
+  async #jobSamples(detail: Detail): Promise<readonly Sample[]> {
+    const { memberStore: store, leaderControllers } = this.#options.core()
+    if (detail === 'off' || store === undefined || leaderControllers === undefined) return []
+    const reader = slicedReader({ store, clock: this.#options.clock })
+    const statuses = (await listRecords(reader, jobStatuses, 'local')).map(({ value }) => value)
+    const { resultsQuotaMib = defaults.resultsQuotaMib } =
+      this.#settings.get('cluster')?.value ?? {}
+    return [
+      ...jobTotalSamples(statuses, resultsQuotaMib * 2 ** 20),
+      ...(detail === 'full' ? statuses.flatMap(jobRowSamples) : []),
     ]
   }
 
@@ -122,7 +146,11 @@ export class NodeMetrics {
     const [atMs, wallMs] = [clock.monotonicMs(), clock.wallMs()]
     const machine = await host.usage()
     const containers = await agent().usage.containers()
-    return { atMs, wallMs, machine, containers, unitCounts: countUnits(agent().unitStates()) }
+    this.#jobUsage.update(containers, atMs)
+    const states = agent()
+      .unitStates()
+      .filter((state) => !agent().isJobInstance(state))
+    return { atMs, wallMs, machine, containers, unitCounts: countUnits(states) }
   }
 
   async #sendReports(): Promise<void> {

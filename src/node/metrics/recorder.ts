@@ -1,5 +1,6 @@
 /** The leader keeps the latest report of each machine, and makes the finest frames of the history from them. */
 import { utf8 } from '../../base/bytes.ts'
+import { jobNameOf } from '../../base/jobs.ts'
 import { type MachineStatus, statusOf } from '../../base/machine-status.ts'
 import { inParts, runWithoutPause } from '../../base/parts.ts'
 import { clusterKey, type Frame, type RowKey, RowsBuilder } from '../../core/metrics/frame.ts'
@@ -11,7 +12,7 @@ import {
   tableNames,
   type Values,
 } from '../../core/metrics/series.ts'
-import { placements } from '../../core/records/keyspace.ts'
+import { jobs, placements } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { Store } from '../../core/store/store.ts'
 import { parseUnitName } from '../../core/units/names.ts'
@@ -36,13 +37,17 @@ export function rowKeyOf(name: string, newSha256: NewSha256): RowKey {
   return Number.parseInt(hash.digestHex().slice(0, 13), 16)
 }
 
-/** The rows in which a unit counts: its own, and that of its template. */
-function keysOfUnit(unit: string, newSha256: NewSha256): readonly RowKey[] {
+/**
+ * The rows in which a unit counts: its own, and that of its template. An instance of a job has no row of its own, because
+ * the instances of one day would displace all other units.
+ */
+function keysOfUnit(unit: string, { newSha256, store }: RecorderOptions): readonly RowKey[] {
   const parsed = parseUnitName(unit)
   const template = parsed.ok ? parsed.name.templateName : undefined
-  return (template === undefined ? [unit] : [unit, template]).map((name) =>
-    rowKeyOf(name, newSha256),
-  )
+  const job = jobNameOf(unit)
+  const isInstance = job !== undefined && store().get(`${jobs.prefix}${job}`) !== undefined
+  const names = template === undefined ? [unit] : isInstance ? [template] : [unit, template]
+  return names.map((name) => rowKeyOf(name, newSha256))
 }
 
 export interface RecorderOptions {
@@ -97,7 +102,8 @@ export class Recorder {
     const unitKeys = new Map<string, readonly RowKey[]>()
     for (const { unit, usage: values } of containers) {
       if (store().get(`${placements.prefix}${machine}/${unit}`) === undefined) continue
-      const keys = unitKeys.get(unit) ?? previous?.unitKeys.get(unit) ?? keysOfUnit(unit, newSha256)
+      const keys =
+        unitKeys.get(unit) ?? previous?.unitKeys.get(unit) ?? keysOfUnit(unit, this.#options)
       unitKeys.set(unit, keys)
       for (const key of keys) units.add(key, values)
     }

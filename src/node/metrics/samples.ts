@@ -11,7 +11,7 @@ import type { MemberStore } from '../replica/member-store.ts'
 import { type UnitCounts, unitStates } from './messages.ts'
 
 /** Leaves out the metrics whose value is undefined. */
-const samplesOf = (
+export const samplesOf = (
   values: Partial<Record<MetricName, number | boolean | undefined>>,
   labels: MetricLabels = {},
 ): Sample[] =>

@@ -6,8 +6,9 @@ import {
   quorumAtRisk,
   quorumLost,
 } from '../../../src/core/alerts/cluster-rules.ts'
+import { jobFailed, jobNotPlaced } from '../../../src/core/alerts/job-rules.ts'
 import { diskFillingUp, machineLost } from '../../../src/core/alerts/machine-rules.ts'
-import type { ClusterFacts, Problem, Rule } from '../../../src/core/alerts/rule.ts'
+import type { ClusterFacts, JobFacts, Problem, Rule } from '../../../src/core/alerts/rule.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
 import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
 import type {
@@ -25,7 +26,9 @@ const healthy: ClusterFacts = {
   voters: [],
   users: [],
   isStoreFull: false,
+  jobs: [],
   unplacedUnits: [],
+  unplacedInstances: [],
   crashes: [],
   unitStates: [],
 }
@@ -130,6 +133,33 @@ t.test('a unit fails while it restarts, but not because it once restarted', asyn
     descriptionOf({ active: 'failed' }),
     /^a.service has failed(?!.*secret).*jangada logs a.service/,
   )
+})
+
+const job = (name: string, changes: Partial<JobFacts>): JobFacts =>
+  ({ name, state: 'running', message: '', running: 0, createRevision: 1, ...changes }) as JobFacts
+
+t.test('a schedule has one alert, until one of its later jobs succeeds', async (t) => {
+  const subjectsAfter = (...states: JobFacts['state'][]): string[] => {
+    const jobs = states.map((state, at) =>
+      job(`backup-${at}`, { state, schedule: 'backup', createRevision: at + 1 }),
+    )
+    return problemsOf(jobFailed, { jobs: jobs.toReversed() }).map(({ subject }) => subject)
+  }
+  t.same(subjectsAfter('succeeded', 'failed', 'failed', 'stopped', 'running'), ['schedule:backup'])
+  t.same(subjectsAfter('failed', 'succeeded'), [])
+})
+
+t.test('instances may wait for a machine while others of their job run', async (t) => {
+  const jobs = [job('busy', { running: 1 }), job('stuck', {})]
+  const unplacedInstances = ['busy', 'stuck', 'stuck'].map((name) => ({
+    job: name,
+    unit: '',
+    reason: '',
+  }))
+  const summaries = problemsOf(jobNotPlaced, { jobs, unplacedInstances }).map(
+    ({ summary }) => summary,
+  )
+  t.same(summaries, ['the job stuck finds no machine'])
 })
 
 t.test('the documentation has each rule with its severity and its hold time', async (t) => {

@@ -5,6 +5,7 @@
 import t from 'tap'
 import { clusterSettings } from '../../../src/core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../../src/core/records/schemas.ts'
+import { sleep } from '../../../src/ports/clock.ts'
 import { AgentFixture, cluster } from './fixture.ts'
 
 const mebibyte = 2 ** 20
@@ -71,6 +72,26 @@ t.test('above the ceiling, the least recently used images are removed first', as
   ])
   t.same(await fixture.eventsOf('images.no-space'), [])
 })
+
+t.test(
+  'images are removed although the placements change all the time, as with a job',
+  async (t) => {
+    const fixture = new FillingDiskFixture()
+    await fixture.runEach(1, 8)
+    const listImages = fixture.engine.images.bind(fixture.engine)
+    let row = 0
+    fixture.engine.images = async () => {
+      row += 1
+      const run = 'ExecStart=/usr/bin/docker run app:8'
+      fixture.place(`load@${row}.service`, [run], { desired: 'loaded' })
+      await sleep(fixture.clock, 100)
+      return listImages()
+    }
+    await fixture.runEach(9, 9)
+    await fixture.time.runFor(laterMs)
+    t.equal(fixture.images.length, 7)
+  },
+)
 
 t.test('images are removed in the order of their last use, not of their age', async (t) => {
   const fixture = new FillingDiskFixture()

@@ -16,6 +16,7 @@ import { firstAttempt, unitOf } from '../../../src/node/jobs/instance-units.ts'
 import { targetOf } from '../../../src/tools/cli/connection.ts'
 import { plainImage } from '../../sim/system-images.ts'
 import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
+import { putInstance, putJob } from '../../node/api/sample-jobs.ts'
 import { makeTestCluster } from './fixture.ts'
 
 t.test('machines, labels and the leader are shown', async (t) => {
@@ -153,6 +154,28 @@ t.test('status begins with the problems', async (t) => {
   t.match(out, /machines +1 of 2 ready/)
   t.match(out, 'problems:\n  n2 is lost')
   t.match(JSON.parse((await jangada('status --json')).out), { cluster: node.init.clusterId })
+})
+
+t.test('the instances of a job are no problems, and are listed only on request', async (t) => {
+  const { node, jangada } = await makeTestCluster(t)
+  const job = putJob(node, 'load', { total: 9 })
+  const [failed, finished] = [putInstance(node, job, 1), 'load@3.service']
+  putInstance(node, job, 2)
+  node.store.put(placement(failed, ids.n1), placement(finished, ids.n1))
+  node.store.put(state(node, failed, ids.n1, { active: 'failed', image: 'value-of-a-row' }))
+  const { out } = await jangada('status')
+  t.match(out, /units +0 of 0 running\njobs +load: 1 of 2 instances placed\n/)
+  t.notMatch(out, 'problems:')
+  t.match(await jangada('units --no-legend'), {
+    out: /^$/,
+    err: /^3 instances of jobs are not listed/,
+  })
+  t.notMatch((await jangada('unit-files')).out, 'load@')
+  t.match((await jangada('units --all')).out, /load@1\.service.*failed/)
+  t.notMatch(
+    (await node.ask('GET', '/status', undefined, { listener: 'plain' })).text,
+    'value-of-a-row',
+  )
 })
 
 t.test('stale data comes with a single warning about its age', async (t) => {

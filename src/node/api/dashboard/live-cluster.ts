@@ -86,7 +86,12 @@ export class LiveCluster {
       },
       settings: this.settings.get('cluster')?.value,
       // The dashboard uses none of these.
-      ...{ revision: revision(0), storeFull: undefined, overlaySubnets: new Map() },
+      ...{
+        revision: revision(0),
+        storeFull: undefined,
+        jobs: new Set(),
+        overlaySubnets: new Map(),
+      },
     })
   }
 

@@ -134,6 +134,7 @@ export function countRows(
   const machines = { ready: 0, off: 0, lost: 0, left: 0 }
   for (const machine of all.values()) machines[statusOf(machine)] += 1
   const units: Record<string, number> = {}
-  for (const { active } of rows) units[active] = (units[active] ?? 0) + 1
+  for (const { active, job } of rows)
+    if (job === undefined) units[active] = (units[active] ?? 0) + 1
   return { members: members.length, machines, units }
 }

@@ -164,14 +164,16 @@ function unitFileRows(records: ClusterRecords): UnitFileRow[] {
     const { name, hash, desired } = unit
     const states = rows.get(name) ?? []
     const placed = states.filter(({ machine }) => machine !== null)
+    const { isGlobal, description, job } = unitFileOf(unit)
     return {
       name,
       hash,
       desired,
       state: schedule(name).state,
       isTemplate: isTemplate(name),
-      isGlobal: unitFileOf(unit).isGlobal,
-      description: unitFileOf(unit).description,
+      isGlobal,
+      ...(job !== undefined && { job }),
+      description,
       targets: placed.map(({ machine, machineName, machineAddress }) => ({
         machine: machine ?? '',
         name: machineName,

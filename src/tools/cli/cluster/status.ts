@@ -1,5 +1,6 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
+import { listNames } from '../../../base/text.ts'
 import type { PublicUnitRow, StatusReport, UnitRow } from '../../../node/api/answers.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, sizeText } from '../format.ts'
@@ -75,7 +76,8 @@ function clusterLines(report: Report, nowMs: number): string[] {
   const ready = machines.filter((machine) => machine.status === 'ready')
   const off = machines.filter((machine) => machine.status === 'off')
   const offText = off.length === 0 ? '' : `, ${off.length} off`
-  const launched = units.filter(({ desired }) => desired === 'launched')
+  const wanted = units.filter(({ desired }) => desired === 'launched')
+  const launched = wanted.filter(({ job }) => job === undefined)
   const running = launched.filter(({ active }) => active === 'active')
   // With Restart=no or on-failure, a unit may end normally. That is not a problem.
   const ended = launched.filter(({ active, sub }) => active === 'inactive' && sub === 'dead')
@@ -89,6 +91,7 @@ function clusterLines(report: Report, nowMs: number): string[] {
     ['voters', `${voters.map(({ name }) => name).join(', ')} (${quorum}, term ${report.term})`],
     ['machines', `${ready.length} of ${machines.length} ready${offText}`],
     ['units', `${running.length} of ${launched.length} running${endedText}`],
+    ...jobRows(wanted),
     ...(encryption === undefined ? [] : [['overlay', encryption]]),
     ['store', storeText(report)],
     ['revision', String(report.revision)],
@@ -107,6 +110,15 @@ function clusterLines(report: Report, nowMs: number): string[] {
     ...(problems.length === 0 ? [] : ['', 'problems:', ...problems.map((text) => `  ${text}`)]),
     ...(recentEvents.length === 0 ? [] : ['', 'recent events:', ...recentEvents]),
   ]
+}
+
+/** An instance that waits or has failed is no problem of the cluster: its job takes care of it. */
+function jobRows(units: Report['units']): string[][] {
+  const instances = units.filter(({ job }) => job !== undefined)
+  if (instances.length === 0) return []
+  const names = [...new Set(instances.flatMap(({ job }) => job ?? []))]
+  const placed = instances.filter(({ machine }) => machine !== null).length
+  return [['jobs', `${listNames(names)}: ${placed} of ${instances.length} instances placed`]]
 }
 
 function clusterProblems({ store, machines }: Report): string[] {

@@ -2176,8 +2176,10 @@ export interface ProjectRow {
     active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
     /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
     sub: string
-    /** The image of the container. */
+    /** The image of the container. That of a job is not public. */
     image?: string
+    /** The job of which the unit is an instance. */
+    job?: string
     /** The SHA-1 of the options of the unit file, as in fleet. */
     hash: string
     /** How often the machine has restarted the unit. */
@@ -2298,8 +2300,10 @@ export interface PublicUnitRow {
   active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
   /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
   sub: string
-  /** The image of the container. */
+  /** The image of the container. That of a job is not public. */
   image?: string
+  /** The job of which the unit is an instance. */
+  job?: string
   /** The SHA-1 of the options of the unit file, as in fleet. */
   hash: string
   /** How often the machine has restarted the unit. */
@@ -2845,7 +2849,7 @@ export interface StatusCounts {
       lost: number
       left: number
     }
-    /** The number of rows for each active state that occurs. */
+    /** The number of rows for each active state that occurs, without jobs. */
     units: Record<string, number>
   }
 }
@@ -3081,6 +3085,8 @@ export interface UnitFileRow {
   isTemplate: boolean
   /** The unit runs on every machine that may run it. */
   isGlobal: boolean
+  /** The job of which the unit is an instance. */
+  job?: string
   /** `Description=` of the file. */
   description: string
   /** The machines on which the unit is placed. */
@@ -3119,8 +3125,10 @@ export interface UnitRow {
   active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
   /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
   sub: string
-  /** The image of the container. */
+  /** The image of the container. That of a job is not public. */
   image?: string
+  /** The job of which the unit is an instance. */
+  job?: string
   /** The SHA-1 of the options of the unit file, as in fleet. */
   hash: string
   /** How often the machine has restarted the unit. */

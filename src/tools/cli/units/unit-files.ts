@@ -4,6 +4,7 @@ import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
+import { allOption, withoutJobInstances } from './job-instances.ts'
 
 const columns: readonly Column<UnitFileRow>[] = [
   { name: 'unit', cell: ({ name }) => name },
@@ -29,14 +30,15 @@ export const unitFiles = defineCommand({
   describe: 'List all unit files, also those of inactive units',
   builder: (yargs) =>
     yargs
-      .options(tableOptions)
+      .options({ ...tableOptions, ...allOption })
       .example('$0 unit-files --no-legend --fields=unit', '')
       .epilogue(
         'DSTATE is the desired state of a unit, STATE is its current state, and TARGET is its machine.',
       ),
   handler: async (args) => {
     const answer = await openNode(args).listUnitFiles()
-    if (args.json) printJson(args.environment, answer)
-    else printTable(args, columns, answer.unitFiles, 'no unit files\nnext: jangada submit FILE')
+    if (args.json) return printJson(args.environment, answer)
+    const rows = withoutJobInstances(args, answer.unitFiles)
+    printTable(args, columns, rows, 'no unit files\nnext: jangada submit FILE')
   },
 })

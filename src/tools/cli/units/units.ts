@@ -5,6 +5,7 @@ import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
+import { allOption, withoutJobInstances } from './job-instances.ts'
 import { stateColour } from './unit-row.ts'
 
 const columns: readonly Column<UnitRow>[] = [
@@ -41,6 +42,7 @@ export const units = defineCommand({
     yargs
       .options({
         ...tableOptions,
+        ...allOption,
         versions: { type: 'boolean', describe: 'Show which unit file and which image runs' },
       })
       .example([
@@ -61,6 +63,7 @@ export const units = defineCommand({
       return
     }
     const fields = args.fields ?? (args.versions ? versionFields : undefined)
-    printTable({ ...args, fields }, columns, listed, emptyMessage)
+    const rows = withoutJobInstances(args, listed)
+    printTable({ ...args, fields }, columns, rows, listed.length === 0 ? emptyMessage : undefined)
   },
 })

@@ -1,0 +1,71 @@
+/** The alert rules about jobs. The rules about units ignore instances, because single rows may fail or wait. */
+import { templateOfJob } from '../../base/jobs.ts'
+import type { JobFacts, Problem, Rule } from './rule.ts'
+
+const about = (job: string, state: string, details: string): Problem => ({
+  subject: job,
+  unit: templateOfJob(job),
+  summary: `the job ${job} ${state}`,
+  description: `The job ${job} ${details}`,
+})
+
+/** Of the jobs of a schedule, only the newest that has succeeded or failed counts. So a later success resolves the alert. */
+export const jobFailed: Rule = {
+  name: 'JangadaJobFailed',
+  severity: 'warning',
+  forMs: 60_000,
+  plural: 'jobs have failed',
+  command: 'jangada job ls',
+  *problems({ jobs }) {
+    const newest = new Map<string, JobFacts>()
+    for (const job of jobs) {
+      if (job.state !== 'failed' && job.state !== 'succeeded') continue
+      const subject = job.schedule === undefined ? job.name : `schedule:${job.schedule}`
+      if (job.createRevision > (newest.get(subject)?.createRevision ?? 0)) newest.set(subject, job)
+    }
+    for (const [subject, { name, state, message }] of newest) {
+      if (state !== 'failed') continue
+      const next = `see "jangada job status ${name}", then rerun or remove the job`
+      yield {
+        ...about(name, 'has failed', `has failed, because ${message}. Next: ${next}`),
+        subject,
+      }
+    }
+  },
+}
+
+export const jobBlocked: Rule = {
+  name: 'JangadaJobBlocked',
+  severity: 'warning',
+  forMs: 60_000,
+  plural: 'jobs are blocked',
+  command: 'jangada job ls',
+  *problems({ jobs }) {
+    for (const { name, isBlocked, message } of jobs) {
+      if (isBlocked === undefined) continue
+      const next = message.includes('Next: ') ? '' : `. Next: jangada job status ${name}`
+      yield about(name, 'is blocked', `starts no more rows, because ${message}${next}`)
+    }
+  },
+}
+
+/** Instances that wait while others of their job run are the usual case, and no problem. */
+export const jobNotPlaced: Rule = {
+  name: 'JangadaJobNotPlaced',
+  severity: 'warning',
+  forMs: 300_000,
+  plural: 'jobs find no machine',
+  command: 'jangada job ls',
+  *problems({ jobs, unplacedInstances }) {
+    const idle = new Set(jobs.flatMap(({ name, running }) => (running === 0 ? name : [])))
+    for (const { job, unit, reason } of unplacedInstances) {
+      yield idle.delete(job)
+        ? about(
+            job,
+            'finds no machine',
+            `runs no row, because ${reason}. Next: jangada why ${unit}`,
+          )
+        : undefined
+    }
+  },
+}
