@@ -1,6 +1,7 @@
 /** The things that a person can do. Each action calls the same API as the command of the same name. */
 import type {
   BootsPage,
+  JobItem,
   MachineLink,
   ProjectService,
   UnitPage,
@@ -153,6 +154,41 @@ export const rollBack = ({ project, revisions }: ProjectService, number: number)
       basedOn: revisions[0]?.number,
     })
     return `The cluster deploys revision ${number} of ${project} again.`
+  },
+})
+
+const jobPath = (name: string): string => `/v1/jobs/${encodeURIComponent(name)}`
+
+export const stopJob = ({ name }: JobItem): Action => ({
+  label: 'Stop',
+  question: {
+    title: `Stop the job ${name}?`,
+    text: 'Its running rows are cancelled. The results stay, and a rerun continues the job.',
+  },
+  run: async (api) => {
+    await api('POST', `${jobPath(name)}/stop`)
+    return `The cluster stops the job ${name}.`
+  },
+})
+
+export const rerunJob = ({ name, total, done }: JobItem): Action => ({
+  label: 'Rerun',
+  question: {
+    title: `Rerun ${countText(total - done, 'row')} of the job ${name}?`,
+    text: 'The rows that have failed or have not run start again. The rows that are done keep their results.',
+  },
+  run: async (api) => {
+    await api('POST', `${jobPath(name)}/rerun`)
+    return `The job ${name} runs again.`
+  },
+})
+
+export const removeJob = ({ name }: JobItem): Action => ({
+  label: 'Remove',
+  question: { title: `Remove the job ${name}?`, text: 'This deletes all its results.' },
+  run: async (api) => {
+    await api('DELETE', jobPath(name))
+    return `The job ${name} is removed.`
   },
 })
 

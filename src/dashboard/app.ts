@@ -6,6 +6,7 @@ import { type Browser, InBrowser, Now, Place } from './context.ts'
 import { durationText, numberText, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
 import { clusterPage } from './pages/cluster.ts'
+import { jobPage, jobsPage } from './pages/jobs.ts'
 import { eventsPage, KeysList, noticePage, settingsPage, volumesPage } from './pages/lists.ts'
 import { bootsPage, machinePage, machinesPage, membersPage } from './pages/machines.ts'
 import { unitPage, unitsPage } from './pages/units.ts'
@@ -18,6 +19,7 @@ const tabs = {
   cluster: 'Cluster',
   machines: 'Machines',
   units: 'Units',
+  jobs: 'Jobs',
   events: 'Events',
   members: 'Members',
   boots: 'Boots',
@@ -26,10 +28,12 @@ const tabs = {
   settings: 'Settings',
 } as const
 type Tab = keyof typeof tabs
-const tabOf = (name: PageName): Tab => (name === 'machine' || name === 'unit' ? `${name}s` : name)
+const tabOf = (name: PageName): Tab =>
+  name === 'machine' || name === 'unit' || name === 'job' ? `${name}s` : name
 
 export function titleOf({ name, view: { page } }: Screen): string {
   if (page.kind === 'machine') return `${page.machine.name} · Jangada`
+  if (page.kind === 'job') return `${page.job.name} · Jangada`
   return `${page.kind === 'unit' ? page.service.name : tabs[tabOf(name)]} · Jangada`
 }
 
@@ -77,6 +81,10 @@ function pageOf({ page, frame }: View): Markup {
       return unitsPage(page)
     case 'unit':
       return unitPage(page, frame)
+    case 'jobs':
+      return jobsPage(page)
+    case 'job':
+      return jobPage(page, frame)
     case 'events':
       return eventsPage(page)
     case 'members':

@@ -19,7 +19,18 @@ export function sizeText(bytes: number): string {
   return `${power === 0 ? Math.round(bytes) : threeDigits(bytes / 1024 ** power)} ${units[power]}`
 }
 
+/** `12/s`, `3.5/min` or `2/h`. */
+export function rateText(perSecond: number): string {
+  if (perSecond >= 1000) return `${numberText(Math.round(perSecond))}/s`
+  if (perSecond >= 1 || perSecond === 0) return `${threeDigits(perSecond)}/s`
+  return perSecond >= 1 / 60
+    ? `${threeDigits(60 * perSecond)}/min`
+    : `${threeDigits(3600 * perSecond)}/h`
+}
+
 export function valueText(value: number, unit: Graph['unit']): string {
+  if (unit === 'rows') return numberText(value)
+  if (unit === 'rows/s') return rateText(value)
   if (unit === 'bytes') return sizeText(value)
   if (unit === 'bytes/s') return `${sizeText(value)}/s`
   return threeDigits(Number(value.toFixed(3)))
@@ -32,6 +43,14 @@ export function durationText(ms: number): string {
   if (seconds < 3600) return `${Math.floor(seconds / 60)} min`
   if (seconds < 172_800) return `${Math.floor(seconds / 3600)} h`
   return `${Math.floor(seconds / 86_400)} d`
+}
+
+/** In up to two units: `40 s`, `3 min 20 s`, `2 h 5 min`. */
+export function longDurationText(ms: number): string {
+  const unitMs = ms >= 172_800_000 ? 86_400_000 : ms >= 3_600_000 ? 3_600_000 : 60_000
+  const restMs = ms % unitMs
+  const hasRest = ms >= unitMs && restMs >= unitMs / (unitMs === 86_400_000 ? 24 : 60)
+  return hasRest ? `${durationText(ms)} ${durationText(restMs)}` : durationText(ms)
 }
 
 /** Errors and reasons begin in lower case, because the command line puts a prefix before them. */

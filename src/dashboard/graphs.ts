@@ -10,12 +10,10 @@ import { card } from './parts.ts'
 const { a, b, div, figcaption, figure, h3, nav, p, span } = tags
 
 export const graphsCard = (graphs: readonly Graph[] | undefined): Markup | undefined =>
-  graphs &&
-  card(
-    'Usage',
-    h(Ranges, null),
-    div({ class: 'graphs' }, ...graphs.map((graph) => h(Figure, { key: graph.title, graph }))),
-  )
+  graphs && card('Usage', h(Ranges, null), figures(graphs))
+
+export const figures = (graphs: readonly Graph[]): Markup =>
+  div({ class: 'graphs' }, ...graphs.map((graph) => h(Figure, { key: graph.title, graph })))
 
 function Ranges(): Markup {
   const { name, query } = useContext(Place)

@@ -4,7 +4,7 @@ import { useContext } from 'preact/hooks'
 import type { EventItem, Health, HealthCounts, Instance } from '../node/api/dashboard/views.ts'
 import type { MachineLink, Paged, ServiceItem } from '../node/api/dashboard/views.ts'
 import { type Action, InBrowser, Now, Place } from './context.ts'
-import { durationText, numberText, sentence, sumOf, urlOf } from './format.ts'
+import { countText, durationText, numberText, sentence, sumOf, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
 
 const { a, button, dd, div, dl, dt, form, h1, h2, header, i, input, label, li, nav } = tags
@@ -20,6 +20,7 @@ export const status = (health: Health, text: string): Markup =>
 export const machineLink = (machine: MachineLink | null): Markup | string =>
   machine === null ? '–' : a({ href: urlOf('machine', { name: machine.id }) }, machine.name)
 export const unitLink = (name: string): Markup => a({ href: urlOf('unit', { name }) }, name)
+export const jobLink = (name: string): Markup => a({ href: urlOf('job', { name }) }, name)
 
 function Age({ atMs, suffix }: { readonly atMs: number; readonly suffix: string }): Markup {
   const exact = new Date(atMs).toISOString()
@@ -69,12 +70,20 @@ export const countsText = (counts: HealthCounts, words = unitWords): string =>
 /** Up to this many units are drawn as one square each. More become a bar. */
 const squaresMax = 16
 
-export function unitSquares(counts: HealthCounts): Markup {
-  const text = countsText(counts) || 'no units'
-  const isBar = sumOf(counts) > squaresMax
+/** For example `1 failing, 3 running, 20 job instances`. */
+export const loadText = (counts: HealthCounts, jobInstances: number): string =>
+  [countsText(counts), jobInstances > 0 && countText(jobInstances, 'job instance')]
+    .filter(Boolean)
+    .join(', ') || 'no units'
+
+/** The instances of jobs have no health, and a colour of their own. */
+export function unitSquares(units: HealthCounts, jobInstances = 0): Markup {
+  const text = loadText(units, jobInstances)
+  const counts = { ...units, job: jobInstances }
+  const isBar = sumOf(units) + jobInstances > squaresMax
   return span(
     { class: isBar ? 'squares bar' : 'squares', role: 'img', 'aria-label': text, title: text },
-    healths.flatMap((health) =>
+    ([...healths, 'job'] as const).flatMap((health) =>
       isBar
         ? counts[health] > 0 && i({ class: health, style: `flex-grow:${counts[health]}` })
         : Array.from({ length: counts[health] }, () => i({ class: health })),
@@ -86,7 +95,7 @@ export interface Column<Item> {
   readonly title: string
   readonly cell: (item: Item) => ComponentChild
   /** `optional` columns are hidden on a phone. */
-  readonly style?: 'optional' | 'optional number' | 'number' | 'optional quiet' | 'end'
+  readonly style?: 'optional' | 'optional number' | 'number' | 'optional quiet' | 'end' | 'word'
 }
 
 export function listTable<Item>(
@@ -168,6 +177,7 @@ export const serviceTable = (services: readonly ServiceItem[], hasImages: boolea
 export function instanceTable(
   instances: Paged<Instance>,
   hidden: 'unit' | 'machine' | null,
+  { hasRestarts = true } = {},
 ): Markup {
   const { items } = instances
   const state = ({ health, state: text, message }: Instance): Markup =>
@@ -182,7 +192,7 @@ export function instanceTable(
         style: 'optional number',
         cell: ({ sinceMs }) => (sinceMs === null ? '' : age(sinceMs)),
       },
-      {
+      hasRestarts && {
         title: 'Restarts',
         style: 'optional number',
         cell: ({ restarts, machine }) => (machine === null ? '–' : restarts),
@@ -199,10 +209,11 @@ export function instanceTable(
 
 const severityHealth: Readonly<Record<string, Health>> = { alarm: 'bad', warning: 'waiting' }
 
-/** The name of the event's unit or machine becomes a link where the message has it as a word. */
-function linkedMessage({ message, unit, machine }: EventItem): ComponentChild[] {
+/** The name of the event's unit, job or machine becomes a link where the message has it as a word. */
+function linkedMessage({ message, unit, job, machine }: EventItem): ComponentChild[] {
   return message.split(/([^\s,;()]+?)(?=[:.]?(?:[\s,;()]|$))/).map((word) => {
     if (word !== '' && word === unit) return unitLink(unit)
+    if (word !== '' && word === job) return jobLink(job)
     return word === machine?.name ? machineLink(machine) : word
   })
 }

@@ -7,6 +7,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import type { JobStatusRecord } from '../../src/core/records/job-schemas.ts'
 import * as keyspace from '../../src/core/records/keyspace.ts'
 import { readLocalRecord } from '../../src/node/cluster-state/record-access.ts'
 import { openListener } from '../../src/platform/http-server.ts'
@@ -58,6 +59,8 @@ const pages = {
   service: ['/unit?name=web@.service', 'GET /cart 200 <b>12 ms</b>'],
   project: ['/unit?name=shop-api@.service', '2 (current)'],
   unit: ['/unit?name=mail.service', 'Placed on n5'],
+  jobs: ['/jobs', 'thumbnails'],
+  job: ['/job?name=load', 'NAME=rui'],
   events: ['/events', 'no heartbeat'],
   members: ['/members', 'up to date'],
   boots: ['/boots', '7c3e7c3e'],
@@ -237,6 +240,30 @@ t.test('a person scales a Compose service, and rolls its project back', async (t
   await confirm(page, 'Roll shop back to revision 1?')
   await seeText(page, '4 (current)')
   t.match(await current(), { services: [{ replicas: 2, file: /shop:1/ }] })
+  t.same(problems, [])
+})
+
+t.test('a person watches a job, stops it, reruns it and removes it', async (t) => {
+  const { page, problems } = await tabFor(t, await tokenOf(node, 'deploy'))
+  const change = async (changes: Partial<JobStatusRecord>): Promise<void> => {
+    const status = (await readLocalRecord(node.store, keyspace.jobStatuses, 'load'))!.value
+    node.store.put(keyspace.jobStatuses.put({ ...status, ...changes }, 'load'))
+  }
+  await page.goto(`${origin}/job?name=load`)
+  await change({ done: 4000, isBlocked: true, message: 'its results cannot be stored' })
+  await seeText(page, 'Its results cannot be stored.')
+  await press(page, 'Stop')
+  await confirm(page, 'Stop the job load?')
+  await seeText(page, 'The cluster stops the job load.')
+  const end = { state: 'stopped', endedMs: Date.now(), running: 0, waiting: 0 } as const
+  await change(end)
+  await press(page, 'Rerun')
+  await confirm(page, 'Rerun 1,000 rows of the job load?')
+  await seeText(page, 'The job load runs again.')
+  await change(end)
+  await press(page, 'Remove')
+  await confirm(page, 'Remove the job load?')
+  await seeText(page, 'The cluster has no job load.')
   t.same(problems, [])
 })
 

@@ -7,29 +7,46 @@ import { valueText } from '../format.ts'
 const font = '11px Inter, system-ui, sans-serif'
 /** The steps of an axis of sizes, so that its labels are round in KiB and MiB. */
 const powersOfTwo = Array.from({ length: 50 }, (_, power) => 2 ** power)
+/** The steps of an axis of rows, which has no fractions. */
+const wholeSteps = Array.from({ length: 7 }, (_, power) =>
+  [1, 2, 5].map((digit) => digit * 10 ** power),
+).flat()
+/** In seconds. With the wider gaps between uPlot's own steps, a graph of three minutes may have no label. */
+const timeSteps = [
+  ...[1, 60].flatMap((unit) => [1, 2, 5, 10, 15, 30].map((count) => count * unit)),
+  ...[1, 2, 3, 6, 12, 24, 48, 168, 672, 4032].map((hours) => hours * 3600),
+]
 /** The least top of an axis. Without it, the noise of an idle unit would fill the graph. */
-const floors = { cores: 0.01, bytes: 1_048_576, 'bytes/s': 1024 }
+const floors = { cores: 0.01, bytes: 1_048_576, 'bytes/s': 1024, rows: 1, 'rows/s': 1e-4 }
 
 const colour = (name: string) => (): string =>
   getComputedStyle(document.documentElement).getPropertyValue(`--${name}`)
 
-const dataOf = ({ startMs, stepMs, lines }: Graph): UPlot.AlignedData => [
-  (lines[0]?.values ?? []).map((_, at) => (startMs + at * stepMs) / 1000),
+const dataOf = ({ times, lines }: Graph): UPlot.AlignedData => [
+  'stepMs' in times
+    ? (lines[0]?.values ?? []).map((_, at) => (times.startMs + at * times.stepMs) / 1000)
+    : times.map((atMs) => atMs / 1000),
   ...lines.map(({ values }) => [...values]),
 ]
 
 const timeLabels = (_: UPlot, seconds: number[], _axis: number, _space: number, step: number) =>
-  seconds.map((at) => new Date(1000 * at).toTimeString().slice(0, step < 60 ? 8 : 5))
+  seconds.map((at) => {
+    const time = new Date(1000 * at)
+    return step >= 86_400
+      ? time.toDateString().slice(4, 10)
+      : time.toTimeString().slice(0, step < 60 ? 8 : 5)
+  })
 
 function axesOf({ unit }: Graph): UPlot.Axis[] {
   const common = { font, stroke: colour('quiet'), ticks: { show: false }, gap: 4 }
   return [
-    { ...common, size: 22, space: 70, grid: { show: false }, values: timeLabels },
+    { ...common, size: 22, space: 62, incrs: timeSteps, grid: { show: false }, values: timeLabels },
     {
       ...{ ...common, size: unit === 'cores' ? 40 : 58, space: 24 },
       ...(unit.startsWith('bytes') && { incrs: powersOfTwo }),
+      ...(unit === 'rows' && { incrs: wholeSteps }),
       grid: { stroke: colour('rule'), width: 1 },
-      values: (_, values) => values.map((value) => valueText(value, unit).replace('/s', '')),
+      values: (_, values) => values.map((value) => valueText(value, unit).replace('B/s', 'B')),
     },
   ]
 }
@@ -37,8 +54,8 @@ function axesOf({ unit }: Graph): UPlot.Axis[] {
 export const drawGraph: Browser['drawGraph'] = (element, graph, onCursor) => {
   const size = () => ({ width: element.clientWidth, height: element.clientHeight })
   const lines = graph.lines.map((_, at) => ({
-    ...{ stroke: colour(`line-${at}`), width: 1.5, points: { show: false } },
-    ...(at === 0 && { fill: colour('area') }),
+    ...{ stroke: colour(graph.health ?? `line-${at}`), width: 1.5, points: { show: false } },
+    ...(at === 0 && { fill: colour(graph.health ? `${graph.health}-area` : 'area') }),
   }))
   const options: UPlot.Options = {
     ...size(),

@@ -7,7 +7,8 @@ import { countText, numberText, sentence, sizeText, sumOf, urlOf } from '../form
 import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { age, card, countsText, empty, eventList, join, mark, meter } from '../parts.ts'
-import { serviceTable, unitSquares } from '../parts.ts'
+import { loadText, serviceTable, unitSquares } from '../parts.ts'
+import { jobTable } from './jobs.ts'
 
 const { a, b, code, div, h1, h3, header, i, li, p, section, span, ul } = tags
 
@@ -80,13 +81,19 @@ function numbersOf(
 }
 
 function detailsOf(
-  { alerts, racks, services, events, graphs }: Details,
+  { alerts, racks, jobs, services, events, graphs }: Details,
   machines: number,
   { isCounting }: Frame,
 ): Markup {
   const isDense = machines > slabsMax
   return join(
     alerts.total > 0 && alertList(alerts),
+    jobs.total > 0 &&
+      card(
+        'Running jobs',
+        a({ href: urlOf('jobs') }, jobs.pages > 1 ? `All ${numberText(jobs.total)}` : 'All jobs'),
+        jobTable(jobs.items),
+      ),
     card(
       'Machines',
       isDense ? tileLegend() : a({ href: urlOf('machines') }, 'As a list'),
@@ -155,7 +162,17 @@ function Rack({ rack, isDense }: { rack: Details['racks'][number]; isDense: bool
   }, [rack, isDense])
 }
 
-const slab = ({ id, name, health, state, role, cpu, memory, units }: MachineSlot): Markup =>
+const slab = ({
+  id,
+  name,
+  health,
+  state,
+  role,
+  cpu,
+  memory,
+  units,
+  jobInstances,
+}: MachineSlot): Markup =>
   a(
     { key: id, class: `slab ${health}`, href: urlOf('machine', { name: id }) },
     span(
@@ -164,13 +181,13 @@ const slab = ({ id, name, health, state, role, cpu, memory, units }: MachineSlot
       b(name),
       span(health === 'good' ? role.replace('worker', '') : state),
     ),
-    unitSquares(units),
+    unitSquares(units, jobInstances),
     meter('CPU', cpu),
     meter('Memory', memory),
   )
 
 /** The tab key stops only at tiles with a problem. The list of machines has all of them. */
-function tile({ id, name, health, state, cpu, memory, units }: MachineSlot): Markup {
+function tile({ id, name, health, state, cpu, memory, units, jobInstances }: MachineSlot): Markup {
   const load = Math.min(4, Math.floor(Math.max(cpu ?? 0, memory ?? 0) / 20))
   const isGood = health === 'good' && units.bad === 0
   const usage = cpu === null ? '' : `, CPU ${cpu}%, memory ${memory}%`
@@ -178,7 +195,7 @@ function tile({ id, name, health, state, cpu, memory, units }: MachineSlot): Mar
     key: id,
     class: isGood ? `tile load-${load}` : `tile ${health === 'good' ? 'waiting' : health}`,
     href: `/machine?name=${id}`,
-    title: `${name}: ${state}${usage}, ${countsText(units) || 'no units'}`,
+    title: `${name}: ${state}${usage}, ${loadText(units, jobInstances)}`,
     ...(isGood && { tabIndex: -1 }),
   })
 }

@@ -8,7 +8,7 @@ import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, age, card, countsText, empty, eventList, facts, Filter } from '../parts.ts'
 import { heading, instanceTable, join, listTable, machineLink, mark, meter } from '../parts.ts'
-import { pager, status, unitSquares } from '../parts.ts'
+import { pager, status, jobLink, unitSquares } from '../parts.ts'
 
 const { a, b, code, div, li, ol, p, span } = tags
 
@@ -32,13 +32,23 @@ export const machinesPage = ({ machines }: MachinesPage): Markup =>
             { title: 'Role', style: 'optional', cell: ({ role }) => role },
             { title: 'CPU', cell: ({ cpu }) => meter('CPU', cpu) },
             { title: 'Memory', cell: ({ memory }) => meter('Memory', memory) },
-            { title: 'Units', style: 'optional', cell: ({ units }) => unitSquares(units) },
+            {
+              title: 'Units',
+              style: 'optional',
+              cell: ({ units, jobInstances }) => unitSquares(units, jobInstances),
+            },
             { title: 'Address', style: 'optional quiet', cell: ({ address }) => address },
             { title: 'Labels', style: 'optional', cell: ({ labels }) => labelList(labels) },
           ]),
       pager(machines),
     ),
   )
+
+const jobCounts = (jobs: MachinePage['jobs']): Markup =>
+  listTable(jobs, ({ name }) => name, [
+    { title: 'Job', cell: ({ name }) => jobLink(name) },
+    { title: 'Instances', style: 'number', cell: ({ instances }) => instances },
+  ])
 
 export function machinePage(page: MachinePage, { scope, isLimited }: Frame): Markup {
   const { machine, isDraining, conditions, system, instances, events, graphs } = page
@@ -81,7 +91,11 @@ export function machinePage(page: MachinePage, { scope, isLimited }: Frame): Mar
           ? empty('No unit is placed here.')
           : instanceTable(instances, 'machine'),
       ),
-      card('Events', null, eventList(events)),
+      div(
+        { class: 'stack' },
+        page.jobs.length > 0 && card('Jobs', null, jobCounts(page.jobs)),
+        card('Events', null, eventList(events)),
+      ),
     ),
   )
 }

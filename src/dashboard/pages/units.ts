@@ -11,7 +11,7 @@ import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, age, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'
 import { instanceTable, join, listTable, machineLink, pager, serviceTable } from '../parts.ts'
-import { status, unitLink } from '../parts.ts'
+import { jobLink, status, unitLink } from '../parts.ts'
 
 const { a, button, code, div, form, input, li, p, pre, span, ul } = tags
 
@@ -33,7 +33,7 @@ export const unitsPage = ({ services }: UnitsPage): Markup =>
   )
 
 export function unitPage(page: UnitPage, { scope }: Frame): Markup {
-  const { service, isTemplate, template, instances, file, why, project, events, graphs } = page
+  const { service, isTemplate, template, job, instances, file, why, project, events, graphs } = page
   const mayAct = scope === 'deploy' || scope === 'admin'
   const details = [file?.description, service.image].filter(Boolean).map((text) => ` · ${text}`)
   return join(
@@ -43,6 +43,7 @@ export function unitPage(page: UnitPage, { scope }: Frame): Markup {
         status(service.health, service.state),
         details,
         template && join(' · instance of ', unitLink(template)),
+        job && join(' · instance of the job ', jobLink(job)),
       ),
       mayAct && actionsOf(page),
     ),
@@ -125,7 +126,7 @@ function Scale(properties: { count: number; max: number; actionFor: (count: numb
 
 const verdictTexts = { placed: 'Placed on', possible: 'Could run on', refused: 'Not on' }
 
-const reasonList = (reasons: readonly PlacementReason[]): Markup =>
+export const reasonList = (reasons: readonly PlacementReason[]): Markup =>
   ul(
     { class: 'reasons' },
     reasons.map(({ verdict, machines, count, reason, remedy }) =>

@@ -35,7 +35,7 @@ export interface ClusterRecords {
   readonly units: ReadonlyMap<string, UnitRecord>
   readonly placements: readonly Stored<PlacementRecord>[]
   /** The names of all jobs. */
-  readonly jobs: ReadonlySet<string>
+  readonly jobs: Pick<ReadonlySet<string>, 'has'>
   /** Set while the store is full. */
   readonly storeFull: QuotaAlarmRecord | undefined
   /** By unit: the units that were recently in a crash loop. */

@@ -103,6 +103,10 @@ export class SyslogForwarder {
   async #follow(unit: string): Promise<void> {
     const { clock, log, signal } = this.#options
     const positions = this.#positions.get(unit) ?? new Map<string, LinePosition>()
+    const isInstance = this.#options.runs
+      .list()
+      .some((run) => run.unit === unit && run.isJobInstance)
+    let isComplete = false
     this.#followedUnits.add(unit)
     try {
       const request = {
@@ -116,6 +120,7 @@ export class SyslogForwarder {
         if (last !== undefined) setNewest(positions, run, last, positionsMax)
         this.#add(unit, run, lines)
       }
+      isComplete = true
     } catch (error) {
       log.debug('cannot read output for syslog', { unit, cause: describeError(error) })
       for (const run of this.#options.runs.list()) {
@@ -123,7 +128,9 @@ export class SyslogForwarder {
       }
       await sleep(clock, isJangadaError(error, 'JGD_ENGINE_DOWN') ? retryMs : refusedMs, signal)
     }
-    setNewest(this.#positions, unit, positions, stoppedUnitsMax)
+    // The instances of a job would displace the positions of all other units, and have no previous run to repeat.
+    if (isInstance && isComplete) this.#positions.delete(unit)
+    else setNewest(this.#positions, unit, positions, stoppedUnitsMax)
     this.#followedUnits.delete(unit)
     this.#followNewUnits()
   }

@@ -6,6 +6,7 @@ import t from 'tap'
 import { clusterSettings } from '../../../src/core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../../src/core/records/schemas.ts'
 import { sleep } from '../../../src/ports/clock.ts'
+import { SimulatedClock } from '../../sim/clock.ts'
 import { AgentFixture, cluster } from './fixture.ts'
 
 const mebibyte = 2 ** 20
@@ -79,12 +80,13 @@ t.test(
     const fixture = new FillingDiskFixture()
     await fixture.runEach(1, 8)
     const listImages = fixture.engine.images.bind(fixture.engine)
+    const clock = new SimulatedClock(fixture.time, fixture.random.fork())
     let row = 0
     fixture.engine.images = async () => {
       row += 1
       const run = 'ExecStart=/usr/bin/docker run app:8'
       fixture.place(`load@${row}.service`, [run], { desired: 'loaded' })
-      await sleep(fixture.clock, 100)
+      await sleep(clock, 100)
       return listImages()
     }
     await fixture.runEach(9, 9)

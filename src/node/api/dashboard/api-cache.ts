@@ -30,6 +30,8 @@ export interface Question {
   readonly url: string
   readonly params?: Readonly<Record<string, string>>
   readonly query?: Readonly<Record<string, string>>
+  /** The route answers with JSON lines, which become a list. */
+  readonly hasLines?: true
   readonly freshMs: number
   /** A change of this value makes the answer stale before `freshMs` have passed. */
   readonly dependsOn?: unknown
@@ -160,5 +162,5 @@ async function call(route: Route, rights: ClientRights, question: Question): Pro
   if (chunks === undefined) return value
   let text = ''
   for await (const chunk of chunks) text += typeof chunk === 'string' ? chunk : fromUtf8(chunk)
-  return JSON.parse(text)
+  return JSON.parse(question.hasLines ? `[${text.trimEnd().replaceAll('\n', ',')}]` : text)
 }

@@ -20,7 +20,7 @@ import { detailFor, loadingNotice, noticeOf, type PageSource } from './pages/sou
 import type { Frame, PageName, PageQuery, View } from './views.ts'
 import { WorkQueue } from './work-queue.ts'
 
-/** Some parts of a view have no watch: the quorum, the load of machines, keys. They are checked at this interval. */
+/** Some parts of a view have no watch: the quorum, the load of machines, keys. They are checked at this interval, like the progress of jobs. */
 const tickMs = 1000
 const keepFollowingMs = 600_000
 /** A first response waits this long for the records that its page needs. After that it says that they are loading. */
@@ -150,6 +150,7 @@ export class Dashboard {
     try {
       const source: PageSource = {
         ...{ query, live, member, scope: audience.scope },
+        nowMs: Math.round(this.#context.clock.wallMs() / tickMs) * tickMs,
         overview: overviewFor(following, audience),
         ask: (question) => {
           const answer = cache.ask<never>(audience.clientRights, question)
@@ -205,7 +206,8 @@ export class Dashboard {
 }
 
 const canBuild = ({ progress }: LiveCluster, name: PageName): boolean =>
-  progress === 'all' || (progress === 'machines' && !['units', 'unit', 'machine'].includes(name))
+  progress === 'all' ||
+  (progress === 'machines' && !['units', 'unit', 'machine', 'job'].includes(name))
 
 /** A node that reaches no member keeps its last view of them. */
 const olderView = (view: MemberView | undefined): MemberView | undefined =>

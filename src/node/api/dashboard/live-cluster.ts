@@ -29,9 +29,15 @@ export class LiveCluster {
   readonly alerts = this.#follow(keyspace.alerts)
   readonly projects = this.#follow(keyspace.projects)
   readonly admissions = this.#follow(keyspace.admissions)
+  readonly jobs = this.#follow(keyspace.jobs)
+  /** These change many times a second. They reach the pages with the dashboard's next tick, like the instances of jobs. */
+  readonly jobStatuses = this.#add(new RecordView(keyspace.jobStatuses, () => undefined))
+  readonly jobHistories = this.#add(new RecordView(keyspace.jobHistories, () => undefined))
   readonly units = new LiveUnits()
-  /** The kinds of which `units` has all records, with the revision of their last change. */
-  readonly #unitRevisions = new Map<UnitKind, number>()
+  /** The kinds of which `units` has all records. */
+  readonly #listedKinds = new Set<UnitKind>()
+  /** A record that belongs to no unit has changed since the last call of `onChange`. */
+  #hasSharedChanged = true
 
   readonly #slices: TimeSlices
   readonly #onChange: () => void
@@ -39,7 +45,10 @@ export class LiveCluster {
   #newestEvents: { readonly at: unknown; readonly rows: readonly PublicEvent[] } | undefined
   #progress: LiveCluster['progress'] = 'nothing'
 
-  /** Follows the records until `signal` aborts. `onChange` is called when the rows match the records again. */
+  /**
+   * Follows the records until `signal` aborts. `onChange` is called when the rows match the records again, unless only
+   * the progress or the instances of jobs have changed.
+   */
   constructor(
     { store, clock, log }: Pick<ApiContext, 'store' | 'clock' | 'log'>,
     signal: AbortSignal,
@@ -69,10 +78,6 @@ export class LiveCluster {
     return this.#machines.revision
   }
 
-  get unitsRevision(): number | undefined {
-    return this.#unitRevisions.get('units')
-  }
-
   /** The machines are sorted by name. */
   get shared(): SharedRecords {
     const machines =
@@ -85,13 +90,9 @@ export class LiveCluster {
         volumes: this.#shared?.volumes ?? this.volumes.values,
       },
       settings: this.settings.get('cluster')?.value,
+      jobs: { has: (name) => this.jobs.items.has(`${keyspace.jobs.prefix}${name}`) },
       // The dashboard uses none of these.
-      ...{
-        revision: revision(0),
-        storeFull: undefined,
-        jobs: new Set(),
-        overlaySubnets: new Map(),
-      },
+      ...{ revision: revision(0), storeFull: undefined, overlaySubnets: new Map() },
     })
   }
 
@@ -105,11 +106,16 @@ export class LiveCluster {
   }
 
   #track<T, Parts extends readonly string[]>(kind: RecordKind<T, Parts>) {
-    return this.#add(new ChangeTrackingView(kind, () => this.#update.request()))
+    return this.#add(new ChangeTrackingView(kind, () => this.#sharedChanged()))
   }
 
   #follow<T, Parts extends readonly string[]>(kind: RecordKind<T, Parts>) {
-    return this.#add(new RecordView(kind, () => this.#update.request()))
+    return this.#add(new RecordView(kind, () => this.#sharedChanged()))
+  }
+
+  #sharedChanged(): void {
+    this.#hasSharedChanged = true
+    this.#update.request()
   }
 
   #add<View extends RecordView<unknown, readonly string[]>>(view: View): View {
@@ -118,23 +124,22 @@ export class LiveCluster {
   }
 
   #copyForUnits(kind: UnitKind): RangeCopy {
-    const [units, revisions, update] = [this.units, this.#unitRevisions, this.#update]
+    const [units, listed, update] = [this.units, this.#listedKinds, this.#update]
     const put = (item: KeyValue): void => units.set(kind, item.key, unitKinds[kind].read(item))
-    function* resetInParts(items: readonly KeyValue[], at: number): Generator<undefined> {
-      if (revisions.delete(kind)) yield* units.clear(kind)
+    function* resetInParts(items: readonly KeyValue[]): Generator<undefined> {
+      if (listed.delete(kind)) yield* units.clear(kind)
       yield* inParts(items, put)
-      revisions.set(kind, at)
+      listed.add(kind)
       update.request()
     }
     return {
       resetInParts,
-      reset: (items, at) => runWithoutPause(resetInParts(items, at)),
-      change: (events, at) => {
+      reset: (items) => runWithoutPause(resetInParts(items)),
+      change: (events) => {
         for (const event of events) {
           if (event.kind === 'put') put(event.item)
           else units.set(kind, event.key, undefined)
         }
-        revisions.set(kind, at)
         update.request()
       },
     }
@@ -143,7 +148,9 @@ export class LiveCluster {
   async #applyChanges(): Promise<void> {
     // The records of one transaction arrive in the same turn, and should appear together.
     await this.#slices.yieldToEventLoop()
-    if (this.#unitRevisions.size < Object.keys(unitKinds).length) return
+    if (this.#listedKinds.size < Object.keys(unitKinds).length) return
+    const [hasSharedChanged, { version }] = [this.#hasSharedChanged, this.units]
+    this.#hasSharedChanged = false
     const machines = this.#machines
       .takeChangedKeys()
       .map((key) => keyspace.machines.partsOf(key)[0])
@@ -154,6 +161,6 @@ export class LiveCluster {
     }
     await this.#slices.runToEnd(this.units.update(this.shared))
     this.#progress = 'all'
-    this.#onChange()
+    if (hasSharedChanged || this.units.version !== version) this.#onChange()
   }
 }

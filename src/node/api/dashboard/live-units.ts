@@ -1,14 +1,16 @@
 /** The records of each unit, and the rows that they give. A change builds only the rows of the units that it concerns. */
+import { jobNameOf } from '../../../base/jobs.ts'
 import { filterInParts, inParts, mergeInParts, sortInParts } from '../../../base/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../../core/records/record.ts'
 import type { CrashRecord, LeavingRecord, PlacementRecord } from '../../../core/records/schemas.ts'
 import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { forgetUnitFile, unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitRow } from '../answers.ts'
 import { unitRows } from '../rows.ts'
 import { countHealths, healthOf, problemsFirst, worstOf } from './health.ts'
+import { JobInstances } from './job-instances.ts'
 import { byName, compareNames, serviceOf } from './names.ts'
 import { type ListedUnit, UnitGroups } from './unit-groups.ts'
 import type { Health } from './views.ts'
@@ -52,9 +54,11 @@ class LiveUnit implements ListedUnit {
     states: none,
     leaving: none,
   }
+  job: string | undefined
   record: UnitRecord | undefined
   rows: readonly UnitRow[] = none
   health: Health = 'off'
+  /** False for the instances of jobs. */
   isListed = false
 
   constructor(name: string) {
@@ -64,7 +68,11 @@ class LiveUnit implements ListedUnit {
 }
 
 export class LiveUnits {
+  /** Has no instances of jobs, like `sorted`. */
   readonly groups = new UnitGroups()
+  readonly jobInstances = new JobInstances()
+  /** Increases when a unit has changed that is no instance of a job. */
+  version = 0
   /** Has each unit with any record. */
   readonly #byName = new Map<string, LiveUnit>()
   /** Invariant: after `update`, these are the units with `isListed`. */
@@ -78,7 +86,7 @@ export class LiveUnits {
 
   get(name: string): ListedUnit | undefined {
     const unit = this.#byName.get(name)
-    return unit?.isListed === true ? unit : undefined
+    return unit?.isListed === true || unit?.job !== undefined ? unit : undefined
   }
 
   /** Notes a new or changed record, or with `undefined` a deleted one. */
@@ -132,6 +140,8 @@ export class LiveUnits {
         this.#setRows(unit, rows.get(unit.name) ?? none)
         if (unit.isListed && !wasListed) added.push(unit)
         hasRemoved ||= wasListed && !unit.isListed
+        if (wasListed || unit.isListed || !shared.jobs.has(jobNameOf(unit.name) ?? ''))
+          this.version += 1
       }
       yield undefined
     }
@@ -142,12 +152,18 @@ export class LiveUnits {
   }
 
   #setRows(unit: LiveUnit, rows: readonly UnitRow[]): void {
-    this.groups.count(unit, -1)
+    const before = { job: unit.job, record: unit.record, rows: unit.rows }
+    if (unit.isListed) this.groups.count(unit, -1)
+    unit.job = rows[0]?.job
     unit.record = unit.own.units[0]?.value
     unit.rows = rows.length < 2 ? rows : problemsFirst(rows.toSorted(byMachineName), healthOf)
+    // The image of an instance may be a value of its row.
+    if (unit.job !== undefined) unit.rows = unit.rows.map(({ image: _image, ...row }) => row)
     unit.health = worstOf(countHealths(rows, healthOf))
-    unit.isListed = unit.record !== undefined || rows.length > 0
-    this.groups.count(unit, 1)
+    unit.isListed = unit.job === undefined && (unit.record !== undefined || rows.length > 0)
+    if (unit.isListed) this.groups.count(unit, 1)
+    this.jobInstances.update(before, unit)
+    if (before.record !== undefined && unit.record === undefined) forgetUnitFile(unit.name)
     const hasRecords = unit.isListed || Object.values(unit.own).some(({ length }) => length > 0)
     // A unit that has changed again is needed for the next update, which removes it.
     if (!hasRecords && !this.#changed.has(unit)) this.#byName.delete(unit.name)

@@ -1,8 +1,10 @@
 /** The cluster as one audience may see it. */
 import { runWithoutPause } from '../../../base/parts.ts'
+import type { JobRecord } from '../../../core/records/job-schemas.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { PublicEvent } from '../answers.ts'
+import { hasJobAccess } from '../jobs/access.ts'
 import { hasAccess, type Rights, visibleTo } from '../rights.ts'
 import type { LiveCluster } from './live-cluster.ts'
 import { type ListedUnit, UnitGroups } from './unit-groups.ts'
@@ -16,6 +18,7 @@ export interface Overview {
   /** The audience sees only some units or machines. */
   readonly isLimited: boolean
   unit(name: string): ListedUnit | undefined
+  mayKnowJob(job: JobRecord): boolean
   /** Newest first. */
   events(): readonly PublicEvent[]
 }
@@ -40,6 +43,7 @@ export function overviewOf(live: LiveCluster, rights: Rights): Overview {
     machines: [...visible.machines.values()].filter(({ status }) => status !== 'left'),
     groups: isLimited ? groupsOf(units) : live.units.groups,
     unit: (name) => [live.units.get(name)].find((unit) => unit !== undefined && mayKnow(unit)),
+    mayKnowJob: (job) => job.desired !== 'removed' && hasJobAccess(rights, job.name, job),
     events: () => (events ??= visibleEvents(live.newestEvents)),
   }
 }

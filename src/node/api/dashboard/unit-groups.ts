@@ -11,6 +11,8 @@ export interface ListedUnit {
   readonly name: string
   /** See `serviceOf`. */
   readonly service: string
+  /** The job of which the unit is an instance. */
+  readonly job: string | undefined
   readonly record: UnitRecord | undefined
   /** The problems first, then by the name of the machine. A template has no rows. */
   readonly rows: readonly UnitRow[]

@@ -11,6 +11,8 @@ export const pagePaths = {
   machine: '/machine',
   units: '/units',
   unit: '/unit',
+  jobs: '/jobs',
+  job: '/job',
   events: '/events',
   members: '/members',
   boots: '/boots',
@@ -22,7 +24,7 @@ export type PageName = keyof typeof pagePaths
 
 /** The query of a page's URL. */
 export interface PageQuery {
-  /** The id of a machine, the name of a unit or template, or a key. */
+  /** The id of a machine, the name of a unit, template or job, or a key. */
   readonly name?: string
   /** The text that the listed items contain; for keys, their prefix. */
   readonly filter?: string
@@ -78,6 +80,8 @@ export type Page =
   | MachinePage
   | UnitsPage
   | UnitPage
+  | JobsPage
+  | JobPage
   | EventsPage
   | MembersPage
   | BootsPage
@@ -110,9 +114,11 @@ export interface Paged<Item> {
 
 export interface Graph {
   readonly title: string
-  readonly unit: 'cores' | 'bytes' | 'bytes/s'
-  readonly startMs: number
-  readonly stepMs: number
+  readonly unit: 'cores' | 'bytes' | 'bytes/s' | 'rows' | 'rows/s'
+  /** The times of the values: even steps, or an ascending list. */
+  readonly times: { readonly startMs: number; readonly stepMs: number } | readonly number[]
+  /** The graph has the colour of this health. */
+  readonly health?: 'good' | 'bad'
   readonly lines: readonly { readonly label: string; readonly values: readonly (number | null)[] }[]
 }
 
@@ -130,6 +136,8 @@ export interface MachineSlot extends MachineLink {
   readonly cpu: number | null
   readonly memory: number | null
   readonly units: HealthCounts
+  /** The number of instances of jobs. `units` does not count them. */
+  readonly jobInstances: number
 }
 
 export interface MachineItem extends MachineSlot {
@@ -167,6 +175,8 @@ export interface EventItem {
   readonly message: string
   readonly author: string
   readonly unit: string
+  /** Empty unless the event is about a job. */
+  readonly job: string
   readonly machine: MachineLink | null
 }
 
@@ -191,6 +201,8 @@ export interface ClusterPage {
         readonly alerts: Paged<AlertItem>
         /** By failure domain. The machines without one are in a rack whose name is empty. */
         readonly racks: readonly { readonly name: string; readonly slots: readonly MachineSlot[] }[]
+        /** The jobs that run. */
+        readonly jobs: Paged<JobItem>
         readonly services: Paged<ServiceItem>
         readonly events: readonly EventItem[]
         readonly graphs: readonly Graph[] | undefined
@@ -219,6 +231,8 @@ export interface MachinePage {
       }
     | undefined
   readonly instances: Paged<Instance>
+  /** The jobs that have instances on the machine. */
+  readonly jobs: readonly { readonly name: string; readonly instances: number }[]
   readonly events: readonly EventItem[]
   readonly graphs: readonly Graph[] | undefined
 }
@@ -255,8 +269,9 @@ export interface UnitPage {
   readonly kind: 'unit'
   readonly service: ServiceItem
   readonly isTemplate: boolean
-  /** The template of an instance. */
+  /** The template or the job of an instance. At most one of the two is set. */
   readonly template: string | null
+  readonly job: string | null
   readonly instances: Paged<Instance>
   /** The units that an action changes. Undefined when there are too many for one action. */
   readonly targets:
@@ -274,6 +289,78 @@ export interface UnitPage {
   readonly why: { readonly unit: string; readonly reasons: readonly PlacementReason[] } | undefined
   readonly project: ProjectService | undefined
   readonly events: readonly EventItem[]
+  readonly graphs: readonly Graph[] | undefined
+}
+
+/** The counts are in rows. */
+export interface JobItem {
+  readonly name: string
+  readonly health: Health
+  readonly state:
+    'running' | 'waiting' | 'blocked' | 'stopping' | 'succeeded' | 'failed' | 'stopped'
+  readonly total: number
+  readonly done: number
+  readonly failed: number
+  readonly running: number
+  readonly waiting: number
+  /** Lately while the job runs, and on average after that. Null if it is not known, like `leftMs`. */
+  readonly rowsPerSecond: number | null
+  readonly leftMs: number | null
+  /** The beginning and the end of the current round. */
+  readonly startedMs: number
+  readonly endedMs: number | null
+}
+
+export interface JobsPage {
+  readonly kind: 'jobs'
+  readonly jobs: Paged<JobItem>
+}
+
+export interface FailedRow {
+  readonly row: number
+  /** For example `NAME=ana CITY=Recife`. A long text is cut, like `lastLine`. */
+  readonly values: string
+  readonly message: string
+  /** The last line of the output. */
+  readonly lastLine: string
+  readonly machine: MachineLink | null
+}
+
+export interface Interruption {
+  /** For example `17` or `1–100`. */
+  readonly rows: string
+  readonly machine: MachineLink
+  readonly cause: 'lost' | 'drained' | 'moved'
+  readonly atMs: number
+}
+
+export interface JobPage {
+  readonly kind: 'job'
+  readonly job: JobItem
+  /** Why the job is blocked, has failed or was stopped. It quotes no row and no output. */
+  readonly message: string
+  /** Empty for a job that a user has started. */
+  readonly schedule: string
+  readonly counts: Readonly<Record<'round' | 'retries' | 'interruptions' | 'resultBytes', number>>
+  readonly settings: {
+    readonly attempts: number
+    readonly parallel: number | null
+    readonly batch: number | null
+    readonly ratePerSecond: number | null
+  }
+  readonly progress: readonly Graph[]
+  /** The oldest of the current instances. */
+  readonly instances: Paged<Instance>
+  /** Needs the scope `read`, like the next three fields. */
+  readonly file: string | undefined
+  /** The first ones. */
+  readonly failedRows: readonly FailedRow[] | undefined
+  /** The latest ones, newest first. */
+  readonly interruptions: readonly Interruption[] | undefined
+  /** About a waiting instance, while none runs. */
+  readonly why: UnitPage['why']
+  readonly events: readonly EventItem[]
+  /** The usage of all instances, while the job runs. */
   readonly graphs: readonly Graph[] | undefined
 }
 

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises'
 import t from 'tap'
 import { SeededRandom } from '../../../../src/base/random.ts'
 import { sameJson } from '../../../../src/base/same-json.ts'
@@ -8,6 +9,7 @@ import { LiveCluster } from '../../../../src/node/api/dashboard/live-cluster.ts'
 import { unitRows } from '../../../../src/node/api/rows.ts'
 import { readClusterWithFiles } from '../../../../src/node/cluster-state/cluster-records.ts'
 import { clock, ids, machine, makeNode, type Node, placement, state, unitFile } from '../fixture.ts'
+import { putInstance, putJob } from '../sample-jobs.ts'
 
 /** A write or a deletion of any record on which the rows of units depend. */
 function randomChange(node: Node, random: SeededRandom): Operation {
@@ -69,4 +71,27 @@ t.test('after any changes, the rows are those of a complete read', async (t) => 
     if (found.join() !== expected.join()) differences.push({ step, found, expected })
   }
   t.same(differences, [])
+})
+
+t.test('instances that come and go build no page, and leave nothing behind', async (t) => {
+  const node = await makeNode()
+  const job = putJob(node, 'load', { total: 9 })
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  let changes = 0
+  const live = new LiveCluster(node.context, stop.signal, () => (changes += 1))
+  const until = async (isDone: () => boolean): Promise<void> => {
+    while (!isDone()) await setImmediate()
+  }
+  await until(() => live.progress === 'all')
+  const [before, { jobInstances }] = [changes, live.units]
+  const unit = putInstance(node, job, 1)
+  node.store.put(placement(unit, ids.n1))
+  await until(() => jobInstances.onMachine(ids.n1).get('load') === 1)
+  node.store.put({ kind: 'delete', key: keyspace.units.key(unit) })
+  await until(() => jobInstances.of('load').size === 0)
+  t.same(live.units.sorted, [], 'an instance that still stops is no unit')
+  node.store.put({ kind: 'delete', key: keyspace.placements.key(ids.n1, unit) })
+  await until(() => live.units.get(unit) === undefined)
+  t.same([changes - before, jobInstances.onMachine(ids.n1).size], [0, 0])
 })

@@ -14,6 +14,7 @@ const withToken = (bearer: string): AskOptions => ({ listener: 'tls', bearer })
 const urls = [
   ...Object.values(pagePaths),
   ...['/unit?name=mail.service', '/unit?name=shop-api@.service', '/unit?name=web@1.service'],
+  ...['/job?name=load', '/unit?name=load@3124.service'],
   ...['/machine?name=n5', '/machine?name=n11', '/keys?name=/config/shop/currency'],
 ]
 
@@ -51,6 +52,7 @@ async function shownOf(
 t.test('each scope sees what the API gives to it', async (t) => {
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']
+  secrets.push('Olinda', 'Recife', 'no answer within', 'person:3')
   t.same(await shownOf(node, anyone, secrets), [])
   t.same(await shownOf(node, withToken(await tokenOf(node, 'monitor')), secrets), [
     '/var/lib/docker',
@@ -74,9 +76,35 @@ t.test('a token that is limited to some units sees no others', async (t) => {
     'hunter2',
     'EUR',
     'n13',
+    'name=load',
+    'job instance',
+    'render',
   ]
   t.same(await shownOf(node, client, texts), ['web@1.service'])
   t.equal((await open(node, '/unit?name=mail.service', client)).status, 404)
+})
+
+t.test('a token that is limited to the instances of a job sees that job', async (t) => {
+  const node = await clusterFor(t)
+  const client = withToken(await tokenOf(node, 'read', { units: ['load@*'] }))
+  t.same(await shownOf(node, client, ['Recife', 'thumbnails', 'render']), ['Recife'])
+  const one = withToken(await tokenOf(node, 'read', { units: ['load@3124.service'] }))
+  t.equal((await open(node, '/job?name=load', one)).status, 404)
+})
+
+t.test('the instances of a job are on its page, and do not count as units', async (t) => {
+  const node = await clusterFor(t)
+  const pageAt = async (url: string) => (await open(node, url, anyone)).screen.view.page
+  t.has(await pageAt('/job?name=load'), {
+    job: { state: 'running', done: 3120 },
+    instances: { total: 64, items: [{ name: 'load@3124.service', state: 'running' }] },
+  })
+  t.has(await pageAt('/'), {
+    units: { good: 46, waiting: 0, bad: 1, off: 0 },
+    details: { jobs: { total: 2 } },
+  })
+  t.has(await pageAt('/units?filter=load'), { services: { total: 0 } })
+  t.has(await pageAt('/machine?name=n5'), { jobs: [{ name: 'load', instances: 6 }] })
 })
 
 t.test('port 7381 asks a browser for its password', async (t) => {
@@ -101,9 +129,10 @@ t.test('the setting status hides the details, also from a page that is open', as
   t.match(await nextEvent(), 'db.service')
   await node.ask('PATCH', '/v1/settings', { settings: { status: 'counts' } })
   t.match(await nextEvent(), 'this page is not public')
-  t.same(await shownOf(node, anyone, ['db.service', 'n12', 'rack-1', '1 machine is lost']), [
-    '1 machine is lost',
-  ])
+  t.same(
+    await shownOf(node, anyone, ['db.service', 'n12', 'rack-1', 'render', '1 machine is lost']),
+    ['1 machine is lost'],
+  )
   await node.ask('PATCH', '/v1/settings', { settings: { status: 'off' } })
   t.match(await open(node, '/', anyone), {
     status: 403,

@@ -2,16 +2,23 @@
  * A node whose store has a cluster of any size, with something to show on every page. No leader or agent runs, so
  * the test writes their records, and invents the answers of other machines.
  */
+import { Readable } from 'node:stream'
 import { machineId, type MachineId, memberId } from '../../../../src/base/ids.ts'
+import { emptyHistory } from '../../../../src/core/jobs/progress.ts'
+import { toRanges } from '../../../../src/core/jobs/rows.ts'
 import { withStep } from '../../../../src/core/netboot/boots/boot.ts'
 import { parseMac } from '../../../../src/core/netboot/hardware.ts'
+import type { JobRecord, JobStatusRecord } from '../../../../src/core/records/job-schemas.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import { eventRecord, type UnitStateRecord } from '../../../../src/core/records/schemas.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import type { BootsOfNode } from '../../../../src/node/boot/boots-call.ts'
+import { encodeResults } from '../../../../src/node/jobs/packs.ts'
 import { loadRenderer } from '../../../../src/platform/dashboard.ts'
 import { fixedLogs, linesOf } from '../../../support/fixed-logs.ts'
-import { clock, ids, machine, makeNode, type Node, placement, state } from '../fixture.ts'
+import { memoryBlobs } from '../../jobs/memory-blobs.ts'
+import { clock, ids, machine, makeNode, type Node, placement, state, unitFile } from '../fixture.ts'
+import { putInstance, putJob } from '../sample-jobs.ts'
 
 const gibibyte = 2 ** 30
 const minuteMs = 60_000
@@ -89,7 +96,7 @@ export function runOn(
   node.store.put(state(node, unit, idOf(number), { sinceMs, ...changes }))
 }
 
-/** Twelve machines in three racks, with templates, a project, a failing unit, a volume, keys and a new machine. */
+/** Twelve machines in three racks, with templates, a project, jobs, a failing unit, a volume, keys and a new machine. */
 export async function sampleCluster(
   stopSignal: AbortSignal,
   context: Partial<ApiContext> = {},
@@ -138,8 +145,102 @@ export async function sampleCluster(
   for (const at of [1, 2]) runOn(node, `shop-api@${at}.service`, 5 + at, { image: 'shop:2' })
   await node.ask('PUT', '/v1/kv?key=/config/shop/currency', { value: 'EUR' })
   await node.ask('PUT', '/v1/kv?key=/locks/report', { value: 'n4' })
+  await addJobs(node)
   addProblems(node, failure)
   return node
+}
+
+/** `load` runs, and has lost a machine on the way. */
+async function addJobs(node: Node): Promise<void> {
+  const nowMs = clock.wallMs()
+  const file = unitFile('-m 512m person:3 --name ${NAME} --city ${CITY}')
+  const counts = { total: 5000, done: 3120, failed: 3, running: 60, waiting: 4, retries: 7 }
+  const status = { ...counts, interruptions: 2, resultBytes: 41e6, startedMs: nowMs - 6 * minuteMs }
+  const load = putJob(node, 'load', status, { file, parallel: 64, attempts: 2 })
+  putHistory(node, load, status, nowMs)
+  for (let row = 3124; row < 3188; row += 1) {
+    const unit = putInstance(node, load, row, { NAME: 'ana', CITY: 'Olinda' })
+    const failure =
+      row === 3126 && ({ active: 'failed', sub: 'failed', message: 'exit code 1' } as const)
+    if (row < 3184)
+      runOn(node, unit, 1 + (row % 10), {
+        image: 'person:Olinda',
+        sinceMs: nowMs - 100 * (3200 - row),
+        ...failure,
+      })
+  }
+  await putFailures(node, load, [412, 1730, 1733])
+  for (const row of [1801, 1802]) {
+    const place = { machine: idOf(12), machineName: 'n12', cause: 'lost' } as const
+    const record = {
+      ...place,
+      unit: `load@${row}.service`,
+      rows: toRanges([row]),
+      atMs: nowMs - 3 * minuteMs,
+    }
+    node.store.put(keyspace.jobInterruptions.put({ v: 1, ...record }, 'load', String(row)))
+  }
+  const message =
+    'its results cannot be stored: the results of all jobs fill their quota of 2048 MiB'
+  const ended = (agoMs: number) => ({ startedMs: nowMs - agoMs - 200_000, endedMs: nowMs - agoMs })
+  for (const [name, other] of Object.entries({
+    render: { total: 240, done: 96, running: 12, startedMs: nowMs - 5e6, isBlocked: true, message },
+    import: {
+      total: 12,
+      done: 11,
+      failed: 1,
+      state: 'failed',
+      message: '1 row has failed',
+      ...ended(9e5),
+    },
+    thumbnails: { total: 80_000, done: 80_000, state: 'succeeded', ...ended(3e7) },
+  } as const)) {
+    putHistory(node, putJob(node, name, other), other, 'endedMs' in other ? other.endedMs : nowMs)
+  }
+  const event = { kind: 'job.started', severity: 'info', unit: 'load@.service' } as const
+  const started = eventRecord(status.startedMs, {
+    ...event,
+    message: 'the job load was started with 5000 rows',
+  })
+  node.store.put(keyspace.events.put(started, keyspace.eventKey(status.startedMs, event.kind)))
+}
+
+/** Ends with the counts of `status` at `endMs`, and has a dip in the middle. */
+function putHistory(
+  { store }: Node,
+  { name, createdMs }: JobRecord,
+  { done = 0, failed = 0, running = 0 }: Partial<JobStatusRecord>,
+  endMs: number,
+): void {
+  const loads = Array.from(
+    { length: 90 },
+    (_, at) => Math.min(1, at / 5) * (at > 44 && at < 52 ? 0.7 : 1 - noise(at) / 20),
+  )
+  const sumUpTo = (end: number): number => loads.slice(0, end + 1).reduce((sum, load) => sum + load)
+  const samples = loads.map((load, at) => ({
+    atMs: Math.round(createdMs + ((endMs - createdMs) * at) / 89),
+    running: Math.round(running * load),
+    done: Math.round((done * sumUpTo(at)) / sumUpTo(89)),
+    failed: Math.min(failed, at < 12 ? 0 : at < 47 ? 1 : 3),
+  }))
+  store.put(keyspace.jobHistories.put({ ...emptyHistory(1), samples }, name))
+}
+
+async function putFailures(
+  { store, context }: Node,
+  { name }: JobRecord,
+  rows: readonly number[],
+): Promise<void> {
+  const results = rows.map((row, at) => ({
+    ...({ row, status: 'failed', exitCode: 1, message: 'exit code 1', attempt: 2 } as const),
+    values: { NAME: ['rui', 'bia', 'caio'][at] ?? '', CITY: 'Recife' },
+    ...{ machine: idOf(3 + at), machineName: `n${3 + at}`, startedMs: 1, finishedMs: 2, files: [] },
+    output: 'signed in\nno answer within 30 s\n',
+  }))
+  const bytes = encodeResults(results)
+  const digest = await context.blobs!.receive(Readable.from([bytes]))
+  const pack = { digest, bytes: bytes.length, round: 1, done: [], failed: toRanges(rows) }
+  store.put(keyspace.jobPacks.put({ v: 1, ...pack }, name, digest))
 }
 
 function addProblems({ store }: Node, failure: string): void {
@@ -228,6 +329,7 @@ function inventedAnswers(machines: number): Partial<ApiContext> {
   const mac = parseMac('52:54:00:00:00:0e')!
   const boot = withStep(undefined, mac, { kind: 'discover', client: 'pxe' }, clock.wallMs())
   return {
+    blobs: { ...memoryBlobs(), exists: async () => true },
     metricsHistory: {
       read: async () => ({
         ...{ startMs: clock.wallMs() - 15 * minuteMs, stepMs: 10_000 },

@@ -7,11 +7,13 @@ import { countHealths, machineHealthOf } from '../health.ts'
 import { byName } from '../names.ts'
 import type { AlertItem, ClusterPage, Paged } from '../views.ts'
 import { graphsOf } from './graphs.ts'
+import { jobItem, runningJobs } from './jobs.ts'
 import { slotsOf } from './machines.ts'
 import { detailFor, latestEvents, pageOf, type PageSource } from './source.ts'
 import { serviceItem, servicesOf } from './units.ts'
 
 const servicesMax = 8
+const jobsMax = 5
 const alertsMax = 5
 
 export function clusterPage(source: PageSource): ClusterPage {
@@ -56,6 +58,7 @@ function detailsOf(source: PageSource): NonNullable<ClusterPage['details']> {
   return {
     alerts: alertsOf(source),
     racks: racks.toSorted(byName),
+    jobs: pageOf(runningJobs(source), 1, (job) => jobItem(source, job), jobsMax),
     services: pageOf(servicesOf(overview), 1, serviceItem, servicesMax),
     events: latestEvents(source, () => true),
     graphs: graphsOf(source, '/v1'),

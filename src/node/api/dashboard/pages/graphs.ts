@@ -51,7 +51,7 @@ function buildGraphs(history: History): Graph[] {
 
 const allGraphs = ({ startMs, stepMs, series }: History): Graph[] =>
   graphs.map(([title, unit, lines]) => ({
-    ...{ title, unit, startMs, stepMs },
+    ...{ title, unit, times: { startMs, stepMs } },
     lines: Object.entries(lines).map(([label, name]) => ({
       label,
       values: (series[name] ?? []).map((value) => value && Number(value.toPrecision(3))),

@@ -68,7 +68,7 @@ export function volumesPage(source: PageSource): Page {
   const { value: answer } = askOrThrow<VolumesAnswer>(source, {
     url: '/v1/volumes',
     freshMs: 30_000,
-    dependsOn: `${live.volumes.revision} ${live.unitsRevision} ${live.machinesRevision}`,
+    dependsOn: `${live.volumes.revision} ${live.units.version} ${live.machinesRevision}`,
   })
   if (answer === undefined) return loadingNotice
   const healthOf = ({ status }: { status: string }): Health =>

@@ -5,8 +5,10 @@ import type { MachineLoads } from '../../../metrics/messages.ts'
 import type { QuorumAnswer, QuorumRow } from '../../answers.ts'
 import { memberRows } from '../../rows.ts'
 import { healthOf, machineHealthOf, problemsFirst } from '../health.ts'
+import { byName } from '../names.ts'
 import type { MachineItem, MachinePage, MachineSlot, MachinesPage, MembersPage } from '../views.ts'
 import { graphsOf, metricsFreshMs } from './graphs.ts'
+import { jobsOnMachine } from './jobs.ts'
 import { instancesOf, latestEvents, matches, pageOf, type PageSource } from './source.ts'
 
 type Loads = ReadonlyMap<string, MachineLoads['machines'][number]>
@@ -56,6 +58,7 @@ export function slotsOf(source: PageSource): (machine: MachineRecord) => Machine
       cpu: percentOf(load?.cpuCores, cpus),
       memory: percentOf(load?.memoryBytes, memoryBytes),
       units: source.overview.groups.onMachine(id),
+      jobInstances: jobsOnMachine(source, id).reduce((sum, { instances }) => sum + instances, 0),
     }
   }
 }
@@ -108,6 +111,7 @@ export function machinePage(source: PageSource): MachinePage {
       ? undefined
       : { version, cpus, memoryBytes, hasDisk: durable, sinceMs: statusSinceMs },
     instances: instancesOf(source, problemsFirst(rows, healthOf)),
+    jobs: jobsOnMachine(source, id).toSorted(byName),
     events: latestEvents(source, (event) => event.machine === id),
     graphs: graphsOf(source, '/v1/machines/:machine', { machine: id }),
   }

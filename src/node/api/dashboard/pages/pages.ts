@@ -3,6 +3,7 @@ import { isWaiting } from '../../../../core/trust/admission.ts'
 import { machineHealthOf } from '../health.ts'
 import type { Frame, Page, PageName } from '../views.ts'
 import { clusterPage } from './cluster.ts'
+import { jobPage, jobsPage, runningJobs } from './jobs.ts'
 import { bootsPage, eventsPage, keysPage, settingsPage, volumesPage } from './lists.ts'
 import { machinePage, machinesPage, membersPage } from './machines.ts'
 import { mayRead, type PageSource } from './source.ts'
@@ -14,6 +15,8 @@ const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
   machine: machinePage,
   units: unitsPage,
   unit: unitPage,
+  jobs: jobsPage,
+  job: jobPage,
   events: eventsPage,
   members: membersPage,
   boots: bootsPage,
@@ -30,6 +33,7 @@ export function problemCounts(source: PageSource): Frame['problems'] {
   return {
     machines: overview.machines.filter((machine) => machineHealthOf(machine) === 'bad').length,
     units: overview.groups.total.bad,
+    jobs: runningJobs(source).filter(({ status }) => status.isBlocked).length,
     boots: admissions.filter(isWaiting).length,
   }
 }

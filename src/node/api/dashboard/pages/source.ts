@@ -20,6 +20,8 @@ export interface PageSource {
   /** Has all records, whatever the viewer may see. */
   readonly live: LiveCluster
   readonly member: MemberView
+  /** On the wall clock, in whole seconds, so that the time alone changes a view only once a second. */
+  readonly nowMs: number
   /** Asks the API with the viewer's rights; see `ApiCache`. */
   ask<T>(question: Question): Answer<T>
 }
@@ -94,7 +96,11 @@ export function matches(
   return wanted === undefined || texts().some((text) => text.toLowerCase().includes(wanted))
 }
 
-export function instancesOf(source: PageSource, rows: readonly UnitRow[]): Paged<Instance> {
+export function instancesOf(
+  source: PageSource,
+  rows: readonly UnitRow[],
+  page = source.query.page,
+): Paged<Instance> {
   const convert = (row: UnitRow): Instance => ({
     name: row.name,
     machine: row.machine === null ? null : machineLink(source, row.machine),
@@ -106,7 +112,7 @@ export function instancesOf(source: PageSource, rows: readonly UnitRow[]): Paged
     sinceMs: mayRead(source) ? (row.sinceMs ?? null) : null,
     message: mayRead(source) && row.sub !== 'unplaced' ? row.message : '',
   })
-  return pageOf(rows, source.query.page, convert, instancesPerPage)
+  return pageOf(rows, page, convert, instancesPerPage)
 }
 
 export const machineLink = ({ overview }: PageSource, id: string): MachineLink => ({
@@ -119,10 +125,11 @@ export const readableEvent = (source: PageSource, event: PublicEvent): PublicEve
   mayRead(source) ? event : publicEventRow(event)
 
 export function eventItem(source: PageSource, event: PublicEvent): EventItem {
-  const { atMs, severity, message, unit, machine, author } = readableEvent(source, event)
+  const { atMs, kind, severity, message, unit, machine, author } = readableEvent(source, event)
   const isKnown = source.overview.records.machines.has(machine)
   return {
     ...{ atMs, severity, message, unit },
+    job: kind.startsWith('job.') ? (unit.split('@')[0] ?? '') : '',
     author: author === null ? '' : authorText(author),
     machine: isKnown ? machineLink(source, machine) : null,
   }

@@ -70,7 +70,7 @@ function findService(overview: Overview, name: string): Service {
   const unit = overview.unit(name)
   if (unit !== undefined) return { name, units: [unit], counts: countHealths(unit.rows, healthOf) }
   throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
-    hint: 'it may have been destroyed',
+    hint: 'it may have been destroyed. The instance of a job is removed when its result is stored',
   })
 }
 
@@ -82,13 +82,15 @@ export function unitPage(source: PageSource): UnitPage {
   for (const unit of problemsFirst(service.units, ({ health }) => health)) rows.push(...unit.rows)
   const [first] = rows
   const record = overview.unit(name)?.record ?? overview.unit(first?.name ?? '')?.record
+  const job = overview.unit(name)?.job ?? null
   return {
     kind: 'unit',
     service: serviceItem(service),
     isTemplate: isTemplate(name),
-    template: serviceOf(name) === name ? null : serviceOf(name),
+    template: serviceOf(name) === name || job !== null ? null : serviceOf(name),
+    job,
     instances: instancesOf(source, rows),
-    targets: mayRead(source) ? targetsOf(service) : undefined,
+    targets: mayRead(source) && job === null ? targetsOf(service) : undefined,
     file:
       record && mayRead(source)
         ? { name: record.name, description: unitFileOf(record).description, text: record.file }
@@ -96,7 +98,7 @@ export function unitPage(source: PageSource): UnitPage {
     why: first && whyOf(source, first),
     project: projectOf(source, name),
     events: latestEvents(source, ({ unit }) => unit === name || serviceOf(unit) === name),
-    graphs: graphsOf(source, '/v1/units/:name', { name }),
+    graphs: job !== null ? undefined : graphsOf(source, '/v1/units/:name', { name }),
   }
 }
 
@@ -111,7 +113,7 @@ function targetsOf({ units }: Service): UnitPage['targets'] {
   })
 }
 
-function whyOf(source: PageSource, { name, machine, sub }: UnitRow): UnitPage['why'] {
+export function whyOf(source: PageSource, { name, machine, sub }: UnitRow): UnitPage['why'] {
   const { value } = source.ask<WhyAnswer>({
     url: '/v1/units/:name/why',
     params: { name },

@@ -1,0 +1,50 @@
+/** The graphs of a job's progress, from the samples in its history record. */
+import { speedOf } from '../../../../core/jobs/progress.ts'
+import type { JobHistoryRecord, JobStatusRecord } from '../../../../core/records/job-schemas.ts'
+import type { Graph } from '../views.ts'
+
+type Sample = JobHistoryRecord['samples'][number]
+
+export const roughRate = (rate: number | null): number | null => rate && Number(rate.toPrecision(3))
+
+/** The last point of a running job is its status, because the samples of a long job are minutes apart. */
+export function progressGraphs(
+  status: JobStatusRecord,
+  history: JobHistoryRecord | undefined,
+  nowMs: number,
+): Graph[] {
+  if (history?.round !== status.round) return []
+  const { endedMs, running, done, failed, ...others } = status
+  // The clock of this node may be behind that of the leader.
+  const latest = { atMs: Math.max(nowMs, history.samples.at(-1)?.atMs ?? 0), running, done, failed }
+  const samples = ascending([...history.samples, ...(endedMs === undefined ? [latest] : [])])
+  // Each point has the rate that the job has shown at that time.
+  const rates = samples.map(({ atMs, ...counts }, at) => {
+    const earlier = { ...history, samples: samples.slice(0, at) }
+    return (
+      roughRate(speedOf({ ...others, ...counts, state: 'running' }, earlier, atMs).rowsPerSecond) ??
+      0
+    )
+  })
+  const times = samples.map(({ atMs }) => atMs)
+  const rows = (title: string, field: keyof Sample): Graph => ({
+    ...{ title, times, unit: 'rows' },
+    lines: [{ label: field, values: samples.map((sample) => sample[field]) }],
+  })
+  return [
+    { title: 'Rate', times, unit: 'rows/s', lines: [{ label: 'finished', values: rates }] },
+    rows('Running', 'running'),
+    { ...rows('Done', 'done'), health: 'good' },
+    { ...rows('Failed', 'failed'), health: 'bad' },
+  ]
+}
+
+/** A clock may have been set back. The later samples then replace those of the same times. */
+function ascending(samples: readonly Sample[]): Sample[] {
+  const kept: Sample[] = []
+  for (const sample of samples) {
+    while ((kept.at(-1)?.atMs ?? -Infinity) >= sample.atMs) kept.pop()
+    kept.push(sample)
+  }
+  return kept
+}
