@@ -89,6 +89,8 @@ export class Round {
   readonly #foreignUnits = new Set<string>()
   /** The instances that are new, or whose placements have changed, since the last step. */
   readonly #changed = new Set<string>()
+  /** The instances whose replacement has ended before their first placement was removed, with that placement's machine. */
+  readonly #overtaken = new Map<Instance, string>()
   readonly #finished: FinishedRows
   readonly #table: TableReader
   readonly #writer: PackWriter
@@ -195,6 +197,8 @@ export class Round {
     if (instance === undefined || !this.needsReport(report)) return
     const placements = [instance.placement, ...this.#options.placements.of(instance)]
     if (!placements.some((each) => each?.machine === machine)) return
+    const first = instance.placement?.machine ?? machine
+    if (first !== machine) this.#overtaken.set(instance, first)
     const origin = { machine, machineName: this.#nameOf(machine) }
     this.#instances.setPhase(instance, 'ended', this.#context.clock.monotonicMs())
     this.#writer.add(instance, outcomeOf(instance, report, origin, this.#job.spec.attempts))
@@ -318,6 +322,11 @@ export class Round {
   /** The scheduler moves an instance like any other unit. This records the interruptions that its moves cause. */
   #followPlacements(transaction: Transaction): void {
     const nowMs = this.#context.clock.monotonicMs()
+    for (const [instance, machine] of this.#overtaken) {
+      if (transaction.isFull) return
+      this.#overtaken.delete(instance)
+      this.#recordInterruption(instance, machine, transaction)
+    }
     for (const unit of this.#changed) {
       if (transaction.isFull) return
       this.#changed.delete(unit)
