@@ -59,7 +59,7 @@ const pages = {
   service: ['/unit?name=web@.service', 'GET /cart 200 <b>12 ms</b>'],
   project: ['/unit?name=shop-api@.service', '2 (current)'],
   unit: ['/unit?name=mail.service', 'Placed on n5'],
-  jobs: ['/jobs', 'thumbnails'],
+  jobs: ['/jobs', 'Next run'],
   job: ['/job?name=load', 'NAME=rui'],
   events: ['/events', 'no heartbeat'],
   members: ['/members', 'up to date'],

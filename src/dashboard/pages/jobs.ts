@@ -1,8 +1,10 @@
 /** The pages about jobs: the list, and one job. */
 import { type ComponentChild, h } from 'preact'
+import { useContext } from 'preact/hooks'
 import type { FailedRow, Frame, Interruption } from '../../node/api/dashboard/views.ts'
-import type { JobItem, JobPage, JobsPage } from '../../node/api/dashboard/views.ts'
+import type { JobItem, JobPage, JobsPage, ScheduleItem } from '../../node/api/dashboard/views.ts'
 import { removeJob, rerunJob, stopJob } from '../actions.ts'
+import { Now } from '../context.ts'
 import { countText, longDurationText, numberText, rateText, sentence, sizeText } from '../format.ts'
 import { figures, graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
@@ -13,7 +15,7 @@ import { reasonList } from './units.ts'
 
 const { b, code, div, h2, i, li, p, pre, section, span, ul } = tags
 
-export const jobsPage = ({ jobs }: JobsPage): Markup =>
+export const jobsPage = ({ jobs, schedules }: JobsPage): Markup =>
   join(
     heading(
       'Jobs',
@@ -27,7 +29,49 @@ export const jobsPage = ({ jobs }: JobsPage): Markup =>
         : jobTable(jobs.items),
       pager(jobs),
     ),
+    schedules !== undefined &&
+      schedules.total > 0 &&
+      card(
+        'Schedules',
+        partText('first', schedules.items.length, schedules.total),
+        scheduleTable(schedules.items),
+      ),
   )
+
+/** For example `the first 8 of 120`. Empty for a list that is complete. */
+const partText = (word: string, listed: number, all: number): string =>
+  listed > 0 && listed < all ? `the ${word} ${listed} of ${numberText(all)}` : ''
+
+function TimeUntil({ atMs }: { readonly atMs: number }): Markup {
+  return span(`in ${longDurationText(atMs - useContext(Now))}`)
+}
+
+const scheduleTable = (schedules: readonly ScheduleItem[]): Markup =>
+  listTable(schedules, ({ name }) => name, [
+    { title: 'Schedule', cell: ({ name }) => name },
+    {
+      title: 'Times',
+      style: 'optional',
+      cell: ({ cron, timeZone }) => join(code(cron), ` ${timeZone}`),
+    },
+    {
+      title: 'Last run',
+      cell: ({ lastRun }) =>
+        lastRun === null
+          ? '–'
+          : join(status(lastRun.health, lastRun.state), ' · ', age(lastRun.atMs, ' ago')),
+    },
+    {
+      title: 'Last job',
+      style: 'optional',
+      cell: ({ lastRun }) => (lastRun?.job ? jobLink(lastRun.job) : '–'),
+    },
+    {
+      title: 'Next run',
+      style: 'end',
+      cell: ({ nextMs }) => (nextMs === null ? 'paused' : h(TimeUntil, { atMs: nextMs })),
+    },
+  ])
 
 /** Rounds down, so that only a job without unfinished rows has 100. */
 const percentOf = ({ total, done, failed }: JobItem): number =>
@@ -176,20 +220,18 @@ function listsOf({
   interruptions,
   why,
 }: JobPage): Markup | false {
-  const part = (word: string, listed: number, all: number): string =>
-    listed > 0 && listed < all ? `the ${word} ${listed} of ${numberText(all)}` : ''
   const columns = [
     [
       failedRows &&
         card(
           'Failed rows',
-          part('first', failedRows.length, job.failed),
+          partText('first', failedRows.length, job.failed),
           failedTable(failedRows, job),
         ),
       interruptions &&
         card(
           'Interruptions',
-          part('last', interruptions.length, counts.interruptions),
+          partText('last', interruptions.length, counts.interruptions),
           interruptionTable(interruptions),
         ),
     ],
@@ -197,7 +239,7 @@ function listsOf({
       instances.total > 0 &&
         card(
           'Instances',
-          part('oldest', instances.items.length, instances.total),
+          partText('oldest', instances.items.length, instances.total),
           instanceTable(instances, null, { hasRestarts: false }),
         ),
       why && card('Placement', join('of ', unitLink(why.unit)), reasonList(why.reasons)),

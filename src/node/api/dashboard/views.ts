@@ -311,9 +311,26 @@ export interface JobItem {
   readonly endedMs: number | null
 }
 
+export interface ScheduleItem {
+  readonly name: string
+  readonly cron: string
+  readonly timeZone: string
+  /** Null while the schedule is paused. */
+  readonly nextMs: number | null
+  /** `state` is that of the run's job, or says that the run has started none. */
+  readonly lastRun: {
+    readonly atMs: number
+    readonly health: Health
+    readonly state: string
+    readonly job: string | null
+  } | null
+}
+
 export interface JobsPage {
   readonly kind: 'jobs'
   readonly jobs: Paged<JobItem>
+  /** The first ones. Needs the scope `monitor`. */
+  readonly schedules: Paged<ScheduleItem> | undefined
 }
 
 export interface FailedRow {

@@ -52,10 +52,11 @@ async function shownOf(
 t.test('each scope sees what the API gives to it', async (t) => {
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']
-  secrets.push('Olinda', 'Recife', 'no answer within', 'person:3')
+  secrets.push('Olinda', 'Recife', 'no answer within', 'person:3', 'Next run')
   t.same(await shownOf(node, anyone, secrets), [])
   t.same(await shownOf(node, withToken(await tokenOf(node, 'monitor')), secrets), [
     '/var/lib/docker',
+    'Next run',
   ])
   t.same(await shownOf(node, withToken(await tokenOf(node, 'read')), secrets), secrets)
   const { screen } = await open(node, '/events?filter=hunter2', anyone)
@@ -79,6 +80,7 @@ t.test('a token that is limited to some units sees no others', async (t) => {
     'name=load',
     'job instance',
     'render',
+    'nightly',
   ]
   t.same(await shownOf(node, client, texts), ['web@1.service'])
   t.equal((await open(node, '/unit?name=mail.service', client)).status, 404)

@@ -197,6 +197,7 @@ async function addJobs(node: Node): Promise<void> {
   } as const)) {
     putHistory(node, putJob(node, name, other), other, 'endedMs' in other ? other.endedMs : nowMs)
   }
+  await node.ask('PUT', '/v1/schedules/nightly', { cron: '0 3 * * *', job: { file: unitFile() } })
   const event = { kind: 'job.started', severity: 'info', unit: 'load@.service' } as const
   const started = eventRecord(status.startedMs, {
     ...event,

@@ -5,15 +5,9 @@ import { cutText } from '../../../../base/text.ts'
 import { speedOf } from '../../../../core/jobs/progress.ts'
 import type { JobAndStatus } from '../../../jobs/decisions.ts'
 import type { JobInterruption, JobResult, JobResultLine } from '../../jobs/answers.ts'
-import type {
-  FailedRow,
-  Health,
-  Interruption,
-  JobItem,
-  JobPage,
-  JobsPage,
-  MachinePage,
-} from '../views.ts'
+import type { ScheduleRow } from '../../jobs/schedule-answers.ts'
+import type { FailedRow, Health, Interruption, JobItem, JobPage, JobsPage } from '../views.ts'
+import type { MachinePage, ScheduleItem } from '../views.ts'
 import { graphsOf } from './graphs.ts'
 import { progressGraphs, roughRate } from './job-graphs.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
@@ -32,6 +26,13 @@ const healthOfState: Readonly<Record<JobItem['state'], Health>> = {
   failed: 'bad',
   stopped: 'off',
 }
+
+const healthOfOutcome = {
+  started: 'off',
+  skipped: 'off',
+  missed: 'waiting',
+  failed: 'bad',
+} as const
 
 function stateOf({ job, status }: JobAndStatus): JobItem['state'] {
   if (status.state !== 'running') return status.state
@@ -76,7 +77,38 @@ export function jobsPage(source: PageSource): JobsPage {
   const listed = jobsOf(source, false).filter((found) =>
     matches(query, healthOfState[stateOf(found)], () => [found.job.name, stateOf(found)]),
   )
-  return { kind: 'jobs', jobs: pageOf(listed, query.page, (found) => jobItem(source, found)) }
+  const jobs = pageOf(listed, query.page, (found) => jobItem(source, found))
+  return {
+    kind: 'jobs',
+    jobs,
+    schedules: source.scope === 'public' ? undefined : schedulesOf(source),
+  }
+}
+
+function schedulesOf(source: PageSource): JobsPage['schedules'] {
+  const { value } = source.ask<{ readonly schedules: readonly ScheduleRow[] }>({
+    url: '/v1/schedules',
+    freshMs: 2000,
+  })
+  const listed = value?.schedules
+    .map(scheduleItem)
+    .filter(({ name, lastRun }) => matches(source.query, lastRun?.health ?? 'off', () => [name]))
+  return listed && pageOf(listed, 1, (item) => item)
+}
+
+function scheduleItem({
+  name,
+  cron,
+  timeZone,
+  nextMs,
+  lastRun,
+  lastJob,
+}: ScheduleRow): ScheduleItem {
+  if (lastRun === null) return { name, cron, timeZone, nextMs, lastRun }
+  const job = lastRun.outcome === 'started' ? lastJob : null
+  const health = job === null ? healthOfOutcome[lastRun.outcome] : healthOfState[job.state]
+  const run = { atMs: lastRun.scheduledMs, health, state: job?.state ?? lastRun.outcome }
+  return { name, cron, timeZone, nextMs, lastRun: { ...run, job: job?.name ?? null } }
 }
 
 export function jobPage(source: PageSource): JobPage {
