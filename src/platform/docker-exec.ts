@@ -75,15 +75,19 @@ export async function dockerAttach(
     })
   const stream = await connection.call(dial).finally(() => clearTimeout(timer))
   onAbort(signal, stream, () => stream.destroy())
+  const waitUntil = async (condition: 'next-exit' | 'not-running'): Promise<number> => {
+    const { StatusCode } = await connection.call<{ StatusCode: number }>((docker) =>
+      docker.getContainer(id).wait({ condition, abortSignal: signal }),
+    )
+    return StatusCode
+  }
+  // The container of a job may be removed before a slow client has read its output.
+  const nextExit = waitUntil('next-exit')
+  nextExit.catch(() => undefined)
   return processOn(stream, hasTerminal, {
     resize: (size) => connection.read((docker) => docker.getContainer(id).resize(size)),
-    // A process may close its output before it ends.
-    exitCode: async () => {
-      const { StatusCode } = await connection.call<{ StatusCode: number }>((docker) =>
-        docker.getContainer(id).wait({ abortSignal: signal }),
-      )
-      return StatusCode
-    },
+    // A process may close its output before it ends. A short one may have ended before the engine got the first request.
+    exitCode: () => waitUntil('not-running').catch(() => nextExit),
   })
 }
 

@@ -8,6 +8,7 @@ import type { PinnedTarget } from '../ports/pinned-https.ts'
 
 /** The limit for connecting only. The response may take longer. */
 const connectTimeoutMs = 10_000
+const keepAliveMs = 15_000
 
 /**
  * Opens a connection for each request, because a command makes only a few requests and then ends. TLS and
@@ -18,6 +19,8 @@ export function openHttpClient(given: NodeTarget): HttpClient {
     request: async (request) => {
       const target = await withCertificates(given)
       const socket = await connectTo(target, request.signal)
+      // A machine that has lost power closes no connection, and a command such as `run` may wait long for its next bytes.
+      if (target.kind !== 'socket') socket.setKeepAlive(true, keepAliveMs)
       return sendRequest(socket, target, request)
     },
   }

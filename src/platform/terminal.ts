@@ -27,7 +27,7 @@ export function systemTerminal(): Terminal {
 async function* readInput(signal: AbortSignal): AsyncGenerator<Uint8Array> {
   const { stdin } = process
   let wake = (): void => undefined
-  let hasEnded = false
+  let hasEnded = stdin.readableEnded
   const notify = (): void => wake()
   const end = (): void => {
     hasEnded = true

@@ -193,8 +193,30 @@ const fleet: readonly Story[] = [
   },
 ]
 
+const jobs: readonly Story[] = [
+  {
+    page: 'docs/jobs.md',
+    steps: {
+      'jangada run busybox': { prints: /^hello\n$/ },
+      'echo one two': { prints: /^2\n$/ },
+      'jangada job status': { prints: /row 2 \(NAME=Lee, Bo AGE=17\) failed on n\d: exit code 1/ },
+      'jangada job results greet': { prints: /^2,"Lee, Bo",17,failed,1,n\d,.*"Hello, Lee, Bo"/m },
+      'jangada job results greet >': { after: 'grep -q Cy results.csv' },
+      'jangada job results greet --format': { prints: /"text":"Hello, Cy\\n"/ },
+      cat: { prints: /Hello, Ann/ },
+      'jangada job results maths': { prints: /^3,3,done,.*,9,$/m },
+    },
+  },
+  {
+    page: 'README.md',
+    selects: inSections('Jobs'),
+    prepare: 'cp ../jobs/greet.service .; grep -v Lee ../jobs/people.csv >people.csv',
+  },
+]
+
 export const longStories = {
   fleet,
+  jobs,
   ...situationStories,
   start,
   demo,

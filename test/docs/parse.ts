@@ -1,8 +1,7 @@
 /** Checks a command with the real parser of `jangada`, and stops before its handler. */
 import { spawnSync } from 'node:child_process'
 import { isJangadaError } from '../../src/base/errors.ts'
-import { normalizeComposeArguments } from '../../src/tools/cli/compose/compose.ts'
-import { createParser } from '../../src/tools/cli/main.ts'
+import { createParser, normalizeArguments } from '../../src/tools/cli/main.ts'
 
 /** Values for the placeholders whose form the parser checks. */
 const examples: Readonly<Record<string, string>> = {
@@ -29,7 +28,7 @@ async function refusalOf(args: readonly string[]): Promise<string | undefined> {
     throw accepted
   })
   try {
-    await parser.parseAsync([...normalizeComposeArguments(args)], {}, () => undefined)
+    await parser.parseAsync(normalizeArguments(args), {}, () => undefined)
     return undefined
   } catch (error) {
     if (error === accepted) return undefined

@@ -91,6 +91,13 @@ async function postgresql(t: Test): Promise<void> {
   await tellAll(t, longStories.postgresql, rack)
 }
 
+async function jobs(t: Test): Promise<void> {
+  const rack = await startRack(t, { hosts: 2, cluster: {} })
+  const tag = ['docker', 'tag', 'busybox:jangada', 'busybox']
+  for (const { name } of rack.spec.hosts) await rack.sh(name, tag)
+  await tellAll(t, longStories.jobs, rack)
+}
+
 async function inline(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 4, cluster: {} })
   const story = inlineStory(await completeInlineCommands())
@@ -106,6 +113,7 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
     tellAll(t, longStories.images, await startRack(t, { hosts: 1, cluster: {} })),
   postgresql,
   fleet,
+  jobs,
   inline,
   lifecycle,
   rack: (t) => onDefaultRack(t, longStories.ownRack),

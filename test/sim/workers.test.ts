@@ -3,16 +3,18 @@
  * but the worker's own records.
  */
 import t from 'tap'
-import { utf8 } from '../../src/base/bytes.ts'
+import { fromUtf8, utf8 } from '../../src/base/bytes.ts'
 import { revision } from '../../src/base/ids.ts'
 import * as keyspace from '../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../src/core/records/schemas.ts'
 import { encodeCommand } from '../../src/core/store/command-codec.ts'
 import type { Operation } from '../../src/core/store/types.ts'
+import type { RouteAnswer } from '../../src/node/api/call-route.ts'
 import { callApi } from '../support/call-api.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
+import { jobFile, waitForJob } from './job-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
 import {
   machinesRunning,
@@ -88,6 +90,25 @@ t.test('units run on workers, and a request to a worker needs a token', async (t
   const ask = callApi(api, { method: 'GET', url: '/v1/units' })
   const asRoot = await cluster.time.runUntilSettled(ask, timeoutMs)
   t.match(asRoot, { status: 401, value: { error: { code: 'JGD_UNAUTHENTICATED' } } })
+})
+
+t.test('a worker forwards the table of a job, and its results', async (t) => {
+  const cluster = await startWithWorkers(1)
+  const ask = (method: string, path: string, body?: unknown) =>
+    requestFrom(cluster, workersOf(cluster)[0]!, method, path, body)
+  async function* upload(): AsyncGenerator<Uint8Array> {
+    yield* ['["NAME"]\n["A', 'nn"]\n["Bo"]\n'].map(utf8)
+  }
+  const { value: table } = await ask('POST', '/v1/job-tables', upload())
+  t.equal((await ask('PUT', '/v1/jobs/greet', { file: jobFile('true'), table })).status, 201)
+  await waitForJob(cluster, 'greet')
+  const { chunks } = (await ask('GET', '/v1/jobs/greet/results')) as RouteAnswer
+  let lines = ''
+  const read = async (): Promise<void> => {
+    for await (const chunk of chunks!) lines += fromUtf8(chunk as Uint8Array)
+  }
+  await cluster.time.runUntilSettled(read(), timeoutMs)
+  t.match(lines, /"NAME":"Ann".*\n.*"NAME":"Bo".*\n\{"count":2\}\n$/)
 })
 
 t.test('a standby answers the requests of workers, and checks their tokens', async (t) => {

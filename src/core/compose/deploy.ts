@@ -24,6 +24,10 @@ export function readDeploy(context: ServiceContext): void {
   readResources(context, deploy.get('resources'))
   readPlacement(context, deploy.get('placement'))
   readRestart(context, deploy.get('restart_policy'))
+  if (mode === 'replicated-job') plan.isReplicatedJob = true
+  // Swarm never restarts a task of a job that has succeeded.
+  if (mode?.endsWith('-job') === true && plan.restart.policy === 'always')
+    plan.restart = { ...plan.restart, policy: 'on-failure' }
   // A service name always resolves to the addresses of its containers, as with `dnsrr`.
   deploy.get('endpoint_mode').choice(['vip', 'dnsrr'])
   readUpdate(context, deploy.get('update_config'))

@@ -1,5 +1,5 @@
-/** The container of `compose run`: a copy of a service that runs once, beside the project. */
-import { containerNameOf, type Flag, type ServicePlan } from './plan.ts'
+/** The containers of `compose run` and `compose job`: copies of a service that run once, beside the project. */
+import { containerNameOf, type Flag, instanceTemplate, type ServicePlan } from './plan.ts'
 
 export interface OneOffOptions {
   /** Unique among the services and the other one-off containers of the project. */
@@ -21,17 +21,48 @@ export const oneOffName = (service: string, nowMs: number): string =>
 
 const replacedFlags = ['publish', 'name', 'tty']
 
-/** As in Docker Compose, the copy has neither the ports nor the names of the service, so no request reaches it. */
-export function oneOffOf(
+export const oneOffOf = (
   project: string,
+  service: ServicePlan,
+  options: OneOffOptions,
+): ServicePlan => ({
+  ...copyOf(service, containerNameOf(project, options.name, '1'), options),
+  name: options.name,
+  waitsForAttach: true,
+})
+
+export interface JobOptions extends Pick<OneOffOptions, 'command' | 'flags' | 'skipsDependencies'> {
+  readonly job: string
+  /** The project runs no other service, so the instances need not share its machine. */
+  readonly isAlone: boolean
+}
+
+/** The plan of the file that all instances of a job have. */
+export function jobOf(project: string, service: ServicePlan, options: JobOptions): ServicePlan {
+  const { job, isAlone } = options
+  const settings = { ...options, hasTerminal: false, entrypoint: undefined }
+  const copy = copyOf(service, `${job}-${instanceTemplate}`, settings)
+  // The anonymous volumes of a service have names, so that they survive updates. Each row would leave one behind.
+  const anonymous = `${project}_${service.name}-${instanceTemplate}_`
+  const flags = copy.flags.map((flag) =>
+    flag.name === 'volume' && flag.value?.startsWith(anonymous) === true
+      ? { ...flag, value: flag.value.split(':')[1] }
+      : flag,
+  )
+  return { ...copy, job, flags, group: isAlone ? undefined : copy.group }
+}
+
+/** As in Docker Compose, the copy has neither the ports nor the names of the service, so no request reaches it. */
+function copyOf(
   { update: _update, ...service }: ServicePlan,
-  { name, command, flags, hasTerminal, skipsDependencies, entrypoint }: OneOffOptions,
+  containerName: string,
+  { command, flags, hasTerminal, skipsDependencies, entrypoint }: Omit<OneOffOptions, 'name'>,
 ): ServicePlan {
   const kept = service.flags
     .filter((flag) => !replacedFlags.includes(flag.name))
     .map((flag) => (flag.name === 'network' ? withoutAddresses(flag) : flag))
   const own = [
-    { name: 'name', value: containerNameOf(project, name, '1') },
+    { name: 'name', value: containerName },
     // Proxies that read labels skip such containers.
     { name: 'label', value: 'com.docker.compose.oneoff=True' },
     ...(hasTerminal ? [{ name: 'tty', value: undefined }] : []),
@@ -41,7 +72,6 @@ export function oneOffOf(
   const words = command.length === 0 ? service.command : [...entrypointWords, ...command]
   return {
     ...service,
-    name,
     replicas: 1,
     dependencies: service.dependencies.filter(({ isBound }) => !skipsDependencies || isBound),
     ports: [],
@@ -51,7 +81,6 @@ export function oneOffOf(
     restart: { policy: 'no' },
     flags: [...kept, ...own, ...flags],
     command: entrypoint === undefined ? words : [...entrypoint.slice(1), ...command],
-    waitsForAttach: true,
   }
 }
 

@@ -43,6 +43,10 @@ export interface ServicePlan {
   clusterSocket?: string
   /** The container starts only when a client is attached to it. */
   readonly waitsForAttach?: true
+  /** The file has `mode: replicated-job`. */
+  isReplicatedJob?: true
+  /** The plan is that of a job with this name, and not part of a revision. */
+  readonly job?: string
   readonly dependencies: Dependency[]
   /** The published ports as `docker ps` shows them. The address `*` stands for every machine. */
   readonly ports: string[]

@@ -70,12 +70,22 @@ export function changesNetwork(before: string, after: string): boolean {
 export const oneOffDescription = (project: string): string =>
   `One-off container of the project ${project}`
 
+/** `down` finds the instances of `compose job` by this `Description=`. */
+export const jobDescription = (project: string): string => `Job of the project ${project}`
+
+const descriptionOf = (project: string, { name, waitsForAttach, job }: ServicePlan): string =>
+  waitsForAttach
+    ? oneOffDescription(project)
+    : job === undefined
+      ? `Service ${name} of the project ${project}`
+      : jobDescription(project)
+
 function unitSection(project: ProjectPlan, service: ServicePlan): string[] {
-  const { name, restart, dependencies, waitsForAttach } = service
+  const { restart, dependencies } = service
   const bound = new Set(dependencies.flatMap((each) => (each.isBound ? each.service : [])))
   const { attemptsMax } = restart
   return [
-    `Description=${waitsForAttach ? oneOffDescription(project.name) : `Service ${name} of the project ${project.name}`}`,
+    `Description=${descriptionOf(project.name, service)}`,
     ...[...bound].map((other) => `BindsTo=${project.name}-${other}@1.service`),
     // Docker restarts a container for ever, and many services rely on that while their database starts.
     attemptsMax === undefined
@@ -104,7 +114,7 @@ function serviceSection(service: ServicePlan, resolved: Resolved): string[] {
   const run = [
     '/usr/bin/docker run',
     ...flags.map(flagText),
-    [imageName, ...command].map(quote).join(' '),
+    [imageName, ...command].map(quoteWord).join(' '),
   ]
   return [
     `Restart=${restart.policy}`,
@@ -113,7 +123,7 @@ function serviceSection(service: ServicePlan, resolved: Resolved): string[] {
     `TimeoutStopSec=${stopTimeoutSeconds === 0 ? '1ms' : stopTimeoutSeconds}`,
     ...networks.map(
       ({ words, isShared }) =>
-        `ExecStartPre=${isShared ? '-' : ''}/usr/bin/docker network create ${words.map(quote).join(' ')}`,
+        `ExecStartPre=${isShared ? '-' : ''}/usr/bin/docker network create ${words.map(quoteWord).join(' ')}`,
     ),
     `ExecStart=${run.join(' \\\n  ')}`,
   ]
@@ -148,7 +158,9 @@ function placementSection(
     ...new Set(conditions),
     ...(service.forwardsPorts ? ['ForwardPorts=true'] : []),
     // Docker Compose passes a container's anonymous volumes on to its replacement.
-    ...(service.update?.startsFirst === true ? [] : ['KeepAnonymousVolumes=true']),
+    ...(service.update?.startsFirst === true || service.job !== undefined
+      ? []
+      : ['KeepAnonymousVolumes=true']),
     ...(service.waitsForAttach ? ['WaitForAttach=true'] : []),
     ...updateLines(service),
     ...(project.isSpread ? spreadLines(service) : []),
@@ -192,12 +204,12 @@ function spreadLines(service: ServicePlan): string[] {
 function flagText({ name, value }: Flag): string {
   if (value === undefined) return `--${name}`
   const specifierOf = (_all: string, template: string): string => templateSpecifiers[template] ?? ''
-  const text = quote(value)
+  const text = quoteWord(value)
   return `--${name} ${templateFlags.has(name) ? text.replaceAll(templatePattern, specifierOf) : text}`
 }
 
 /** Quotes a word so that systemd's command-line parsing returns it unchanged. */
-function quote(word: string): string {
+export function quoteWord(word: string): string {
   const literal = word.replaceAll('%', '%%').replaceAll('$', '$$$$')
   if (
     /^[\w@%+=:,./-]+$/.test(

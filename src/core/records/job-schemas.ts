@@ -65,7 +65,7 @@ export const jobRightsSchema = Type.Object({
       machines: Type.Optional(Type.Record(Type.String(), Type.Array(text))),
     }),
   ),
-  /** With `limits`: the only secrets that instances may use. The API has checked that the owner may use them. */
+  /** The secrets of the first row, which the owner may use. With `limits`, instances may use no others. */
   secrets: Type.Optional(Type.Array(text)),
 })
 export type JobRights = Type.Static<typeof jobRightsSchema>

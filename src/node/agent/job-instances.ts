@@ -232,7 +232,8 @@ export class JobInstances {
     return {
       ...{ unit, hash, files, output, failure: cutText(failure, 1024) },
       exitCode: result.kind === 'exited' ? result.exitCode : null,
-      startedMs: container?.startedAtMs ?? finishedMs,
+      // Docker notes the start only after the runtime has answered, which may be after the exit of a short command.
+      startedMs: Math.min(container?.startedAtMs ?? Infinity, finishedMs),
       finishedMs,
     }
   }

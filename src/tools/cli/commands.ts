@@ -21,6 +21,7 @@ import { context } from './contexts/context.ts'
 import { docs } from './docs.ts'
 import { image } from './images/image.ts'
 import { job } from './jobs/job.ts'
+import { run } from './jobs/run.ts'
 import { kv } from './kv/kv.ts'
 import { admit } from './machines/admit.ts'
 import { boots } from './machines/boots.ts'
@@ -62,7 +63,7 @@ import { upgrade } from './upgrade/upgrade.ts'
 
 export const commands: readonly CommandModule[] = [
   ...[start, stop, restart, submit, load, unload, destroy, verify, plan, exec, compose, autoscale],
-  job,
+  ...[job, run],
   ...[units, unitFiles, cat, status, logs, top, why, volumes],
   ...[machines, metadata, drain, undrain, leave, rebalance, connect, acceptHardware],
   ...[boots, power],

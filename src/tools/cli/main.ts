@@ -7,6 +7,7 @@ import { printCompletion } from './completion/complete.ts'
 import { normalizeComposeArguments } from './compose/compose.ts'
 import { documentedRemedy } from './docs.ts'
 import { type CliEnvironment, interruptedCode } from './environment.ts'
+import { normalizeRunArguments } from './jobs/run-arguments.ts'
 import { type CommandOutput, filterOutput } from './output-filter.ts'
 import { overview } from './overview.ts'
 
@@ -65,6 +66,11 @@ export const createParser = ({ version }: Pick<CliEnvironment, 'version'>): Argv
       throw usageError(reason, `${command} --help`)
     })
 
+/** Rewrites the forms of Docker's command lines that yargs cannot parse. */
+export const normalizeArguments = (argv: readonly string[]): string[] => [
+  ...normalizeRunArguments(normalizeComposeArguments(argv)),
+]
+
 /**
  * Runs a command and resolves with the exit code: 0 success, 1 failure, 2 wrong usage, 3 no machine
  * can run a unit now, 130 interrupted.
@@ -94,7 +100,7 @@ export async function runCli(
   let output = ''
   try {
     await createParser(environment).parseAsync(
-      isHelp ? [...rest, '--help'] : [...normalizeComposeArguments(argv)],
+      isHelp ? [...rest, '--help'] : normalizeArguments(argv),
       context,
       (_error: unknown, _args: unknown, text: string) => {
         output = text

@@ -8,7 +8,7 @@ Run units
   verify, plan              Check unit files, and preview what a start changes
   exec                      Run a command in the container of a unit
   compose, autoscale        Run Compose files, and scale with the load
-  job                       Run containers to completion, and collect results
+  job, run                  Run containers to completion, and collect results
 
 Inspect units
   units, unit-files, cat    List units and print their files

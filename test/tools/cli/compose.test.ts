@@ -14,6 +14,7 @@ import { decideAndCommit } from '../../../src/node/cluster-state/record-access.t
 import { projectFiles } from '../../../src/platform/project-files.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
 import { ids, machine, type Node, state } from '../../node/api/fixture.ts'
+import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
 
 /** The project `shop`. Time passes only while a command sleeps. */
@@ -285,6 +286,42 @@ t.test('"run" lets a command finish after the connection has broken, and then fa
     out: 'half of a dump',
     err: /ended with 0, but its input and output were cut off/,
   })
+})
+
+t.test('"job" runs a service beside the project, and keeps its secrets', async (t) => {
+  const { node, write, compose, jangada, directory } = await shop(t, undefined, {
+    blobs: { ...memoryBlobs(), exists: async () => true },
+  })
+  writeFileSync(path.join(directory, 'job.env'), 'KEY=secret')
+  const load = 'load: {image: "load:1", ports: ["81:80"], volumes: [/tmp], env_file: job.env'
+  write(db, `${load}, restart: always, depends_on: [db], profiles: [test]}`)
+  t.match(await compose('job load --range 1..9 --attempts 2 -d -- visit $N'), {
+    code: 0,
+    out: 'shop-load-job is running: 0 running, 0 of 9 done',
+  })
+  const { file } = (await node.ask('GET', '/v1/jobs/shop-load-job')).value
+  for (const line of ['--volume /tmp', 'load:1 visit "$$N"', 'Group=shop', 'DependsOn=shop-db@']) {
+    t.match(file, line)
+  }
+  t.notMatch(file, /--publish|alias=|WaitForAttach|KeepAnonymousVolumes/)
+  t.match((await compose('ps')).out, /^.*\ndb-1 .*\n$/, 'the project has only the dependency')
+  await node.ask('PUT', '/v1/units/shop-load-job@1.service', { file, desired: 'launched' })
+  t.match(await compose('down'), { code: 0, err: 'the job shop-load-job keeps running' })
+  await jangada('destroy shop-load-job@1')
+  await compose('down')
+  t.match((await jangada('secret ls')).out, 'shop_')
+})
+
+t.test('"job" runs a row for each replica of a replicated-job, on any machine', async (t) => {
+  const { node, write, compose } = await shop(t, undefined, {
+    blobs: { ...memoryBlobs(), exists: async () => true },
+  })
+  write('load: {image: "load:1", deploy: {mode: replicated-job, replicas: 4, restart_policy: {}}}')
+  t.match((await compose('config --units')).out, 'Restart=on-failure')
+  t.match((await compose('job load -d')).out, '0 of 4 done')
+  write(db)
+  await compose('job db -d')
+  t.notMatch((await node.ask('GET', '/v1/jobs/shop-db-job')).value.file, 'Group=')
 })
 
 t.test('a plain file is spread when it joins the network of a spread project', async (t) => {

@@ -90,10 +90,11 @@ const tableOf = (table: Table): Table =>
         blocks: table.blocks.map(({ digest, rows }) => ({ digest, rows })),
       }
 
-const ownerOf = ({ isPrivileged, limits }: Rights, secrets: readonly string[]): JobRights =>
-  limits === undefined
-    ? { isPrivileged }
-    : { isPrivileged, limits: limits as NonNullable<JobRights['limits']>, secrets: [...secrets] }
+const ownerOf = ({ isPrivileged, limits }: Rights, secrets: readonly string[]): JobRights => ({
+  isPrivileged,
+  ...(limits && { limits: limits as NonNullable<JobRights['limits']> }),
+  ...(secrets.length > 0 && { secrets: [...secrets] }),
+})
 
 async function requireBlocks(context: ApiContext, { table }: JobSpec): Promise<void> {
   for (const { digest } of table?.kind === 'blocks' ? table.blocks : []) {

@@ -26,6 +26,8 @@ import { findOwnJob } from './reads.ts'
 
 /** Lines are sent in chunks of about this many characters. */
 const chunkLength = 64 * 1024
+/** One line may have megabytes, and the connection of a worker that forwards it also carries heartbeats. */
+const chunkBytesMax = 256 * 1024
 
 const resultsQuery = Type.Object({
   failed: Type.Boolean({ default: false, description: 'Only the rows that have failed.' }),
@@ -146,7 +148,10 @@ async function* encode(lines: AsyncIterable<JobResultLine>): AsyncGenerator<Uint
   for await (const line of lines) {
     chunk += `${JSON.stringify(line)}\n`
     if (chunk.length < chunkLength) continue
-    yield utf8(chunk)
+    const bytes = utf8(chunk)
+    for (let at = 0; at < bytes.length; at += chunkBytesMax) {
+      yield bytes.subarray(at, at + chunkBytesMax)
+    }
     chunk = ''
   }
   yield utf8(chunk)

@@ -8,6 +8,7 @@ import { sameJson } from '../../../base/same-json.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
 import {
   autoscalers,
+  jobs,
   projectRevisions,
   projects,
   secrets,
@@ -389,7 +390,7 @@ async function decideUnit(
   return { ...decision, then, value: then.length === 0 ? same : { ...same, change: 'started' } }
 }
 
-/** The project's secrets that are not in `kept`, and that no unit outside `ownUnits` uses. */
+/** The project's secrets that are not in `kept`, and that no job and no unit outside `ownUnits` uses. */
 async function findUnusedSecrets(
   { store }: StoreContext,
   project: string,
@@ -405,6 +406,10 @@ async function findUnusedSecrets(
       .filter(({ value }) => !ownNames.has(value.name))
       .flatMap(({ value }) => unitFileOf(value).secrets),
   )
+  // A job has no unit between two rows, nor before a rerun.
+  for (const { value } of await listRecords(store, jobs, 'local')) {
+    for (const name of value.rights.secrets ?? []) used.add(name)
+  }
   return found.filter(({ value }) => !used.has(value.name))
 }
 

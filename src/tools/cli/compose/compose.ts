@@ -2,6 +2,7 @@
 import type { CommandModule } from 'yargs'
 import { usageError } from '../command.ts'
 import { config } from './config.ts'
+import { job } from './job.ts'
 import { exec, logs } from './logs.ts'
 import { projectOptions } from './project.ts'
 import { ls, ps } from './ps.ts'
@@ -30,7 +31,8 @@ export const compose: CommandModule = {
   builder: (yargs) =>
     yargs
       .options(projectOptions)
-      .command([up, down, ps, logs, exec, run, stop, start, restart, scale, rollback, config, ls])
+      .command([up, down, ps, logs, exec, run, job, stop, start, restart])
+      .command([scale, rollback, config, ls])
       .command(Object.entries(replacedCommands).map(refusal))
       .demandCommand(1, '"compose" needs a subcommand'),
   handler: () => undefined,

@@ -49,6 +49,14 @@ function refuseUnsupportedOptions(args: Readonly<Record<string, unknown>>): void
   )
 }
 
+export const depsOption = {
+  deps: {
+    type: 'boolean',
+    default: true,
+    describe: 'Start the services that it depends on first; --no-deps does not',
+  },
+} as const
+
 export const run = defineCommand({
   command: 'run <service>',
   describe: 'Run a command once, in a new container of a service',
@@ -66,11 +74,7 @@ export const run = defineCommand({
         workdir: { alias: 'w', ...text('Working directory in the container') },
         rm: { type: 'boolean', describe: 'Has no effect: the container is always removed' },
         entrypoint: text("Run this in place of the service's entrypoint and command"),
-        deps: {
-          type: 'boolean',
-          default: true,
-          describe: 'Start the services that it depends on first; --no-deps does not',
-        },
+        ...depsOption,
         T: { type: 'boolean', describe: 'Give the command no terminal' },
         ...unsupportedOptions,
         i: { type: 'boolean', hidden: true },
@@ -123,7 +127,7 @@ export const run = defineCommand({
  * Creates the dependencies that the project lacks, and starts those that are stopped. Existing services are not
  * updated.
  */
-async function startDependencies(
+export async function startDependencies(
   plan: ProjectPlan,
   service: string,
   basedOn: number,

@@ -1,7 +1,8 @@
 /** The commands that stop the containers of a project, or start them again: `down`, `stop`, `start` and `restart`. */
 import { isJangadaError } from '../../../base/errors.ts'
+import { jobNameOf } from '../../../base/jobs.ts'
 import { unitsOfService } from '../../../base/projects.ts'
-import { oneOffDescription } from '../../../core/compose/unit-file.ts'
+import { jobDescription, oneOffDescription } from '../../../core/compose/unit-file.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
@@ -115,6 +116,10 @@ async function handleOneOffs(
       ? 'removed'
       : 'this container of "compose run" stays. To remove it: --remove-orphans'
     environment.stderr(`${containerName(project, name)}: ${text}\n`)
+  }
+  const instances = unitFiles.filter(({ description }) => description === jobDescription(project))
+  for (const job of new Set(instances.map(({ name }) => jobNameOf(name)))) {
+    environment.stderr(`the job ${job} keeps running. To stop it: jangada job stop ${job}\n`)
   }
   return removes === true && oneOffs.length > 0
 }

@@ -15,9 +15,9 @@ export const stateText = ({ state, isBlocked, isStopping }: JobSummary): string 
 export const stateColour = ({ state, isBlocked }: JobSummary): Colour | undefined =>
   state === 'failed' || isBlocked ? 'red' : state === 'stopped' ? 'yellow' : undefined
 
-/** For example `12.5/s`, or `3.0/min` for slow rows. Empty while the rate is unknown. */
-export function rateText({ rowsPerSecond: rate }: JobSummary): string {
-  if (rate === null) return ''
+/** For example `12.5/s`, or `3.0/min` for slow rows. Empty while the rate is unknown, and for a single row. */
+export function rateText({ rowsPerSecond: rate, total }: JobSummary): string {
+  if (rate === null || total === 1) return ''
   const [count, unit] =
     rate >= 1 ? [rate, 's'] : rate >= 1 / 60 ? [rate * 60, 'min'] : [rate * 3600, 'h']
   return `${count.toFixed(count < 100 ? 1 : 0)}/${unit}`
@@ -29,7 +29,7 @@ export function progressText(job: JobSummary): string {
   const isRunning = state === 'running'
   return [
     isRunning && stateText(job) !== state ? stateText(job) : '',
-    total > 1 ? rateText(job) : '',
+    rateText(job),
     isRunning ? `${running} running` : '',
     waiting > 0 ? `${waiting} waiting` : '',
     `${done} of ${total} done`,

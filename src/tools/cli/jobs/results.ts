@@ -76,7 +76,7 @@ async function* savingFiles(
       name,
       bytes: 'text' in file ? utf8(file.text) : (fromBase64(file.base64) ?? new Uint8Array(0)),
     }))
-    const path = `${directory}/${Number(result.row)}`
+    const path = `${directory}/${result.row}`
     for (const name of files.length === 0 ? [] : await environment.saveFiles(path, files)) {
       environment.stderr(`row ${result.row}: no file can be saved as ${JSON.stringify(name)}\n`)
       setExitCode(1)

@@ -44,12 +44,15 @@ export async function* followJob(
   first: JobSummary,
 ): AsyncGenerator<JobUpdate> {
   const { sleep, signal, monotonicMs } = args.environment
-  const startMs = monotonicMs()
-  let [update, answeredMs] = [{ job: first, outage: '' }, startMs]
+  let update = { job: first, outage: '' }
+  let [answeredMs, busySinceMs] = [monotonicMs(), monotonicMs()]
   for (;;) {
+    const yieldedMs = monotonicMs()
     yield update
+    // The caller may have been attached to the container for hours.
+    if (monotonicMs() - yieldedMs > answerMsMax) answeredMs = busySinceMs = monotonicMs()
     if (update.job.state !== 'running') return
-    const isNearEnd = (update.job.leftMs ?? monotonicMs() - startMs) < 3000
+    const isNearEnd = (update.job.leftMs ?? monotonicMs() - busySinceMs) < 3000
     await sleep(isNearEnd && update.outage === '' ? pollMs.short : pollMs.usual)
     if (signal.aborted) return
     try {

@@ -72,6 +72,8 @@ interface ExecRequest {
   readonly settings?: ExecSettings
   /** Called when the command runs. No input is read before that. */
   readonly onStart?: () => void
+  /** Called for each chunk of standard input that is sent. */
+  readonly onInput?: () => void
 }
 
 /** Runs the command and resolves with its exit code. */
@@ -131,7 +133,7 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
  */
 async function* inputFrames(
   { terminal }: Pick<CliEnvironment, 'terminal'>,
-  { command, hasTerminal, settings }: ExecRequest,
+  { command, hasTerminal, settings, onInput }: ExecRequest,
   accepted: Promise<void>,
   commandEnded: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
@@ -161,6 +163,7 @@ async function* inputFrames(
       hasResized = false
       if (result === undefined) continue
       if (result.done === true) break
+      onInput?.()
       yield* encodeExec('stdin', result.value)
       next = stdin.next()
     }

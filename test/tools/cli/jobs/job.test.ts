@@ -197,7 +197,8 @@ t.test('--output never writes outside its directory, and replaces nothing', asyn
   const directory = path.join(path.dirname(socket), 'out')
   const { code, err } = await jangada(`job results load --output ${directory}`)
   t.same([code, err.match(/no file can be saved/g)?.length], [1, 4])
-  t.same(readdirSync(directory, { recursive: true }).toSorted(), ['1', '1/a', '1/a/b', '1/last'])
+  const saved = readdirSync(directory, { recursive: true, encoding: 'utf8' })
+  t.same(saved.toSorted(), ['1', '1/a', '1/a/b', '1/last'])
   t.same([...readFileSync(`${directory}/1/a/b`)], [255])
   t.notOk(existsSync(path.join(directory, '../escaped')))
   t.match(

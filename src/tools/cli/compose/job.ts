@@ -1,0 +1,60 @@
+/** `compose job`. The instances are units beside the project, and belong to no revision. */
+import { assert } from '../../../base/assert.ts'
+import { jobOf } from '../../../core/compose/one-off.ts'
+import { defineCommand, wordsAfterDashes } from '../command.ts'
+import { jobOptions, readNewJob, startJob } from '../jobs/new-job.ts'
+import { detachOption, waitUnlessDetached } from '../jobs/wait.ts'
+import { text, texts } from '../options.ts'
+import { prepareServices } from './prepare.ts'
+import { withProjectOptions } from './project.ts'
+import { depsOption, startDependencies } from './run.ts'
+import { planForCluster, uploadOptions } from './up.ts'
+
+export const job = defineCommand({
+  command: 'job <service>',
+  describe: 'Run a service to completion, once or for each row of a table',
+  builder: (yargs) =>
+    withProjectOptions(yargs)
+      .usage('$0 compose job <service> [-- command..]\n\nRun a service as a job')
+      .positional('service', {
+        type: 'string',
+        demandOption: true,
+        describe: 'Name of the service',
+      })
+      .options({
+        name: text('Name of the job (default: PROJECT-SERVICE-job)'),
+        env: { alias: 'e', ...texts('NAME=VALUE: set a variable') },
+        ...jobOptions,
+        ...detachOption,
+        ...depsOption,
+        ...uploadOptions,
+      })
+      .example([
+        ['$0 compose job migrate --attempts 3', ''],
+        ['$0 compose job visitor --table people.csv', ''],
+      ])
+      .epilogue('"jangada job" shows, stops and removes the job, and prints its results.'),
+  handler: async (args) => {
+    const { plan, current, prepare } = await planForCluster(args, [args.service])
+    const service = plan.services.find(({ name }) => name === args.service)
+    assert(service !== undefined, 'a valid plan has the chosen service')
+    const name = args.name ?? `${plan.name}-${service.name}-job`
+    const instance = jobOf(plan.name, service, {
+      job: name,
+      command: wordsAfterDashes(args),
+      flags: (args.env ?? []).map((value) => ({ name: 'env', value })),
+      skipsDependencies: !args.deps,
+      isAlone: plan.services.length === 1 && current.services.length === 0,
+    })
+    const { replicas, isReplicatedJob } = service
+    const hasRows = (args.table ?? args.range) !== undefined
+    const count = isReplicatedJob && !hasRows && replicas !== 'global' ? replicas : 1
+    const range = count > 1 ? ({ kind: 'range', first: 1, last: count } as const) : args.range
+    // A deployment deletes the project's unused secrets, so it must come before the job's secrets are stored.
+    if (args.deps) await startDependencies(plan, service.name, current.number, prepare)
+    const [prepared] = await prepareServices(plan, prepare, [instance])
+    const source = { file: prepared?.file ?? '', fileName: `the service ${service.name}` }
+    const body = await readNewJob({ ...args, range }, source)
+    await waitUnlessDetached(args, await startJob(args, name, body))
+  },
+})

@@ -1,0 +1,179 @@
+/**
+ * Connects the standard streams to a job of one row, whose file has `WaitForAttach=true`. The container starts only when
+ * this client attaches, so the client decides whether the command runs again.
+ */
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { instanceName } from '../../../base/jobs.ts'
+import type { UnitRow } from '../../../node/api/answers.ts'
+import type { GlobalArguments } from '../command.ts'
+import { interruptedCode, noMachineCode } from '../environment.ts'
+import type { JobResult, JobSummary } from '../generated/api.ts'
+import { openNode } from '../node-client.ts'
+import { UnplacedUnits } from '../unit-changes/unplaced-units.ts'
+import { runInContainer } from '../units/exec.ts'
+import { explainStall } from './problems.ts'
+import { readResults } from './result-stream.ts'
+import { followJob, impatientNode, isOutage, StallWatch } from './wait.ts'
+
+export interface AttachOptions {
+  readonly hasTerminal: boolean
+  /** How often the command may start. A start that loses its machine counts too, because its output was printed. */
+  readonly attempts: number
+  /** The job has a deadline, so it may wait for a machine that can run it. */
+  readonly waitsForMachine: boolean
+}
+
+export class AttachedRun {
+  readonly #args: GlobalArguments
+  readonly #options: AttachOptions
+  readonly #first: JobSummary
+  readonly #unit: string
+  #starts = 0
+  /** The command has got input from a file or a pipe, which cannot be read again. */
+  #hasUsedInput = false
+  /** The exit code of the last start. Undefined if its connection broke. */
+  #exitCode: number | undefined
+  /** The state of the unit before the last start. */
+  #startedIn: UnitRow | undefined
+  /** True if the job needs no stop. */
+  hasEnded = false
+
+  constructor(args: GlobalArguments, job: JobSummary, options: AttachOptions) {
+    this.#args = args
+    this.#options = options
+    this.#first = job
+    this.#unit = instanceName(job.name, 1)
+  }
+
+  /** Resolves with the exit code. Rejects if the command has not run, or if its end is unknown. */
+  async run(): Promise<number> {
+    const args = this.#args
+    const { environment } = args
+    const stall = new StallWatch(args)
+    const unplaced = new UnplacedUnits(environment, openNode(args), { isQuiet: true })
+    const startMs = environment.monotonicMs()
+    for await (const { job, outage } of followJob(args, this.#first)) {
+      this.hasEnded = job.state !== 'running'
+      if (this.hasEnded) return this.#exitCodeOf(job)
+      const row = outage === '' ? await this.#readState() : undefined
+      if (row !== undefined && this.#isPastStart(row) && !this.#mayStart(row))
+        return this.#giveUp(row)
+      if (row?.sub === 'waiting-for-client' && this.#isPastStart(row)) await this.#attach(row)
+      else if (row !== undefined && !this.#options.waitsForMachine) {
+        const waitedMs = environment.monotonicMs() - startMs
+        if (await unplaced.needsOperator(this.#unit, [row], waitedMs)) return this.#noMachine(job)
+      }
+      if (outage === '' && !args.json) environment.stderr(await stall.check(job))
+    }
+    return interruptedCode
+  }
+
+  /** Whether the last start is over, without a result. The state of a unit may lag behind a short command. */
+  #isPastStart(row: UnitRow): boolean {
+    const started = this.#startedIn
+    if (row.sub !== 'waiting-for-client') return row.sub === 'lost'
+    return row.machine !== started?.machine || row.sinceMs !== started.sinceMs
+  }
+
+  /** The leader changes the file of an instance for each attempt, but not when the instance has lost its machine. */
+  #hasSucceeded({ hash }: UnitRow): boolean {
+    return this.#exitCode === 0 && hash === this.#startedIn?.hash
+  }
+
+  #mayStart(row: UnitRow): boolean {
+    return this.#starts < this.#options.attempts && !this.#hasUsedInput && !this.#hasSucceeded(row)
+  }
+
+  /** Undefined while the instance does not exist, and while the node does not answer. */
+  async #readState(): Promise<UnitRow | undefined> {
+    try {
+      return (await impatientNode(this.#args).getUnit(this.#unit)).states[0]
+    } catch (error) {
+      if (isOutage(error) || isJangadaError(error, 'JGD_UNIT_UNKNOWN')) return undefined
+      throw error
+    }
+  }
+
+  async #attach(row: UnitRow): Promise<void> {
+    const { environment, json } = this.#args
+    const { attempts, hasTerminal } = this.#options
+    const warn = (text: string): void => (json ? undefined : environment.stderr([text]))
+    const startsBefore = this.#starts
+    const onStart = (): void => {
+      this.#starts += 1
+      this.#exitCode = undefined
+      this.#startedIn = row
+      if (this.#starts > 1) warn(`attempt ${this.#starts} of ${attempts}, on ${row.machineName}`)
+    }
+    const onInput = (): void => void (this.#hasUsedInput ||= !environment.terminal.isInputTty)
+    const request = { unit: this.#unit, machine: row.machine ?? undefined, command: undefined }
+    try {
+      this.#exitCode = await runInContainer(this.#args, {
+        ...request,
+        hasTerminal,
+        onStart,
+        onInput,
+      })
+    } catch (error) {
+      // The next state of the unit tells whether the start has failed, or the instance has moved.
+      if (!isJangadaError(error) || !(isOutage(error) || passingCodes.has(error.code))) throw error
+      if (this.#starts === startsBefore) return
+      // A terminal cannot be attached again. Another command may be long, and must not stop only because its output is lost.
+      if (hasTerminal) throw error
+      warn('warning: the connection broke. Waiting for the end of the command')
+    }
+  }
+
+  /** Returns the exit code of the last start. Throws if its end is unknown. */
+  #giveUp(row: UnitRow): number {
+    const { environment, json } = this.#args
+    if (this.#hasSucceeded(row)) return 0
+    const hasAttempts = this.#starts < this.#options.attempts
+    const usedInput = 'the command is not repeated, because its input cannot be read again'
+    if (this.#exitCode !== undefined) {
+      if (hasAttempts && !json) environment.stderr([usedInput])
+      return this.#exitCode || 1
+    }
+    throw new JangadaError(
+      'JGD_MACHINE_UNREACHABLE',
+      `the connection to ${this.#startedIn?.machineName} broke, and the command may have run only in part`,
+      { hint: hasAttempts ? usedInput : 'run it again, or allow a second start: --attempts 2' },
+    )
+  }
+
+  async #noMachine(job: JobSummary): Promise<number> {
+    const [reason = `${this.#unit} has no machine`] = await explainStall(openNode(this.#args), {
+      ...job,
+      waiting: 1,
+    })
+    this.#args.environment.stderr([reason, 'to wait for a machine, give the command a --deadline'])
+    return noMachineCode
+  }
+
+  /** Never 0 if the job has failed, or if a part of the output is missing. */
+  async #exitCodeOf({ name, state, message }: JobSummary): Promise<number> {
+    if (state === 'succeeded' && this.#exitCode === 0) return 0
+    let result: JobResult | undefined
+    for await (const each of readResults(openNode(this.#args), name, { files: false }))
+      result = each
+    const exitCode = result?.exitCode ?? null
+    if (exitCode === null) {
+      const reason = result?.message ?? message
+      throw new JangadaError('JGD_COMMAND_FAILED', `the job ${name} has no exit code: ${reason}`, {
+        hint: `jangada job status ${name}`,
+      })
+    }
+    const notice =
+      this.#exitCode === undefined
+        ? `the command ended with ${exitCode}, but its input and output were cut off. For its last lines: jangada job results ${name} --logs`
+        : (result?.message.replace(/^exit code \d+$/, '') ?? '')
+    if (notice !== '' && !this.#args.json) this.#args.environment.stderr([`jangada: ${notice}`])
+    return exitCode || 1
+  }
+}
+
+/** An attach fails with these codes when the instance or its machine has just changed. */
+const passingCodes = new Set<string>([
+  ...['JGD_CONFLICT', 'JGD_NOT_FOUND', 'JGD_UNIT_UNKNOWN'],
+  ...['JGD_MACHINE_UNREACHABLE', 'JGD_ENGINE_DOWN'],
+])

@@ -1,0 +1,93 @@
+/** The command line of `jangada run`, which mixes its own options with the flags of `docker run`. */
+import type { Flag } from '../../../core/compose/plan.ts'
+import { quoteWord } from '../../../core/compose/unit-file.ts'
+import { longFlag, shortFlag } from '../../../core/units/docker-flags.ts'
+
+/** The hidden option that takes a flag of Docker, as `NAME` or `NAME=VALUE`. */
+export const dockerFlagOption = 'docker-flag'
+
+/** The options of `run` and the global options that are followed by a value. */
+const takesValue =
+  /^--(?:name|attempts|timeout|deadline|retention|machine-label|context|endpoint|token-file|cert-file|token)$/
+/** Docker has these flags too, but they concern the job. */
+const ownFlags = new Set(['name', 'detach', 'rm', 'help'])
+
+const toOption = (name: string, value: string | undefined): string =>
+  `--${ownFlags.has(name) ? '' : `${dockerFlagOption}=`}${name}${value === undefined ? '' : `=${value}`}`
+
+/** Converts the first of `words`, and takes its value. Undefined if it is not a flag of Docker. */
+function takeDockerFlags(words: string[]): readonly string[] | undefined {
+  const [word = ''] = words
+  const [, long, given] = /^--([^=]+)(?:=(.*))?$/s.exec(word) ?? []
+  const flags = long === undefined ? [...word.slice(1)].map(shortFlag) : [longFlag(long)]
+  // In `-itp80:80`, the first flag with a value takes the rest of the word.
+  const at = flags.findIndex((flag) => flag?.takes === 'value')
+  const used = at < 0 ? flags : flags.slice(0, at + 1)
+  if (word === '-h' || !used.every((flag) => flag !== undefined)) return undefined
+  const attached = long === undefined ? word.slice(at + 2).replace(/^=/, '') || undefined : given
+  if (at >= 0 && attached === undefined && words.length < 2) return undefined
+  words.shift()
+  const value = at < 0 ? given : (attached ?? words.shift())
+  return used.map(({ name }, index) =>
+    toOption(name, index === used.length - 1 ? value : undefined),
+  )
+}
+
+/**
+ * Rewrites the command line of `run` for yargs: the flags of Docker become values of `dockerFlagOption`, and `--` follows
+ * the image. Other command lines stay as they are.
+ */
+export function normalizeRunArguments(argv: readonly string[]): readonly string[] {
+  const [words, result] = [[...argv], [] as string[]]
+  const isAtOption = (): boolean => /^-(?!-?$)/.test(words[0] ?? '')
+  const takeOption = (): string[] => words.splice(0, takesValue.test(words[0] ?? '') ? 2 : 1)
+  while (isAtOption()) result.push(...takeOption())
+  if (words.shift() !== 'run') return argv
+  result.push('run')
+  while (isAtOption()) result.push(...(takeDockerFlags(words) ?? takeOption()))
+  const [image, ...command] = words
+  if (image === undefined || image === '--') return [...result, ...words]
+  return [...result, image, ...(command[0] === '--' ? [] : ['--']), ...command]
+}
+
+/** Reads the values of `dockerFlagOption`. As in Docker, `-e NAME` passes a variable of this shell on, if it is set. */
+export const dockerFlagsOf = (
+  values: readonly string[],
+  readVariable: (name: string) => string | undefined,
+): readonly Flag[] =>
+  values.flatMap((text) => {
+    const [, name = '', value] = /^([^=]*)(?:=(.*))?$/s.exec(text) ?? []
+    if (name !== 'env' || value === undefined || value.includes('=')) return { name, value }
+    const own = readVariable(value)
+    return own === undefined ? [] : { name, value: `${value}=${own}` }
+  })
+
+export interface Container {
+  readonly flags: readonly Flag[]
+  /** The image and the command. */
+  readonly words: readonly string[]
+  /** Each as `KEY=VALUE`, without quotes and backslashes. */
+  readonly machineLabels: readonly string[]
+  readonly isAttached: boolean
+}
+
+/** The default of `docker stop`. That of systemd is 90 s. */
+const stopTimeoutSeconds = '10'
+
+export function unitFileOf({ flags, words, machineLabels, isAttached }: Container): string {
+  const flagWords = flags.map(
+    ({ name, value }) => `--${name}${value === undefined ? '' : `=${value}`}`,
+  )
+  const hasStopTimeout = flags.some(({ name }) => name === 'stop-timeout')
+  return [
+    '[Service]',
+    `ExecStart=/usr/bin/docker run ${[...flagWords, ...words].map(quoteWord).join(' ')}`,
+    // The longer of the two timeouts applies.
+    `TimeoutStopSec=${hasStopTimeout ? '1ms' : stopTimeoutSeconds}`,
+    '',
+    '[X-Fleet]',
+    ...machineLabels.map((label) => `MachineMetadata="${label.replaceAll('%', '%%')}"`),
+    ...(isAttached ? ['WaitForAttach=true'] : []),
+    '',
+  ].join('\n')
+}
