@@ -135,7 +135,11 @@ t.test('every member gets the results, and deletes them soon after their job', a
     )
   await startJob(cluster, 'once', { file: jobFile('true') })
   await waitForJob(cluster, 'once')
-  t.same(blobCounts().toSorted(), [0, 1, 1], 'the row is done with two copies')
+  t.same(
+    blobCounts().toSorted((a, b) => a - b),
+    [0, 1, 1],
+    'the row is done with two copies',
+  )
   await cluster.runFor(25_000)
   t.same(blobCounts(), [1, 1, 1])
   await changeJob(cluster, 'once', decideRemove)

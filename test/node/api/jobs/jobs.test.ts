@@ -89,7 +89,7 @@ t.test('a table that is larger than any JSON body is stored in blocks', async (t
   const node = await makeJobsNode()
   const row = `["${'é'.repeat(250)}"]`
   const table = (await upload(node, `["NAME"]\n${`${row}\n`.repeat(2499)}${row}`)).value
-  t.equal(table.blocks.length, 3)
+  t.equal(table.blocks.length, 5)
   t.equal((await node.ask('PUT', '/v1/jobs/load', { file, table })).value.job.total, 2500)
   for (const [text, message] of [
     ['', 'line 1 must name the columns'],
