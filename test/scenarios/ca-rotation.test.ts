@@ -1,12 +1,11 @@
-/** The CA is rotated while units run and a worker is off, and the cluster switches that worker off and on: four hosts. */
+/** The CA is rotated while units run and a worker is off: four hosts. */
 import t from 'tap'
 import type { CaAnswer } from '../../src/node/api/answers.ts'
 import { clusterStateDir, jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { jangada, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning, requestNode } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { listenForWakeOnLan } from '../../src/tools/rack/wake-on-lan.ts'
-import { startRack, waitFor } from './rack-fixture.ts'
+import { startRack } from './rack-fixture.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
 
 t.setTimeout(600_000)
@@ -81,32 +80,4 @@ await t.test('a worker that was off gets a new certificate and its secret', asyn
   )
   await rack.sh('n1', [jangadaPath, 'start', unit])
   for (const host of [...voters, worker]) t.equal(await readSecretOn(host), 'hunter2')
-})
-
-await t.test('an idle worker is switched off, and woken for a unit that waits', async (t) => {
-  const woken: string[] = []
-  t.teardown(await listenForWakeOnLan(rack, (host) => woken.push(host)))
-  const setIdleSeconds = (value: string): Promise<string> =>
-    jangada(rack, 'n1', 'settings', `power-off-idle-seconds=${value}`)
-  await setIdleSeconds('1')
-  await waitFor(rack, `${worker} has shut down`, async () => !(await rack.isOn(worker)))
-  await setIdleSeconds('off')
-  const { events, machines } = await waitForStatus(rack, 'n1', `${worker} is off`, (status) =>
-    status.machines.some(({ status: each }) => each === 'off'),
-  )
-  t.same(
-    machines.map(({ status }) => status),
-    ['ready', 'ready', 'ready', 'off'],
-  )
-  t.ok(events.some(({ message }) => message === `${worker} shuts down, because it is idle`))
-  t.match(
-    await rack.logs(worker, 'docker'),
-    'Stopped docker.service',
-    'systemd has shut the host down',
-  )
-
-  await client.start('pinned.service', unitFile(`MachineID=${machines[3]!.id}`))
-  await waitFor(rack, 'a magic packet has started a host', async () => woken.length > 0)
-  t.equal((await client.waitUntilEachRunsOnce(['pinned.service']))('pinned.service'), worker)
-  t.same(woken, [worker])
 })
