@@ -172,6 +172,7 @@ await t.test('projects and builds', async (t) => {
   await api.call('deployProject', { ...shop, body: { services, start: ['app'], basedOn: 0 } })
   t.equal((await api.call('listProjects')).projects[0].units.length, 1)
   await api.call('getProjectRevision', shop)
+  await api.call('pauseProjectAutoscalers', { ...shop, body: { services: ['app'] } })
   await api.call('deleteProject', shop)
 })
 

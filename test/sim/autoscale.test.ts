@@ -170,3 +170,27 @@ t.test('a service scales within its revision, and deployments keep its number', 
   t.same(running(cluster), [])
   t.match(await lastRound(cluster), { state: 'blocked', reason: /no template or service/ })
 })
+
+t.test('a stopped service without containers gets none until it is started', async (t) => {
+  const cluster = await startCluster()
+  const services = [{ name: 'worker', file: unitFile(''), replicas: 0, ports: [] }]
+  const deploy = (basedOn: number, start: string[], more: unknown[] = []) =>
+    request(cluster, 'PUT', '/v1/projects/shop', {
+      services: [...services, ...more],
+      start,
+      basedOn,
+    })
+  await deploy(0, ['worker'])
+  cluster.urls.bodies.set(address, '0')
+  const settings = { min: 0, max: 8, url: { address, perInstance: 1 } }
+  await request(cluster, 'PUT', '/v1/autoscalers/shop-worker@.service', settings)
+  await request(cluster, 'POST', '/v1/projects/shop/pause-autoscalers', { services: ['worker'] })
+  const other = [{ ...services[0], name: 'other' }]
+  await deploy(1, ['other'], other)
+  cluster.urls.bodies.set(address, '2')
+  await cluster.runFor(16_000)
+  t.same(running(cluster), [])
+  t.match(await lastRound(cluster), { state: 'paused', reason: /compose start worker/ })
+  await deploy(2, ['worker'], other)
+  await waitForCount(cluster, 2)
+})

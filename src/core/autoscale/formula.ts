@@ -48,7 +48,7 @@ export function readTotal(metric: Metric, total: number, target: number, current
 }
 
 /**
- * Reads the usage of all instances. Instances without a measurement only ever damp a change: they count as idle
+ * Reads the usage of all instances. Instances without a measurement make a change smaller, never larger: they count as idle
  * before scaling up. Before scaling down, missing ones count as busy, and pending ones are left out.
  */
 export function readUsage(goal: UsageGoal, samples: readonly Sample[]): Reading {

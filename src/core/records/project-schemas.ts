@@ -31,14 +31,16 @@ export const serviceSchema = Type.Object({
 export type ServiceRecord = Type.Static<typeof serviceSchema>
 
 /**
- * `/jangada/project-revisions/PROJECT/NUMBER`: the services of one deployment. Only an autoscaler changes it: it sets
- * `replicas` in the current revision.
+ * `/jangada/project-revisions/PROJECT/NUMBER`: the services of one deployment. Only the current revision changes, and
+ * only in `paused` and in the `replicas` that an autoscaler sets.
  */
 export const projectRevisionSchema = Type.Object({
   v: version,
   project: text,
   number: count,
   services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
+  /** The services whose autoscalers are paused until a deployment starts them. A service without units has no other mark of a stop. */
+  paused: Type.Optional(Type.Array(text, { maxItems: projectUnitsMax })),
 })
 export type ProjectRevisionRecord = Type.Static<typeof projectRevisionSchema>
 

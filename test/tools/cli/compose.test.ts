@@ -122,6 +122,19 @@ t.test('"up", canaries and "rollback" keep the number that an autoscaler has set
   t.match((await compose('ls')).out, /running\(1\)/, 'the file decides again')
 })
 
+t.test('"stop" pauses the autoscaler of a service without containers', async (t) => {
+  const { write, compose, jangada, node } = await shop(t)
+  write(db)
+  await compose('up')
+  await jangada('autoscale set shop/db --max 9 --memory 1G')
+  await autoscaleDb(node, 0)
+  const whyPaused = async () => (await readTarget(node.context, 'shop-db@.service')).whyPaused
+  t.equal((await compose('stop db')).code, 0)
+  t.match(await whyPaused(), 'the service is stopped')
+  t.equal((await compose('start db')).code, 0)
+  t.equal(await whyPaused(), undefined)
+})
+
 t.test('"up" does not wait for a container that an autoscaler has removed', async (t) => {
   const replaced = Promise.withResolvers<void>()
   let isUpdating = false

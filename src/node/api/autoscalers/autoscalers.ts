@@ -32,7 +32,7 @@ import {
 } from './answers.ts'
 import { urlReading } from './loop.ts'
 import { sealUrl } from './sealed-url.ts'
-import { readTarget, usageGoals } from './target.ts'
+import { readTarget, requireProjectAccess, usageGoals } from './target.ts'
 
 /** As in Kubernetes. */
 const defaultDownWindowMs = 300_000
@@ -106,7 +106,7 @@ const writeRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ params: { name }, caller }) => {
       requireTemplate(rightsOf(caller), name)
-      await commitAndAwaitLocal(context.store, () => decideRemoval(context, name))
+      await commitAndAwaitLocal(context.store, () => decideRemoval(context, rightsOf(caller), name))
       return { name }
     },
   }),
@@ -210,13 +210,18 @@ async function decideSet(
   }
 }
 
-async function decideRemoval(context: ApiContext, name: string): Promise<Decision<undefined>> {
+async function decideRemoval(
+  context: ApiContext,
+  rights: Rights,
+  name: string,
+): Promise<Decision<undefined>> {
   const found = await readRecord(context.store, autoscalers, name)
   if (found === undefined) {
     throw new JangadaError('JGD_NOT_FOUND', `${name} has no autoscaler`, {
       hint: '"jangada autoscale" lists them',
     })
   }
+  await requireProjectAccess(context, rights, name)
   const message = `the autoscaler of ${name} was removed`
   return {
     value: undefined,

@@ -83,7 +83,7 @@ export class AutoscalerLoop {
     const autoscaler = this.#stored.value
     let count = 0
     let readings: readonly Reading[] = []
-    const inaction = (state: Outcome['state'], reason: string): Outcome => {
+    const withoutScaling = (state: Outcome['state'], reason: string): Outcome => {
       this.#scaling = undefined
       return { state, from: count, to: count, reason, readings }
     }
@@ -93,10 +93,7 @@ export class AutoscalerLoop {
       const urlNumber = autoscaler.url && (await this.#sources.readUrl(autoscaler, signal))
       const target = await readTarget(this.#context, autoscaler.name)
       count = target.instances.length
-      const stopped = target.instances.find(({ record }) => record && record.desired !== 'launched')
-      if (stopped !== undefined) {
-        return inaction('paused', `${stopped.name} is stopped. Next: start it, or destroy it`)
-      }
+      if (target.whyPaused !== undefined) return withoutScaling('paused', target.whyPaused)
       const { readiness, usage } = await this.#measure(target)
       const share = autoscaler.url?.perInstance
       readings = [...usage, ...(urlNumber && share ? [urlReading(urlNumber, share, count)] : [])]
@@ -112,14 +109,16 @@ export class AutoscalerLoop {
       return { state, from: count, to: count, reason, readings }
     } catch (error) {
       if (!isJangadaError(error)) throw error
-      return inaction('blocked', `${error.message}${error.hint ? `. Next: ${error.hint}` : ''}`)
+      return withoutScaling(
+        'blocked',
+        `${error.message}${error.hint ? `. Next: ${error.hint}` : ''}`,
+      )
     }
   }
 
-  async #measure({ instances, needs }: Target) {
+  async #measure({ instances: names, needs }: Target) {
     const { clock } = this.#context
     const goals = usageGoals(this.#stored.value, needs)
-    const names = instances.map(({ name }) => name)
     const states = await this.#sources.states.read(names)
     const usages = goals.length === 0 ? [] : await this.#sources.history.latestUsage(names)
     const warm = this.#warmUp.observe(

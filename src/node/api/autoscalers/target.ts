@@ -37,9 +37,11 @@ export interface Target {
   readonly file: string
   /** The resources that an instance with this file reserves. */
   readonly needs: Needs
-  /** By number. A unit of a service has no record after `jangada destroy`. */
-  readonly instances: readonly { readonly name: string; readonly record: UnitRecord | undefined }[]
+  /** The names, by number. A unit of a service still counts after `jangada destroy`. */
+  readonly instances: readonly string[]
   readonly bounds: readonly Bound[]
+  /** Why the autoscaler must change nothing, with the next step; undefined unless an operator has stopped something. */
+  readonly whyPaused: string | undefined
   /** Rejects with JGD_FORBIDDEN unless a sender with these rights could create an instance. */
   requireMayScale(rights: Rights): Promise<void>
   /** Its value is the names of the created or destroyed units. It has no events. Rejects like `decideNew`. */
@@ -94,13 +96,24 @@ function readFile(template: string, file: string, current: number) {
 const globalError = (template: string): JangadaError =>
   cannotScale(`${template} is global: it runs once on every machine`, 'make it replicated first')
 
+function findStopped(instances: readonly UnitRecord[]): string | undefined {
+  const stopped = instances.find(({ desired }) => desired !== 'launched')
+  return stopped && `${stopped.name} is stopped. Next: start it, or destroy it`
+}
+
+const besideUnloadedBound: Bound = {
+  min: 1,
+  reason: 'the last instance stays until the unloaded ones are destroyed',
+}
+
 function templateTarget(
   context: StoreContext,
   template: Stored<UnitRecord>,
   existing: readonly UnitRecord[],
 ): Target {
   const { name, file, submitter } = template.value
-  // Unloaded instances only keep their numbers. If all are unloaded, they count, and pause the autoscaler.
+  // Unloaded instances only keep their numbers. If all are unloaded, they count, and pause the autoscaler. So the
+  // autoscaler itself must never leave only unloaded ones.
   const loaded = existing.filter(({ desired }) => desired !== 'inactive')
   const counted = loaded.length > 0 ? loaded : existing
   const { needs, stepBound } = readFile(name, file, counted.length)
@@ -116,8 +129,12 @@ function templateTarget(
   return {
     file,
     needs,
-    instances: counted.map((record) => ({ name: record.name, record })),
-    bounds: [stepBound],
+    instances: counted.map((record) => record.name),
+    whyPaused: findStopped(counted),
+    bounds:
+      loaded.length > 0 && loaded.length < existing.length
+        ? [stepBound, besideUnloadedBound]
+        : [stepBound],
     requireMayScale: async (rights) => void (await decideCreation(rights, instanceName(name, 1))),
     async decideCount(rights, count) {
       const removed = counted.slice(count).map((each) => each.name)
@@ -178,7 +195,7 @@ function serviceTarget(
   { revision, service }: FoundService,
   existing: readonly UnitRecord[],
 ): Target {
-  const { project, services } = revision.value
+  const { project, services, paused } = revision.value
   const { file, replicas, canary } = service
   const template = templateOfService(project, service.name)
   if (replicas === 'global') throw globalError(template)
@@ -189,7 +206,7 @@ function serviceTarget(
     )
   }
   const { needs, stepBound } = readFile(template, canary?.otherFile ?? file, replicas)
-  const records = new Map(existing.map((record) => [record.name, record]))
+  const instances = unitsOfService(project, service)
   const allUnits = services.flatMap((each) => unitsOfService(project, each)).length
   const bounds: Bound[] = [
     stepBound,
@@ -205,10 +222,10 @@ function serviceTarget(
   return {
     file,
     needs,
-    instances: unitsOfService(project, service).map((name) => ({
-      name,
-      record: records.get(name),
-    })),
+    instances,
+    whyPaused: paused?.includes(service.name)
+      ? `the service is stopped. Next: jangada compose start ${service.name}`
+      : findStopped(existing.filter(({ name }) => instances.includes(name))),
     bounds,
     async requireMayScale(rights) {
       requireUnlimited(rights, project)
@@ -224,8 +241,8 @@ function serviceTarget(
       ]
       const isPrivileged =
         rights.isPrivileged && (await isAlwaysPrivileged(context, template, files))
-      const needed = { ...rights, isPrivileged, mayUseHostUnits: false }
-      return decideReplicas({ ...context, rights: needed }, revision, service, count)
+      const narrowed = { ...rights, isPrivileged, mayUseHostUnits: false }
+      return decideReplicas({ ...context, rights: narrowed }, revision, service, count)
     },
   }
 }
@@ -250,11 +267,21 @@ async function isAlwaysPrivileged(
   return true
 }
 
+/** Rejects with JGD_FORBIDDEN if `name` is a service of a project, and the sender may not scale projects. */
+export async function requireProjectAccess(
+  context: StoreContext,
+  rights: Rights,
+  name: string,
+): Promise<void> {
+  const found = await findService(context, name)
+  if (found !== undefined) requireUnlimited(rights, found.revision.value.project)
+}
+
 /** The routes of projects refuse limited tokens too. */
 function requireUnlimited({ limits }: Rights, project: string): void {
   if (limits === undefined) return
   throw new JangadaError('JGD_FORBIDDEN', `a limited token may not scale the project ${project}`, {
-    hint: 'set the autoscaler with a token that was created without --units and --machines',
+    hint: 'use a token that was created without --units and --machines',
   })
 }
 
@@ -273,7 +300,7 @@ export function usageGoals(
     if (unit === 'absolute') return { metric, target: value, assumed: value }
     if (reserved === 0) {
       throw cannotScale(
-        `${autoscaler.name} reserves no ${metric}, so ${value}% of it is no target`,
+        `${autoscaler.name} reserves no ${metric}, so a percentage cannot be used`,
         `give an amount, such as --${metric} ${example}, or reserve some with ${key} in [X-Fleet] or deploy.resources`,
       )
     }

@@ -155,7 +155,7 @@ async function readProject({ store }: StoreContext, name: string) {
     unchanged(projects.key(name), stored),
     ...(revision ? [unchanged(revision.key, revision)] : []),
   ]
-  return { stored, number, services: revision?.value.services ?? [], guards }
+  return { stored, revision, number, services: revision?.value.services ?? [], guards }
 }
 
 /** The names of those services that have an autoscaler. */
@@ -180,7 +180,7 @@ export async function decideDeployment(
   context: Context,
   requested: Deployment,
 ): Promise<Decision<DeploymentAnswer>> {
-  const { project, basedOn, rollbackCause } = requested
+  const { project, basedOn } = requested
   const current = await readProject(context, project)
   if (current.number !== basedOn) {
     const message = `somebody else has changed the project ${project} meanwhile`
@@ -193,21 +193,18 @@ export async function decideDeployment(
   await requireNoClash(context, project, services)
   const unitDecisions = await decideUnits(context, deployment, current.services)
   const answer = { number: current.number, units: unitDecisions.map(({ value }) => value) }
+  const pausedBefore = current.revision?.value.paused ?? []
+  const paused = namesOf(services).filter(
+    (name) => pausedBefore.includes(name) && !requested.start.includes(name),
+  )
   if (current.stored !== undefined && sameJson(services, current.services)) {
     const hasChanges = unitDecisions.some(({ then }) => then.length > 0)
     const event = hasChanges ? [deploymentEvent(context, project, answer)] : []
-    return combine(answer, unitDecisions, { compare: current.guards, then: event })
+    const then = [...event, ...putPaused(current.revision, paused)]
+    return combine(answer, unitDecisions, { compare: current.guards, then })
   }
   const number = current.number + 1
-  const all = [
-    ...(current.stored?.value.revisions ?? []),
-    {
-      number,
-      createdMs: context.clock.wallMs(),
-      ...usesOf(project, services),
-      ...(rollbackCause !== undefined && { rollbackCause }),
-    },
-  ]
+  const all = [...(current.stored?.value.revisions ?? []), summaryOf(context, deployment, number)]
   const revisions = all.slice(-revisionsKept)
   const dropped = all.slice(0, -revisionsKept)
   const restored = await findRevision(context, requested, current.stored?.value)
@@ -219,7 +216,7 @@ export async function decideDeployment(
         project,
       ),
       projectRevisions.put(
-        { v: 1, project, number, services: [...services] },
+        { v: 1, project, number, services: [...services], ...(paused.length > 0 && { paused }) },
         project,
         String(number),
       ),
@@ -229,6 +226,46 @@ export async function decideDeployment(
   })
   const kept = revisions.flatMap((each) => each.secrets)
   return withDeletions(decision, await findUnusedSecrets(context, project, kept, answer.units))
+}
+
+const summaryOf = (
+  { clock }: Context,
+  { project, services, rollbackCause }: Deployment,
+  number: number,
+): ProjectRecord['revisions'][number] => ({
+  number,
+  createdMs: clock.wallMs(),
+  ...usesOf(project, services),
+  ...(rollbackCause !== undefined && { rollbackCause }),
+})
+
+const namesOf = (services: readonly ServiceRecord[]): string[] => services.map(({ name }) => name)
+
+/** Empty if the revision has this list already. */
+function putPaused(
+  revision: Stored<ProjectRevisionRecord> | undefined,
+  paused: string[],
+): Operation[] {
+  if (revision === undefined) return []
+  const { paused: before = [], ...rest } = revision.value
+  if (sameJson(before, paused)) return []
+  const record = { ...rest, ...(paused.length > 0 && { paused }) }
+  return [projectRevisions.put(record, rest.project, String(rest.number))]
+}
+
+/** Pauses the autoscalers of those `services` that have one. The value is all paused services. Rejects with JGD_NOT_FOUND. */
+export async function decidePause(
+  context: StoreContext,
+  project: string,
+  services: readonly string[],
+): Promise<Decision<string[]>> {
+  const current = await readProject(context, project)
+  if (current.revision === undefined) throw unknownProjectError(project)
+  const wanted = new Set([...(current.revision.value.paused ?? []), ...services])
+  const paused = (await findAutoscaled(context, project, current.services)).filter((name) =>
+    wanted.has(name),
+  )
+  return { value: paused, compare: current.guards, then: putPaused(current.revision, paused) }
 }
 
 /**

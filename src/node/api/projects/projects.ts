@@ -37,6 +37,7 @@ import {
 import { blobsOf } from './blobs.ts'
 import {
   decideDeployment,
+  decidePause,
   decideRemoval,
   decideSecretRemoval,
   findAutoscaled,
@@ -148,7 +149,32 @@ export const projectRoutes = (context: ApiContext): Route[] => [
       name: await storeSecret(context, requireProjectName(name), body),
     }),
   }),
+  pauseRoute(context),
 ]
+
+const serviceNamesSchema = Type.Object({
+  services: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
+})
+
+const pauseRoute = (context: ApiContext): Route =>
+  route({
+    method: 'POST',
+    url: '/v1/projects/:name/pause-autoscalers',
+    access: 'deploy',
+    schema: {
+      operationId: 'pauseProjectAutoscalers',
+      summary: 'Pauses the autoscalers of services until a deployment starts these services',
+      description:
+        'Services without an autoscaler are ignored. The response lists all paused services.',
+      body: serviceNamesSchema,
+      responses: { 200: serviceNamesSchema },
+    },
+    handler: async ({ params: { name }, body }) => ({
+      services: await commitAndAwaitLocal(context.store, () =>
+        decidePause(context, requireProjectName(name), body.services),
+      ),
+    }),
+  })
 
 function requireProjectName(name: string): string {
   if (isProjectName(name)) return name

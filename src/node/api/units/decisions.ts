@@ -32,6 +32,7 @@ import {
   describeHostUnit,
   requireAccess,
   requireMaySubmit,
+  restoreRights,
   type Rights,
   storableRights,
 } from '../rights.ts'
@@ -167,7 +168,7 @@ export function refusalOf(name: string, problems: readonly UnitProblem[]): Janga
 export async function decideNew(
   context: StoreContext,
   rights: Rights,
-  { name, kind }: ParsedUnitName,
+  { name, kind, templateName }: ParsedUnitName,
   found: Stored<UnitRecord> | undefined,
   source: UnitFileSource,
   desired: DesiredState,
@@ -175,14 +176,15 @@ export async function decideNew(
   const parsed = parseNewFile(name, source)
   requireMaySubmit(rights, parsed, source.fileName)
   const { spec, options } = parsed
+  const hash = unitHash(options)
   await requireFeaturesOf(context, parsed)
   const areHostUnitsAllowed = await areHostUnitsOn(context)
   if (!areHostUnitsAllowed) refuseHostUnit(spec, source.fileName)
   if (kind !== 'template' && spec.runsAs === 'container') {
     await requireSecretAccess(context, rights, spec)
+    await requireSecretAccessOfSubmitter(context, templateName, hash, spec)
   }
   const mayRunOnHost = rights.mayUseHostUnits && areHostUnitsAllowed
-  const hash = unitHash(options)
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const submittedMs = context.clock.wallMs()
   const { text } = source
@@ -266,6 +268,22 @@ export async function requireSecretAccess(
         : limitedTokenSecretRefusal(unit, name, record)
     if (refusal !== undefined) throw refusal
   }
+}
+
+/**
+ * An instance with the file of its template gets only the secrets that the template's sender may use, whoever starts it.
+ * The template itself cannot be checked: secrets are allowed by the name of the instance, and may contain `%i`.
+ */
+async function requireSecretAccessOfSubmitter(
+  context: StoreContext,
+  templateName: string | undefined,
+  hash: string,
+  spec: ContainerUnitSpec,
+): Promise<void> {
+  if (templateName === undefined || spec.secrets.length === 0) return
+  const template = (await readLocalRecord(context.store, units, templateName))?.value
+  if (template?.submitter === undefined || !hasContent(template, hash)) return
+  await requireSecretAccess(context, restoreRights(template.submitter), spec)
 }
 
 /**

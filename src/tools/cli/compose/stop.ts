@@ -129,7 +129,14 @@ async function stopServices(
   node: NodeClient,
   project: string,
 ): Promise<readonly string[]> {
-  const services = chooseServices(await readRevision(node, project), args.services)
+  let revision = await readRevision(node, project)
+  const names = chooseServices(revision, args.services).map(({ name }) => name)
+  if (names.some((name) => revision.autoscaled?.includes(name))) {
+    await node.pauseProjectAutoscalers(project, { services: names })
+    // An autoscaler may have added units just before its pause.
+    revision = await readRevision(node, project)
+  }
+  const services = chooseServices(revision, args.services)
   const units = services.flatMap((service) => unitsOfService(project, service))
   // A loaded unit keeps its machine, so the project comes back where it was.
   for (const unit of units) await requestState(node, unit, 'loaded')

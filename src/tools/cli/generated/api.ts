@@ -1946,6 +1946,11 @@ export type OverlayRow =
       reason: 'no-kernel-support' | 'no-wg-program' | 'unknown'
     }
 
+export interface PauseProjectAutoscalersRequest {
+  /** @maxItems 200 */
+  services: readonly string[]
+}
+
 /** A machine that asks to join. */
 export interface PendingMachine {
   /** The id of the machine: 32 hex digits. */
@@ -3913,6 +3918,21 @@ export abstract class Operations {
     return this.requestJson({
       method: 'POST',
       path: `/v1/projects/${encodeURIComponent(name)}/secrets`,
+      body,
+    })
+  }
+
+  /** Pauses the autoscalers of services until a deployment starts these services. */
+  pauseProjectAutoscalers(
+    name: string,
+    body: Loose<PauseProjectAutoscalersRequest>,
+  ): Promise<{
+    /** @maxItems 200 */
+    services: readonly string[]
+  }> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/projects/${encodeURIComponent(name)}/pause-autoscalers`,
       body,
     })
   }

@@ -64,6 +64,23 @@ t.test("a limited token cannot use the rights of an administrator's autoscaler",
   t.notOk((await readRecord(node.store, units, 'web@1.service'))!.value.mayRunOnHost)
 })
 
+t.test("an administrator's start gives a limited token's template no secret", async (t) => {
+  const node = await nodeWithTemplate()
+  await node.ask('PUT', '/v1/secrets/payroll5', { value: btoa('secret') })
+  const limited = await deployToken(node, { units: ['web@*'] })
+  const file = unitFile('--secret payroll%i busybox true')
+  await limited('PUT', template, { file, replace: true })
+  const start = async (body: object) =>
+    messageOf(await node.ask('PUT', '/v1/units/web@5.service', { ...body, desired: 'launched' }))
+  t.match(await start({}), /may not use the secret payroll5/)
+  t.match(
+    await start({ file }),
+    /may not use the secret payroll5/,
+    'fleetctl sends the file of the template',
+  )
+  t.equal(await start({ file: unitFile('--secret payroll5 busybox true') }), 'accepted')
+})
+
 t.test('a service gets privileged instances only if a privileged sender deployed it', async (t) => {
   const node = await makeNode()
   const name = 'shop-web@.service'
@@ -96,6 +113,9 @@ t.test('a limited token sees and changes only the autoscalers of its instances',
   await node.ask('PUT', '/v1/projects/shop', { services, start: [], basedOn: 0 })
   const ofProject = await own('PUT', '/v1/autoscalers/shop-web@.service', onCpu)
   t.match(messageOf(ofProject), /may not scale the project shop/)
+  await node.ask('PUT', '/v1/autoscalers/shop-web@.service', onCpu)
+  t.equal((await own('DELETE', '/v1/autoscalers/shop-web@.service')).status, 403)
+  t.equal((await own('DELETE', web)).status, 200)
 })
 
 t.test('only a privileged token without limits makes the leader read a URL', async (t) => {
@@ -121,6 +141,8 @@ t.test('scaling uses free numbers, and leaves named and unloaded instances alone
   await node.ask('PUT', web, onCpu)
   t.same(await scale(node, 4), ['web@1.service', 'web@4.service'])
   t.same(await scale(node, 2), ['web@4.service', 'web@10.service'])
+  const { bounds } = await readTarget(node.context, 'web@.service')
+  t.match(bounds.at(-1), { min: 1, reason: /unloaded/ }, 'web@3 alone would pause the autoscaler')
 })
 
 t.test('settings and targets that cannot work are refused', async (t) => {
