@@ -255,6 +255,7 @@ export class SimulatedMachine {
       system: this.system,
       power: this.power,
       sendWake: ({ macs, addresses }) => {
+        if (this.power.pretendsToSend) return
         for (const host of addresses) this.#environment.machineAt(host)?.power.receive(macs)
       },
       loopDelayMs: () => this.loopDelayMs,

@@ -1,6 +1,7 @@
 /** Machines are switched off, and woken for units that wait. Simulated clusters, with all invariants checked. */
 import t from 'tap'
 import { statusOf } from '../../src/base/machine-status.ts'
+import { countsForMassLoss } from '../../src/core/liveness/mass-loss.ts'
 import type { MachineRecord } from '../../src/core/records/schemas.ts'
 import type { MachinesAnswer } from '../../src/node/api/answers.ts'
 import { callApi } from '../support/call-api.ts'
@@ -145,6 +146,24 @@ t.test(
   },
 )
 
+t.test('waking survives a lying sender, and pauses when no machine wakes', async (t) => {
+  const { cluster, farm } = await startFarm(8, 6)
+  for (const machine of farm) await powerOff(cluster, machine)
+  await waitUntilOff(cluster, ...farm)
+  await change(cluster, { 'power-on-seconds': '20' })
+  for (const { power } of cluster.machines.slice(0, 2)) power.pretendsToSend = true
+  await startUnit(cluster, 'large@0.service')
+  await waitUntilEachRunsOnce(cluster, 'large@0.service')
+
+  await change(cluster, { 'power-on-seconds': '10' })
+  for (const { power } of farm) power.ignoresPackets = true
+  for (const number of [1, 2, 3, 4]) await startUnit(cluster, `large@${number}.service`)
+  await cluster.runFor(18_000)
+  t.equal(statuses(cluster, farm), 'ready lost lost lost lost off')
+  t.match(await eventMessages(cluster, 'machine.waking-paused'), { length: 1, 0: /10 minutes/ })
+  t.equal(farm.filter((each) => countsForMassLoss(recordOf(cluster, each))).length, 1)
+})
+
 t.test('a job wakes the farm, and short rows keep a machine on until the job ends', async (t) => {
   const { cluster, farm } = await startFarm(7, 2)
   await change(cluster, { 'power-off-idle-seconds': '2' })
@@ -215,6 +234,16 @@ t.test('a power-off moves the units first, and only declared machines are woken'
   t.equal(second.power.packets, 0, 'a machine that has lost power is not woken')
   await request(cluster, 'POST', '/v1/machines/m4/power-on', {})
   t.equal(recordOf(cluster, first).power, undefined, '"power on" cancels')
+
+  await powerOff(cluster, first)
+  first.pause()
+  await waitUntil(cluster, 'a loss', () => recordOf(cluster, first).status === 'lost')
+  first.resume()
+  await waitUntil(cluster, 'the return', () => recordOf(cluster, first).status === 'ready')
+  t.match(await eventMessages(cluster, 'machine.power-off-failed'), [
+    /power-off of m4 is cancelled/,
+  ])
+  await waitUntilEachRunsOnce(cluster, 'large@1.service')
 
   await powerOff(cluster, first)
   await powerOff(cluster, second)

@@ -14,6 +14,8 @@ export class SimulatedPower implements Power {
   problem: string | undefined
   /** If true, the card is enabled, but the firmware does not react. */
   ignoresPackets = false
+  /** If true, the node answers that it has sent packets for other machines, and sends none. */
+  pretendsToSend = false
   /** `powerOff` fails with this error. */
   powerOffError: Error | undefined
   /** The number of magic packets for this machine. */

@@ -4,10 +4,17 @@
  * other machines are not overloaded.
  */
 import { assert } from '../../base/assert.ts'
+import { statusOf } from '../../base/machine-status.ts'
+import type { MachineRecord } from '../records/schemas.ts'
 import { massLossThreshold } from './decide.ts'
 
 /** Machines that are lost within this time count as one mass loss. */
 export const massLossWindowMs = 60_000
+
+/** Machines that are off do not count. Neither do those that did not wake, because they ran no units. */
+export const countsForMassLoss = (
+  machine: Pick<MachineRecord, 'status' | 'power' | 'wakeFailed'>,
+): boolean => ['ready', 'lost'].includes(statusOf(machine)) && machine.wakeFailed !== true
 
 /**
  * Whether a mass loss is in progress. `lostAtMs`: when each lost machine was lost, on the wall clock.

@@ -32,7 +32,7 @@ export interface WakePlan {
   /** The machines to wake, each with the units that no longer wait once it is ready. */
   readonly wakes: readonly { readonly machine: MachineId; readonly units: readonly UnitName[] }[]
   /** Running or starting machines that will get a waiting unit. They are not idle. */
-  readonly needed: ReadonlySet<MachineId>
+  readonly reserved: ReadonlySet<MachineId>
 }
 
 /** Global units wake no machine. Yields where the caller can do other work; `snapshot` must not change meanwhile. */
@@ -69,7 +69,7 @@ export function* wakePlanInParts(
     waiting = waiting.filter((name) => unplaced.has(name))
     kinds = yield* kindsOf(waiting, cluster)
   }
-  return { wakes, needed: targetsOf(first, cluster) }
+  return { wakes, reserved: targetsOf(first, cluster) }
 }
 
 const isGlobal = (cluster: SchedulerState, name: UnitName): boolean =>

@@ -3,14 +3,13 @@ import { isIn, parseIpv4, parseSubnet } from '../../base/ipv4.ts'
 import { machineArgument } from '../../base/machine-argument.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 import type { UpgradeRecord } from '../records/upgrade-schemas.ts'
+import { servedBy } from './wake-senders.ts'
 
 /** A machine with this label is never switched off for being idle. */
 export const staysOnLabel = { name: 'power-off', value: 'never' } as const
 
 export interface PowerFacts {
   readonly machine: MachineRecord
-  /** All machines, including `machine`. */
-  readonly machines: readonly MachineRecord[]
   /** The machine runs a voter or a standby. */
   readonly isMember: boolean
   readonly upgrade: Pick<UpgradeRecord, 'state' | 'absent'> | undefined
@@ -20,10 +19,10 @@ export interface PowerFacts {
   readonly needsApproval: boolean
   /** A unit on the machine that is not global and has not ended, or that still holds capacity while it stops. */
   readonly unit: string | undefined
-  /** A volume on the machine: its name, or `for UNIT`. */
-  readonly volume: string | undefined
-  /** A volume on the machine that a unit needs which should run. */
-  readonly neededVolume: string | undefined
+  /** A volume on the machine: its name, or `for UNIT`. Absent if the volumes were not read. */
+  readonly volume?: string | undefined
+  /** A volume on the machine that a loaded or started unit uses. Absent if the volumes were not read. */
+  readonly usedVolume?: string | undefined
 }
 
 /** A machine's answer to the question whether it can be woken. */
@@ -41,7 +40,7 @@ export interface Reason {
 }
 
 /** Why the cluster needs the machine. No option overrides these reasons. */
-export function whyNeeded(facts: PowerFacts): Reason | undefined {
+export function findClusterDuty(facts: PowerFacts): Reason | undefined {
   const { machine, isMember, upgrade, isUpgraded } = facts
   if (isMember) {
     const hint = `run "jangada members demote ${machineArgument(machine)}" first`
@@ -55,7 +54,7 @@ export function whyNeeded(facts: PowerFacts): Reason | undefined {
 }
 
 /** Why the machine would lose data, or would not come back by itself. */
-export function whyNotRestartable({
+export function whyShutdownIsUnsafe({
   machine,
   needsApproval,
   volume,
@@ -67,14 +66,18 @@ export function whyNotRestartable({
 
 /** Why the leader does not switch the machine off by itself, as far as the records show. */
 export function whyStaysOn(facts: PowerFacts): string | undefined {
-  const { machine, unit, neededVolume } = facts
+  const { machine, unit, usedVolume } = facts
   const { name, value } = staysOnLabel
   if (unit !== undefined) return `${unit} is placed there`
-  if (neededVolume !== undefined) return `a unit needs its volume ${neededVolume}`
+  if (usedVolume !== undefined) return `a unit uses its volume ${usedVolume}`
   if (machine.metadata[name] === value) return `it has the label ${name}=${value}`
   // An operator who drains a machine is probably working on it.
   if (machine.drain !== undefined) return 'it is drained'
-  return whyNeeded(facts)?.text ?? whyNotRestartable(facts)
+  // Such a machine is empty because it gets no units. It would be woken for them, and switched off again, without end.
+  const problems = machine.conditions?.map(({ type }) => type) ?? []
+  if (problems.includes('EngineReady')) return 'its container engine is down'
+  if (problems.includes('ReadonlyFilesystem')) return 'its disk is read-only'
+  return findClusterDuty(facts)?.text ?? whyShutdownIsUnsafe(facts)
 }
 
 /**
@@ -82,7 +85,8 @@ export function whyStaysOn(facts: PowerFacts): string | undefined {
  * switched off do not count as help, so two machines never rely on each other.
  */
 export function whyNotWakeable(
-  { machine, machines }: Pick<PowerFacts, 'machine' | 'machines'>,
+  machine: MachineRecord,
+  machines: readonly MachineRecord[],
   { subnets, problem }: WakeReport,
 ): string | undefined {
   if (problem !== '') return problem
@@ -90,9 +94,9 @@ export function whyNotWakeable(
   const staying = others.filter(({ status, power }) => status === 'ready' && power === undefined)
   const sleeping = others.filter(({ power }) => power !== undefined)
   for (const subnet of subnets) {
-    const needsSender = [machine, ...sleeping].some(({ address }) => isAnyIn(subnet, [address]))
+    const hasSleeper = [machine, ...sleeping].some(({ address }) => isAnyIn(subnet, [address]))
     const hasSender = staying.some((each) => isAnyIn(subnet, [each.address, ...servedBy(each)]))
-    if (needsSender && !hasSender)
+    if (hasSleeper && !hasSender)
       return `no other machine on ${subnet} could send Wake-on-LAN packets`
     const hasBootNode = staying.some((each) => isAnyIn(subnet, servedBy(each)))
     if (isAnyIn(subnet, servedBy(machine)) && !hasBootNode)
@@ -103,10 +107,6 @@ export function whyNotWakeable(
     ? 'it boots over the network, and no other machine serves network boot'
     : undefined
 }
-
-/** A restricted worker is never a boot node, even if its record says so: the worker writes that record itself. */
-const servedBy = ({ roleCeiling, bootAddresses = [] }: MachineRecord): readonly string[] =>
-  roleCeiling === 'voter' ? bootAddresses : []
 
 function isAnyIn(subnetText: string, addresses: readonly string[]): boolean {
   const subnet = parseSubnet(subnetText)

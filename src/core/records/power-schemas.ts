@@ -21,8 +21,8 @@ export const powerSchema = Type.Object({
 export type PowerRecord = Type.Static<typeof powerSchema>
 
 /**
- * The field after the machine has registered with `bootId`. A restart of the agent or a network fault does not cancel
- * a shutdown. A new boot ends it.
+ * The field after the machine has registered with `bootId`. A restart of the agent does not cancel a shutdown, and a new
+ * boot ends it. The leader cancels it, with an event, if the machine is lost while it is still `draining`.
  */
 export const powerAfterRegistration = (
   power: PowerRecord | undefined,

@@ -175,6 +175,8 @@ export const machineSchema = Type.Object({
   ),
   /** The machine is switched off on purpose, or is on its way on or off. */
   power: Type.Optional(powerSchema),
+  /** The machine is lost because it did not wake. Its next registration removes the field. */
+  wakeFailed: Type.Optional(Type.Literal(true)),
   /** Absent on a healthy machine. The leader writes the conditions, and only when they change. */
   conditions: Type.Optional(conditionsSchema),
   /** The kernel's boot id. It changes when the machine restarts. */

@@ -238,6 +238,7 @@ function mayRegister(
     after.id === machine &&
     after.status === 'ready' &&
     after.silent === undefined &&
+    after.wakeFailed === undefined &&
     after.keyHash === admission?.keyHash &&
     after.roleCeiling === admission.roleCeiling &&
     sameJson(after.overrides, overrides) &&

@@ -30,6 +30,7 @@ export type MachineFacts = Omit<
   | 'overrides'
   | 'drain'
   | 'power'
+  | 'wakeFailed'
   | 'conditions'
 >
 

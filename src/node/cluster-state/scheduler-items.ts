@@ -79,8 +79,8 @@ export function toSchedulerMachine(
 ): SchedulerMachine {
   const { id, metadata, status, drain, power } = record
   // An idle machine keeps a unit that has just arrived, and stays on. For an operator, the units move away.
-  const isEmptied = status === 'ready' && power?.cause === 'operator'
-  const drainForPower = isEmptied ? 'replacing' : 'none'
+  const isDrainedForPowerOff = status === 'ready' && power?.cause === 'operator'
+  const drainForPower = isDrainedForPowerOff ? 'replacing' : 'none'
   return {
     id: machineId(id),
     metadata,

@@ -4,6 +4,7 @@
  */
 import { describeError } from '../../base/errors.ts'
 import { isMachineId, type MachineId, machineId } from '../../base/ids.ts'
+import { machineArgument } from '../../base/machine-argument.ts'
 import { deadlines, replacementMs } from '../../core/liveness/deadlines.ts'
 import { decideLost, type MachineLiveness } from '../../core/liveness/decide.ts'
 import type { BootIdentities } from '../../core/liveness/boot-identities.ts'
@@ -361,9 +362,14 @@ export class LivenessController {
       }
       const answers = this.#probes.didRespond(id, lastHeartbeatMs)
       const event = isOff ? offEvent(machine) : lostEvent(machine, silentMs, answers)
+      const isCancelled = power?.state === 'draining' && power.cause === 'operator'
+      const events = isCancelled ? [event, powerOffCancelledEvent(machine)] : [event]
       const written = await context.store.transact({
         compare: [unchanged(stored.key, stored)],
-        then: [machines.put(record, id), putEvent(context, { ...event, machine: id })],
+        then: [
+          machines.put(record, id),
+          ...events.map((each) => putEvent(context, { ...each, machine: id })),
+        ],
         otherwise: [],
         term: leaderTerm.term,
       })
@@ -384,6 +390,14 @@ const offEvent = ({ name }: MachineRecord): NewEvent => ({
   kind: 'machine.off',
   severity: 'info',
   message: `${name} is off, and is woken when units wait for it`,
+})
+
+const powerOffCancelledEvent = (machine: MachineRecord): NewEvent => ({
+  kind: 'machine.power-off-failed',
+  severity: 'warning',
+  message:
+    `the power-off of ${machine.name} is cancelled, because the machine was lost before it was empty. ` +
+    `Next: when it is back, run "jangada power off ${machineArgument(machine)}" again`,
 })
 
 /** `answers`: whether the machine's kernel has answered a probe; undefined without a result. */

@@ -3,8 +3,12 @@
  * lost at the same time.
  */
 import { describeError } from '../../base/errors.ts'
-import { statusOf } from '../../base/machine-status.ts'
-import { isMassLoss, ReplacementBudget, hadMassLoss } from '../../core/liveness/mass-loss.ts'
+import {
+  countsForMassLoss,
+  isMassLoss,
+  ReplacementBudget,
+  hadMassLoss,
+} from '../../core/liveness/mass-loss.ts'
 import { clusterSettings } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord, MachineRecord } from '../../core/records/schemas.ts'
 import { defaults } from '../../core/records/settings.ts'
@@ -37,7 +41,7 @@ export class ReplacementRateLimiter {
   /** How many units may start elsewhere now. Undefined means no limit. */
   allowance(machines: readonly MachineRecord[]): number | undefined {
     const { clock } = this.#context
-    const clusterMachines = machines.filter((each) => ['ready', 'lost'].includes(statusOf(each)))
+    const clusterMachines = machines.filter(countsForMassLoss)
     const lost = clusterMachines.filter(({ status }) => status === 'lost')
     const lostAtMs = lost.map(({ statusSinceMs }) => statusSinceMs)
     // The limit stays until no unit waits for it. Otherwise all remaining units would start at once when the losses

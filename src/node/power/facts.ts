@@ -1,7 +1,7 @@
 /** Reads the facts that decide whether a machine may be switched off, from this node's copy of the store. */
 import type { PowerFacts } from '../../core/power/stays-on.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
-import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord, UnitRecord, VolumeRecord } from '../../core/records/schemas.ts'
 import { needsApprovalAfterReboot } from '../../core/trust/admission.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
@@ -21,44 +21,52 @@ export async function findUnitOn(store: RecordReader, id: string): Promise<strin
 const keepsMachineOn = (unit: UnitRecord): boolean =>
   unit.ended === undefined && !unitFileOf(unit).isGlobal
 
-/** `store` should be a `slicedReader`: for a machine with volumes, all units are read. */
-export async function readPowerFacts(
-  store: RecordReader,
-  machine: MachineRecord,
-  machines: readonly MachineRecord[],
-): Promise<PowerFacts> {
-  const { id } = machine
-  const members = await listRecords(store, keyspace.members, 'local')
-  const admission = await readLocalRecord(store, keyspace.admissions, id)
-  const settings = await readLocalRecord(store, keyspace.clusterSettings, 'cluster')
-  const policy = settings?.value.admission ?? 'sticky'
-  const upgrade = (await readLocalRecord(store, keyspace.upgrades, 'current'))?.value
-  const upgraded = (await readLocalRecord(store, keyspace.upgradedMachines, id))?.value
-  const volumes = (await listRecords(store, keyspace.volumes, 'local')).flatMap(({ value }) =>
-    value.machine === id ? [value.name] : [],
-  )
-  return {
-    machine,
-    machines,
-    isMember: members.some(({ value }) => value.machineId === id),
-    upgrade,
-    isUpgraded: upgraded !== undefined && upgraded.sha256 === upgrade?.to.sha256,
-    needsApproval: needsApprovalAfterReboot(admission?.value, machine, policy),
-    unit: await findUnitOn(store, id),
-    volume: volumes[0] ?? (await findUnitVolume(store, id)),
-    neededVolume: await findNeededVolume(store, volumes),
+/** Serves one request, or one pass of the controller. It reads all volumes and all units at most once. */
+export class PowerFactsReader {
+  readonly #store: RecordReader
+  #volumes: Promise<readonly VolumeRecord[]> | undefined
+  #usedVolumes: Promise<ReadonlySet<string>> | undefined
+
+  /** `store` should be a `slicedReader`. */
+  constructor(store: RecordReader) {
+    this.#store = store
+  }
+
+  async readWithoutVolumes(machine: MachineRecord): Promise<PowerFacts> {
+    const store = this.#store
+    const { id } = machine
+    const members = await listRecords(store, keyspace.members, 'local')
+    const admission = await readLocalRecord(store, keyspace.admissions, id)
+    const settings = await readLocalRecord(store, keyspace.clusterSettings, 'cluster')
+    const policy = settings?.value.admission ?? 'sticky'
+    const upgrade = (await readLocalRecord(store, keyspace.upgrades, 'current'))?.value
+    const upgraded = (await readLocalRecord(store, keyspace.upgradedMachines, id))?.value
+    return {
+      machine,
+      isMember: members.some(({ value }) => value.machineId === id),
+      upgrade,
+      isUpgraded: upgraded !== undefined && upgraded.sha256 === upgrade?.to.sha256,
+      needsApproval: needsApprovalAfterReboot(admission?.value, machine, policy),
+      unit: await findUnitOn(store, id),
+    }
+  }
+
+  async readWithVolumes(machine: MachineRecord): Promise<PowerFacts> {
+    const store = this.#store
+    const facts = await this.readWithoutVolumes(machine)
+    const volumes = await (this.#volumes ??= readVolumes(store))
+    const names = volumes.filter((each) => each.machine === machine.id).map(({ name }) => name)
+    if (names.length === 0) return { ...facts, volume: await findUnitVolume(store, machine.id) }
+    const used = await (this.#usedVolumes ??= readUsedVolumes(store))
+    return { ...facts, volume: names[0], usedVolume: names.find((name) => used.has(name)) }
   }
 }
 
-async function findNeededVolume(
-  store: RecordReader,
-  volumes: readonly string[],
-): Promise<string | undefined> {
-  if (volumes.length === 0) return undefined
-  for (const { value: unit } of await listRecords(store, keyspace.units, 'local')) {
-    if (unit.desired === 'inactive' || !keepsMachineOn(unit)) continue
-    const needed = unitFileOf(unit).needs.volumes?.find((name) => volumes.includes(name))
-    if (needed !== undefined) return needed
-  }
-  return undefined
+const readVolumes = async (store: RecordReader): Promise<readonly VolumeRecord[]> =>
+  (await listRecords(store, keyspace.volumes, 'local')).map(({ value }) => value)
+
+async function readUsedVolumes(store: RecordReader): Promise<ReadonlySet<string>> {
+  const units = (await listRecords(store, keyspace.units, 'local')).map(({ value }) => value)
+  const wanted = units.filter((unit) => unit.desired !== 'inactive' && keepsMachineOn(unit))
+  return new Set(wanted.flatMap((unit) => unitFileOf(unit).needs.volumes ?? []))
 }

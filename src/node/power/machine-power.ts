@@ -6,6 +6,7 @@ import { formatSubnet, parseIpv4 } from '../../base/ipv4.ts'
 import { cutText } from '../../base/text.ts'
 import type { WakeReport } from '../../core/power/stays-on.ts'
 import { machines } from '../../core/records/keyspace.ts'
+import type { PowerRecord } from '../../core/records/power-schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Host } from '../../ports/host.ts'
 import type { Log } from '../../ports/log.ts'
@@ -53,8 +54,8 @@ export interface MachinePowerOptions {
 export class MachinePower {
   readonly #options: MachinePowerOptions
   #isShuttingDown = false
-  /** Why the last shutdown failed, until the leader has been told; otherwise empty. */
-  #problem = ''
+  /** Why the last shutdown failed, with the `sinceMs` of its order. A later order starts afresh. */
+  #failure: { readonly orderSinceMs: number; readonly problem: string } | undefined
 
   constructor(options: MachinePowerOptions) {
     this.#options = options
@@ -105,24 +106,23 @@ export class MachinePower {
   }
 
   async #handleShutdownRequest(): Promise<{ readonly problem: string }> {
-    await this.#requireOrder()
-    const [answer, agent] = [{ problem: this.#problem }, this.#options.agent()]
-    this.#problem = ''
-    if (answer.problem === '' && agent !== undefined && !this.#isShuttingDown)
-      void this.#shutDown(agent)
-    return answer
+    const { sinceMs } = await this.#requireOrder()
+    if (this.#failure?.orderSinceMs === sinceMs) return { problem: this.#failure.problem }
+    const agent = this.#options.agent()
+    if (agent !== undefined && !this.#isShuttingDown) void this.#shutDown(agent, sinceMs)
+    return { problem: '' }
   }
 
   /** The machine obeys its record and not the call, so a late call from an earlier leader has no effect. */
-  async #requireOrder(): Promise<void> {
+  async #requireOrder(): Promise<PowerRecord> {
     const { core, machineId, host } = this.#options
     const { bootId } = await host.facts()
     const power = (await readRecord(core().store, machines, machineId))?.value.power
-    if (power?.state === 'off' && power.bootId === bootId) return
+    if (power?.state === 'off' && power.bootId === bootId) return power
     throw new JangadaError('JGD_CONFLICT', 'the record of this machine orders no shutdown')
   }
 
-  async #shutDown(agent: StoppableAgent): Promise<void> {
+  async #shutDown(agent: StoppableAgent, orderSinceMs: number): Promise<void> {
     const { power, log } = this.#options
     this.#isShuttingDown = true
     log.info('the cluster switches this machine off')
@@ -133,8 +133,8 @@ export class MachinePower {
         await power.powerOff()
       })
     } catch (error) {
-      this.#problem = cutText(failureText(error), problemMax)
-      log.warn('cannot switch this machine off', { cause: this.#problem })
+      this.#failure = { orderSinceMs, problem: cutText(failureText(error), problemMax) }
+      log.warn('cannot switch this machine off', { cause: this.#failure.problem })
     } finally {
       this.#isShuttingDown = false
     }

@@ -4,13 +4,18 @@
  */
 import { describeError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
+import type { WakeSenders } from '../../core/power/wake-senders.ts'
 import { features, firstFeatureLevel } from '../../core/records/features.ts'
-import type { ClusterSettingsRecord } from '../../core/records/schemas.ts'
+import type { ClusterSettingsRecord, MachineRecord } from '../../core/records/schemas.ts'
 import { defaults } from '../../core/records/settings.ts'
 import { sleep } from '../../ports/clock.ts'
+import { slicedReader } from '../cluster-state/cluster-records.ts'
 import type { PlacementController } from '../leader/placement.ts'
+import { PowerFactsReader } from './facts.ts'
 import { PowerRecords, type StoredMachine } from './power-records.ts'
+import { readySenders } from './send-wake.ts'
 import { Shutdowns, type ShutdownsOptions } from './shutdowns.ts'
+import { wakeDemand } from './wake-demand.ts'
 import { Wakes, type WakesOptions } from './wakes.ts'
 
 const passEveryMs = 1000
@@ -18,7 +23,7 @@ const passEveryMs = 1000
 const waitBeforeWakeMs = 2000
 /** A wake plan examines the whole cluster. The pause after it is this many times as long as the plan took. */
 const pausePerPlanTime = 10
-/** Without changed records, a plan is repeated after this time, because backoffs end. */
+/** While `wakeDemand` is unchanged, a plan is repeated only after this time: backoffs end, and other units come and go. */
 const samePlanMs = 30_000
 /** The most machines whose steps run at the same time. */
 const concurrentStepsMax = 32
@@ -34,11 +39,14 @@ export class PowerController {
   #isRunning = false
   /** Since when units have been waiting without a break; undefined while none waits. */
   #waitingSinceMs: number | undefined
-  /** The scheduler has planned since the last wake plan began, so the records may have changed. */
-  #hasChanges = true
-  #lastPlan = { endMs: -Infinity, tookMs: 0, needed: new Set() as ReadonlySet<MachineId> }
+  #lastPlan = {
+    endMs: -Infinity,
+    tookMs: 0,
+    demand: '',
+    reserved: new Set() as ReadonlySet<MachineId>,
+  }
   /** By machine that is off: the revision of its record at which it had no global units. */
-  readonly #emptiedAt = new Map<string, number>()
+  readonly #revisionWithoutGlobalUnits = new Map<string, number>()
 
   constructor(options: PowerControllerOptions) {
     this.#options = options
@@ -49,7 +57,6 @@ export class PowerController {
 
   /** Call this after each plan of the scheduler. The controller runs only while the cluster switches machines off. */
   readonly afterPlan = (): void => {
-    this.#hasChanges = true
     if (!this.#isRunning && this.#isInUse) void this.#run()
   }
 
@@ -71,7 +78,7 @@ export class PowerController {
     const { context, leaderTerm } = this.#options
     this.#isRunning = true
     while (!leaderTerm.signal.aborted && this.#isInUse) {
-      await this.#continueAll()
+      await this.#advanceAll()
       await this.#decide().catch((error: unknown) => this.#logFailure(error))
       await sleep(context.clock, passEveryMs, leaderTerm.signal)
     }
@@ -85,18 +92,23 @@ export class PowerController {
   }
 
   /** Takes the next step for every machine that is on its way on or off. Never rejects. */
-  async #continueAll(): Promise<void> {
+  async #advanceAll(): Promise<void> {
     const machines = this.#machines
     const all = machines.map(({ value }) => value)
     const timeoutMs = 1000 * (this.#settings?.powerOnSeconds ?? defaults.powerOnSeconds)
+    this.#wakes.observe(all)
+    const facts = new PowerFactsReader(slicedReader(this.#options.context))
+    let senders: WakeSenders<MachineRecord> | undefined
+    const sendersOnce = () => (senders ??= readySenders(all))
     const step = async (stored: StoredMachine): Promise<void> => {
       const { id, status, power } = stored.value
       if (power === undefined || status === 'left') return
-      if (status === 'ready') return this.#shutdowns.continue(stored, power, all)
-      if (power.state === 'waking') return this.#wakes.continue(stored, power, all, timeoutMs)
-      if (this.#emptiedAt.get(id) === stored.modRevision) return
+      if (status === 'ready') return this.#shutdowns.advance(stored, power, facts)
+      if (power.state === 'waking')
+        return this.#wakes.advance(stored, power, sendersOnce, timeoutMs)
+      if (this.#revisionWithoutGlobalUnits.get(id) === stored.modRevision) return
       if ((await this.#shutdowns.removeGlobalUnits(stored)) === 'done')
-        this.#emptiedAt.set(id, stored.modRevision)
+        this.#revisionWithoutGlobalUnits.set(id, stored.modRevision)
     }
     const queue = machines.filter(({ value }) => value.power !== undefined)
     const work = async (): Promise<void> => {
@@ -111,28 +123,28 @@ export class PowerController {
     const all = this.#machines.map(({ value }) => value)
     const idleSeconds = this.#settings?.powerOffIdleSeconds
     const quiet = this.#shutdowns.quietMachines(all, 1000 * (idleSeconds ?? Infinity))
-    const hasChoice = quiet.length > 0 || all.some(({ power }) => power?.state === 'off')
-    const needed = await this.#wakeNeeded(hasChoice)
-    if (needed !== undefined) await this.#shutdowns.beginIdle(quiet, needed)
+    const canSwitchAny = quiet.length > 0 || all.some(({ power }) => power?.state === 'off')
+    const reserved = await this.#wakeForWaitingUnits(canSwitchAny)
+    if (reserved !== undefined) await this.#shutdowns.beginIdle(quiet, reserved)
   }
 
   /** Resolves with the running machines that waiting units will get; undefined while that is not known. */
-  async #wakeNeeded(hasChoice: boolean): Promise<ReadonlySet<MachineId> | undefined> {
+  async #wakeForWaitingUnits(canSwitchAny: boolean): Promise<ReadonlySet<MachineId> | undefined> {
     const { context, placement } = this.#options
     const nowMs = context.clock.monotonicMs()
-    if (placement.unplaced.size === 0) {
+    const demand = wakeDemand(placement.unplaced, placement.records.units, this.#machines)
+    if (demand === undefined) {
       this.#waitingSinceMs = undefined
       return new Set()
     }
     this.#waitingSinceMs ??= nowMs
-    const { endMs, tookMs, needed } = this.#lastPlan
-    if (!hasChoice || nowMs - this.#waitingSinceMs < waitBeforeWakeMs) return undefined
-    if (!this.#hasChanges && nowMs - endMs < samePlanMs) return needed
-    if (nowMs - endMs < pausePerPlanTime * tookMs) return undefined
-    this.#hasChanges = false
-    const plan = await this.#wakes.wakeNeeded()
-    const doneMs = context.clock.monotonicMs()
-    this.#lastPlan = { endMs: doneMs, tookMs: doneMs - nowMs, needed: plan.needed }
-    return plan.needed
+    if (!canSwitchAny || nowMs - this.#waitingSinceMs < waitBeforeWakeMs) return undefined
+    const last = this.#lastPlan
+    if (demand === last.demand && nowMs - last.endMs < samePlanMs) return last.reserved
+    if (nowMs - last.endMs < pausePerPlanTime * last.tookMs) return undefined
+    const { reserved } = await this.#wakes.planAndBegin()
+    const endMs = context.clock.monotonicMs()
+    this.#lastPlan = { endMs, tookMs: endMs - nowMs, demand, reserved }
+    return reserved
   }
 }

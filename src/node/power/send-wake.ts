@@ -1,6 +1,6 @@
 /** Finds a node on the link of a machine, and lets it send the Wake-on-LAN packets. */
 import type { MachineId } from '../../base/ids.ts'
-import { nearestFirst } from '../../core/netboot/wake.ts'
+import { WakeSenders } from '../../core/power/wake-senders.ts'
 import { bindingsByMachine } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { Log } from '../../ports/log.ts'
@@ -33,19 +33,24 @@ export async function readWakeTarget(
   return { macs: [...macs], addresses: [...new Set([...bound, ...known])] }
 }
 
-/** Undefined when no ready node among `all` is on the link of the machine. */
+export const readySenders = (all: readonly MachineRecord[]): WakeSenders<MachineRecord> =>
+  new WakeSenders(all.filter(({ status }) => status === 'ready'))
+
+/** The number of nodes that are asked together after the first one has failed. */
+const batchSize = 8
+
+/** Asks `nodes` in their order until one has sent the packets. Undefined when none is on the link of the machine. */
 export async function sendWake(
   context: { readonly wakeFrom: WakeFrom; readonly log: Log },
-  all: readonly MachineRecord[],
+  nodes: readonly MachineRecord[],
   target: WakeTarget,
-): Promise<{ readonly sender: string; readonly links: readonly string[] } | undefined> {
-  const ready = all.filter(({ status }) => status === 'ready')
-  const nodes = nearestFirst(ready, target.addresses)
-  // The records do not contain all addresses of a node. So if the nearest node is not on the link, any other node may be.
-  for (const receivers of [nodes.slice(0, 1), nodes.slice(1)]) {
-    const answers = await askMachines(context, receivers, (id) => context.wakeFrom(id, target))
+): Promise<{ readonly sender: MachineRecord; readonly links: readonly string[] } | undefined> {
+  // The records do not contain all addresses of a node. So if the nearest node is not on the link, another node may be.
+  for (let start = 0, end = 1; start < nodes.length; start = end, end += batchSize) {
+    const batch = nodes.slice(start, end)
+    const answers = await askMachines(context, batch, (id) => context.wakeFrom(id, target))
     for (const { machine, answer: links = [] } of answers) {
-      if (links.length > 0) return { sender: machine.name, links }
+      if (links.length > 0) return { sender: machine, links }
     }
   }
   return undefined

@@ -3,7 +3,7 @@ import { assertNever } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
 import { type MachineId, machineId } from '../../base/ids.ts'
 import { failureBackoffMs, IdleTimes } from '../../core/power/idle-times.ts'
-import { nextShutdownStep } from '../../core/power/next-step.ts'
+import { dependsOnVolumes, nextShutdownStep } from '../../core/power/next-step.ts'
 import { whyNotWakeable, whyStaysOn } from '../../core/power/stays-on.ts'
 import { machines, placements, units } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
@@ -16,7 +16,7 @@ import type { ChangeTrackingView } from '../cluster-state/record-view.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from '../leader/context.ts'
 import { deletePlacement } from '../leader/fence.ts'
-import { findUnitOn, readPowerFacts } from './facts.ts'
+import { findUnitOn, PowerFactsReader } from './facts.ts'
 import type { MachinePower } from './machine-power.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
 
@@ -58,33 +58,34 @@ export class Shutdowns {
     return this.#idleTimes.due(ids, idleMs, context.clock.monotonicMs())
   }
 
-  /** Closes the idle machines among `quiet` to new units. `needed`: the machines that will get a waiting unit. */
-  async beginIdle(quiet: readonly string[], needed: ReadonlySet<MachineId>): Promise<void> {
+  /** Closes the idle machines among `quiet` to new units. `reserved`: the machines that will get a waiting unit. */
+  async beginIdle(quiet: readonly string[], reserved: ReadonlySet<MachineId>): Promise<void> {
     const { context } = this.#options
     const store = slicedReader(context)
     let checks = 0
+    const reader = new PowerFactsReader(store)
     for (const id of quiet) {
       if (checks >= idleChecksMax) return
       // A machine that stays on is examined again after the idle time.
       this.#idleTimes.markUsed(id, context.clock.monotonicMs())
-      if (needed.has(machineId(id)) || (await findUnitOn(store, id)) !== undefined) continue
+      if (reserved.has(machineId(id)) || (await findUnitOn(store, id)) !== undefined) continue
       checks += 1
-      await this.#beginIfIdle(machineId(id))
+      await this.#beginIfIdle(machineId(id), reader)
     }
   }
 
-  async #beginIfIdle(id: MachineId): Promise<void> {
+  async #beginIfIdle(id: MachineId, reader: PowerFactsReader): Promise<void> {
     const { context, machinePower } = this.#options
     const store = slicedReader(context)
     const stored = await readLocalRecord(store, machines, id)
     if (stored?.value.status !== 'ready' || stored.value.power !== undefined) return
-    const facts = await readPowerFacts(store, stored.value, await this.#records.readMachines())
+    const facts = await reader.readWithVolumes(stored.value)
     if (whyStaysOn(facts) !== undefined) return
     const report = await machinePower.prepare(id).catch((error: unknown) => ({
       subnets: [],
       problem: `it does not confirm that it can be woken: ${describeError(error)}`,
     }))
-    const why = whyNotWakeable(facts, report)
+    const why = whyNotWakeable(stored.value, await this.#records.readMachines(), report)
     if (why !== undefined) return this.#reportOnce(stored.value, why)
     const { bootId } = stored.value
     await this.#records.write(stored, { state: 'draining', cause: 'idle', bootId }, undefined)
@@ -101,15 +102,17 @@ export class Shutdowns {
   }
 
   /** Takes the next step for a ready machine that is being switched off. */
-  async continue(
+  async advance(
     stored: StoredMachine,
     power: PowerRecord,
-    all: readonly MachineRecord[],
+    reader: PowerFactsReader,
   ): Promise<void> {
-    const { context, machinePower } = this.#options
+    const { machinePower } = this.#options
     const { id, name } = stored.value
     // These facts are read after the record. Every placement is guarded by the record, so no later one can follow.
-    const facts = await readPowerFacts(slicedReader(context), stored.value, all)
+    const facts = dependsOnVolumes(power)
+      ? await reader.readWithVolumes(stored.value)
+      : await reader.readWithoutVolumes(stored.value)
     const step = nextShutdownStep(power, facts, this.#records.waitedMs(id, power))
     switch (step.kind) {
       case 'wait':

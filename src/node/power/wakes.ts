@@ -1,13 +1,16 @@
 /** The part of the power controller that wakes machines. */
 import { type MachineId, machineId, type UnitName } from '../../base/ids.ts'
 import { machineArgument } from '../../base/machine-argument.ts'
+import type { WakeSenders } from '../../core/power/wake-senders.ts'
 import { type WakePlan, wakePlanInParts } from '../../core/placement/wake-plan.ts'
 import { nextWakeStep } from '../../core/power/next-step.ts'
+import { WakeBackoff } from '../../core/power/wake-backoff.ts'
 import { admissions, machines } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../cluster-state/cluster-records.ts'
+import { putEvent } from '../cluster-state/events.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
@@ -24,11 +27,19 @@ export interface WakesOptions {
   readonly wakeFrom: WakeFrom
 }
 
-/** The maps hold times of the monotonic clock, by machine. */
+interface SentPackets {
+  readonly lastMs: number
+  /** The ids of the nodes that claim to have sent them, the latest one last. */
+  readonly senders: readonly string[]
+}
+
+/** The maps are by machine. Their times are on the monotonic clock. */
 export class Wakes {
   readonly #options: WakesOptions
   readonly #records: PowerRecords
-  readonly #sentMs = new Map<string, number>()
+  readonly #backoff = new WakeBackoff()
+  /** An entry stays until its machine is ready, or is woken again. */
+  readonly #sent = new Map<string, SentPackets>()
   readonly #startingUntilMs = new Map<MachineId, number>()
   readonly #unreachableUntilMs = new Map<MachineId, number>()
 
@@ -37,8 +48,16 @@ export class Wakes {
     this.#records = records
   }
 
-  /** Marks the machines that the waiting units need as `waking`. `continue` sends the packets. */
-  async wakeNeeded(): Promise<WakePlan> {
+  /** Call this in each pass, to notice the machines that have woken. */
+  observe(all: readonly MachineRecord[]): void {
+    for (const { id, status } of all) {
+      if (status === 'ready' && this.#sent.delete(id))
+        this.#backoff.recordSuccess(this.#options.context.clock.monotonicMs())
+    }
+  }
+
+  /** Marks the machines that the waiting units need as `waking`. `advance` sends the packets. */
+  async planAndBegin(): Promise<WakePlan> {
     const { context, leaderTerm } = this.#options
     const { clock, store } = context
     const snapshot = await snapshotOf(await readClusterWithFiles(context), clock)
@@ -48,56 +67,85 @@ export class Wakes {
     }
     const slices = new TimeSlices(clock, leaderTerm.signal)
     const plan = await slices.runToEnd(wakePlanInParts(snapshot, input))
-    for (const { machine, units } of plan.wakes) {
+    const waking = snapshot.machines.filter(({ power }) => power === 'waking').length
+    const allowed = Math.max(0, this.#backoff.wakingMax(clock.monotonicMs()) - waking)
+    for (const { machine, units } of plan.wakes.slice(0, allowed)) {
       const stored = await readLocalRecord(store, machines, machine)
       if (stored?.value.status !== 'lost' || stored.value.power?.state !== 'off') continue
       const message = `${stored.value.name} is being woken, because ${waitingText(units)} for a machine`
       const event = { kind: 'machine.waking', severity: 'info', message } as const
       const { cause } = stored.value.power
       await this.#records.write(stored, { state: 'waking', cause }, event)
-      this.#sentMs.delete(machine)
+      this.#sent.delete(machine)
     }
     return plan
   }
 
   /** Takes the next step for a machine that is being woken. */
-  async continue(
+  async advance(
     stored: StoredMachine,
     power: PowerRecord,
-    all: readonly MachineRecord[],
+    senders: () => WakeSenders<MachineRecord>,
     timeoutMs: number,
   ): Promise<void> {
     const nowMs = this.#options.context.clock.monotonicMs()
     const id = machineId(stored.value.id)
     this.#startingUntilMs.set(id, nowMs + engineStartMs)
-    const sentMs = this.#sentMs.get(id)
+    const sent = this.#sent.get(id)
     const waitedMs = this.#records.waitedMs(id, power)
-    const step = nextWakeStep({ waitedMs, sinceSentMs: nowMs - (sentMs ?? -Infinity), timeoutMs })
-    if (step === 'give-up') return this.#giveUp(stored, timeoutMs)
+    const step = nextWakeStep({
+      waitedMs,
+      sinceSentMs: nowMs - (sent?.lastMs ?? -Infinity),
+      timeoutMs,
+    })
+    if (step === 'give-up') return this.#giveUp(stored, timeoutMs, nowMs - waitedMs)
     if (step === 'wait') return
+    const earlier = sent?.senders ?? []
+    const sender = await this.#send(stored.value, senders(), earlier)
     // After one sent packet, the machine may be booting even if the sender is gone.
-    if ((await this.#send(stored.value, all)) || sentMs !== undefined) this.#sentMs.set(id, nowMs)
-    else await this.#postpone(stored, power)
+    if (sender === undefined && sent === undefined) return this.#postpone(stored, power)
+    const latest =
+      sender === undefined ? earlier : [...earlier.filter((each) => each !== sender), sender]
+    this.#sent.set(id, { lastMs: nowMs, senders: latest })
   }
 
-  /** Resolves to false if no node is on the link of the machine. */
-  async #send({ id, address }: MachineRecord, all: readonly MachineRecord[]): Promise<boolean> {
+  /** Resolves with the id of the sender; undefined if no node is on the link of the machine. */
+  async #send(
+    { id, address }: MachineRecord,
+    senders: WakeSenders<MachineRecord>,
+    earlier: readonly string[],
+  ): Promise<string | undefined> {
     const { context, wakeFrom } = this.#options
     const macs = (await readLocalRecord(context.store, admissions, id))?.value.macs ?? []
     const target = await readWakeTarget(context.store, macs, [address])
-    return (await sendWake({ wakeFrom, log: context.log }, all, target)) !== undefined
+    // The nodes take turns, because a node may claim to have sent packets that never arrive.
+    const nodes = senders
+      .nearestTo(target.addresses)
+      .toSorted((a, b) => earlier.indexOf(a.id) - earlier.indexOf(b.id))
+    return (await sendWake({ wakeFrom, log: context.log }, nodes, target))?.sender.id
   }
 
   /** The machine counts as lost from now on: it raises an alert, and is not woken again. */
-  async #giveUp(stored: StoredMachine, timeoutMs: number): Promise<void> {
+  async #giveUp(stored: StoredMachine, timeoutMs: number, startedMs: number): Promise<void> {
+    const { clock } = this.#options.context
     const machine = stored.value
     const message =
-      `${machine.name} is not ready ${timeoutMs / 1000} s after Wake-on-LAN, and now counts as lost. Another machine ` +
-      'is woken if one suits the units. Next: check its power, and Wake-on-LAN in its firmware, and run ' +
-      `"jangada power on ${machineArgument(machine)}"`
+      `${machine.name} is not ready ${timeoutMs / 1000} s after Wake-on-LAN, and now counts as lost. ` +
+      `Next: check its power, and Wake-on-LAN in its firmware, and run "jangada power on ${machineArgument(machine)}"`
     const event = { kind: 'machine.wake-failed', severity: 'alarm', message } as const
-    const value = { ...machine, statusSinceMs: this.#options.context.clock.wallMs() }
-    await this.#records.write({ ...stored, value }, undefined, event)
+    const value = { ...machine, statusSinceMs: clock.wallMs(), wakeFailed: true as const }
+    if (!(await this.#records.write({ ...stored, value }, undefined, event))) return
+    const pauseMs = this.#backoff.recordFailure(startedMs, clock.monotonicMs())
+    if (pauseMs !== undefined) await this.#reportPause(machine, pauseMs)
+  }
+
+  async #reportPause(last: MachineRecord, pauseMs: number): Promise<void> {
+    const { context, leaderTerm } = this.#options
+    const message =
+      `several machines in a row did not wake, so the leader wakes no other for ${pauseMs / 60_000} minutes. ` +
+      `Next: check the boot nodes and the network, and run "jangada power on ${machineArgument(last)}"`
+    const then = [putEvent(context, { kind: 'machine.waking-paused', severity: 'alarm', message })]
+    await context.store.transact({ compare: [], then, otherwise: [], term: leaderTerm.term })
   }
 
   async #postpone(stored: StoredMachine, { cause }: PowerRecord): Promise<void> {
@@ -106,7 +154,7 @@ export class Wakes {
     this.#unreachableUntilMs.set(machineId(id), untilMs)
     const message =
       `${name} cannot be woken, because no ready node is on its link (${address}). The leader tries again in ` +
-      `${unreachableBackoffMs / 60_000} minutes. Next: switch a machine on that link on by hand`
+      `${unreachableBackoffMs / 60_000} minutes if units still wait. Next: switch a machine on that link on by hand`
     const event = { kind: 'machine.wake-failed', severity: 'warning', message } as const
     await this.#records.write(stored, { state: 'off', cause }, event)
   }

@@ -72,7 +72,7 @@ t.test('capacity that is on its way counts', async (t) => {
   const machines = [off(1), { ...machine(2), engineDown: true } as const]
   t.same(woken({ machines, units }), [1])
   const whileStarting = planOf({ machines, units }, { starting: new Set([id(2)]) })
-  t.same(whileStarting, { wakes: [], needed: new Set([id(2)]) }, 'an engine that still starts')
+  t.same(whileStarting, { wakes: [], reserved: new Set([id(2)]) }, 'an engine that still starts')
   const { name, needs } = needing(4, 2)[1]!
   const leaving = [{ unit: name, machine: id(2), needs }]
   t.same(woken({ machines: [off(1), machine(2)], units, leaving }), [], 'a container that stops')

@@ -14,9 +14,9 @@ const power = { state: 'off', cause: 'idle', sinceMs: 1 } as const
 t.test('an empty machine stays on while the cluster needs it, or it would lose data', async (t) => {
   const why = (facts: Partial<PowerFacts>, changes: Partial<MachineRecord> = {}) =>
     whyStaysOn({
-      ...{ machine: { ...own, ...changes }, machines: [], upgrade: undefined },
+      ...{ machine: { ...own, ...changes }, upgrade: undefined },
       ...{ isMember: false, isUpgraded: false, needsApproval: false },
-      ...{ unit: undefined, volume: undefined, neededVolume: undefined },
+      ...{ unit: undefined, volume: undefined, usedVolume: undefined },
       ...facts,
     })
   t.equal(why({}), undefined)
@@ -25,9 +25,14 @@ t.test('an empty machine stays on while the cluster needs it, or it would lose d
   t.match(why({ needsApproval: true }), 'must admit it')
   t.match(why({}, { metadata: { 'power-off': 'never' } }), 'label')
   t.match(why({}, { drain: { sinceMs: 1 } }), 'drained')
+  const withCondition = (type: string, status: boolean) =>
+    why({}, { conditions: [{ type, status, reason: '', message: '', sinceMs: 1 }] })
+  t.match(withCondition('EngineReady', false), 'engine is down')
+  t.match(withCondition('ReadonlyFilesystem', true), 'read-only')
+  t.equal(withCondition('DiskPressure', true), undefined)
   t.equal(why({ volume: 'data' }), undefined, 'a disk keeps an unused volume')
   t.match(why({ volume: 'data' }, { durable: false }), 'data would be deleted')
-  t.match(why({ volume: 'data', neededVolume: 'data' }), 'needs its volume data')
+  t.match(why({ volume: 'data', usedVolume: 'data' }), 'uses its volume data')
   t.match(why({ upgrade: { state: 'running', absent: [] } }), 'upgrade')
   const missed = { state: 'done' as const, absent: [own.id] }
   t.match(why({ upgrade: missed }), 'upgrade')
@@ -37,7 +42,7 @@ t.test('an empty machine stays on while the cluster needs it, or it would lose d
 t.test('every link with a sleeping machine keeps a sender, and its last boot node', async (t) => {
   const report = { subnets: ['10.0.1.0/24', '10.0.2.0/24'], problem: '' }
   const why = (others: readonly MachineRecord[], changes: Partial<MachineRecord> = {}) =>
-    whyNotWakeable({ machine: { ...own, ...changes }, machines: [own, ...others] }, report)
+    whyNotWakeable({ ...own, ...changes }, [own, ...others], report)
   const neighbour = machine('10.0.1.2')
   t.equal(why([neighbour]), undefined)
   t.match(why([machine('10.0.9.2')]), 'no other machine on 10.0.1.0/24')

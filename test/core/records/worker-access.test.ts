@@ -128,6 +128,7 @@ t.test('a worker registers itself, and cannot give itself another role', (t) => 
     'with another value for a label set by an operator': { metadata: { disk: 'ssd', zone: 'b' } },
     drained: { drain: { sinceMs: 1 } },
     'switched off, to silence the alert': { power: { state: 'off', cause: 'idle', sinceMs: 1 } },
+    'exempt from the rate limit for replacements': { wakeFailed: true },
     'marked as left': { status: 'left' },
     'with an invented condition': {
       conditions: [{ type: 'X', status: true, reason: '', message: '', sinceMs: 1 }],

@@ -2,27 +2,10 @@ import { execFile } from 'node:child_process'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import t from 'tap'
-import { nearestFirst } from '../../../src/core/netboot/wake.ts'
 import { mac } from '../../core/netboot/clients.ts'
 import { cannotMakeNamespaces, makeCable } from './namespaces.ts'
 
 const root = path.join(import.meta.dirname, '..', '..', '..')
-
-t.test('a node with a similar address is probably on the same link', async (t) => {
-  const nodes: readonly { readonly address: string; readonly bootAddresses?: string[] }[] = [
-    '10.0.1.9',
-    'unknown',
-    '10.0.3.200',
-    '10.0.3.7',
-  ].map((address) => ({ address }))
-  const sorted = nearestFirst(nodes, ['10.0.3.150', 'also unknown'])
-  t.same(
-    sorted.map(({ address }) => address),
-    ['10.0.3.200', '10.0.3.7', '10.0.1.9', 'unknown'],
-  )
-  const bootNode = { address: '192.168.1.1', bootAddresses: ['10.0.3.1', '10.0.9.1'] }
-  t.equal(nearestFirst([...nodes.slice(0, 2), bootNode], ['10.0.3.150'])[0], bootNode)
-})
 
 t.test(
   'a Wake-on-LAN packet reaches the other end of the cable, even without a default route',

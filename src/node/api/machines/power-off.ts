@@ -5,8 +5,8 @@ import { machineId } from '../../../base/ids.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
 import {
   type PowerFacts,
-  whyNeeded,
-  whyNotRestartable,
+  findClusterDuty,
+  whyShutdownIsUnsafe,
   whyNotWakeable,
 } from '../../../core/power/stays-on.ts'
 import { machines } from '../../../core/records/keyspace.ts'
@@ -22,11 +22,11 @@ import {
   readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
-import { readPowerFacts } from '../../power/facts.ts'
+import { PowerFactsReader } from '../../power/facts.ts'
 import { type PowerOffAnswer, powerOffAnswerSchema } from '../answers.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
-import { type Route, route } from '../route.ts'
+import { type Caller, type Route, route } from '../route.ts'
 import { powerRow } from '../rows.ts'
 import { findMachine } from './find-machine.ts'
 
@@ -79,7 +79,8 @@ async function decidePowerOff(
   }
   if (machine.power !== undefined)
     return { value: answerWith(machine.power), compare: [], then: [] }
-  await requireMayPowerOff(context, await readPowerFacts(store, machine, all), force)
+  const facts = await new PowerFactsReader(store).readWithVolumes(machine)
+  await requireMayPowerOff(context, facts, all, force)
   const order = { cause: 'operator', sinceMs: context.clock.wallMs() } as const
   const power: PowerRecord =
     status === 'ready' ? { ...order, state: 'draining', bootId } : { ...order, state: 'off' }
@@ -101,13 +102,14 @@ async function decidePowerOff(
 async function requireMayPowerOff(
   context: ApiContext,
   facts: PowerFacts,
+  all: readonly MachineRecord[],
   force: boolean,
 ): Promise<void> {
   const { id, name, status } = facts.machine
   const refusal = (why: string, hint: string): JangadaError =>
     new JangadaError('JGD_CONFLICT', `${name} is not switched off: ${why}`, { hint })
-  const needed = whyNeeded(facts)
-  if (needed !== undefined) throw refusal(needed.text, needed.hint)
+  const duty = findClusterDuty(facts)
+  if (duty !== undefined) throw refusal(duty.text, duty.hint)
   if (status !== 'ready') return
   // Even with `force`, the card is enabled where possible. A machine that does not answer could not shut down either.
   const report = await context.preparePowerOff(machineId(id)).catch((error: unknown) => {
@@ -115,18 +117,30 @@ async function requireMayPowerOff(
     const hint = 'check in "jangada machines --full" that it is ready and runs this release'
     throw new JangadaError('JGD_MACHINE_UNREACHABLE', message, { hint, cause: error })
   })
-  const why = force ? undefined : (whyNotRestartable(facts) ?? whyNotWakeable(facts, report))
+  const why = force
+    ? undefined
+    : (whyShutdownIsUnsafe(facts) ?? whyNotWakeable(facts.machine, all, report))
   if (why === undefined) return
   const command = `jangada power off ${machineArgument(facts.machine)} --force`
   throw refusal(why, `correct this, or switch it off anyway: ${command}`)
 }
 
-/** Lets a machine take units again that has not begun to shut down. Throws JGD_CONFLICT if it has. */
-export const cancelPowerOff = (context: ApiContext, id: string): Promise<void> =>
+const isAdministrator = (caller: Caller): boolean =>
+  caller.kind === 'root' || ('rights' in caller && caller.rights.scope === 'admin')
+
+/**
+ * Lets a machine take units again that has not begun to shut down. Throws JGD_CONFLICT if it has, and JGD_FORBIDDEN if
+ * the caller could not have ordered this power-off.
+ */
+export const cancelPowerOff = (context: ApiContext, caller: Caller, id: string): Promise<void> =>
   commitAndAwaitLocal(context.store, async () => {
     const stored = await readMachine(context, id)
     const { power, ...machine } = stored.value
     if (power === undefined) return { value: undefined, compare: [], then: [] }
+    if (power.cause === 'operator' && !isAdministrator(caller)) {
+      const message = `an administrator is switching ${machine.name} off, and you may not cancel that`
+      throw new JangadaError('JGD_FORBIDDEN', message, { hint: 'use a token with the scope admin' })
+    }
     if (power.state !== 'draining') {
       throw new JangadaError('JGD_CONFLICT', `${machine.name} is already shutting down`, {
         hint: 'try again when "jangada machines" shows it as off',

@@ -7,10 +7,10 @@ import type { MachineRecord } from '../../../core/records/schemas.ts'
 import { slicedReader } from '../../cluster-state/cluster-records.ts'
 import { reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { readWakeTarget, sendWake, type WakeTarget } from '../../power/send-wake.ts'
+import { readWakeTarget, readySenders, sendWake, type WakeTarget } from '../../power/send-wake.ts'
 import { type PowerOnAnswer, powerOnAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
-import { type Route, route } from '../route.ts'
+import { type Caller, type Route, route } from '../route.ts'
 import { findByIdOrName } from './find-machine.ts'
 import { cancelPowerOff } from './power-off.ts'
 
@@ -23,9 +23,10 @@ export const powerRoutes = (context: ApiContext): Route[] => [
       operationId: 'powerOnMachine',
       summary:
         'Switches a machine on by Wake-on-LAN, from a node on its link, or cancels its power-off',
+      description: 'Only the scope `admin` can cancel a power-off that an operator has asked for.',
       responses: { 200: powerOnAnswerSchema },
     },
-    handler: ({ params: { id } }) => powerOn(context, id),
+    handler: ({ params: { id }, caller }) => powerOn(context, caller, id),
   }),
 ]
 
@@ -35,17 +36,17 @@ interface Target extends WakeTarget {
   readonly isReady: boolean
 }
 
-async function powerOn(context: ApiContext, text: string): Promise<PowerOnAnswer> {
+async function powerOn(context: ApiContext, caller: Caller, text: string): Promise<PowerOnAnswer> {
   const records = await listRecords(slicedReader(context), machines, 'local')
   const all = records.map(({ value }) => value)
   const { macs, addresses, ...target } = await findTarget(context, all, text)
   const answer = { ...target, sentMs: context.clock.wallMs() }
   if (target.isReady) {
     const leaving = all.find(({ id, power }) => id === target.machine && power !== undefined)
-    if (leaving !== undefined) await cancelPowerOff(context, leaving.id)
+    if (leaving !== undefined) await cancelPowerOff(context, caller, leaving.id)
     return { ...answer, sender: null, links: [] }
   }
-  const sent = await sendWake(context, all, { macs, addresses })
+  const sent = await sendWake(context, readySenders(all).nearestTo(addresses), { macs, addresses })
   if (sent === undefined) {
     const message = `no ready node is on the link of ${target.name} (${addresses.join(', ')})`
     throw new JangadaError('JGD_CONFLICT', message, {
@@ -56,10 +57,10 @@ async function powerOn(context: ApiContext, text: string): Promise<PowerOnAnswer
   void reportAction(context, {
     kind: 'machine.power-on',
     severity: 'info',
-    message: `${target.name} was asked to switch on: ${sent.sender} sent it a Wake-on-LAN packet`,
+    message: `${target.name} was asked to switch on: ${sent.sender.name} sent it a Wake-on-LAN packet`,
     machine: target.machine ?? '',
   })
-  return { ...answer, ...sent }
+  return { ...answer, sender: sent.sender.name, links: sent.links }
 }
 
 /** Finds a machine by MAC address, id or name, even if it has never joined. Throws JGD_NOT_FOUND. */

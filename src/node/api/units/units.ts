@@ -1,7 +1,6 @@
 /** Reads units: the lists, a single unit, and why it is or is not on a machine. */
 import { JangadaError } from '../../../base/errors.ts'
-import { statusOf } from '../../../base/machine-status.ts'
-import { hadMassLoss } from '../../../core/liveness/mass-loss.ts'
+import { countsForMassLoss, hadMassLoss } from '../../../core/liveness/mass-loss.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord, PlacementRecord, UnitRecord } from '../../../core/records/schemas.ts'
 import { defaults } from '../../../core/records/settings.ts'
@@ -257,9 +256,7 @@ function describeReplacementDelay(
   const isLost = ({ value }: Stored<PlacementRecord>): boolean =>
     machines.get(value.machine)?.status === 'lost'
   if (unitPlacements.length === 0 || !unitPlacements.every(isLost)) return ''
-  const counted = [...machines.values()].filter((each) =>
-    ['ready', 'lost'].includes(statusOf(each)),
-  )
+  const counted = [...machines.values()].filter(countsForMassLoss)
   const lost = counted.filter(({ status }) => status === 'lost')
   const lostAtMs = lost.map(({ statusSinceMs }) => statusSinceMs)
   if (!hadMassLoss(lostAtMs, counted.length)) return ''

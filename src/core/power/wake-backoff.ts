@@ -1,0 +1,39 @@
+/**
+ * Slows waking down while no machine wakes. Each failure makes a machine lost, so a common cause, such as a dead boot
+ * node, would otherwise use up all machines that are off. Times are on the leader's monotonic clock.
+ */
+
+/** A single failure is probably the fault of that machine. */
+const failuresBeforePause = 2
+const firstPauseMs = 10 * 60_000
+const pauseMsMax = 6 * 3_600_000
+
+export class WakeBackoff {
+  #lastSuccessMs = -Infinity
+  /** The failures since the last success. */
+  #failures = 0
+  #pause = { lengthMs: 0, untilMs: -Infinity }
+
+  recordSuccess(nowMs: number): void {
+    this.#lastSuccessMs = nowMs
+    this.#failures = 0
+    this.#pause = { lengthMs: 0, untilMs: -Infinity }
+  }
+
+  /** `startedMs`: when the waking of this machine began. Returns the length of the pause, if one begins now. */
+  recordFailure(startedMs: number, nowMs: number): number | undefined {
+    // Another machine has woken meanwhile, so the cause is not common.
+    if (this.#lastSuccessMs > startedMs) return undefined
+    this.#failures += 1
+    if (this.#failures < failuresBeforePause || nowMs < this.#pause.untilMs) return undefined
+    const lengthMs = Math.min(pauseMsMax, Math.max(firstPauseMs, 2 * this.#pause.lengthMs))
+    this.#pause = { lengthMs, untilMs: nowMs + lengthMs }
+    return lengthMs
+  }
+
+  /** The most machines that may be waking at the same time. After a pause, a single machine tests whether the cause is gone. */
+  wakingMax(nowMs: number): number {
+    if (this.#failures < failuresBeforePause) return Infinity
+    return nowMs < this.#pause.untilMs ? 0 : 1
+  }
+}

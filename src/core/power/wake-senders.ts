@@ -1,0 +1,48 @@
+/** Chooses the nodes that are asked to send a Wake-on-LAN packet. */
+import { type Ipv4, parseIpv4 } from '../../base/ipv4.ts'
+import type { MachineRecord } from '../records/schemas.ts'
+
+/** A node's record contains its announced address and its addresses on boot links. */
+type NodeAddresses = Pick<MachineRecord, 'address' | 'bootAddresses' | 'roleCeiling'>
+
+/** A restricted worker is never a boot node, even if its record says so: the worker writes that record itself. */
+export const servedBy = ({ roleCeiling, bootAddresses = [] }: NodeAddresses): readonly string[] =>
+  roleCeiling === 'voter' ? bootAddresses : []
+
+/** The most nodes that are asked to send one packet. */
+export const sendersMax = 64
+
+/** The nodes that may send packets. Their addresses are parsed once, so one list serves many sleeping machines. */
+export class WakeSenders<T extends NodeAddresses> {
+  readonly #nodes: readonly { readonly node: T; readonly addresses: readonly Ipv4[] }[]
+
+  constructor(nodes: readonly T[]) {
+    this.#nodes = nodes.map((node) => ({
+      node,
+      addresses: parseAll([node.address, ...servedBy(node)]),
+    }))
+  }
+
+  /**
+   * At most `sendersMax` nodes, by how many leading bits one of their addresses shares with one of `targets`. An address
+   * on the same link shares more bits than any address on another link.
+   */
+  nearestTo(targets: readonly string[]): readonly T[] {
+    const targetAddresses = parseAll(targets)
+    const byDistance = Array.from({ length: addressBits + 1 }, (): T[] => [])
+    for (const { node, addresses } of this.#nodes) {
+      let sharedBits = 0
+      for (const from of addresses) {
+        for (const to of targetAddresses) sharedBits = Math.max(sharedBits, Math.clz32(from ^ to))
+      }
+      const equals = byDistance[addressBits - sharedBits] ?? []
+      if (equals.length < sendersMax) equals.push(node)
+    }
+    return byDistance.flat().slice(0, sendersMax)
+  }
+}
+
+const addressBits = 32
+
+const parseAll = (texts: readonly string[]): Ipv4[] =>
+  texts.flatMap((text) => parseIpv4(text) ?? [])

@@ -1,0 +1,28 @@
+import t from 'tap'
+import { unitName } from '../../../src/base/ids.ts'
+import type { ObstacleCounts } from '../../../src/core/placement/decisions.ts'
+import { units } from '../../../src/core/records/keyspace.ts'
+import { listRecords } from '../../../src/node/cluster-state/follow.ts'
+import { wakeDemand } from '../../../src/node/power/wake-demand.ts'
+import { makeNode, unitFile } from '../api/fixture.ts'
+
+t.test('only other waiting units or changed machines call for a new wake plan', async (t) => {
+  const { ask, store } = await makeNode()
+  for (const name of ['a', 'b']) await ask('PUT', `/v1/units/${name}.service`, { file: unitFile() })
+  await ask('PUT', '/v1/units/all.service', {
+    file: unitFile('busybox true', '[X-Fleet]\nGlobal=true\n'),
+  })
+  const stored = new Map(
+    (await listRecords(store, units, 'local')).map((each) => [each.value.name, each]),
+  )
+  const demand = (waiting: Record<string, ObstacleCounts>, modRevision = 1) => {
+    const unplaced = Object.entries(waiting).map(
+      ([name, counts]) => [unitName(`${name}.service`), counts] as const,
+    )
+    return wakeDemand(new Map(unplaced), stored, [{ modRevision }])
+  }
+  t.equal(demand({ all: {}, a: { oldCopy: 1 } }), undefined)
+  t.equal(demand({ a: { memoryBytes: 1 } }), demand({ a: { memoryBytes: 2 }, all: {} }))
+  t.not(demand({ a: {} }), demand({ b: {} }))
+  t.not(demand({ a: {} }), demand({ a: {} }, 2))
+})
