@@ -160,6 +160,7 @@ t.test('waking survives a lying sender, and pauses when no machine wakes', async
   for (const number of [1, 2, 3, 4]) await startUnit(cluster, `large@${number}.service`)
   await cluster.runFor(18_000)
   t.equal(statuses(cluster, farm), 'ready lost lost lost lost off')
+  t.equal(farm[5]!.power.packets, 0, 'the last machine is spared')
   t.match(await eventMessages(cluster, 'machine.waking-paused'), { length: 1, 0: /10 minutes/ })
   t.equal(farm.filter((each) => countsForMassLoss(recordOf(cluster, each))).length, 1)
 })
