@@ -1,6 +1,6 @@
 /** Jobs in whole clusters: every row gets exactly one result, whatever happens to the machines. */
 import t from 'tap'
-import { clusterSettings, units } from '../../src/core/records/keyspace.ts'
+import { clusterSettings, states, units } from '../../src/core/records/keyspace.ts'
 import { decideRemove, decideRerun, decideStop } from '../../src/node/jobs/decisions.ts'
 import { eventMessages, settingsOf, startCluster, timeoutMs, write } from './cluster-helpers.ts'
 import type { SimulatedCluster } from './cluster.ts'
@@ -100,6 +100,21 @@ for (const victim of ['a follower', 'the leader']) {
     t.equal(startCount(cluster), 18 + interrupted.length)
   })
 }
+
+t.test('only an instance that runs for a while has a state in the store', async (t) => {
+  const cluster = await startCluster(3)
+  const withState = new Set<string>()
+  cluster.records.onRevision(({ events }) => {
+    for (const event of events) {
+      const state = event.kind === 'put' ? states.read(event.item) : undefined
+      if (state !== undefined) withState.add(state.value.unit)
+    }
+  })
+  await startJob(cluster, 'short', { file: jobFile('true'), table: range(6) })
+  await startJob(cluster, 'long', { file: jobFile('sleep 4') })
+  await waitForJob(cluster, 'long')
+  t.same([...withState], ['long@1.service'])
+})
 
 t.test('a result that only its machine holds survives a restart of every node', async (t) => {
   const cluster = await startCluster(3)

@@ -33,7 +33,7 @@ import { Fence, fencedEvent } from './fence.ts'
 import { ForeignContainers } from './foreign-containers.ts'
 import { HostUnitRunner } from './host-unit-runner.ts'
 import { ImageGc } from './image-gc.ts'
-import { JobInstances } from './job-instances.ts'
+import { JobInstances, stateHoldMs } from './job-instances.ts'
 import { LastOutputLines } from './last-output-lines.ts'
 import { UnlistedContainers } from './unlisted-containers.ts'
 import { UnitRuns } from './unit-runs.ts'
@@ -656,7 +656,8 @@ export class Agent {
       const history = this.#history.get(unit)
       // Once the store has recorded that a unit ended, the recorded message already contains the container's
       // last output. The result of an instance has its output too.
-      const isInstance = this.#placedUnits.specOf(unit, history?.hash ?? '')?.job !== undefined
+      const spec = this.#placedUnits.specOf(unit, history?.hash ?? '')
+      const isInstance = spec?.job !== undefined
       const message =
         isInstance || placed.get(unit)?.ended !== undefined
           ? unitState.message
@@ -673,7 +674,7 @@ export class Agent {
           wallMs: this.#options.clock.wallMs(),
         },
       )
-      hasChanged = this.#reports.set(state, nowMs) || hasChanged
+      hasChanged = this.#reports.set(state, nowMs, stateHoldMs(spec)) || hasChanged
       if (state.health === 'unhealthy' && !isInstance) unhealthyCount += 1
       const events = this.#unitEvents.stateChanged(reportedStates.get(unit), state, history, nowMs)
       if (events.length > 0 && !this.isJobInstance(state))

@@ -40,6 +40,15 @@ const tooLargeText =
   `its results exceed ${jobLimits.resultBytes / 2 ** 20} MiB, ${jobLimits.resultEntries} files, ` +
   'or 512 characters in a path, or have a name that is not UTF-8. Write large files to a volume or a server'
 
+/**
+ * How long the agent keeps the states of a new unit to itself. A short instance would otherwise cause more writes for
+ * its states than for its result. An instance is reported at once if the cluster acts on its state.
+ */
+export function stateHoldMs(spec: ContainerUnitSpec | undefined): number {
+  if (spec?.job === undefined || spec.waitsForAttach || spec.overlay !== undefined) return 0
+  return spec.orderScope === 'cluster' || spec.placement.fencing === 'stop' ? 0 : 2000
+}
+
 /** The leader, as an agent reaches it. Both methods reject while there is none. */
 export interface JobReports {
   send(report: InstanceReport): Promise<void>

@@ -18,6 +18,8 @@ interface Entry {
   /** Grows with each change of the report. */
   readonly version: number
   readonly sinceMs: number
+  /** The report is not sent before this time. */
+  readonly heldUntilMs: number
 }
 
 export class Reports {
@@ -27,12 +29,16 @@ export class Reports {
   #version = 0
   #resentAllAtMs = -Infinity
 
-  /** Returns true when the state differs from the last one. */
-  set(state: UnitStateRecord, nowMs: number): boolean {
-    const previousReport = this.#entries.get(state.unit)?.report
-    if (previousReport?.kind === 'state' && sameState(previousReport.state, state)) return false
-    this.#put(state.unit, { kind: 'state', state }, nowMs)
-    return true
+  /**
+   * Returns true when there is a new state to send. The states of a unit are sent only when `holdMs` have passed since
+   * its first one.
+   */
+  set(state: UnitStateRecord, nowMs: number, holdMs = 0): boolean {
+    const previous = this.#entries.get(state.unit)
+    if (previous?.report.kind === 'state' && sameState(previous.report.state, state)) return false
+    const heldUntilMs = previous?.heldUntilMs ?? nowMs + holdMs
+    this.#put(state.unit, { kind: 'state', state }, nowMs, heldUntilMs)
+    return heldUntilMs <= nowMs
   }
 
   /** Reports that nothing of the unit is left on this machine. Returns true if the report changed. */
@@ -59,9 +65,9 @@ export class Reports {
     if (nowMs - this.#resentAllAtMs >= resendAllEveryMs) this.resendAll(nowMs)
     const reports: UnitReport[] = []
     const versions = new Map<string, number>()
-    for (const [unit, { report, version }] of this.#entries) {
+    for (const [unit, { report, version, heldUntilMs }] of this.#entries) {
       if (reports.length >= maxStatesPerHeartbeat) break
-      if (this.#acknowledged.get(unit) === version) continue
+      if (this.#acknowledged.get(unit) === version || nowMs < heldUntilMs) continue
       reports.push(report)
       versions.set(unit, version)
     }
@@ -84,11 +90,12 @@ export class Reports {
     this.#acknowledged.clear()
   }
 
-  #put(unit: string, report: UnitReport, nowMs: number): void {
+  #put(unit: string, report: UnitReport, nowMs: number, heldUntilMs = nowMs): void {
     this.#version += 1
     this.#entries.delete(unit)
-    this.#entries.set(unit, { report, version: this.#version, sinceMs: nowMs })
+    this.#entries.set(unit, { report, version: this.#version, sinceMs: nowMs, heldUntilMs })
     this.#acknowledged.delete(unit)
+    if (this.#entries.size <= goneMax) return
     const goneEntries = [...this.#entries].filter(([, entry]) => entry.report.kind === 'gone')
     for (const [oldest] of goneEntries.slice(0, Math.max(0, goneEntries.length - goneMax))) {
       this.#entries.delete(oldest)
