@@ -353,6 +353,7 @@ export class Member {
       case 'apply':
         if (hasAppend) this.#applier.pushLater(effect.entries)
         else this.#applier.push(effect.entries)
+        if (effect.entries.some(({ kind }) => kind === 'config')) this.#syncCommitIndex()
         this.#passedToApplier = effect.entries.at(-1)?.index ?? this.#passedToApplier
         if (this.#leadership.role === 'leader') this.#announceCommitSoon()
         return
@@ -417,6 +418,16 @@ export class Member {
     for (const message of effect.whenDurable) this.#send(message)
     this.#step({ kind: 'appended', token: effect.token })
     if (restore !== undefined) this.#reads.onApplied()
+  }
+
+  /**
+   * The commit index is usually written only with the next entry, which an idle cluster may never get. After a restart,
+   * the member would then use the configuration before its last change, and might wait for a voter that is gone.
+   */
+  #syncCommitIndex(): void {
+    this.#options.log.append({ entries: [], mustSync: true }).catch((error: unknown) => {
+      this.#fail(...failureOf('the log cannot be written', error))
+    })
   }
 
   async #sendSnapshot(message: SnapshotMessage): Promise<void> {

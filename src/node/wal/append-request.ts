@@ -15,7 +15,7 @@ export interface AppendRequest {
   readonly snapshot?: SnapshotRef
   /**
    * False when the request need not be durable immediately. Only a request without entries may set
-   * it to false.
+   * it to false. True also makes the hard state of such an earlier request durable.
    */
   readonly mustSync?: boolean
 }

@@ -194,9 +194,11 @@ export class LogWriter {
 
   async #write(requests: readonly AppendRequest[]): Promise<void> {
     const [first] = requests
+    const syncsHardState =
+      this.#lazyHardState !== undefined && requests.some(({ mustSync }) => mustSync)
     // These requests contain no records and only waited for earlier requests, which are durable
     // now.
-    if (requests.every((request) => recordsOf(request).next().done === true)) return
+    if (!syncsHardState && requests.every((each) => recordsOf(each).next().done === true)) return
     if (first?.snapshot !== undefined) await this.#options.activateSnapshot(first)
     const bytes = requests.reduce((sum, request) => sum + sizeOf(request), frameExtraBytes)
     await this.#makeRoom(frameLength(bytes))
