@@ -156,6 +156,13 @@ groups:
           severity: warning
         annotations:
           summary: 'No machine may run the instances of a job. See "jangada alerts".'
+      - alert: JangadaScheduleStalled
+        expr: max by (job) (jangada_alerts_firing{rule="JangadaScheduleStalled"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A schedule starts no jobs. See "jangada job schedule ls --full".'
       - alert: JangadaResultsFillingUp
         expr: max by (job) (jangada_job_results_bytes / jangada_job_results_quota_bytes) > 0.8
         for: 10m

@@ -10,9 +10,9 @@ export const missedPolicies = ['skip', 'run-once'] as const
 export const overlapPolicies = ['forbid', 'allow', 'replace'] as const
 
 export const scheduleLimits = {
-  /** The jobs that one schedule keeps. */
+  /** The ended jobs that one schedule keeps, besides its last success. */
   keep: 100,
-  /** The jobs that all schedules keep together. The other half is for running jobs, and for those that users start. */
+  /** The sum of `jobsHeldMax` of all schedules. The other half is for runs that overlap, and for those that users start. */
   keptByAll: jobLimits.jobs / 2,
   /** The jobs of one schedule that run at the same time. */
   running: 20,
@@ -24,3 +24,6 @@ export const utcText = (atMs: number): string => `${new Date(atMs).toISOString()
 /** For example `backup-20270328T010000Z`. The time is in UTC, because a local time can occur twice. */
 export const scheduledJobName = (schedule: string, atMs: number): string =>
   `${schedule}-${utcText(atMs).replaceAll(/[-:]/g, '')}`
+
+/** Whether a schedule could give this name to a job. */
+export const isScheduledJobName = (name: string): boolean => /-\d{8}T\d{6}Z$/.test(name)

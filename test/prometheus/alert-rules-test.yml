@@ -304,6 +304,18 @@ tests:
               summary: 'No machine may run the instances of a job. See "jangada alerts".'
   - interval: 1m
     input_series:
+      - series: 'jangada_alerts_firing{job="jangada",instance="n1",rule="JangadaScheduleStalled"}'
+        values: 0x5 1x30
+    alert_rule_test:
+      - { alertname: JangadaScheduleStalled, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaScheduleStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: jangada, severity: warning }
+            exp_annotations:
+              summary: 'A schedule starts no jobs. See "jangada job schedule ls --full".'
+  - interval: 1m
+    input_series:
       - series: 'jangada_job_results_bytes{job="jangada",instance="n1"}'
         values: 50x5 90x30
       - series: 'jangada_job_results_quota_bytes{job="jangada",instance="n1"}'

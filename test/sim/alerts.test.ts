@@ -5,6 +5,7 @@ import { rules } from '../../src/core/alerts/rules.ts'
 import { notifications, users } from '../../src/core/records/keyspace.ts'
 import type { AlertsAnswer, ReceiversAnswer } from '../../src/node/api/alerts/answers.ts'
 import { decideRemove } from '../../src/node/jobs/decisions.ts'
+import { calendarOf } from '../../src/node/schedules/calendar.ts'
 import { eventMessages, startCluster, write } from './cluster-helpers.ts'
 import type { SimulatedCluster } from './cluster.ts'
 import { changeJob, jobFile, range, startJob } from './job-helpers.ts'
@@ -20,6 +21,9 @@ import {
 } from './unit-helpers.ts'
 
 t.setTimeout(240_000)
+
+// The import of the library takes real time, for which the simulation does not wait.
+await calendarOf({ cron: '@daily', timeZone: 'UTC' })
 
 const dayMs = 86_400_000
 const limitMs = 600_000
@@ -61,6 +65,12 @@ async function causeProblemsOfJobs(cluster: SimulatedCluster): Promise<void> {
   }
   await startJob(cluster, 'full', { file: jobFile('fill') })
   await startJob(cluster, 'broken', { file: jobFile('exit 3') })
+  await startJob(cluster, 'attached', {
+    file: jobFile('true', '', 'WaitForAttach=true'),
+    deadlineMs: 1000,
+  })
+  const hung = { cron: '*/10 * * * * *', job: { file: jobFile('sleep 100000') } }
+  await request(cluster, 'PUT', '/v1/schedules/hung', hung)
   const file = jobFile('true', '', 'MachineMetadata=disk=tape')
   await startJob(cluster, 'stuck', { file, table: range(3) })
 }
@@ -95,6 +105,7 @@ async function causeProblems(
 async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine): Promise<void> {
   for (const name of ['bad', 'homeless']) await destroyUnit(cluster, `${name}.service`)
   for (const name of ['full', 'broken', 'stuck']) await changeJob(cluster, name, decideRemove)
+  await request(cluster, 'POST', '/v1/schedules/hung/pause')
   await request(cluster, 'DELETE', '/v1/users/alice')
   sick.engine.imageStore.otherInodes = 0
   sick.kernelTables = []
@@ -119,6 +130,7 @@ t.test('every rule fires once and is resolved once', async (t) => {
     `JangadaMachineLost: ${lost.name} is lost`,
     `JangadaNearLimit: ${sick.name} is near a limit of sockets, files or processes`,
     'JangadaQuorumAtRisk: the cluster cannot lose another voter',
+    'JangadaScheduleStalled: the schedule hung starts no jobs',
     'JangadaUnitFailing: bad.service is failing',
     'JangadaUnitNotPlaced: homeless.service is not placed',
   ]

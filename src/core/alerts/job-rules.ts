@@ -1,5 +1,6 @@
-/** The alert rules about jobs. The rules about units ignore instances, because single rows may fail or wait. */
+/** The alert rules about jobs and schedules. The rules about units ignore instances, because single rows may fail or wait. */
 import { templateOfJob } from '../../base/jobs.ts'
+import { scheduledJobName } from '../../base/schedules.ts'
 import type { JobFacts, Problem, Rule } from './rule.ts'
 
 const about = (job: string, state: string, details: string): Problem => ({
@@ -23,8 +24,8 @@ export const jobFailed: Rule = {
       const subject = job.schedule === undefined ? job.name : `schedule:${job.schedule}`
       if (job.createRevision > (newest.get(subject)?.createRevision ?? 0)) newest.set(subject, job)
     }
-    for (const [subject, { name, state, message }] of newest) {
-      if (state !== 'failed') continue
+    for (const [subject, { name, state, message, wasAttached }] of newest) {
+      if (state !== 'failed' || wasAttached) continue
       const next = `see "jangada job status ${name}", then rerun or remove the job`
       yield {
         ...about(name, 'has failed', `has failed, because ${message}. Next: ${next}`),
@@ -66,6 +67,29 @@ export const jobNotPlaced: Rule = {
             `runs no row, because ${reason}. Next: jangada why ${unit}`,
           )
         : undefined
+    }
+  },
+}
+
+/** A job that takes a little longer than usual causes fewer skips. */
+const alertingSkips = 3
+
+export const scheduleStalled: Rule = {
+  name: 'JangadaScheduleStalled',
+  severity: 'warning',
+  forMs: 60_000,
+  plural: 'schedules start no jobs',
+  command: 'jangada job schedule ls --full',
+  *problems({ schedules }) {
+    for (const { name, jobs, lastRun, skips = 0 } of schedules) {
+      if (lastRun === undefined || (lastRun.outcome !== 'failed' && skips < alertingSkips)) continue
+      yield {
+        subject: name,
+        // Tokens that are limited to the jobs of the schedule see the alert.
+        unit: templateOfJob(jobs.at(-1) ?? scheduledJobName(name, lastRun.scheduledMs)),
+        summary: `the schedule ${name} starts no jobs`,
+        description: `The schedule ${name} starts no jobs, because ${lastRun.reason}. Next: jangada job ls`,
+      }
     }
   },
 }

@@ -1,6 +1,7 @@
 /** The form of an alert rule, and the facts about the cluster that rules read. */
 import type { AlertRecord } from '../records/alert-schemas.ts'
 import type { JobStatusRecord } from '../records/job-schemas.ts'
+import type { ScheduleStatusRecord } from '../records/schedule-schemas.ts'
 import type { CrashRecord, MachineRecord, UnitStateRecord, UserRecord } from '../records/schemas.ts'
 
 export interface JobFacts extends JobStatusRecord {
@@ -8,6 +9,12 @@ export interface JobFacts extends JobStatusRecord {
   readonly schedule: string | undefined
   /** Orders jobs by their age, whatever the clocks say. */
   readonly createRevision: number
+  /** The job has failed, and its container needed a client, such as `jangada run`, which reports the failure. */
+  readonly wasAttached: boolean
+}
+
+interface ScheduleFacts extends Pick<ScheduleStatusRecord, 'jobs' | 'lastRun' | 'skips'> {
+  readonly name: string
 }
 
 interface UnplacedUnit {
@@ -30,6 +37,8 @@ export interface ClusterFacts {
   readonly users: readonly UserRecord[]
   readonly isStoreFull: boolean
   readonly jobs: readonly JobFacts[]
+  /** The schedules that are not paused. */
+  readonly schedules: readonly ScheduleFacts[]
   /** The units that should run, and that no machine may run. */
   readonly unplacedUnits: Iterable<UnplacedUnit>
   readonly unplacedInstances: Iterable<UnplacedUnit & { readonly job: string }>

@@ -1,6 +1,6 @@
 /** The rules that the leader evaluates, the most urgent first. `docs/alerts.md` has a row for each. */
 import { certificateExpiring, quorumAtRisk } from './cluster-rules.ts'
-import { jobBlocked, jobFailed, jobNotPlaced } from './job-rules.ts'
+import { jobBlocked, jobFailed, jobNotPlaced, scheduleStalled } from './job-rules.ts'
 import {
   clockSkew,
   diskFillingUp,
@@ -19,6 +19,7 @@ export const rules: readonly Rule[] = [
   jobBlocked,
   jobFailed,
   jobNotPlaced,
+  scheduleStalled,
   diskFillingUp,
   nearLimit,
   clockSkew,

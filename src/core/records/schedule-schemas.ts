@@ -6,7 +6,7 @@ import {
   scheduleLimits,
   scheduleNamePattern,
 } from '../../base/schedules.ts'
-import { text, timeMs, version } from './fields.ts'
+import { count, text, timeMs, version } from './fields.ts'
 import { jobNameSchema, jobRightsSchema, jobSpecSchema } from './job-schemas.ts'
 
 export const scheduleSettingsSchema = Type.Object({
@@ -16,7 +16,7 @@ export const scheduleSettingsSchema = Type.Object({
   /** A run that is later than this is missed. */
   graceMs: Type.Integer({ minimum: 1000, maximum: 366 * 86_400_000 }),
   overlap: Type.Enum(overlapPolicies),
-  /** Older jobs are removed if they have ended. */
+  /** The number of ended jobs that stay. The newest job that has succeeded stays too. */
   keep: Type.Integer({ minimum: 1, maximum: scheduleLimits.keep }),
 })
 export type ScheduleSettings = Type.Static<typeof scheduleSettingsSchema>
@@ -30,6 +30,8 @@ export const scheduleSchema = Type.Object({
   spec: jobSpecSchema,
   rights: jobRightsSchema,
   isPaused: Type.Boolean(),
+  /** When the schedule was created or resumed, or got other times, by the clock of the node that took the request. */
+  activeSinceMs: timeMs,
 })
 export type ScheduleRecord = Type.Static<typeof scheduleSchema>
 
@@ -40,13 +42,15 @@ export const scheduleStatusSchema = Type.Object({
   v: version,
   /**
    * The leader has handled the runs up to this time. It goes back when the clock does. The API removes it to make the
-   * schedule begin now.
+   * schedule begin at `activeSinceMs`.
    */
   checkedMs: Type.Optional(timeMs),
-  /** The first and last time of each series of runs that have had their turn. The latest series comes last. */
-  series: Type.Array(Type.Tuple([timeMs, timeMs])),
+  /** The first and last time of each range of runs that were handled. The latest range comes last. */
+  handledRanges: Type.Array(Type.Tuple([timeMs, timeMs])),
   /** The jobs that the schedule has created, oldest first. Some may be removed. */
   jobs: Type.Array(jobNameSchema),
+  /** The number of runs that were skipped since a job was last started. Absent: none. */
+  skips: Type.Optional(count),
   lastRun: Type.Optional(
     Type.Object({
       scheduledMs: timeMs,

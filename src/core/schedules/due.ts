@@ -1,8 +1,12 @@
 /**
- * Decides which run of a schedule is due. The clock may jump in both directions: no scheduled time gets a second turn,
+ * Decides which run of a schedule is due. The clock may jump in both directions: no scheduled time is handled twice,
  * and no jump silences the schedule for more than `stepBackMsMax`.
  */
-import type { ScheduleSettings, ScheduleStatusRecord } from '../records/schedule-schemas.ts'
+import type {
+  ScheduleRecord,
+  ScheduleSettings,
+  ScheduleStatusRecord,
+} from '../records/schedule-schemas.ts'
 
 /** The times of a cron expression in a time zone, in Unix milliseconds. */
 export interface Calendar {
@@ -17,14 +21,16 @@ export interface Calendar {
  * was set to the local time of any zone, or to the wrong day.
  */
 export const stepBackMsMax = 25 * 3_600_000
-const seriesMax = 16
+const rangesMax = 16
 
-export type Progress = Pick<ScheduleStatusRecord, 'checkedMs' | 'series'>
+export type Progress = Pick<ScheduleStatusRecord, 'checkedMs' | 'handledRanges'>
+
+type Timing = Pick<ScheduleSettings, 'missed' | 'graceMs'> & Pick<ScheduleRecord, 'activeSinceMs'>
 
 export interface Due {
   /** The caller records this together with the run. */
   readonly progress: Progress
-  /** The scheduled time of the run that has its turn now. */
+  /** The scheduled time of the run that is handled now. */
   readonly runMs?: number
   /** The first and the last of the runs that will never start. */
   readonly missed?: { readonly firstMs: number; readonly lastMs: number }
@@ -32,38 +38,45 @@ export interface Due {
 
 /** Undefined if there is nothing to do or record before the calendar's next time. */
 export function findDue(
-  { missed: policy, graceMs }: Pick<ScheduleSettings, 'missed' | 'graceMs'>,
-  { checkedMs, series: allSeries }: Progress,
+  timing: Timing,
+  { checkedMs, handledRanges }: Progress,
   calendar: Calendar,
   nowMs: number,
 ): Due | undefined {
-  if (checkedMs === undefined || nowMs < checkedMs) {
-    return { progress: { checkedMs: nowMs, series: allSeries } }
+  const { missed: policy, graceMs, activeSinceMs } = timing
+  const withoutRun = { progress: { checkedMs: nowMs, handledRanges } }
+  if (checkedMs === undefined) {
+    // A leader may see the request late. A request that seems older than the grace time may come from a wrong clock.
+    if (nowMs - activeSinceMs > graceMs) return withoutRun
+    return (
+      findDue(timing, { checkedMs: activeSinceMs, handledRanges }, calendar, nowMs) ?? withoutRun
+    )
   }
+  if (nowMs < checkedMs) return withoutRun
   const dueMs = calendar.latest(nowMs)
   if (dueMs === undefined || dueMs <= checkedMs) return undefined
-  const series = allSeries.filter(([, lastMs]) => lastMs <= nowMs + stepBackMsMax)
-  if (series.some(([firstMs, lastMs]) => firstMs <= dueMs && dueMs <= lastMs)) return undefined
+  const ranges = handledRanges.filter(([, lastMs]) => lastMs <= nowMs + stepBackMsMax)
+  if (ranges.some(([firstMs, lastMs]) => firstMs <= dueMs && dueMs <= lastMs)) return undefined
 
-  // After the clock was behind, `checkedMs` may lie before runs that have had their turn.
-  const earlierEnds = series.map(([, lastMs]) => lastMs).filter((lastMs) => lastMs < dueMs)
+  // After the clock was behind, `checkedMs` may lie before runs that were handled.
+  const earlierEnds = ranges.map(([, lastMs]) => lastMs).filter((lastMs) => lastMs < dueMs)
   const firstMs = calendar.next(Math.max(checkedMs, ...earlierEnds)) ?? dueMs
   if (policy === 'skip' && nowMs - dueMs > graceMs) {
-    return { progress: { checkedMs: nowMs, series: allSeries }, missed: { firstMs, lastMs: dueMs } }
+    return { ...withoutRun, missed: { firstMs, lastMs: dueMs } }
   }
-  const progress = { checkedMs: nowMs, series: withRun(series, dueMs, calendar) }
+  const progress = { checkedMs: nowMs, handledRanges: withRun(ranges, dueMs, calendar) }
   if (firstMs >= dueMs) return { progress, runMs: dueMs }
   const lastMs = calendar.latest(dueMs - 1) ?? firstMs
   return { progress, runMs: dueMs, missed: { firstMs, lastMs } }
 }
 
 function withRun(
-  series: Progress['series'],
+  ranges: Progress['handledRanges'],
   runMs: number,
   calendar: Calendar,
-): Progress['series'] {
-  const latest = series.at(-1)
+): Progress['handledRanges'] {
+  const latest = ranges.at(-1)
   return latest !== undefined && calendar.next(latest[1]) === runMs
-    ? [...series.slice(0, -1), [latest[0], runMs]]
-    : [...series.slice(1 - seriesMax), [runMs, runMs]]
+    ? [...ranges.slice(0, -1), [latest[0], runMs]]
+    : [...ranges.slice(1 - rangesMax), [runMs, runMs]]
 }

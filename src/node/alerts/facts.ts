@@ -9,6 +9,8 @@ import {
   jobStatuses,
   members,
   quotaAlarm,
+  schedules,
+  scheduleStatuses,
   states,
   users,
 } from '../../core/records/keyspace.ts'
@@ -24,6 +26,9 @@ const suspectStates: typeof states = {
     return stored !== undefined && mayBeFailing(stored.value) ? stored : undefined
   },
 }
+
+/** The line that `jangada run` writes into the file of its job, unless it detaches. */
+const attachedLine = /^WaitForAttach=true$/m
 
 const ignoreChange = (): void => undefined
 
@@ -41,6 +46,8 @@ export class FactSource {
       users: viewOf(context, users, leaderTerm, ignoreChange),
       jobs: viewOf(context, jobs, leaderTerm, ignoreChange),
       jobStatuses: viewOf(context, jobStatuses, leaderTerm, ignoreChange),
+      schedules: viewOf(context, schedules, leaderTerm, ignoreChange),
+      scheduleStatuses: viewOf(context, scheduleStatuses, leaderTerm, ignoreChange),
       quota: viewOf(context, quotaAlarm, leaderTerm, ignoreChange),
     }
   }
@@ -75,6 +82,7 @@ export class FactSource {
       users: this.#views.users.values,
       isStoreFull: this.#views.quota.get('alarm') !== undefined,
       jobs: this.#jobs(),
+      schedules: this.#schedules(),
       unplacedUnits: this.#unplaced().filter(({ job }) => job === ''),
       unplacedInstances: this.#unplaced().filter(({ job }) => job !== ''),
       crashes: this.#crashes(),
@@ -86,7 +94,17 @@ export class FactSource {
     return [...this.#views.jobs.items.values()].flatMap(({ value, createRevision }) => {
       const status = this.#views.jobStatuses.get(value.name)?.value
       if (status === undefined || value.desired === 'removed') return []
-      return { ...status, schedule: value.schedule, createRevision }
+      const { schedule, spec } = value
+      const wasAttached =
+        status.state === 'failed' && schedule === undefined && attachedLine.test(spec.file)
+      return { ...status, schedule, createRevision, wasAttached }
+    })
+  }
+
+  #schedules(): ClusterFacts['schedules'] {
+    return this.#views.schedules.values.flatMap(({ name, isPaused }) => {
+      const status = this.#views.scheduleStatuses.get(name)?.value
+      return status === undefined || isPaused ? [] : { ...status, name }
     })
   }
 

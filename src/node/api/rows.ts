@@ -518,7 +518,7 @@ export const eventRow = ({
 })
 
 /**
- * The public text for these kinds of events. The full message may quote a command line, or name the user
+ * The public text for these kinds of events. The full message may quote a command line, or name a blob or the user
  * that ran a command in a container.
  */
 const publicTexts: ReadonlyMap<string, string> = new Map([
@@ -526,6 +526,7 @@ const publicTexts: ReadonlyMap<string, string> = new Map([
   ['unit.start-limit-hit', 'fails repeatedly'],
   ['unit.outdated-file', 'has an outdated file'],
   ['unit.exec', 'had a command executed in its container'],
+  ['job.blocked', 'starts no more rows'],
 ])
 
 /** The public messages by the first word of the kind. The full messages name what only an admin may list. */

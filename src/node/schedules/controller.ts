@@ -100,10 +100,15 @@ export class ScheduleController {
   async #step(name: string, nowMs: number): Promise<number> {
     const found = await readSchedule(this.#context.store, name)
     if (found === undefined || found.schedule.value.isPaused) return Infinity
-    const { settings } = found.schedule.value
+    const { settings, activeSinceMs } = found.schedule.value
     const calendar = await calendarOf(settings)
     let status = found.status?.value
-    const due = findDue(settings, status ?? { series: [] }, calendar, nowMs)
+    const due = findDue(
+      { ...settings, activeSinceMs },
+      status ?? { handledRanges: [] },
+      calendar,
+      nowMs,
+    )
     if (due !== undefined) {
       const decision = await decideDue(
         this.#context,
@@ -138,7 +143,7 @@ export class ScheduleController {
       const job = await readLocalRecord(store, jobs, name)
       const status = await readLocalRecord(store, jobStatuses, name)
       if (status && job?.value.schedule === schedule && job.value.desired !== 'removed') {
-        found.push({ job, status, name, isRunning: status.value.state === 'running' })
+        found.push({ job, status, name, state: status.value.state })
       }
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }

@@ -5,6 +5,7 @@ import { sumOf } from '../../base/sum.ts'
 import { schedules, scheduleStatuses } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { ScheduleRecord, ScheduleStatusRecord } from '../../core/records/schedule-schemas.ts'
+import { jobsHeldMax } from '../../core/schedules/earlier-jobs.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { type EventWriter, type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
@@ -57,7 +58,7 @@ export const putScheduleEvent = (
 const putChangeEvent = (writer: EventWriter, name: string, kind: string): Operation =>
   putScheduleEvent(writer, { name }, { kind, severity: 'info', message: `was ${kind}` })
 
-/** Makes the leader ignore the times that have passed, so that they do not count as missed. */
+/** Makes the leader ignore the times before `activeSinceMs`, so that they do not count as missed. */
 function beginNow({ schedule, status }: FoundSchedule): Operation[] {
   if (status === undefined) return []
   const { checkedMs: _, ...rest } = status.value
@@ -67,15 +68,21 @@ function beginNow({ schedule, status }: FoundSchedule): Operation[] {
 /** Creates a schedule, or replaces `found`. A paused schedule stays paused. Throws JGD_TOO_MANY. */
 export async function decidePut(
   context: DecisionContext,
-  fields: Omit<ScheduleRecord, 'v' | 'isPaused'>,
+  fields: Omit<ScheduleRecord, 'v' | 'isPaused' | 'activeSinceMs'>,
   found: FoundSchedule | undefined,
 ): Promise<Decision<ScheduleRecord>> {
   const { name, settings } = fields
-  await requireRoom(context.store, name, settings.keep)
+  await requireRoom(context.store, name, jobsHeldMax(settings))
   const before = found?.schedule.value
-  const schedule: ScheduleRecord = { v: 1, ...fields, isPaused: before?.isPaused ?? false }
   const hasSameTimes =
     before?.settings.cron === settings.cron && before.settings.timeZone === settings.timeZone
+  const activeSinceMs = hasSameTimes ? before.activeSinceMs : context.clock.wallMs()
+  const schedule: ScheduleRecord = {
+    v: 1,
+    ...fields,
+    isPaused: before?.isPaused ?? false,
+    activeSinceMs,
+  }
   return {
     value: schedule,
     compare: guardsOf(name, found),
@@ -87,11 +94,11 @@ export async function decidePut(
   }
 }
 
-async function requireRoom(store: RecordReader, name: string, keep: number): Promise<void> {
+async function requireRoom(store: RecordReader, name: string, needed: number): Promise<void> {
   const all = await listRecords(store, schedules, 'local')
-  const kept = sumOf(all, ({ value }) => (value.name === name ? 0 : value.settings.keep))
-  if (kept + keep <= scheduleLimits.keptByAll) return
-  const message = `all schedules together may keep ${scheduleLimits.keptByAll} jobs, and the others keep ${kept}`
+  const kept = sumOf(all, ({ value }) => (value.name === name ? 0 : jobsHeldMax(value.settings)))
+  if (kept + needed <= scheduleLimits.keptByAll) return
+  const message = `all schedules together may keep ${scheduleLimits.keptByAll} jobs: the others need room for ${kept}, and this one for ${needed}`
   throw new JangadaError('JGD_TOO_MANY', message, {
     hint: 'use a smaller --keep, or remove a schedule: see "jangada job schedule ls"',
   })
@@ -103,7 +110,7 @@ export function decidePause(
   found: FoundSchedule,
   isPaused: boolean,
 ): Decision<ScheduleRecord> {
-  const schedule = { ...found.schedule.value, isPaused }
+  const schedule = { ...found.schedule.value, isPaused, activeSinceMs: context.clock.wallMs() }
   const { name } = schedule
   const writes = [
     schedules.put(schedule, name),

@@ -36,7 +36,15 @@ export async function decideDue(
   const lastRun = run?.value ?? missed ?? before?.lastRun
   const jobs = earlier.map((job) => job.name)
   if (run?.value.outcome === 'started') jobs.push(scheduledJobName(name, run.value.scheduledMs))
-  const status: ScheduleStatusRecord = { v: 1, ...due.progress, jobs, ...(lastRun && { lastRun }) }
+  const outcome = run?.value.outcome
+  const skips = outcome === 'started' ? 0 : (before?.skips ?? 0) + (outcome === 'skipped' ? 1 : 0)
+  const status: ScheduleStatusRecord = {
+    v: 1,
+    ...due.progress,
+    jobs,
+    ...(skips > 0 && { skips }),
+    ...(lastRun && { lastRun }),
+  }
   return {
     value: status,
     compare: [...guardsOf(name, found), ...(run?.compare ?? [])],

@@ -6,7 +6,7 @@ import {
   quorumAtRisk,
   quorumLost,
 } from '../../../src/core/alerts/cluster-rules.ts'
-import { jobFailed, jobNotPlaced } from '../../../src/core/alerts/job-rules.ts'
+import { jobFailed, jobNotPlaced, scheduleStalled } from '../../../src/core/alerts/job-rules.ts'
 import { diskFillingUp, machineLost } from '../../../src/core/alerts/machine-rules.ts'
 import type { ClusterFacts, JobFacts, Problem, Rule } from '../../../src/core/alerts/rule.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
@@ -27,6 +27,7 @@ const healthy: ClusterFacts = {
   users: [],
   isStoreFull: false,
   jobs: [],
+  schedules: [],
   unplacedUnits: [],
   unplacedInstances: [],
   crashes: [],
@@ -147,6 +148,16 @@ t.test('a schedule has one alert, until one of its later jobs succeeds', async (
   }
   t.same(subjectsAfter('succeeded', 'failed', 'failed', 'stopped', 'running'), ['schedule:backup'])
   t.same(subjectsAfter('failed', 'succeeded'), [])
+})
+
+t.test('a schedule is stalled after one failed run, or three skipped ones', async (t) => {
+  const countAfter = (outcome: 'failed' | 'skipped', skips: number): number => {
+    const lastRun = { scheduledMs: 0, outcome, reason: '' }
+    return problemsOf(scheduleStalled, {
+      schedules: [{ name: 'backup', jobs: [], lastRun, skips }],
+    }).length
+  }
+  t.same([countAfter('failed', 0), countAfter('skipped', 2), countAfter('skipped', 3)], [1, 0, 1])
 })
 
 t.test('instances may wait for a machine while others of their job run', async (t) => {

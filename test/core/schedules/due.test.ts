@@ -12,11 +12,16 @@ const hourly: Calendar = {
 }
 
 /** Follows an hourly schedule with a grace time of 15 minutes while the clock shows these hours. */
-function follow(missed: ScheduleSettings['missed'], hours: readonly number[]) {
-  let progress: Progress = { series: [] }
+function follow(
+  missed: ScheduleSettings['missed'],
+  hours: readonly number[],
+  activeSince = hours[0] ?? 0,
+) {
+  let progress: Progress = { handledRanges: [] }
   const history = { runs: [] as number[], missed: [] as number[][] }
   for (const hour of hours) {
-    const due = findDue({ missed, graceMs: hourMs / 4 }, progress, hourly, hour * hourMs)
+    const timing = { missed, graceMs: hourMs / 4, activeSinceMs: activeSince * hourMs }
+    const due = findDue(timing, progress, hourly, hour * hourMs)
     progress = due?.progress ?? progress
     if (due?.runMs !== undefined) history.runs.push(due.runMs / hourMs)
     if (due?.missed) history.missed.push([due.missed.firstMs / hourMs, due.missed.lastMs / hourMs])
@@ -26,6 +31,13 @@ function follow(missed: ScheduleSettings['missed'], hours: readonly number[]) {
 
 t.test('a schedule begins with its next time, and each time runs once', async (t) => {
   t.same(follow('run-once', [10.1, 10.5, 11, 11, 11.1, 12.25]), { runs: [11, 12], missed: [] })
+})
+
+t.test('a leader that sees a new schedule late starts its first run', async (t) => {
+  t.same(follow('skip', [11.1, 11.2, 12], 10.9), { runs: [11, 12], missed: [] })
+  for (const wrongHour of [3, year]) {
+    t.same(follow('run-once', [11.1, 12], wrongHour), { runs: [12], missed: [] }, 'a wrong clock')
+  }
 })
 
 t.test('the policy decides about the latest missed run', async (t) => {

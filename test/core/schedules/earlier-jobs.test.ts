@@ -1,12 +1,15 @@
 import t from 'tap'
 import { scheduleLimits } from '../../../src/base/schedules.ts'
-import { findOverlap, outdatedJobs } from '../../../src/core/schedules/earlier-jobs.ts'
+import {
+  type EarlierJob,
+  findOverlap,
+  outdatedJobs,
+} from '../../../src/core/schedules/earlier-jobs.ts'
 
-const [a, b, c, d] = [true, false, false, true].map((isRunning, at) => ({
-  name: `job-${at}`,
-  isRunning,
-}))
-const jobs = [a!, b!, c!, d!]
+const jobsIn = (...states: EarlierJob['state'][]): EarlierJob[] =>
+  states.map((state, at) => ({ name: `job-${at}`, state }))
+const jobs = jobsIn('running', 'failed', 'succeeded', 'running')
+const [a, b] = jobs
 
 t.test('a running job makes a run skip only with forbid, or when too many run', async (t) => {
   t.equal(findOverlap({ overlap: 'forbid' }, jobs), 'the job job-0 is still running')
@@ -17,6 +20,13 @@ t.test('a running job makes a run skip only with forbid, or when too many run', 
 })
 
 t.test('old jobs are removed once they have ended, and only replace stops them', async (t) => {
-  t.same(outdatedJobs({ overlap: 'allow', keep: 2 }, jobs), { toStop: [], toRemove: [b] })
+  t.same(outdatedJobs({ overlap: 'allow', keep: 1 }, jobs), { toStop: [], toRemove: [b] })
   t.same(outdatedJobs({ overlap: 'replace', keep: 4 }, jobs), { toStop: [a], toRemove: [] })
+})
+
+t.test('neither a new job nor failures remove the last success', async (t) => {
+  const removed = (...states: EarlierJob['state'][]): string[] =>
+    outdatedJobs({ overlap: 'forbid', keep: 1 }, jobsIn(...states)).toRemove.map(({ name }) => name)
+  t.same(removed('succeeded', 'running'), [])
+  t.same(removed('succeeded', 'succeeded', 'failed', 'failed', 'running'), ['job-0', 'job-2'])
 })

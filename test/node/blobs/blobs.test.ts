@@ -162,7 +162,7 @@ t.test('all members keep the table of a schedule that has no job', async (t) => 
   const cluster = new Cluster()
   await cluster.upload('a')
   const schedule: ScheduleRecord = {
-    ...{ v: 1, name: 'load', isPaused: true, rights: { isPrivileged: false } },
+    ...{ v: 1, name: 'load', isPaused: true, activeSinceMs: 0, rights: { isPrivileged: false } },
     settings: {
       cron: '@yearly',
       timeZone: 'UTC',

@@ -29,12 +29,16 @@ export function requireJobAccess(
   throw new JangadaError('JGD_FORBIDDEN', message, { hint })
 }
 
-/** Throws JGD_FORBIDDEN if the job's instances may do more to their machines than the sender's own units. */
-export function requireMayRerun(rights: Rights, job: Pick<JobRecord, 'name' | 'rights'>): void {
-  if (rights.isPrivileged || !job.rights.isPrivileged) return
+/** Throws JGD_FORBIDDEN if the instances of the job or schedule may do more to their machines than the sender's own units. */
+export function requireMayRerun(
+  rights: Rights,
+  kind: 'job' | 'schedule',
+  owned: Pick<JobRecord, 'name' | 'rights'>,
+): void {
+  if (rights.isPrivileged || !owned.rights.isPrivileged) return
   throw new JangadaError(
     'JGD_FORBIDDEN',
-    `the job ${job.name} runs with the rights of a privileged user, and you may not submit privileged units`,
+    `the ${kind} ${owned.name} runs with the rights of a privileged user, and you may not submit privileged units`,
     { hint: 'use a token that may: jangada token create --scope deploy --privileged' },
   )
 }

@@ -1,4 +1,5 @@
 /** The routes of jobs. docs/jobs.md explains them for users. */
+import { isScheduledJobName } from '../../../base/schedules.ts'
 import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
 import {
   decideRemove,
@@ -9,6 +10,7 @@ import {
   type JobAndStatus,
 } from '../../jobs/decisions.ts'
 import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
 import { type Rights, rightsOf } from '../rights.ts'
 import { type Route, route } from '../route.ts'
 import { requireMayRerun } from './access.ts'
@@ -20,7 +22,7 @@ import {
   startedJobSchema,
 } from './answers.ts'
 import { checkNewJob } from './new-job.ts'
-import { findOwnJob, jobSummary, listJobs, readJob } from './reads.ts'
+import { findAccessibleJob, jobSummary, listJobs, readJob } from './reads.ts'
 import { jobResultRoutes } from './results.ts'
 import { jobTableRoute } from './table-upload.ts'
 
@@ -61,6 +63,12 @@ export const jobRoutes = (context: ApiContext): Route[] => [
       responses: { 201: startedJobSchema },
     },
     handler: async ({ params: { name }, body, caller, client }, reply) => {
+      if (isScheduledJobName(name)) {
+        throw badRequest(
+          'a name that ends in a time such as -20270602T020000Z is reserved for the jobs of schedules',
+          'choose another name with --name',
+        )
+      }
       const signal = client.disconnectSignal
       const { warnings, ...job } = await checkNewJob(context, rightsOf(caller), name, body, signal)
       const decide = () => decideStart(context, { name, ...job })
@@ -95,7 +103,7 @@ const changeRoutes = (context: ApiContext): Route[] => [
     operationId: 'rerunJob',
     summary: 'Runs the rows of an ended job again that have failed or have not run',
     decide: (found, rights) => {
-      requireMayRerun(rights, found.job.value)
+      requireMayRerun(rights, 'job', found.job.value)
       return decideRerun(context, found)
     },
   }),
@@ -118,7 +126,7 @@ const changeRoute = (context: ApiContext, { method, url, decide, ...schema }: Ch
     handler: async ({ params: { name }, caller }) => {
       const rights = rightsOf(caller)
       const changed = await commitAndAwaitLocal(context.store, async () =>
-        decide(await findOwnJob(context, rights, name), rights),
+        decide(await findAccessibleJob(context, rights, name), rights),
       )
       return { job: jobSummary(changed, undefined, context.clock.wallMs()) }
     },

@@ -1,12 +1,12 @@
 /** Reads jobs from this node's copy of the store. */
 import { speedOf } from '../../../core/jobs/progress.ts'
 import { columnsOf } from '../../../core/jobs/table.ts'
-import type { JobHistoryRecord } from '../../../core/records/job-schemas.ts'
+import type { JobHistoryRecord, JobStatusRecord } from '../../../core/records/job-schemas.ts'
 import { jobHistories, jobs, jobStatuses } from '../../../core/records/keyspace.ts'
 import { slicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { readLocalRecord } from '../../cluster-state/record-access.ts'
-import { findJob, type FoundJob, type JobAndStatus, unknownJobError } from '../../jobs/decisions.ts'
+import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
+import { findJob, type FoundJob, type JobAndStatus } from '../../jobs/decisions.ts'
 import type { Listing } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import type { Rights } from '../rights.ts'
@@ -34,8 +34,15 @@ export function jobSummary(
   }
 }
 
+/** The details of a blocked job follow a colon. They may name a blob, so they need the scope `read`. */
+export const messageWithoutDetails = ({ isBlocked, message }: JobStatusRecord): string =>
+  isBlocked ? message.replace(/:.*/s, '') : message
+
+const visibleStatus = ({ isMonitor }: Rights, status: JobStatusRecord): JobStatusRecord =>
+  isMonitor ? { ...status, message: messageWithoutDetails(status) } : status
+
 /** Reads linearizably. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN or JGD_NOT_FOUND. */
-export async function findOwnJob(
+export async function findAccessibleJob(
   { store }: Pick<ApiContext, 'store'>,
   rights: Rights,
   name: string,
@@ -59,12 +66,14 @@ export async function listJobs(context: ApiContext, rights: Rights): Promise<Job
     if (job.desired === 'removed' || !hasJobAccess(rights, job.name, job)) continue
     const status = (await readLocalRecord(store, jobStatuses, job.name))?.value
     const history = (await readLocalRecord(store, jobHistories, job.name))?.value
-    if (status) summaries.push(jobSummary({ job, status }, history, context.clock.wallMs()))
+    if (status === undefined) continue
+    const visible = { job, status: visibleStatus(rights, status) }
+    summaries.push(jobSummary(visible, history, context.clock.wallMs()))
   }
   return { ...listing, jobs: summaries.toSorted((a, b) => b.createdMs - a.createdMs) }
 }
 
-/** Rejects like `findOwnJob`, but also answers without a quorum. */
+/** Rejects like `findAccessibleJob`, but needs no quorum for a job that this node knows. */
 export async function readJob(
   context: ApiContext,
   rights: Rights,
@@ -74,11 +83,8 @@ export async function readJob(
   requireJobName(name)
   requireJobAccess(rights, name)
   const listing = await readListing(context)
-  const job = (await readLocalRecord(store, jobs, name))?.value
-  const status = (await readLocalRecord(store, jobStatuses, name))?.value
-  if (job === undefined || status === undefined || job.desired === 'removed') {
-    throw unknownJobError(name)
-  }
+  const found = (await findLocalJob(store, name)) ?? (await findJob(store, name))
+  const [job, status] = [found.job.value, visibleStatus(rights, found.status.value)]
   requireJobAccess(rights, name, job)
   const history = (await readLocalRecord(store, jobHistories, name))?.value
   return {
@@ -89,4 +95,11 @@ export async function readJob(
     columns: rights.isMonitor ? [] : columnsOf(job.spec),
     history: history?.round === status.round ? history.samples : [],
   }
+}
+
+/** Undefined does not prove that the job is unknown: another member may just have started it. */
+async function findLocalJob(store: RecordReader, name: string): Promise<FoundJob | undefined> {
+  const job = await readLocalRecord(store, jobs, name)
+  const status = await readLocalRecord(store, jobStatuses, name)
+  return job && status && job.value.desired !== 'removed' ? { job, status } : undefined
 }

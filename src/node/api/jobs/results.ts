@@ -22,7 +22,7 @@ import {
   type JobResultLine,
   jobResultLineSchema,
 } from './answers.ts'
-import { findOwnJob } from './reads.ts'
+import { findAccessibleJob } from './reads.ts'
 
 /** Lines are sent in chunks of about this many characters. */
 const chunkLength = 64 * 1024
@@ -53,7 +53,7 @@ export function jobResultRoutes(context: ApiContext): Route[] {
         responses: { 200: jsonLines(jobResultLineSchema, 'The results in the order of the rows.') },
       },
       handler: async ({ params, query, caller, client }, reply) => {
-        const { status } = await findOwnJob(context, rightsOf(caller), params.name)
+        const { status } = await findAccessibleJob(context, rightsOf(caller), params.name)
         const sender = 'id' in caller ? `${caller.kind} ${caller.id}` : ''
         const reader = { sender, status: status.value, query, signal: client.disconnectSignal }
         return reply.type('application/x-ndjson').stream(encode(linesOf(context, memory, reader)))
@@ -68,7 +68,7 @@ export function jobResultRoutes(context: ApiContext): Route[] {
         responses: { 200: jobInterruptionsSchema },
       },
       handler: async ({ params: { name }, caller }) => {
-        await findOwnJob(context, rightsOf(caller), name)
+        await findAccessibleJob(context, rightsOf(caller), name)
         return { interruptions: await readInterruptions(context, name) }
       },
     }),

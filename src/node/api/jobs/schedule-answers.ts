@@ -14,7 +14,7 @@ const settingsFields = fieldsOf(scheduleSettingsSchema, {
   graceMs: 'A run that is later than this is missed. The default is 5 minutes.',
   overlap:
     'While an earlier job runs, a run is skipped (`forbid`, the default), starts too (`allow`), or stops that job (`replace`).',
-  keep: 'The number of jobs that the schedule keeps. The default is 5.',
+  keep: 'The number of ended jobs that the schedule keeps, besides its last success. The default is 5.',
 })
 
 export const newScheduleSchema = component('NewSchedule', 'A job, and when it starts.', {

@@ -55,8 +55,7 @@ export const scheduleRoutes = (context: ApiContext): Route[] => [
     operationId: 'resumeSchedule',
     summary: 'Resumes a schedule with its next run',
     decide: (found, sender) => {
-      const { name, rights } = found.schedule.value
-      requireMayRerun(sender, { name: allJobsOf(name), rights })
+      requireMayRerun(sender, 'schedule', found.schedule.value)
       return decidePause(context, found, false)
     },
   }),
@@ -121,7 +120,7 @@ const putRoute = (context: ApiContext): Route =>
         client.disconnectSignal,
       )
       const schedule = await commitAndAwaitLocal(store, async () => {
-        const found = await readOwnSchedule(store, sender, name)
+        const found = await readAccessibleSchedule(store, sender, name)
         if (found !== undefined && body.replace !== true) throw nameTakenError(name)
         return decidePut(
           { ...context, store: slicedReader(context) },
@@ -154,7 +153,7 @@ const changeRoute = (
       const sender = rightsOf(caller)
       requireNameAndAccess(sender, name)
       const schedule = await commitAndAwaitLocal(store, async () => {
-        const found = await readOwnSchedule(store, sender, name)
+        const found = await readAccessibleSchedule(store, sender, name)
         if (found !== undefined) return decide(found, sender)
         throw new JangadaError('JGD_NOT_FOUND', `the cluster has no schedule ${name}`, {
           hint: 'see "jangada job schedule ls"',
@@ -175,7 +174,7 @@ function requireNameAndAccess(sender: Rights, name: string): void {
 }
 
 /** Rejects with JGD_FORBIDDEN if the schedule's jobs may run on machines that the sender's token does not cover. */
-async function readOwnSchedule(
+async function readAccessibleSchedule(
   store: RecordReader,
   sender: Rights,
   name: string,

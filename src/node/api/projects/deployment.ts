@@ -11,6 +11,7 @@ import {
   jobs,
   projectRevisions,
   projects,
+  schedules,
   secrets,
   units,
 } from '../../../core/records/keyspace.ts'
@@ -427,7 +428,7 @@ async function decideUnit(
   return { ...decision, then, value: then.length === 0 ? same : { ...same, change: 'started' } }
 }
 
-/** The project's secrets that are not in `kept`, and that no job and no unit outside `ownUnits` uses. */
+/** The project's secrets that are not in `kept`, and that no job, schedule or unit outside `ownUnits` uses. */
 async function findUnusedSecrets(
   { store }: StoreContext,
   project: string,
@@ -443,8 +444,11 @@ async function findUnusedSecrets(
       .filter(({ value }) => !ownNames.has(value.name))
       .flatMap(({ value }) => unitFileOf(value).secrets),
   )
-  // A job has no unit between two rows, nor before a rerun.
-  for (const { value } of await listRecords(store, jobs, 'local')) {
+  // A job has no unit between two rows, nor before a rerun. A schedule may have no job.
+  for (const { value } of [
+    ...(await listRecords(store, jobs, 'local')),
+    ...(await listRecords(store, schedules, 'local')),
+  ]) {
     for (const name of value.rights.secrets ?? []) used.add(name)
   }
   return found.filter(({ value }) => !used.has(value.name))

@@ -1915,7 +1915,7 @@ export interface NewSchedule {
   /** While an earlier job runs, a run is skipped (`forbid`, the default), starts too (`allow`), or stops that job (`replace`). */
   overlap?: 'forbid' | 'allow' | 'replace'
   /**
-   * The number of jobs that the schedule keeps. The default is 5.
+   * The number of ended jobs that the schedule keeps, besides its last success. The default is 5.
    * @min 1
    * @max 100
    */
@@ -2636,7 +2636,7 @@ export interface Schedule {
   /** While an earlier job runs, a run is skipped (`forbid`, the default), starts too (`allow`), or stops that job (`replace`). */
   overlap: 'forbid' | 'allow' | 'replace'
   /**
-   * The number of jobs that the schedule keeps. The default is 5.
+   * The number of ended jobs that the schedule keeps, besides its last success. The default is 5.
    * @min 1
    * @max 100
    */

@@ -17,7 +17,7 @@ const scheduleOptions = {
   missed: choice('Policy for runs that were missed (default skip)', missedPolicies),
   grace: duration('A run that is later than this is missed (default 5m)'),
   overlap: choice('Policy while an earlier job runs (default forbid)', overlapPolicies),
-  keep: wholeNumber('Number of jobs to keep (default 5)', 1, scheduleLimits.keep),
+  keep: wholeNumber('Number of ended jobs to keep (default 5)', 1, scheduleLimits.keep),
   name: text('Name of the schedule (default: that of the file)'),
   replace: { type: 'boolean', describe: 'Replace the schedule if it exists' },
 } as const

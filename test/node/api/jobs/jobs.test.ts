@@ -140,14 +140,30 @@ t.test('results come in the order of the rows, and end with their count', async 
   t.match(await read(), [{ result: { row: 1 } }, { error: { message: /result of row 2/ } }])
 })
 
+t.test('a member that lags finds a job that has just started', async (t) => {
+  const { ask, store } = await makeJobsNode()
+  await ask('PUT', '/v1/jobs/load', { file })
+  const read = store.range.bind(store)
+  let hasCaughtUp = false
+  store.range = async (request, consistency) => {
+    hasCaughtUp ||= consistency !== 'local'
+    const answer = await read(request, consistency)
+    return hasCaughtUp ? answer : { ...answer, items: [] }
+  }
+  t.equal((await ask('GET', '/v1/jobs/load')).status, 200)
+  t.ok(hasCaughtUp)
+})
+
 t.test('a monitor token sees counts, but no file, columns or results', async (t) => {
   const node = await makeJobsNode()
   const table = (await upload(node, '["HUNTER"]\n["x"]')).value
   await node.ask('PUT', '/v1/jobs/load', { file: unitFile('busybox HUNTER'), table })
+  await changeStatus(node, 'load', { isBlocked: true, message: 'its table cannot be read: HUNTER' })
   const monitor = await tokenOf(node, { scope: 'monitor' })
   for (const path of ['/v1/jobs', '/v1/jobs/load']) {
     const { text } = await node.ask('GET', path, undefined, monitor)
     t.match(text, '"total":1')
+    t.match(text, '"its table cannot be read"')
     t.notMatch(text, 'HUNTER')
   }
   t.equal((await node.ask('GET', '/v1/jobs/load/results', undefined, monitor)).status, 403)

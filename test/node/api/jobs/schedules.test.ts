@@ -16,7 +16,7 @@ t.test('a schedule that could not work is refused', async (t) => {
   t.match(messageOf(await put({}, 'x'.repeat(101))), 'is not a name for a schedule')
   t.same((await ask('GET', '/v1/schedules')).value.schedules, [])
 
-  for (let count = 0; count < 10; count += 1) await put({ keep: 100 }, `large-${count}`)
+  for (let count = 0; count < 10; count += 1) await put({ keep: 98 }, `large-${count}`)
   t.match(messageOf(await put({})), 'all schedules together may keep 1000 jobs')
   t.match(messageOf(await put({}, 'large-0')), 'exists already')
   t.equal((await put({ replace: true }, 'large-0')).status, 200)
@@ -44,5 +44,13 @@ t.test('a token has the same rights over a schedule as over its jobs', async (t)
   t.equal((await ask('POST', '/v1/schedules/backup/pause', undefined, someMachines)).status, 403)
   const unprivileged = await deployer()
   t.equal((await ask('POST', '/v1/schedules/backup/pause', undefined, unprivileged)).status, 200)
-  t.equal((await ask('POST', '/v1/schedules/backup/resume', undefined, unprivileged)).status, 403)
+  t.match(await ask('POST', '/v1/schedules/backup/resume', undefined, unprivileged), {
+    status: 403,
+    text: 'the schedule backup runs with the rights of a privileged user',
+  })
+  const nextName = '/v1/jobs/team-20270602T030000Z'
+  t.match(
+    messageOf(await ask('PUT', nextName, body.job, team)),
+    'reserved for the jobs of schedules',
+  )
 })

@@ -17,7 +17,7 @@ t.test('a schedule is created, listed, paused, replaced and removed', async (t) 
     spec: { table: { first: 1, last: 5 } },
   })
   const lastRun = { scheduledMs: 0, outcome: 'skipped', reason: 'a job is still running' } as const
-  node.store.put(scheduleStatuses.put({ v: 1, series: [], jobs: [], lastRun }, 'load'))
+  node.store.put(scheduleStatuses.put({ v: 1, handledRanges: [], jobs: [], lastRun }, 'load'))
   t.match(
     (await jangada('job schedule ls')).out,
     /^load +30 3 \* \* \* +Asia\/Tokyo +\S+ 03:30:00 +.* ago +skipped$/m,

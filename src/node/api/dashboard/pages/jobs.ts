@@ -5,6 +5,7 @@ import { cutText } from '../../../../base/text.ts'
 import { speedOf } from '../../../../core/jobs/progress.ts'
 import type { JobAndStatus } from '../../../jobs/decisions.ts'
 import type { JobInterruption, JobResult, JobResultLine } from '../../jobs/answers.ts'
+import { messageWithoutDetails } from '../../jobs/reads.ts'
 import type { ScheduleRow } from '../../jobs/schedule-answers.ts'
 import type { FailedRow, Health, Interruption, JobItem, JobPage, JobsPage } from '../views.ts'
 import type { MachinePage, ScheduleItem } from '../views.ts'
@@ -120,7 +121,8 @@ export function jobPage(source: PageSource): JobPage {
     })
   }
   const { name, spec, schedule = '' } = found.job
-  const { state, message, round, retries, interruptions, resultBytes } = found.status
+  const { state, round, retries, interruptions, resultBytes } = found.status
+  const message = mayRead(source) ? found.status.message : messageWithoutDetails(found.status)
   const { attempts, parallel = null, batch = null, ratePerSecond = null } = spec
   const template = templateOfJob(name)
   const { jobInstances } = live.units
