@@ -1,4 +1,5 @@
 /** The terms and limits of jobs that clients, the leader and agents share. docs/jobs.md explains them. */
+import { JangadaError } from './errors.ts'
 
 /** A job's name is the prefix of the names of its instances, such as `load@17.service`. */
 export const jobNamePattern = '^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$'
@@ -78,3 +79,8 @@ export const templateOfJob = (job: string): string => `${job}@.service`
 /** The job to which a unit of this name may belong. Only the unit's file tells whether it does. */
 export const jobNameOf = (unit: string): string | undefined =>
   /^([^@]+)@\d+\.service$/.exec(unit)?.[1]
+
+export const jobExistsError = (name: string): JangadaError =>
+  new JangadaError('JGD_CONFLICT', `the job ${name} exists already`, {
+    hint: `choose another name with --name, or remove the job and its results: jangada job rm ${name}`,
+  })

@@ -1,6 +1,6 @@
 /** Decides how the records of a job change when a user or a schedule asks for it. The caller checks the sender's rights. */
 import { JangadaError } from '../../base/errors.ts'
-import { instanceName, jobLimits, type JobRow } from '../../base/jobs.ts'
+import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../base/jobs.ts'
 import { startingStatus } from '../../core/jobs/progress.ts'
 import { findColumnsProblem, rowCount } from '../../core/jobs/table.ts'
 import type { JobRecord, JobSpec, JobStatusRecord } from '../../core/records/job-schemas.ts'
@@ -41,7 +41,7 @@ export async function findJob(store: RecordReader, name: string): Promise<FoundJ
   throw unknownJobError(name)
 }
 
-export const unknownJobError = (name: string): JangadaError =>
+const unknownJobError = (name: string): JangadaError =>
   new JangadaError('JGD_NOT_FOUND', `the cluster has no job ${name}`, {
     hint: 'see "jangada job ls"',
   })
@@ -98,11 +98,7 @@ async function requireFreeName(store: RecordReader, name: string): Promise<void>
       details: { isBeingRemoved: true },
     })
   }
-  if (existing !== undefined) {
-    throw new JangadaError('JGD_CONFLICT', `the job ${name} exists already`, {
-      hint: `choose another name with --name, or remove the job and its results: jangada job rm ${name}`,
-    })
-  }
+  if (existing !== undefined) throw jobExistsError(name)
   const keysOnly = true
   const { items } = await store.range({ ...instanceRange(name), keysOnly, limit: 2 }, 'local')
   const [unit] = items.map(({ key }) => units.partsOf(key)[0]).filter((each) => !/@\./.test(each))

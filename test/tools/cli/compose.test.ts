@@ -7,6 +7,7 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import { oneOffDescription } from '../../../src/core/compose/unit-file.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
+import { jobs } from '../../../src/core/records/keyspace.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { readTarget } from '../../../src/node/api/autoscalers/target.ts'
 import { rightsOf } from '../../../src/node/api/rights.ts'
@@ -323,6 +324,10 @@ t.test('"job" runs a service beside the project, and keeps its secrets', async (
   await jangada('destroy shop-load-job@1')
   await compose('down')
   t.match((await jangada('secret ls')).out, 'shop_')
+  await node.ask('PUT', '/v1/schedules/shop-nightly', { cron: '@daily', job: { file } })
+  node.store.put({ kind: 'delete', key: jobs.key('shop-load-job') })
+  await compose('down')
+  t.match((await jangada('secret ls')).out, 'shop_', 'a schedule keeps them too')
 })
 
 t.test('"job" runs a row for each replica of a replicated-job, on any machine', async (t) => {
@@ -332,6 +337,11 @@ t.test('"job" runs a row for each replica of a replicated-job, on any machine', 
   write('load: {image: "load:1", deploy: {mode: replicated-job, replicas: 4, restart_policy: {}}}')
   t.match((await compose('config --units')).out, 'Restart=on-failure')
   t.match((await compose('job load -d')).out, '0 of 4 done')
+  write(db, 'load: {image: "load:1", depends_on: [db]}')
+  t.match(await compose('job load -d'), { code: 1, err: 'the job shop-load-job exists already' })
+  t.notMatch((await compose('ps')).out, 'db-1', 'a name that is taken starts no dependency')
+  write('none: {image: "load:1", deploy: {mode: replicated-job, replicas: 0}}')
+  t.match(await compose('job none -d'), { code: 2, err: 'has 0 replicas' })
   write(db)
   await compose('job db -d')
   t.notMatch((await node.ask('GET', '/v1/jobs/shop-db-job')).value.file, 'Group=')

@@ -1,9 +1,12 @@
 /** `compose job`. The instances are units beside the project, and belong to no revision. */
 import { assert } from '../../../base/assert.ts'
+import { isJangadaError } from '../../../base/errors.ts'
+import { jobExistsError } from '../../../base/jobs.ts'
 import { jobOf } from '../../../core/compose/one-off.ts'
-import { defineCommand, wordsAfterDashes } from '../command.ts'
+import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { jobOptions, readNewJob, startJob } from '../jobs/new-job.ts'
 import { detachOption, waitUnlessDetached } from '../jobs/wait.ts'
+import { openNode } from '../node-client.ts'
 import { text, texts } from '../options.ts'
 import { prepareServices } from './prepare.ts'
 import { withProjectOptions } from './project.ts'
@@ -49,6 +52,12 @@ export const job = defineCommand({
     const { replicas, isReplicatedJob } = service
     const hasRows = (args.table ?? args.range) !== undefined
     const count = isReplicatedJob && !hasRows && replicas !== 'global' ? replicas : 1
+    if (count === 0)
+      throw usageError(
+        `the service ${service.name} has 0 replicas, so its job has no rows`,
+        'raise deploy.replicas, or add --range or --table',
+      )
+    await requireFreeName(args, name)
     const range = count > 1 ? ({ kind: 'range', first: 1, last: count } as const) : args.range
     // A deployment deletes the project's unused secrets, so it must come before the job's secrets are stored.
     if (args.deps) await startDependencies(plan, service.name, current.number, prepare)
@@ -58,3 +67,14 @@ export const job = defineCommand({
     await waitUnlessDetached(args, await startJob(args, name, body))
   },
 })
+
+/** The node checks the name too, but only after the build, the uploads and the start of the dependencies. */
+async function requireFreeName(args: GlobalArguments, name: string): Promise<void> {
+  try {
+    await openNode(args).getJob(name)
+  } catch (error) {
+    if (isJangadaError(error, 'JGD_NOT_FOUND')) return
+    throw error
+  }
+  throw jobExistsError(name)
+}

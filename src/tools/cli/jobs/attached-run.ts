@@ -52,13 +52,13 @@ export class AttachedRun {
     const stall = new StallWatch(args)
     const unplaced = new UnplacedUnits(environment, openNode(args), { isQuiet: true })
     const startMs = environment.monotonicMs()
-    for await (const { job, outage } of followJob(args, this.#first)) {
+    for await (const { job, outage } of followJob(args, this.#first, { warnsOfOutage: true })) {
       this.hasEnded = job.state !== 'running'
       if (this.hasEnded) return this.#exitCodeOf(job)
       const row = outage === '' ? await this.#readState() : undefined
-      if (row !== undefined && this.#isPastStart(row) && !this.#mayStart(row))
-        return this.#giveUp(row)
-      if (row?.sub === 'waiting-for-client' && this.#isPastStart(row)) await this.#attach(row)
+      if (row !== undefined && this.#needsNewStart(row) && !this.#mayStart(row))
+        return this.#finalExitCode(row)
+      if (row?.sub === 'waiting-for-client' && this.#needsNewStart(row)) await this.#attach(row)
       else if (row !== undefined && !this.#options.waitsForMachine) {
         const waitedMs = environment.monotonicMs() - startMs
         if (await unplaced.needsOperator(this.#unit, [row], waitedMs)) return this.#noMachine(job)
@@ -69,7 +69,7 @@ export class AttachedRun {
   }
 
   /** Whether the last start is over, without a result. The state of a unit may lag behind a short command. */
-  #isPastStart(row: UnitRow): boolean {
+  #needsNewStart(row: UnitRow): boolean {
     const started = this.#startedIn
     if (row.sub !== 'waiting-for-client') return row.sub === 'lost'
     return row.machine !== started?.machine || row.sinceMs !== started.sinceMs
@@ -116,16 +116,17 @@ export class AttachedRun {
       })
     } catch (error) {
       // The next state of the unit tells whether the start has failed, or the instance has moved.
-      if (!isJangadaError(error) || !(isOutage(error) || passingCodes.has(error.code))) throw error
+      if (!isJangadaError(error) || !(isOutage(error) || transientCodes.has(error.code)))
+        throw error
       if (this.#starts === startsBefore) return
-      // A terminal cannot be attached again. Another command may be long, and must not stop only because its output is lost.
+      // A terminal cannot be attached again. Without a terminal, the command keeps running.
       if (hasTerminal) throw error
       warn('warning: the connection broke. Waiting for the end of the command')
     }
   }
 
   /** Returns the exit code of the last start. Throws if its end is unknown. */
-  #giveUp(row: UnitRow): number {
+  #finalExitCode(row: UnitRow): number {
     const { environment, json } = this.#args
     if (this.#hasSucceeded(row)) return 0
     const hasAttempts = this.#starts < this.#options.attempts
@@ -173,7 +174,7 @@ export class AttachedRun {
 }
 
 /** An attach fails with these codes when the instance or its machine has just changed. */
-const passingCodes = new Set<string>([
+const transientCodes = new Set<string>([
   ...['JGD_CONFLICT', 'JGD_NOT_FOUND', 'JGD_UNIT_UNKNOWN'],
   ...['JGD_MACHINE_UNREACHABLE', 'JGD_ENGINE_DOWN'],
 ])

@@ -42,6 +42,8 @@ export interface CsvOptions {
   /** The columns of the job's table. */
   readonly columns: readonly string[]
   readonly hasOutput: boolean
+  /** Gets the number of files of each result that have no cell. */
+  readonly onOtherFiles: (count: number) => void
 }
 
 type CsvRecord = readonly (string | number)[]
@@ -85,9 +87,10 @@ function recordOf(result: JobResult, files: readonly string[], options: CsvOptio
   const others = Object.keys(result.files).filter(
     (name) => !texts.has(name) || !files.includes(name),
   )
+  options.onOtherFiles(others.length)
   return [
     result.row,
-    ...options.columns.map((name) => result.values[name] ?? ''),
+    ...options.columns.map((name) => defuse(result.values[name] ?? '')),
     ...Object.values(ownCells).map((cell) => cell(result)),
     ...files.map((name) => defuse(texts.get(name) ?? '')),
     defuse(others.join(' ')),

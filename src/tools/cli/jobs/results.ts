@@ -36,9 +36,11 @@ export const results = defineCommand({
     if (json && format === 'csv') throw usageError('--json and --format csv exclude each other')
     const node = openNode(args)
     const { job, columns } = await node.getJob(args.job)
-    const read = readResults(node, job.name, { failed: args.failed })
+    const counts = { results: 0, otherFiles: 0 }
+    const read = counting(readResults(node, job.name, { failed: args.failed }), counts)
     const all = output === undefined ? read : savingFiles(args, output, read)
-    const options = { columns, hasOutput: args.logs === true }
+    const onOtherFiles = (count: number): void => void (counts.otherFiles += count)
+    const options = { columns, hasOutput: args.logs === true, onOtherFiles }
     let chunk = ''
     for await (const line of format === 'csv' ? csvLines(all, options) : jsonLines(all)) {
       chunk += line
@@ -50,8 +52,28 @@ export const results = defineCommand({
     if (job.state === 'running' && !json) {
       environment.stderr(`the job ${job.name} is still running, so more results may follow\n`)
     }
+    const missing = job.total - counts.results
+    if (job.state !== 'running' && !args.failed && missing > 0) {
+      environment.stderr(
+        `${missing} of ${job.total} rows ${missing === 1 ? 'has' : 'have'} no result\n`,
+      )
+    }
+    if (counts.otherFiles > 0 && output === undefined) {
+      const files = counts.otherFiles === 1 ? '1 file is' : `${counts.otherFiles} files are`
+      environment.stderr(`${files} not in the CSV: use --output\n`)
+    }
   },
 })
+
+async function* counting(
+  all: AsyncIterable<JobResult>,
+  counts: { results: number },
+): AsyncGenerator<JobResult> {
+  for await (const result of all) {
+    counts.results += 1
+    yield result
+  }
+}
 
 async function* jsonLines(all: AsyncIterable<JobResult>): AsyncGenerator<string> {
   for await (const result of all) yield `${JSON.stringify(result)}\n`
@@ -78,7 +100,9 @@ async function* savingFiles(
     }))
     const path = `${directory}/${result.row}`
     for (const name of files.length === 0 ? [] : await environment.saveFiles(path, files)) {
-      environment.stderr(`row ${result.row}: no file can be saved as ${JSON.stringify(name)}\n`)
+      environment.stderr(
+        `row ${result.row}: cannot save the file ${JSON.stringify(name)}: its name is not valid\n`,
+      )
       setExitCode(1)
     }
     yield result

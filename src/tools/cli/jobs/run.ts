@@ -92,7 +92,9 @@ async function cleanUp(
   } catch (error) {
     if (!isJangadaError(error)) throw error
     if (error.code === 'JGD_NOT_FOUND') return
-    const command = `jangada job ${args.rm ? 'rm' : 'stop'} ${name}`
-    args.environment.stderr([`warning: the job may be left: ${error.message}. Next: ${command}`])
+    const [verb, command] = args.rm ? ['remove', 'rm'] : ['stop', 'stop']
+    args.environment.stderr([
+      `warning: could not ${verb} the job ${name}: ${error.message}. Next: jangada job ${command} ${name}`,
+    ])
   }
 }

@@ -37,15 +37,18 @@ export interface JobUpdate {
 
 /**
  * Yields the state of the job again and again, until it has ended or the user interrupts. Throws JGD_NOT_FOUND when the
- * job is removed, and the node's error after `outageMsMax` without an answer.
+ * job is removed, and JGD_NO_QUORUM or the node's error after `outageMsMax` without a current answer. With
+ * `warnsOfOutage`, the first outage is printed on standard error.
  */
 export async function* followJob(
   args: GlobalArguments,
   first: JobSummary,
+  { warnsOfOutage }: { readonly warnsOfOutage: boolean },
 ): AsyncGenerator<JobUpdate> {
   const { sleep, signal, monotonicMs } = args.environment
   let update = { job: first, outage: '' }
   let [answeredMs, busySinceMs] = [monotonicMs(), monotonicMs()]
+  let mayWarn = warnsOfOutage
   for (;;) {
     const yieldedMs = monotonicMs()
     yield update
@@ -60,13 +63,29 @@ export async function* followJob(
       if (job.createdMs !== first.createdMs) throw replacedError(first.name)
       // A worker may forward this request to a member that has not seen the rerun yet.
       update = { job: job.round < first.round ? first : job, outage: stale ? 'no quorum' : '' }
-      answeredMs = monotonicMs()
+      if (!stale) answeredMs = monotonicMs()
     } catch (error) {
       if (!isOutage(error) || monotonicMs() - answeredMs > outageMsMax) throw error
       update = { ...update, outage: 'the node does not answer' }
     }
+    if (update.outage === '' || update.job.state !== 'running') continue
+    if (monotonicMs() - answeredMs > outageMsMax) throw noQuorumError(first.name)
+    if (mayWarn)
+      args.environment.stderr([
+        `warning: ${update.outage}. Still waiting for the job ${first.name}`,
+      ])
+    mayWarn = false
   }
 }
+
+const noQuorumError = (name: string): JangadaError =>
+  new JangadaError(
+    'JGD_NO_QUORUM',
+    `the state of the job ${name} is unknown, because the node has had no quorum for ${durationText(outageMsMax)}`,
+    {
+      hint: `see "jangada status", then wait again: jangada job wait ${name}`,
+    },
+  )
 
 const replacedError = (name: string): JangadaError =>
   new JangadaError('JGD_NOT_FOUND', `the job ${name} was removed, and another job has its name`, {
@@ -110,7 +129,9 @@ export async function waitForEnd(
 ): Promise<JobSummary | undefined> {
   const [line, stall] = [new ProgressLine(args.environment), new StallWatch(args)]
   try {
-    for await (const { job, outage } of followJob(args, first)) {
+    for await (const { job, outage } of followJob(args, first, {
+      warnsOfOutage: args.json === true,
+    })) {
       if (job.state !== 'running') return job
       if (args.json) continue
       const explanation = outage === '' ? await stall.check(job) : []

@@ -142,6 +142,20 @@ t.test('the wait survives a restart of the node, and reports the rows that faile
   t.equal(JSON.parse((await jangada('job status load --json')).out).failures[0].row, 2)
 })
 
+t.test('a wait without a quorum warns once, and ends after five minutes', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await jangada('job start load -d')
+  const { value } = await node.ask('GET', '/v1/jobs/load')
+  async function* stale(): AsyncGenerator<Uint8Array> {
+    yield utf8(JSON.stringify({ ...value, stale: { forMs: 1000 } }))
+  }
+  const openNode = () => ({ request: async () => ({ status: 200, chunks: stale() }) })
+  const { code, out, err } = await jangada('job wait load --json', { ...stepping(), openNode })
+  t.not(code, 0)
+  t.equal(err.match(/Still waiting for the job load/g)?.length, 1)
+  t.match(out + err, 'has had no quorum for 5')
+})
+
 t.test('the wait says why no instance has a machine, and Ctrl-C leaves the job', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   const interrupt = new AbortController()
@@ -176,13 +190,23 @@ t.test('the CSV has the table, the outcome, and a column for each small text', a
       values: { NAME: 'A,B', status: 'new' },
       files: [file('ms', '-5\n'), file('big', 'x'.repeat(2000))],
     },
-    { row: 2, values: { NAME: 'C', status: 'old' }, files: [file('ms', '=1+1')], output: 'a\nb\n' },
+    {
+      row: 2,
+      values: { NAME: '@C', status: '-1.5' },
+      files: [file('ms', '=1+1')],
+      output: 'a\nb\n',
+    },
   ])
   const outcome = 'done,0,n1,1970-01-01T00:00:01.000Z,1970-01-01T00:00:03.500Z,2.500,1,0,'
   t.equal(
     (await jangada('job results load --logs')).out,
     'row,NAME,table:status,status,exit_code,machine,started,finished,seconds,attempt,interruptions,message,file:ms,other_files,output\n' +
-      `1,"A,B",new,${outcome},-5,big,\n2,C,old,${outcome},'=1+1,,"a\nb"\n`,
+      `1,"A,B",new,${outcome},-5,big,\n2,'@C,-1.5,${outcome},'=1+1,,"a\nb"\n`,
+  )
+  await changeStatus(node, 'load', { state: 'stopped', total: 5 })
+  t.equal(
+    (await jangada('job results load')).err,
+    '3 of 5 rows have no result\n1 file is not in the CSV: use --output\n',
   )
   const [, second = ''] = (await jangada('job results load --format json')).out.split('\n')
   t.match(JSON.parse(second), { row: 2, machineName: 'n1', files: { ms: { text: '=1+1' } } })
@@ -196,7 +220,7 @@ t.test('--output never writes outside its directory, and replaces nothing', asyn
   await storeResults(node, 'load', [{ row: 1, files }])
   const directory = path.join(path.dirname(socket), 'out')
   const { code, err } = await jangada(`job results load --output ${directory}`)
-  t.same([code, err.match(/no file can be saved/g)?.length], [1, 4])
+  t.same([code, err.match(/cannot save the file/g)?.length], [1, 4])
   const saved = readdirSync(directory, { recursive: true, encoding: 'utf8' })
   t.same(saved.toSorted(), ['1', '1/a', '1/a/b', '1/last'])
   t.same([...readFileSync(`${directory}/1/a/b`)], [255])
