@@ -1,4 +1,5 @@
 /** The stories that `npm run test:long -- docs` tells. `test/long/docs.ts` gives each part its rack. */
+import path from 'node:path'
 import type { Command } from './pages.ts'
 import { install, situationStories } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
@@ -214,10 +215,20 @@ const jobs: readonly Story[] = [
   },
 ]
 
+const loadTest: readonly Story[] = [
+  {
+    page: 'docs/load-testing.md',
+    // Two people with short visits are enough for the commands. `npm run test:long -- load-test` has them all.
+    prepare: `cd examples/load-test; sed -i '4,$d; s/,100$/,1/' people.csv; PATH=${path.dirname(process.execPath)}:$PATH`,
+    steps: { 'node report/main.js': { prints: /all +2 +2 /, after: 'test -s people.svg' } },
+  },
+]
+
 export const longStories = {
   fleet,
   jobs,
   ...situationStories,
+  loadTest,
   start,
   demo,
   release,

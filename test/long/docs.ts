@@ -21,7 +21,8 @@ import { repository } from '../docs/pages.ts'
 import { prepareDirectory, removeDirectories, type Story, tell } from '../docs/story.ts'
 import { deps, startRack } from '../scenarios/rack-fixture.ts'
 import { deriveImage } from './machines/derived-image.ts'
-import { debianWithPackages } from './machines/postgresql-debian.ts'
+import { debianWithPackages } from './machines/base-images.ts'
+import { buildLoadTestImage, loadTestBase } from './machines/load-test-image.ts'
 
 const commandMsMax = 900_000
 const partMsMax = 3_600_000
@@ -80,7 +81,7 @@ async function machines(t: Test): Promise<void> {
 }
 
 async function postgresql(t: Test): Promise<void> {
-  const debian = await debianWithPackages((what) => t.comment(what))
+  const debian = await debianWithPackages('postgresql', (what) => t.comment(what))
   const rack = await startRack(t, { hosts: 3, cluster: {} })
   const importDebian = `tar -c -C ${debian} . | docker import - debian:12`
   // The page says to build the image on both hosts, and its story runs on n1.
@@ -96,6 +97,13 @@ async function jobs(t: Test): Promise<void> {
   const tag = ['docker', 'tag', 'busybox:jangada', 'busybox']
   for (const { name } of rack.spec.hosts) await rack.sh(name, tag)
   await tellAll(t, longStories.jobs, rack)
+}
+
+async function loadTest(t: Test): Promise<void> {
+  const base = await loadTestBase((what) => t.comment(what))
+  const rack = await startRack(t, { hosts: 1, cluster: {} })
+  await buildLoadTestImage(rack, base)
+  await tellAll(t, longStories.loadTest, rack)
 }
 
 async function inline(t: Test): Promise<void> {
@@ -114,6 +122,7 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
   postgresql,
   fleet,
   jobs,
+  'load-test': loadTest,
   inline,
   lifecycle,
   rack: (t) => onDefaultRack(t, longStories.ownRack),

@@ -13,7 +13,7 @@ import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { buildBinary } from '../bench/rack.ts'
 import { startRack, waitForLeader } from '../scenarios/rack-fixture.ts'
-import { debianWithPackages } from './machines/postgresql-debian.ts'
+import { debianWithPackages } from './machines/base-images.ts'
 
 const [runs = '1', api = 'etcd3'] = process.argv.slice(2)
 const example = path.join(examplesDirectory, 'postgresql')
@@ -150,7 +150,7 @@ async function failOver(t: Test, debian: string, cutsLeader: boolean): Promise<v
 }
 
 t.setTimeout(900_000 * (Number(runs) + 1))
-const debian = await debianWithPackages((what) => t.comment(what))
+const debian = await debianWithPackages('postgresql', (what) => t.comment(what))
 await buildBinary()
 for (let run = 1; run <= Number(runs); run += 1) {
   const cutsLeader = run % 2 === 1

@@ -26,6 +26,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('networks', 'Networks', 'Networks and ports across machines'),
     page('host-units', 'Host units', 'Scripts, timers and other units that systemd runs'),
     page('postgresql', 'PostgreSQL', 'PostgreSQL with automatic failover'),
+    page('load-testing', 'Load tests', 'Test a web application with real browsers'),
     page('fleet', 'Coming from fleet', 'Differences from fleet'),
   ],
   'Run the cluster': [
