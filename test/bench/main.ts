@@ -19,6 +19,7 @@ import { benchFailover, benchFailoverAgainst } from './failover.ts'
 import { benchFootprint } from './footprint.ts'
 import { type Figure, figureLines } from './figures.ts'
 import { benchJobRows } from './jobs.ts'
+import { benchPeople } from './jobs-people.ts'
 import { benchLeaderLoss } from './leader-loss.ts'
 import { loadKinds } from './overload/load-request.ts'
 import { benchOverload } from './overload/overload.ts'
@@ -176,7 +177,10 @@ const dashboard = ({ runs, only }: { readonly runs: string; readonly only?: stri
   benchDashboard({ runs: count(runs), only: only?.split(',') }, printProgress)
 
 async function jobs({ rows, only }: { readonly rows: string; readonly only?: string | undefined }) {
-  return [...(only === 'people' ? [] : await benchJobRows(count(rows), printProgress))]
+  return [
+    ...(only === 'people' ? [] : await benchJobRows(count(rows), printProgress)),
+    ...(only === 'rows' ? [] : await benchPeople({ onProgress: printProgress })),
+  ]
 }
 
 const ofFigures = (figures: readonly Figure[]): BenchResult => ({
