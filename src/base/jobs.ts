@@ -84,3 +84,6 @@ export const jobExistsError = (name: string): JangadaError =>
   new JangadaError('JGD_CONFLICT', `the job ${name} exists already`, {
     hint: `choose another name with --name, or remove the job and its results: jangada job rm ${name}`,
   })
+
+/** The message of a row whose container has not started begins with this text. */
+export const startFailurePrefix = 'cannot start the container: '

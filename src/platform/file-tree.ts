@@ -177,8 +177,11 @@ async function* readChunks(file: string): AsyncGenerator<Uint8Array> {
   }
 }
 
-const unreadableFileError = (file: string, error: unknown): JangadaError =>
-  new JangadaError('JGD_USAGE', `cannot read ${file}: ${describeError(error)}`, { cause: error })
+function unreadableFileError(file: string, error: unknown): JangadaError {
+  const isMissing = (error as NodeJS.ErrnoException).code === 'ENOENT'
+  const reason = isMissing ? 'no such file' : describeError(error)
+  return new JangadaError('JGD_USAGE', `cannot read ${file}: ${reason}`, { cause: error })
+}
 
 function pathInside(root: string, relative: string): string {
   assert(

@@ -192,7 +192,9 @@ t.test('time limits, stop, and the retention time', async (t) => {
   await startJob(cluster, 'endless', { file, table: range(9), parallel: 2 })
   t.has(await waitForJob(cluster, 'late'), { state: 'failed', message: 'its deadline has passed' })
   await waitForJob(cluster, 'slow')
-  t.has(await resultsOf(cluster, 'slow'), [{ message: 'it has not finished within 3 s' }])
+  t.has(await resultsOf(cluster, 'slow'), [
+    { message: 'the container has not finished within 3 s' },
+  ])
 
   const stopping = { desired: 'inactive' }
   const path = '/v1/units/endless@1.service/state'
@@ -230,7 +232,7 @@ t.test('rows that cannot start fail with the reason', async (t) => {
       /^$/,
       /you may not submit privileged units/,
       /missing:1/,
-      /no such program: nonsense/,
+      /^cannot start the container: (?!.*JGD_).*no such program: nonsense/,
       /^line 2: .*--memory/,
       /mixed@6.service exists already/,
     ],

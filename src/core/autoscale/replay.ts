@@ -1,6 +1,6 @@
 /** The dry run: replays the rounds of an autoscaler over the recorded usage of all instances together. */
 import { type Reading, readUsage, type UsageGoal } from './formula.ts'
-import { roundMs, Scaler, type Scaling, type ScalingRules } from './scaler.ts'
+import { type Bound, roundMs, Scaler, type Scaling, type ScalingRules } from './scaler.ts'
 
 export interface RecordedUsage {
   readonly startMs: number
@@ -48,4 +48,24 @@ export function replay(rules: ScalingRules, usage: RecordedUsage): Replay | unde
     if (scaling.to !== count) changes.push({ ...scaling, atMs: usage.startMs + nowMs })
   }
   return { startMs: usage.startMs + first * stepMs, startCount, changes }
+}
+
+/** An older measurement says nothing about the present. */
+const currentWithinMs = 60_000
+
+/** The first round of a new autoscaler, from the latest measurements. It assumes that all `count` instances are ready. */
+export function firstRound(
+  rules: ScalingRules,
+  { stepMs, metrics }: RecordedUsage,
+  now: { readonly count: number; readonly url: Reading | null; readonly bounds: readonly Bound[] },
+): Scaling {
+  const { count, url, bounds } = now
+  const usage = metrics.map(({ goal, totals }) => {
+    const latest = totals.slice(-Math.ceil(currentWithinMs / stepMs))
+    const total = latest.findLast((each) => each !== null)
+    return readUsage(goal, Array(count).fill(total === undefined ? 'missing' : total / count))
+  })
+  const readiness = Array<boolean>(count).fill(true)
+  const readings = url === null ? usage : [...usage, url]
+  return new Scaler(rules).decide({ nowMs: 0, readiness, readings, bounds })
 }

@@ -7,7 +7,7 @@ import type { OwnContainer } from './commands.ts'
 import { checkAtSubmit } from './container.ts'
 import { Diagnostics } from './diagnostics.ts'
 import { isSystemdKey } from './host/systemd-keys.ts'
-import { instanceSettings, readJobInstance } from './job-instance.ts'
+import { explainMissingColumn, instanceSettings, readJobInstance } from './job-instance.ts'
 import { keyRefusal } from './keys.ts'
 import { withCurrentKeyNames, reasonIgnored } from './ignored-keys.ts'
 import { wordBudget } from './budget.ts'
@@ -323,9 +323,11 @@ function readContainer(
   const used = words.flat().flatMap((part) => (part.kind === 'variable' ? part.name : []))
   for (const variable of new Set(used)) {
     if (knownVariables?.has(variable) !== false) continue
+    const ofJob = explainMissingColumn(options, variable)
+    const advice = ofJob === undefined ? 'Set it with Environment=, or write' : `${ofJob} Write`
     diagnostics.warn(
       start.line,
-      `ExecStart=: \${${variable}} is not set, so it is empty. Set it with Environment=, or write ` +
+      `ExecStart=: \${${variable}} is not set, so it is empty. ${advice} ` +
         `$\${${variable}} to pass it to a shell in the container`,
     )
   }

@@ -3,6 +3,8 @@
  * API refuses files with this section.
  */
 import { type JobInstance, type JobRow, resultsPath } from '../../base/jobs.ts'
+import { nearestWord } from '../../base/nearest.ts'
+import { cutText } from '../../base/text.ts'
 import { valuesOfKey } from './service.ts'
 import type { ContainerUnitSpec, LocatedOption } from './types.ts'
 
@@ -77,6 +79,23 @@ export function instanceVariables(instance: JobInstance): Readonly<Record<string
     JANGADA_ATTEMPT: String(attempt),
     JANGADA_RESULTS: resultsPath,
   }
+}
+
+const columnsTextMax = 200
+
+/** Sentences that say why the table of a job does not set `variable`. Undefined unless the file is that of an instance. */
+export function explainMissingColumn(
+  options: readonly LocatedOption[],
+  variable: string,
+): string | undefined {
+  const instance = readJobInstance(options, () => undefined)
+  if (instance === undefined) return undefined
+  const columns = Object.keys(instance.rows[0]?.values ?? {})
+  if (columns.length === 0) return 'The job has no table.'
+  if (instance.isBatch) return 'A batch gets its columns only in JANGADA_ROWS.'
+  const nearest = nearestWord(variable, columns)
+  const suggestion = nearest === undefined ? '' : ` Did you mean \${${nearest}}?`
+  return `The table has no such column, only ${cutText(columns.join(', '), columnsTextMax)}.${suggestion}`
 }
 
 /**

@@ -4,7 +4,7 @@
  * container have the same checks. Specifiers and variables are expanded as in an `ExecStart=` line, because
  * Quadlet writes such a line. Where Podman's defaults differ from Docker's, Podman's apply.
  */
-import { instanceVariables, readJobInstance } from './job-instance.ts'
+import { explainMissingColumn, instanceVariables, readJobInstance } from './job-instance.ts'
 import { machineVariables } from './environment.ts'
 import { readBoolean } from './placement.ts'
 import type { Diagnostics, Report } from './diagnostics.ts'
@@ -340,10 +340,13 @@ class SectionReader {
   #keepUnset(option: LocatedOption, part: Part): Part {
     if (part.kind !== 'variable' || this.#variables?.has(part.name) !== false) return part
     const text = describeTemplate([part])
+    const ofJob = explainMissingColumn(this.#options, part.name)
+    const advice =
+      ofJob === undefined ? 'Set it there with Environment=, or write' : `${ofJob} Write`
     this.#diagnostics.errorIfNew(
       option.line,
-      `${option.name}=${option.value}: ${text} is not set in [Service] and would be empty. Set it there with ` +
-        `Environment=, or write $${text} to pass it to the container`,
+      `${option.name}=${option.value}: ${text} is not set in [Service] and would be empty. ${advice} ` +
+        `$${text} to pass it to the container`,
     )
     return { kind: 'text', text }
   }

@@ -73,9 +73,8 @@ const scheduleTable = (schedules: readonly ScheduleItem[]): Markup =>
     },
   ])
 
-/** Rounds down, so that only a job without unfinished rows has 100. */
-const percentOf = ({ total, done, failed }: JobItem): number =>
-  Math.floor((100 * (done + failed)) / total)
+/** Rounds down, so that only a job whose rows are all done has 100. Failed rows do not count. */
+const percentOf = ({ total, done }: JobItem): number => Math.floor((100 * done) / total)
 
 function progressBar(job: JobItem): Markup {
   const { total, done, failed, running } = job

@@ -6,7 +6,7 @@
 import type { ContainerSpec } from '../../base/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
-import { jobLimits, resultsPath } from '../../base/jobs.ts'
+import { jobLimits, resultsPath, startFailurePrefix } from '../../base/jobs.ts'
 import { LastLines } from '../../base/output-lines.ts'
 import { cutText } from '../../base/text.ts'
 import type { InstanceReport } from '../../core/jobs/results.ts'
@@ -233,11 +233,11 @@ export class JobInstances {
       result.kind === 'exited' ? this.#readFiles(hash) : { files: [], problem: undefined },
       container === undefined ? '' : this.#readOutput(unit, container.id),
     ])
-    const timeout = `it has not finished within ${(spec.job?.timeoutMs ?? 0) / 1000} s`
+    const timeout = `the container has not finished within ${(spec.job?.timeoutMs ?? 0) / 1000} s`
     const isFailed = result.kind !== 'exited' || isFailedRun(result, spec.container.ignoreFailure)
     const failure =
       problem ??
-      (hasTimedOut(instance, container) ? timeout : isFailed ? describeRunResult(result) : '')
+      (hasTimedOut(instance, container) ? timeout : isFailed ? describeFailure(result) : '')
     return {
       ...{ unit, hash, files, output, failure: cutText(failure, 1024) },
       exitCode: result.kind === 'exited' ? result.exitCode : null,
@@ -311,4 +311,13 @@ function hasTimedOut({ spec }: Instance, container: ContainerFacts | undefined):
   const { startedAtMs, finishedAtMs } = container ?? {}
   if (startedAtMs === undefined || finishedAtMs === undefined) return false
   return finishedAtMs - startedAtMs >= (spec.job?.timeoutMs ?? Infinity)
+}
+
+/** The reason of a failed start loses the codes of errors, and the layers of the runtime that Docker lists before it. */
+function describeFailure(result: RunResult): string {
+  if (result.kind !== 'start-failed') return describeRunResult(result)
+  const reason = result.message
+    .replaceAll(/\bJGD_[A-Z_]+: /g, '')
+    .replace(/^.*unable to start container process: (.*?)(?:: unknown)?$/s, '$1')
+  return `${startFailurePrefix}${reason}`
 }

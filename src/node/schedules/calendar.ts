@@ -20,6 +20,11 @@ export async function calendarOf({
   } as const
   // croner reads a text with a colon as a single date.
   if (expression.includes(':')) throw expressionError(expression, 'it has a colon')
+  // croner's own message also offers seven fields.
+  const fields = expression.match(/\S+/g) ?? []
+  if (fields.length !== 5 && fields.length !== 6 && !fields[0]?.startsWith('@')) {
+    throw expressionError(expression, `it needs five or six fields, and has ${fields.length}`)
+  }
   const validation = Cron.validate(expression, options)
   if (!validation.valid)
     throw expressionError(expression, validation.message.replace(/^Cron\w*: /, ''))

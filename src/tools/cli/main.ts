@@ -98,8 +98,12 @@ export async function runCli(
     shared: {},
   }
   let output = ''
+  let command = 'jangada'
+  const parser = createParser(environment).middleware(({ _: words }) => {
+    command = ['jangada', ...words].join(' ')
+  })
   try {
-    await createParser(environment).parseAsync(
+    await parser.parseAsync(
       isHelp ? [...rest, '--help'] : normalizeArguments(argv),
       context,
       (_error: unknown, _args: unknown, text: string) => {
@@ -115,7 +119,7 @@ export async function runCli(
       environment.stderr('jangada: interrupted; accepted changes are still carried out\n')
       return interruptedCode
     }
-    await printError(error, argv.includes('--json'), environment, filtered)
+    await printError(withHelpOf(command, error), argv.includes('--json'), environment, filtered)
     return errorCodes[error.code].exit === 2 ? 2 : 1
   }
   if (output !== '') filtered.printText(`${output}\n`)
@@ -125,6 +129,12 @@ export async function runCli(
   // If the user ended a wait with Ctrl-C, the exit code says "interrupted" instead of "failure".
   return exitCode === 1 && environment.signal.aborted ? interruptedCode : exitCode
 }
+
+/** A usage error without a next step of its own refers to the help of its command. */
+const withHelpOf = (command: string, error: JangadaError): JangadaError =>
+  error.code === 'JGD_USAGE' && error.hint === undefined && error.details === undefined
+    ? usageError(error.message, `${command} --help`)
+    : error
 
 async function printError(
   error: JangadaError,

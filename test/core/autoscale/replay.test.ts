@@ -1,5 +1,5 @@
 import t from 'tap'
-import { replay } from '../../../src/core/autoscale/replay.ts'
+import { firstRound, replay } from '../../../src/core/autoscale/replay.ts'
 
 const rules = { min: 1, max: 10, downWindowMs: 300_000 }
 const goal = { metric: 'cpu', target: 0.5, assumed: 0.5 } as const
@@ -23,4 +23,17 @@ t.test('a peak of load adds instances, which go five minutes after it', async (t
 t.test('a gap in the history removes no instances', async (t) => {
   t.same(replayOf(minutes(1, 4), minutes(59, null))?.changes, [])
   t.equal(replayOf(minutes(60, null)), undefined)
+})
+
+t.test('the first round adds instances at once, and removes none within the window', async (t) => {
+  const memory = { metric: 'memory', target: 100, assumed: 100 } as const
+  const decide = (count: number, totals: readonly (number | null)[]): number =>
+    firstRound(
+      { min: 1, max: 9, downWindowMs: 300_000 },
+      { startMs: 0, stepMs: 30_000, metrics: [{ goal: memory, totals }] },
+      { count, url: null, bounds: [] },
+    ).to
+  t.equal(decide(1, [100, 300, null]), 3)
+  t.equal(decide(5, [300]), 5)
+  t.equal(decide(1, [300, null, null]), 1, 'the measurement is too old')
 })

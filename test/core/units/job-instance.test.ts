@@ -39,3 +39,17 @@ ExecStart=/usr/bin/docker run busybox echo \${A} \${B} \${C}`
     problems: [{ reason: /cannot be global/ }],
   })
 })
+
+t.test('an unset variable is explained with the columns of the table', async (t) => {
+  const warningOf = (name: string, values: Record<string, string>) => {
+    const parsed = parse(
+      `[Service]\nExecStart=/usr/bin/docker run busybox echo \${${name}}`,
+      values,
+    )
+    return parsed.ok && parsed.warnings[0]?.reason
+  }
+  const row = { NAME: 'Ann', AGE: '31' }
+  t.match(warningOf('AEG', row), 'no such column, only NAME, AGE. Did you mean ${AGE}?')
+  t.match(warningOf('name', row), 'Did you mean ${NAME}?')
+  t.match(warningOf('AGE', {}), 'The job has no table.')
+})

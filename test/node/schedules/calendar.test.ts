@@ -99,6 +99,7 @@ t.test('an impossible date never comes, and mistakes are refused', async (t) => 
   ]) {
     await t.rejects(calendarOf({ cron, timeZone: 'UTC' }), { code: 'JGD_BAD_REQUEST' }, cron)
   }
+  await t.rejects(calendarOf({ cron: '* * *', timeZone: 'UTC' }), /five or six fields, and has 3/)
   for (const timeZone of ['', 'Europe/Lisboa']) {
     await t.rejects(calendarOf({ cron: '@daily', timeZone }), /is not a time zone/)
   }

@@ -44,6 +44,7 @@ t.test('a dry run replays the history, reads a URL once, and stores nothing', as
   const line = 'autoscale set web@ --max 9 --cpu 0.5 --url http://q/ --per-instance 5 --dry-run'
   const { out } = await jangada(line)
   t.match(out, /^30m\d+s ago +1 +4 +CPU needs 4 \(2 per instance, target 0.5\)$/m)
+  t.match(out, /^It would scale from 0 to 1 now: .*the minimum is 1\.$/m)
   t.match(out, /A URL has no history[^]*url +0 in all +5 each +0/)
   t.match((await jangada('autoscale')).err, /there are no autoscalers/)
 })

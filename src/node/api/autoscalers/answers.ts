@@ -114,5 +114,11 @@ export const dryRunSchema = component('AutoscalerDryRun', 'A preview of an autos
     ),
   ),
   url: nullable(readingSchema),
+  firstRound: nullable(
+    Type.Object(scalingFields, {
+      description:
+        'An estimate of the decision that it would make now. Null if it would be paused.',
+    }),
+  ),
 })
 export type AutoscalerDryRun = Shape<typeof dryRunSchema>

@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UsageGoal } from '../../../core/autoscale/formula.ts'
-import { replay } from '../../../core/autoscale/replay.ts'
+import { firstRound, replay } from '../../../core/autoscale/replay.ts'
 import { type AutoscalerRecord, autoscalersMax } from '../../../core/records/autoscale-schemas.ts'
 import { autoscalers } from '../../../core/records/keyspace.ts'
 import { coversInstances, limitsText } from '../../../core/trust/token-limits.ts'
@@ -271,11 +271,15 @@ async function dryRun(
     rangeMs: dryRunMs,
   })
   const withTotals = (goal: UsageGoal) => ({ goal, totals: series[seriesOf[goal.metric]] ?? [] })
+  const usage = { startMs, stepMs, metrics: goals.map(withTotals) }
+  const reading = url
+    ? urlReading(await context.autoscalers.readUrl(url), url.perInstance, instances)
+    : null
+  const now = { count: instances, url: reading, bounds: target.bounds }
   return {
     instances,
-    replay: replay(rules, { startMs, stepMs, metrics: goals.map(withTotals) }) ?? null,
-    url: url
-      ? urlReading(await context.autoscalers.readUrl(url), url.perInstance, instances)
-      : null,
+    replay: replay(rules, usage) ?? null,
+    url: reading,
+    firstRound: target.whyPaused === undefined ? firstRound(rules, usage, now) : null,
   }
 }

@@ -109,7 +109,7 @@ function printDryRun(
   args: TableArguments,
   name: string,
   { cpu, memory }: AutoscalerSettings,
-  { instances, replay, url }: AutoscalerDryRun,
+  { instances, replay, url, firstRound }: AutoscalerDryRun,
 ): void {
   const { printLines, wallMs } = args.environment
   if (replay !== null) {
@@ -124,6 +124,10 @@ function printDryRun(
   if (url !== null) {
     printLines(['A URL has no history, so it is not replayed. The leader has read it once:'])
     printTable({ ...args, fields: undefined }, readingColumns, [url])
+  }
+  if (firstRound !== null && firstRound.to !== firstRound.from) {
+    const { from, to, reason } = firstRound
+    printLines([`It would scale from ${from} to ${to} now: ${reason}.`])
   }
   printLines([`Nothing was changed: ${name} has ${countText(instances, 'instance')}.`])
 }

@@ -189,6 +189,15 @@ export interface AutoscalerDryRun {
     }[]
   } | null
   url: MetricReading | null
+  /** An estimate of the decision that it would make now. Null if it would be paused. */
+  firstRound: {
+    /** The number of instances before the round. */
+    from: number
+    /** The number of instances after the round. */
+    to: number
+    /** The cause of the decision. */
+    reason: string
+  } | null
 }
 
 /** The changed autoscaler. */

@@ -3,7 +3,7 @@
  * this client attaches, so the client decides whether the command runs again.
  */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { instanceName } from '../../../base/jobs.ts'
+import { instanceName, startFailurePrefix } from '../../../base/jobs.ts'
 import type { UnitRow } from '../../../node/api/answers.ts'
 import type { GlobalArguments } from '../command.ts'
 import { interruptedCode, noMachineCode } from '../environment.ts'
@@ -160,7 +160,10 @@ export class AttachedRun {
     const exitCode = result?.exitCode ?? null
     if (exitCode === null) {
       const reason = result?.message ?? message
-      throw new JangadaError('JGD_COMMAND_FAILED', `the job ${name} has no exit code: ${reason}`, {
+      const subject = reason.startsWith(startFailurePrefix)
+        ? ''
+        : `the job ${name} has no exit code: `
+      throw new JangadaError('JGD_COMMAND_FAILED', `${subject}${reason}`, {
         hint: `jangada job status ${name}`,
       })
     }

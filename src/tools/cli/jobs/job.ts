@@ -53,7 +53,12 @@ const stop = defineCommand({
   handler: async (args) => {
     const { job } = await openNode(args).stopJob(args.job)
     const ended = args.detach ? job : await waitForEnd(args, job)
-    if (ended !== undefined) printJob(args, ended)
+    if (ended === undefined) return
+    printJob(args, ended)
+    if (job.running === 0 || args.json) return
+    args.environment.stderr([
+      'its containers may run until their stop timeout ends, so a rerun may overlap with them',
+    ])
   },
 })
 

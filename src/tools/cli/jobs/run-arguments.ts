@@ -2,6 +2,7 @@
 import type { Flag } from '../../../core/compose/plan.ts'
 import { quoteWord } from '../../../core/compose/unit-file.ts'
 import { longFlag, shortFlag } from '../../../core/units/docker-flags.ts'
+import { usageError } from '../command.ts'
 
 /** The hidden option that takes a flag of Docker, as `NAME` or `NAME=VALUE`. */
 export const dockerFlagOption = 'docker-flag'
@@ -9,6 +10,9 @@ export const dockerFlagOption = 'docker-flag'
 /** The options of `run` and the global options that are followed by a value. */
 const takesValue =
   /^--(?:name|attempts|timeout|deadline|retention|machine-label|context|endpoint|token-file|cert-file|token)$/
+/** The options without a value that Docker lacks, or that it has only without `no-`. */
+const ownSwitch = /^(?:-h|--(?:no-)?(?:json|rm|detach|help|version))$/
+const runHelp = 'jangada run --help'
 /** Docker has these flags too, but they concern the job. */
 const ownFlags = new Set(['name', 'detach', 'rm', 'help'])
 
@@ -25,7 +29,9 @@ function takeDockerFlags(words: string[]): readonly string[] | undefined {
   const used = at < 0 ? flags : flags.slice(0, at + 1)
   if (word === '-h' || !used.every((flag) => flag !== undefined)) return undefined
   const attached = long === undefined ? word.slice(at + 2).replace(/^=/, '') || undefined : given
-  if (at >= 0 && attached === undefined && words.length < 2) return undefined
+  if (at >= 0 && attached === undefined && words.length < 2) {
+    throw usageError(`the option ${word} needs a value`, runHelp)
+  }
   words.shift()
   const value = at < 0 ? given : (attached ?? words.shift())
   return used.map(({ name }, index) =>
@@ -33,9 +39,16 @@ function takeDockerFlags(words: string[]): readonly string[] | undefined {
   )
 }
 
+/** yargs would take the image for the value of an unknown option, and report only that the image is missing. */
+function requireOwnOption(word: string): void {
+  const [name = ''] = word.split('=')
+  if (takesValue.test(name) || ownSwitch.test(name)) return
+  throw usageError(`unknown option: ${name}`, runHelp)
+}
+
 /**
  * Rewrites the command line of `run` for yargs: the flags of Docker become values of `dockerFlagOption`, and `--` follows
- * the image. Other command lines stay as they are.
+ * the image. Other command lines stay as they are. Throws JGD_USAGE.
  */
 export function normalizeRunArguments(argv: readonly string[]): readonly string[] {
   const [words, result] = [[...argv], [] as string[]]
@@ -44,7 +57,11 @@ export function normalizeRunArguments(argv: readonly string[]): readonly string[
   while (isAtOption()) result.push(...takeOption())
   if (words.shift() !== 'run') return argv
   result.push('run')
-  while (isAtOption()) result.push(...(takeDockerFlags(words) ?? takeOption()))
+  while (isAtOption()) {
+    const flags = takeDockerFlags(words)
+    if (flags === undefined) requireOwnOption(words[0] ?? '')
+    result.push(...(flags ?? takeOption()))
+  }
   const [image, ...command] = words
   if (image === undefined || image === '--') return [...result, ...words]
   return [...result, image, ...(command[0] === '--' ? [] : ['--']), ...command]

@@ -34,6 +34,9 @@ export async function* tableUpload(
   if (first === '[') throw refuse(1, 'write one JSON object in each line, without an array')
   let [columns, chunk] = [undefined as readonly string[] | undefined, '']
   for await (const { line, values } of (first === '{' ? jsonRecords : csvRecords)(chunks, refuse)) {
+    if (columns === undefined && first !== '{' && /[;\t]/.test(values.join())) {
+      throw refuse(line, 'separate the columns with commas, not with semicolons or tabs')
+    }
     const problem = columns ? findRowProblem(columns, values) : findColumnsProblem(values)
     if (problem !== undefined) throw refuse(line, columns ? `the row ${problem}` : problem)
     columns ??= values

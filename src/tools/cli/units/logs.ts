@@ -1,5 +1,6 @@
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { defineCommand, usageError } from '../command.ts'
-import { openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { text, wholeNumber } from '../options.ts'
 import { timeOf } from '../time-argument.ts'
 import { linesMax, type LogFormat, printLogs } from './print-logs.ts'
@@ -69,9 +70,22 @@ export const logs = defineCommand({
       labelOf: labels(unit),
       hasTimestamps: args.timestamps,
       toJson: args.json ? (record) => record : undefined,
+    }).catch(async (error: unknown) => {
+      throw await withJobHint(openNode(args), unit, error)
     })
   },
 })
+
+/** The units of a job are removed when their rows end. Their output is then in the results. */
+async function withJobHint(node: NodeClient, words: readonly string[], error: unknown) {
+  if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) return error
+  const unknown = words.find((word) => error.message.split(' ').includes(word))
+  const [, name] = /^(\w[\w.-]*)@/.exec(unknown ?? '') ?? []
+  if (name === undefined || !(await node.getJob(name).catch(() => undefined))) return error
+  return new JangadaError(error.code, error.message, {
+    hint: `for the output of rows that have ended: jangada job results ${name} --logs`,
+  })
+}
 
 /** The lines of a single unit on a single machine have no label, so that a program can read them. */
 const labels =

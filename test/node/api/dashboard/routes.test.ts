@@ -94,6 +94,11 @@ t.test('a token that is limited to the instances of a job sees that job', async 
   t.equal((await open(node, '/job?name=load', one)).status, 404)
 })
 
+t.test('the page of a job needs a name', async (t) => {
+  const { status, screen } = await open(await clusterFor(t), '/job', anyone)
+  t.match([status, JSON.stringify(screen)], [404, 'lacks the name of a job'])
+})
+
 t.test('the instances of a job are on its page, and do not count as units', async (t) => {
   const node = await clusterFor(t)
   const pageAt = async (url: string) => (await open(node, url, anyone)).screen.view.page

@@ -4,6 +4,7 @@ import t from 'tap'
 import { utf8 } from '../../../../src/base/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { jobs } from '../../../../src/core/records/keyspace.ts'
+import { openFile } from '../../../../src/platform/file-tree.ts'
 import { openHttpClient } from '../../../../src/platform/http-client.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
 import { unitFile } from '../../../node/api/fixture.ts'
@@ -52,6 +53,31 @@ t.test('the options become the settings of the job', async (t) => {
   t.match((await jangada('job start absent')).err, 'absent is neither a file nor a unit')
 })
 
+t.test('a usage error names the help of its command', async (t) => {
+  const { jangada } = await makeJobsCluster(t)
+  t.match(
+    (await jangada('job start load --table nope.csv', { openFile })).err,
+    'cannot read nope.csv: no such file (JGD_USAGE)\nnext: jangada job start --help\n',
+  )
+  t.match((await jangada('autoscale set mem --max 2')).err, 'next: jangada autoscale set --help\n')
+})
+
+t.test('"logs" refers to the results of a job that has no instances', async (t) => {
+  const { jangada } = await makeJobsCluster(t)
+  t.notMatch((await jangada('logs load@*')).err, 'job results')
+  await jangada('job start load -d')
+  t.match((await jangada('logs load@*')).err, 'jangada job results load --logs')
+})
+
+t.test('"stop" warns that running containers may outlast it', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await jangada('job start load -d')
+  await changeStatus(node, 'load', { running: 1 })
+  const end = stepping(() => changeStatus(node, 'load', { state: 'stopped', running: 0 }))
+  t.match((await jangada('job stop load', end)).err, /a rerun may overlap with them\n$/)
+  t.equal((await jangada('job stop load')).err, '')
+})
+
 t.test('a template of the cluster is the file of a job, and its warnings are shown', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   await node.ask('PUT', '/v1/units/frame@.service', { file: unitFile('busybox', 'Restart=always') })
@@ -87,6 +113,7 @@ t.test('a faulty table is refused with its line, and starts nothing', async (t) 
   for (const [content, message] of [
     ['', 'people:1: the table is empty'],
     ['A\n', 'the table has no rows'],
+    ['A;B\n1;2\n', 'people:1: separate the columns with commas'],
     ['first name\nAnn\n', 'people:1: the column "first name" cannot be a variable'],
     [`A,B\n${`1,${'2'.repeat(999)}\n`.repeat(200)}3\n`, 'people:202: the row has 1 values'],
     ['A\n1\n"2\n', 'people:3: the CSV is not valid: Quote Not Closed'],

@@ -35,7 +35,10 @@ async function withInstance(t: Test, ...starts: readonly Exec[]) {
     const waiting = { active: 'activating', sub: 'waiting-for-client', sinceMs: attempt } as const
     node.store.put(state(node, unit, machine, { ...waiting, hash }))
   }
-  const end = async (exitCode: number, message = exitCode ? `exit code ${exitCode}` : '') => {
+  const end = async (
+    exitCode: number | null,
+    message = exitCode ? `exit code ${exitCode}` : '',
+  ) => {
     await storeResults(node, 'once', [{ row: 1, exitCode, message }])
     await changeStatus(node, 'once', { state: message ? 'failed' : 'succeeded' })
   }
@@ -82,6 +85,25 @@ t.test("Docker's flags and the command reach the container unchanged", async (t)
   }
 })
 
+t.test('an unknown option is named, even if a value follows it', async (t) => {
+  const { jangada } = await makeJobsCluster(t)
+  t.match(await jangada('run --memroy 64m busybox -- true'), {
+    code: 2,
+    err: 'unknown option: --memroy (JGD_USAGE)\nnext: jangada run --help',
+  })
+  t.match((await jangada('run --memory')).err, 'the option --memory needs a value')
+  t.equal((await jangada('run --json --timeout=1s --no-rm -d busybox')).code, 0)
+})
+
+t.test('a container that cannot start is reported with its reason', async (t) => {
+  const message = 'cannot start the container: no such command'
+  const { run, end } = await withInstance(
+    t,
+    printing('', () => end(null, message)),
+  )
+  t.match(await run('busybox'), { code: 1, err: `jangada: ${message} (JGD_COMMAND_FAILED)` })
+})
+
 t.test('the output and the exit code are those of the last attempt', async (t) => {
   const { run, waitOn, end, desired } = await withInstance(
     t,
@@ -95,7 +117,7 @@ t.test('the output and the exit code are those of the last attempt', async (t) =
 })
 
 t.test('a command that exits with 0 at its time limit has failed', async (t) => {
-  const late = 'it has not finished within 1 s'
+  const late = 'the container has not finished within 1 s'
   const { run, end } = await withInstance(
     t,
     printing('', () => end(0, late), 0),

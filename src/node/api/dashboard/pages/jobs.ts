@@ -114,9 +114,14 @@ function scheduleItem({
 
 export function jobPage(source: PageSource): JobPage {
   const { live, query, nowMs } = source
+  if (!query.name) {
+    throw new JangadaError('JGD_NOT_FOUND', 'the address lacks the name of a job', {
+      hint: 'choose a job on the page Jobs',
+    })
+  }
   const found = jobsOf(source, false).find(({ job }) => job.name === query.name)
   if (found === undefined) {
-    throw new JangadaError('JGD_NOT_FOUND', `the cluster has no job ${query.name ?? ''}`, {
+    throw new JangadaError('JGD_NOT_FOUND', `the cluster has no job ${query.name}`, {
       hint: 'it may have been removed, or its retention time may be over',
     })
   }
