@@ -8,8 +8,8 @@ interface Machine {
 }
 
 /**
- * A record says `lost` for every machine without heartbeats, because safety must not depend on the reason. `off`: the
- * machine was switched off on purpose, and may be booting again.
+ * A machine's record says `lost` whenever its heartbeats have stopped, because safety must not depend on the reason.
+ * This function returns `off` if the machine was switched off on purpose, including while it is being woken.
  */
 export const statusOf = ({ status, power }: Machine): MachineStatus =>
   status === 'lost' && power !== undefined ? 'off' : status

@@ -23,7 +23,7 @@ export const systemPower = (): Power => ({
   },
 })
 
-/** The interfaces at the bottom of a bond, bridge or VLAN; otherwise the link itself. The kernel allows no cycles. */
+/** Returns the network cards below a bond, bridge or VLAN, or else `link` itself. The kernel allows no cycles. */
 export async function cardsBelow(directory: string, link: string): Promise<string[]> {
   const names = await readdir(path.join(directory, link)).catch(() => [])
   const lower = names.flatMap((name) => /^lower_(.+)/.exec(name)?.[1] ?? [])

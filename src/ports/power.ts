@@ -1,12 +1,12 @@
 import type { Link } from './datagrams.ts'
 
-/** The power of this machine. */
+/** Switches this machine off, and prepares it for Wake-on-LAN. */
 export interface Power {
   /** This machine's links that have an IPv4 address. */
   links(): readonly Link[]
   /**
-   * Makes the network card of the link wake the machine on a magic packet. Resolves with the reason why it would not, or
-   * with undefined. Never rejects.
+   * Enables Wake-on-LAN on the link's network card. Resolves with undefined on success, and otherwise with the reason.
+   * Never rejects.
    */
   enableWakeOnLan(link: string): Promise<string | undefined>
   /** Resolves when the machine has begun to shut down. Rejects with JGD_COMMAND_FAILED. */

@@ -67,7 +67,7 @@ const powerOff = (cluster: SimulatedCluster, { name }: SimulatedMachine, body = 
 const change = (cluster: SimulatedCluster, settings: Record<string, string>): Promise<unknown> =>
   request(cluster, 'PATCH', '/v1/settings', { settings })
 
-/** The voters run on: only the node of the leader restarts. */
+/** Restarts only the leader's node. No machine loses power. */
 async function changeLeader(cluster: SimulatedCluster): Promise<void> {
   const { machine } = cluster.leader!
   machine.crash()
@@ -179,7 +179,7 @@ t.test('a job wakes the farm, and short rows keep a machine on until the job end
   )
 })
 
-t.test('a unit that arrives just before the machine is closed keeps it on', async (t) => {
+t.test('a unit that arrives just before an idle power-off keeps the machine on', async (t) => {
   const { cluster, farm } = await startFarm(3, 1)
   const [machine] = farm as [SimulatedMachine]
   // The leader has found the machine empty, and waits for this answer.
@@ -222,7 +222,7 @@ t.test('machines stay on if they could not wake or cannot shut down', async (t) 
   await waitUntilOff(cluster, oldCard)
 })
 
-t.test('a power-off moves the units first, and only declared machines are woken', async (t) => {
+t.test('a power-off moves the units first, and lost machines are not woken', async (t) => {
   const { cluster, farm } = await startFarm(5, 2)
   const [first, second] = farm as [SimulatedMachine, SimulatedMachine]
   await startUnit(cluster, 'large@1.service')
@@ -278,7 +278,7 @@ t.test('an upgrade and a rotation of the CA reach a machine when it is woken', a
   await waitUntil(cluster, 'the upgrade ends', () =>
     Buffer.from(cluster.records.get('/jangada/upgrade/current')!.value).includes('"state":"done"'),
   )
-  // The second machine is not among those that the upgrade has found absent.
+  // The second machine goes off after the upgrade, so it is not in the upgrade's `absent` list.
   await powerOff(cluster, second)
   await waitUntilOff(cluster, second)
   await startUnit(cluster, 'large@1.service')

@@ -158,8 +158,8 @@ function reasonsFor(
 }
 
 /**
- * A machine that is off can be woken. So the unit's rules explain more than the power, which is an obstacle only for a
- * while.
+ * Checks a machine that is off as if it were running, because it can be woken. Being off is reported as the obstacle
+ * only if the machine meets all of the unit's rules.
  */
 function explainedObstacle(
   unit: SchedulerUnit,

@@ -16,7 +16,7 @@ export interface SchedulerMachine {
   readonly drain: 'none' | 'replacing' | 'now'
   /** The drain no longer waits for the instances of jobs to finish. They move like other units. */
   readonly movesJobInstances?: true
-  /** `switchingOff`: the machine is ready, but gets no units. With the other values, its status is `lost`. */
+  /** `switchingOff`: the machine is ready, but gets no units. `off` and `waking`: its status is `lost`. */
   readonly power?: 'switchingOff' | 'off' | 'waking'
   readonly capacity: Capacity
   /**
@@ -36,7 +36,7 @@ export interface SchedulerMachine {
   readonly lastChoiceConditions?: readonly ConditionType[]
 }
 
-/** The machine as it will be after it was woken. A boot clears the faults of its engine and its disk. */
+/** Returns the machine as it would be after waking. Assumes that a boot clears any fault of its engine or disk. */
 export function asWoken(machine: SchedulerMachine): SchedulerMachine {
   const { power: _power, engineDown: _engine, diskReadOnly: _disk, ...rest } = machine
   return { ...rest, status: 'ready' }

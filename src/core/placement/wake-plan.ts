@@ -1,7 +1,7 @@
 /**
- * Decides which machines are woken for the units that wait. The scheduler itself answers the question, as in Kubernetes'
- * Cluster Autoscaler: it plans a copy of the cluster in which one machine after the other is ready. A machine is woken only
- * if this leaves fewer units waiting.
+ * Decides which machines to wake for waiting units. Like Kubernetes' Cluster Autoscaler, it runs the scheduler on a
+ * copy of the cluster, and adds the machines that are off one by one. A machine is woken only if adding it leaves fewer
+ * units waiting.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { inParts } from '../../base/parts.ts'
@@ -14,7 +14,7 @@ import { schedulerStateInParts, type SchedulerState } from './scheduler-state.ts
 import type { MachineState } from './scheduler-view.ts'
 import { asWoken, type SchedulerUnit, type Snapshot } from './types.ts'
 
-/** The most machines that one plan wakes. The next plan continues, so a large farm does not start in one moment. */
+/** The most machines that one plan wakes. Later plans wake the rest, so a large farm does not boot all at once. */
 export const wakesMax = 32
 /** The most machines that one plan tries. Each try examines all waiting units. */
 const triesMax = 4 * wakesMax
@@ -46,10 +46,10 @@ export function* wakePlanInParts(
   const planAgain = () => planFrom(state, { runStates: new Map(), movesMax: undefined })
   const first = yield* planAgain()
   let waiting = [...unplaced.keys()].filter((name) => !isGlobal(cluster, name))
-  const sleeping = [...cluster.machines.values()].filter(
+  const offMachines = [...cluster.machines.values()].filter(
     ({ machine }) => machine.power === 'off' && !unreachable.has(machine.id),
   )
-  const candidates = yield* mostUsefulFirst(sleeping, waiting, cluster)
+  const candidates = yield* mostUsefulFirst(offMachines, waiting, cluster)
   const wakes: WakePlan['wakes'][number][] = []
   let kinds = yield* kindsOf(waiting, cluster)
   let tries = 0
@@ -83,7 +83,7 @@ const targetsOf = ({ decisions }: Plan, cluster: SchedulerState): Set<MachineId>
   )
 
 /**
- * The cluster as it will be in a few minutes without further machines: woken machines are ready, stopping containers
+ * Predicts the cluster in a few minutes if no further machine is woken: woken machines are ready, stopping containers
  * have freed their capacity, and no unit waits for its old copy to stop.
  */
 const withoutDelays = (snapshot: Snapshot, starting: ReadonlySet<MachineId>): Snapshot => ({
@@ -99,17 +99,17 @@ const withoutDelays = (snapshot: Snapshot, starting: ReadonlySet<MachineId>): Sn
 })
 
 /**
- * Machines that suit more of the waiting units come first: a machine that one unit requires can often take the other
- * units too. Among equals, larger machines come first, so that fewer are woken.
+ * Machines that can run more of the waiting units come first, because a machine that one unit requires can often take
+ * the other units too. In a tie, larger machines come first, so that fewer are woken.
  */
 function* mostUsefulFirst(
-  sleeping: readonly MachineState[],
+  offMachines: readonly MachineState[],
   waiting: readonly UnitName[],
   cluster: SchedulerState,
 ): Generator<undefined, MachineState[]> {
   const kinds = yield* kindsOf(waiting, cluster)
   const scored: { state: MachineState; suitable: number }[] = []
-  for (const state of sleeping) {
+  for (const state of offMachines) {
     scored.push({ state, suitable: yield* countSuitable(kinds, state, cluster) })
   }
   return scored
@@ -144,7 +144,7 @@ function* kindsOf(
   return [...kinds.values()]
 }
 
-/** The number of waiting units that the machine could run, each by itself. */
+/** Counts the waiting units that fit the machine. Each unit is checked alone, so they may not all fit together. */
 function* countSuitable(
   kinds: readonly Kind[],
   state: MachineState,

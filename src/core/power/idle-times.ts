@@ -3,11 +3,11 @@
  * election only delays a shutdown.
  */
 
-/** After a machine could not be switched off, the leader leaves it alone for this long. */
+/** After a machine could not be switched off, its idle time does not start for this long. */
 export const failureBackoffMs = 3_600_000
 
 export class IdleTimes {
-  /** By machine: when it was last in use. Lies in the future during a backoff. */
+  /** By machine: when it was last in use. During a backoff, this time is in the future. */
   readonly #usedMs = new Map<string, number>()
 
   /** A placement on the machine has changed, or the machine has another reason to stay on. */
@@ -21,8 +21,8 @@ export class IdleTimes {
   }
 
   /**
-   * The machines among `running` that were not used for `idleMs`, longest first. A machine that was missing from the last call starts
-   * from zero, so a woken machine stays on for at least `idleMs`.
+   * Returns the machines in `running` that have been unused for `idleMs`, the longest idle first. The idle time of a
+   * machine that was not running at the last call starts now, so a woken machine stays on for at least `idleMs`.
    */
   due(running: readonly string[], idleMs: number, nowMs: number): string[] {
     const ids = new Set(running)

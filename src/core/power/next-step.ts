@@ -1,7 +1,7 @@
 /** Decides the leader's next step for a machine that is being switched off or woken (`records/power-schemas.ts`). */
 import { assertNever } from '../../base/assert.ts'
 import type { PowerRecord } from '../records/power-schemas.ts'
-import { type PowerFacts, findClusterDuty, whyStaysOn } from './stays-on.ts'
+import { type PowerFacts, whyClusterNeedsMachine, whyStaysOn } from './stays-on.ts'
 
 /** Exceeds the time that a machine allows for stopping its units and shutting down. */
 export const shutdownMsMax = 16 * 60_000
@@ -14,11 +14,11 @@ export type PowerStep =
   /** The machine takes units again. */
   | { readonly kind: 'cancel'; readonly why: string; readonly isFailure: boolean }
 
-/** Whether `nextShutdownStep` looks at the volumes among the facts. Reading them is expensive. */
+/** Whether `nextShutdownStep` needs the volumes in `PowerFacts`. Reading them is expensive. */
 export const dependsOnVolumes = ({ state, cause }: PowerRecord): boolean =>
   state === 'draining' && cause === 'idle'
 
-/** For a ready machine. `waitedMs`: how long the leader has seen the machine in this state. */
+/** The machine must be ready. `waitedMs`: how long the leader has seen the machine in this state. */
 export function nextShutdownStep(
   { state, cause }: PowerRecord,
   facts: PowerFacts,
@@ -26,8 +26,8 @@ export function nextShutdownStep(
 ): PowerStep {
   switch (state) {
     case 'draining': {
-      // A placement may have been committed just before the machine was closed to new units.
-      const why = cause === 'idle' ? whyStaysOn(facts) : findClusterDuty(facts)?.text
+      // A placement may have been committed just before the machine's state became `draining`.
+      const why = cause === 'idle' ? whyStaysOn(facts) : whyClusterNeedsMachine(facts)?.text
       if (why !== undefined) return { kind: 'cancel', why, isFailure: false }
       return facts.unit === undefined ? { kind: 'record-shutdown' } : { kind: 'wait' }
     }

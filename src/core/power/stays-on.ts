@@ -13,11 +13,11 @@ export interface PowerFacts {
   /** The machine runs a voter or a standby. */
   readonly isMember: boolean
   readonly upgrade: Pick<UpgradeRecord, 'state' | 'absent'> | undefined
-  /** The machine has got the binary of that upgrade. */
+  /** The machine has the binary of `upgrade`. */
   readonly isUpgraded: boolean
   /** After a boot, the machine would wait until an operator admits it. */
   readonly needsApproval: boolean
-  /** A unit on the machine that is not global and has not ended, or that still holds capacity while it stops. */
+  /** A unit that keeps the machine on: a placed unit that is neither global nor ended, or a leaving unit. */
   readonly unit: string | undefined
   /** A volume on the machine: its name, or `for UNIT`. Absent if the volumes were not read. */
   readonly volume?: string | undefined
@@ -25,7 +25,7 @@ export interface PowerFacts {
   readonly usedVolume?: string | undefined
 }
 
-/** A machine's answer to the question whether it can be woken. */
+/** A machine's report on whether it can be woken. */
 export interface WakeReport {
   /** The subnets of all its links, such as `10.77.0.0/24`. */
   readonly subnets: readonly string[]
@@ -40,7 +40,7 @@ export interface Reason {
 }
 
 /** Why the cluster needs the machine. No option overrides these reasons. */
-export function findClusterDuty(facts: PowerFacts): Reason | undefined {
+export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
   const { machine, isMember, upgrade, isUpgraded } = facts
   if (isMember) {
     const hint = `run "jangada members demote ${machineArgument(machine)}" first`
@@ -73,16 +73,17 @@ export function whyStaysOn(facts: PowerFacts): string | undefined {
   if (machine.metadata[name] === value) return `it has the label ${name}=${value}`
   // An operator who drains a machine is probably working on it.
   if (machine.drain !== undefined) return 'it is drained'
-  // Such a machine is empty because it gets no units. It would be woken for them, and switched off again, without end.
+  // A machine with these conditions is empty only because it cannot get units. If it were switched off, the leader
+  // would wake it for waiting units and switch it off again, in an endless loop.
   const problems = machine.conditions?.map(({ type }) => type) ?? []
   if (problems.includes('EngineReady')) return 'its container engine is down'
   if (problems.includes('ReadonlyFilesystem')) return 'its disk is read-only'
-  return findClusterDuty(facts)?.text ?? whyShutdownIsUnsafe(facts)
+  return whyClusterNeedsMachine(facts)?.text ?? whyShutdownIsUnsafe(facts)
 }
 
 /**
- * Why this machine, or another one that is off, could not be woken and booted afterwards. Machines that are being
- * switched off do not count as help, so two machines never rely on each other.
+ * Why this machine, or another one that is off, could not be woken and booted afterwards. A machine that is being
+ * switched off does not count as a sender or a boot node, so two machines never rely on each other.
  */
 export function whyNotWakeable(
   machine: MachineRecord,
@@ -92,11 +93,11 @@ export function whyNotWakeable(
   if (problem !== '') return problem
   const others = machines.filter(({ id }) => id !== machine.id)
   const staying = others.filter(({ status, power }) => status === 'ready' && power === undefined)
-  const sleeping = others.filter(({ power }) => power !== undefined)
+  const toWake = others.filter(({ power }) => power !== undefined)
   for (const subnet of subnets) {
-    const hasSleeper = [machine, ...sleeping].some(({ address }) => isAnyIn(subnet, [address]))
+    const needsSender = [machine, ...toWake].some(({ address }) => isAnyIn(subnet, [address]))
     const hasSender = staying.some((each) => isAnyIn(subnet, [each.address, ...servedBy(each)]))
-    if (hasSleeper && !hasSender)
+    if (needsSender && !hasSender)
       return `no other machine on ${subnet} could send Wake-on-LAN packets`
     const hasBootNode = staying.some((each) => isAnyIn(subnet, servedBy(each)))
     if (isAnyIn(subnet, servedBy(machine)) && !hasBootNode)

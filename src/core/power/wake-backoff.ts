@@ -1,6 +1,7 @@
 /**
- * Slows waking down while no machine wakes. Each failure makes a machine lost, so a common cause, such as a dead boot
- * node, would otherwise use up all machines that are off. Times are on the leader's monotonic clock.
+ * Pauses Wake-on-LAN after repeated failures. A machine that fails to wake becomes lost. Without the pause, a common
+ * cause such as a dead boot node would turn every machine that is off into a lost one. Times are on the leader's
+ * monotonic clock.
  */
 
 /** A single failure is probably the fault of that machine. */
@@ -20,7 +21,7 @@ export class WakeBackoff {
     this.#pause = { lengthMs: 0, untilMs: -Infinity }
   }
 
-  /** `startedMs`: when the waking of this machine began. Returns the length of the pause, if one begins now. */
+  /** `startedMs`: when the leader began to wake this machine. Returns the length of the pause, if one begins now. */
   recordFailure(startedMs: number, nowMs: number): number | undefined {
     // Another machine has woken meanwhile, so the cause is not common.
     if (this.#lastSuccessMs > startedMs) return undefined

@@ -5,14 +5,17 @@ import type { MachineRecord } from '../records/schemas.ts'
 /** A node's record contains its announced address and its addresses on boot links. */
 type NodeAddresses = Pick<MachineRecord, 'address' | 'bootAddresses' | 'roleCeiling'>
 
-/** A restricted worker is never a boot node, even if its record says so: the worker writes that record itself. */
+/**
+ * The node's addresses on boot links. A restricted worker is never a boot node, even if its record says so: the worker
+ * writes that record itself.
+ */
 export const servedBy = ({ roleCeiling, bootAddresses = [] }: NodeAddresses): readonly string[] =>
   roleCeiling === 'voter' ? bootAddresses : []
 
 /** The most nodes that are asked to send one packet. */
 export const sendersMax = 64
 
-/** The nodes that may send packets. Their addresses are parsed once, so one list serves many sleeping machines. */
+/** The nodes that may send packets. Their addresses are parsed once, so the list can be reused for many targets. */
 export class WakeSenders<T extends NodeAddresses> {
   readonly #nodes: readonly { readonly node: T; readonly addresses: readonly Ipv4[] }[]
 
@@ -24,8 +27,8 @@ export class WakeSenders<T extends NodeAddresses> {
   }
 
   /**
-   * At most `sendersMax` nodes, by how many leading bits one of their addresses shares with one of `targets`. An address
-   * on the same link shares more bits than any address on another link.
+   * Returns at most `sendersMax` nodes, the nearest first. A node is nearer if one of its addresses shares a longer
+   * prefix with an address in `targets`. An address on the same link shares more bits than any address on another link.
    */
   nearestTo(targets: readonly string[]): readonly T[] {
     const targetAddresses = parseAll(targets)
@@ -35,8 +38,8 @@ export class WakeSenders<T extends NodeAddresses> {
       for (const from of addresses) {
         for (const to of targetAddresses) sharedBits = Math.max(sharedBits, Math.clz32(from ^ to))
       }
-      const equals = byDistance[addressBits - sharedBits] ?? []
-      if (equals.length < sendersMax) equals.push(node)
+      const atDistance = byDistance[addressBits - sharedBits] ?? []
+      if (atDistance.length < sendersMax) atDistance.push(node)
     }
     return byDistance.flat().slice(0, sendersMax)
   }

@@ -15,14 +15,17 @@ export const powerSchema = Type.Object({
   /** Why the machine is or was switched off. */
   cause: Type.Union([Type.Literal('operator'), Type.Literal('idle')]),
   sinceMs: timeMs,
-  /** The boot that should end. Absent once the machine is woken, or if it was lost before an operator declared it off. */
+  /**
+   * The boot id at the time of the power-off. Absent once the machine is being woken, and if an operator has declared a
+   * lost machine off.
+   */
   bootId: Type.Optional(text),
 })
 export type PowerRecord = Type.Static<typeof powerSchema>
 
 /**
- * The field after the machine has registered with `bootId`. A restart of the agent does not cancel a shutdown, and a new
- * boot ends it. The leader cancels it, with an event, if the machine is lost while it is still `draining`.
+ * Returns the field `power` after the machine has registered with `bootId`. A restart of the agent keeps the field, and
+ * a new boot removes it. The leader also removes it if the machine is lost while it is still `draining`.
  */
 export const powerAfterRegistration = (
   power: PowerRecord | undefined,

@@ -173,7 +173,7 @@ export const machineSchema = Type.Object({
       byUpgrade: Type.Optional(Type.Literal(true)),
     }),
   ),
-  /** The machine is switched off on purpose, or is on its way on or off. */
+  /** Present while the machine is being switched off, is off, or is being woken. */
   power: Type.Optional(powerSchema),
   /** The machine is lost because it did not wake. Its next registration removes the field. */
   wakeFailed: Type.Optional(Type.Literal(true)),
@@ -256,7 +256,7 @@ export const unitSchema = Type.Object({
    * where a timer, path or socket activates it.
    */
   mayRunOnHost: Type.Optional(Type.Literal(true)),
-  /** Only for a template whose sender was unprivileged or limited. An autoscaler stays within these rights. */
+  /** The rights of the template's sender, if they were unprivileged or limited. An autoscaler stays within them. */
   submitter: Type.Optional(senderRightsSchema),
   /**
    * The final state, and the machine where the unit ended. Deleted when `desired` changes. Never present for

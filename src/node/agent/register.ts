@@ -80,7 +80,7 @@ export async function register(
     ...(overrides === undefined
       ? {}
       : { overrides, metadata: withOverrides(facts.metadata, overrides) }),
-    ...fieldsOfOthers(previousRecord, facts.bootId),
+    ...preservedFields(previousRecord, facts.bootId),
     v: 1,
     id: machineId,
     status: 'ready',
@@ -109,7 +109,7 @@ export async function register(
 }
 
 /** The fields that only operators and the leader change. Conditions stay valid until this agent has measured them again. */
-function fieldsOfOthers(
+function preservedFields(
   previous: MachineRecord | undefined,
   bootId: string,
 ): Pick<MachineRecord, 'drain' | 'power' | 'conditions'> {
@@ -118,7 +118,10 @@ function fieldsOfOthers(
   return { ...(drain && { drain }), ...(power && { power }), ...(conditions && { conditions }) }
 }
 
-/** A restricted worker may sign with a new name only after it has registered (`core/records/worker-access.ts`). */
+/**
+ * A restricted worker uses the name of its admission, because an event may have a new name as its author only after the
+ * registration is committed (`core/records/worker-access.ts`).
+ */
 const authorOf = (facts: MachineFacts, admission: AdmissionRecord | undefined): Author => ({
   kind: 'node',
   name: admission?.roleCeiling === 'worker' ? admission.name : facts.name,

@@ -3,9 +3,12 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Agent } from './agent.ts'
 
 const stopCheckMs = 100
-/** Shorter than the leader's limits, so that the machine does not shut down after the leader has given up. */
+/**
+ * The time for stopping the units. It is shorter than the leader's timeouts, so that the machine does not shut down
+ * after the leader has given up.
+ */
 const stopMsMax = 10 * 60_000
-/** The time in which the shutdown must stop this node. After it, the units start again. */
+/** If this node still runs this long after the shutdown began, the units start again. */
 const shutdownMsMax = 5 * 60_000
 
 export type StoppableAgent = Pick<Agent, 'stopUnits' | 'startUnits' | 'busyUnits'>

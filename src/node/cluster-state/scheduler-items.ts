@@ -78,7 +78,7 @@ export function toSchedulerMachine(
   drainLeftMs: (deadline: DrainDeadline) => number,
 ): SchedulerMachine {
   const { id, metadata, status, drain, power } = record
-  // An idle machine keeps a unit that has just arrived, and stays on. For an operator, the units move away.
+  // Only an operator's power-off moves units. If a unit has just arrived on an idle machine, the machine stays on.
   const isDrainedForPowerOff = status === 'ready' && power?.cause === 'operator'
   const drainForPower = isDrainedForPowerOff ? 'replacing' : 'none'
   return {

@@ -353,7 +353,7 @@ export class LivenessController {
     this.#declaringLost.add(id)
     try {
       const { power, ...machine } = stored.value
-      // Before its shutdown was recorded, a machine has no reason to fall silent.
+      // Missing heartbeats are expected only after the shutdown was recorded. Before that, the machine is lost.
       const isOff = power?.state === 'off'
       const record = {
         ...(isOff ? stored.value : machine),

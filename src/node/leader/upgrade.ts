@@ -92,7 +92,7 @@ export class UpgradeController {
     if (isOver || state === 'paused' || state === 'failed') return false
     const all = await this.#readMachines(upgrade.value)
     if (all === undefined) return true
-    if ((await this.#cleanUp(upgrade, all)) || (await this.#recordOff(upgrade, all))) return true
+    if ((await this.#cleanUp(upgrade, all)) || (await this.#addOffMachinesToAbsent(upgrade, all))) return true
     const step = nextUpgradeStep(upgrade.value, all)
     switch (step.kind) {
       case 'none':
@@ -192,10 +192,10 @@ export class UpgradeController {
   }
 
   /**
-   * A machine that was shutting down when the upgrade began must be upgraded when it is back. Resolves to true if it has
-   * written something.
+   * A machine that was still shutting down when the upgrade began is not in `absent`. This adds it, so that it is
+   * upgraded when it is back. Resolves to true if the record was written.
    */
-  async #recordOff(
+  async #addOffMachinesToAbsent(
     upgrade: Stored<UpgradeRecord>,
     all: readonly UpgradeMachine[],
   ): Promise<boolean> {

@@ -8,7 +8,7 @@ import { readLocalRecord, type RecordReader } from '../cluster-state/record-acce
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { findUnitVolume } from '../leader/upgrade-machines.ts'
 
-/** See `PowerFacts.unit`. Reads little, so it suits a first check of many machines. */
+/** See `PowerFacts.unit`. It reads few records, so it is a cheap first check for many machines. */
 export async function findUnitOn(store: RecordReader, id: string): Promise<string | undefined> {
   for (const { value } of await listRecords(store, keyspace.placements, 'local', { under: [id] })) {
     const unit = (await readLocalRecord(store, keyspace.units, value.unit))?.value
@@ -21,7 +21,7 @@ export async function findUnitOn(store: RecordReader, id: string): Promise<strin
 const keepsMachineOn = (unit: UnitRecord): boolean =>
   unit.ended === undefined && !unitFileOf(unit).isGlobal
 
-/** Serves one request, or one pass of the controller. It reads all volumes and all units at most once. */
+/** Create a reader for each request or pass of the controller. It caches the lists of all volumes and all units. */
 export class PowerFactsReader {
   readonly #store: RecordReader
   #volumes: Promise<readonly VolumeRecord[]> | undefined

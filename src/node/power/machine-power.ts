@@ -54,8 +54,8 @@ export interface MachinePowerOptions {
 export class MachinePower {
   readonly #options: MachinePowerOptions
   #isShuttingDown = false
-  /** Why the last shutdown failed, with the `sinceMs` of its order. A later order starts afresh. */
-  #failure: { readonly orderSinceMs: number; readonly problem: string } | undefined
+  /** Why the last shutdown failed. `powerSinceMs` identifies that power-off, so that a later one is tried again. */
+  #failure: { readonly powerSinceMs: number; readonly problem: string } | undefined
 
   constructor(options: MachinePowerOptions) {
     this.#options = options
@@ -106,34 +106,34 @@ export class MachinePower {
   }
 
   async #handleShutdownRequest(): Promise<{ readonly problem: string }> {
-    const { sinceMs } = await this.#requireOrder()
-    if (this.#failure?.orderSinceMs === sinceMs) return { problem: this.#failure.problem }
+    const { sinceMs } = await this.#requireRecordedShutdown()
+    if (this.#failure?.powerSinceMs === sinceMs) return { problem: this.#failure.problem }
     const agent = this.#options.agent()
     if (agent !== undefined && !this.#isShuttingDown) void this.#shutDown(agent, sinceMs)
     return { problem: '' }
   }
 
-  /** The machine obeys its record and not the call, so a late call from an earlier leader has no effect. */
-  async #requireOrder(): Promise<PowerRecord> {
+  /** The machine shuts down only if its own record says so. So a late call from an earlier leader has no effect. */
+  async #requireRecordedShutdown(): Promise<PowerRecord> {
     const { core, machineId, host } = this.#options
     const { bootId } = await host.facts()
     const power = (await readRecord(core().store, machines, machineId))?.value.power
     if (power?.state === 'off' && power.bootId === bootId) return power
-    throw new JangadaError('JGD_CONFLICT', 'the record of this machine orders no shutdown')
+    throw new JangadaError('JGD_CONFLICT', 'no shutdown is recorded for this boot of the machine')
   }
 
-  async #shutDown(agent: StoppableAgent, orderSinceMs: number): Promise<void> {
+  async #shutDown(agent: StoppableAgent, powerSinceMs: number): Promise<void> {
     const { power, log } = this.#options
     this.#isShuttingDown = true
     log.info('the cluster switches this machine off')
     try {
       await stopUnitsAndShutDown(this.#options, agent, async () => {
         // The units may have taken minutes to stop.
-        await this.#requireOrder()
+        await this.#requireRecordedShutdown()
         await power.powerOff()
       })
     } catch (error) {
-      this.#failure = { orderSinceMs, problem: cutText(failureText(error), problemMax) }
+      this.#failure = { powerSinceMs, problem: cutText(failureText(error), problemMax) }
       log.warn('cannot switch this machine off', { cause: this.#failure.problem })
     } finally {
       this.#isShuttingDown = false

@@ -23,7 +23,10 @@ const passEveryMs = 1000
 const waitBeforeWakeMs = 2000
 /** A wake plan examines the whole cluster. The pause after it is this many times as long as the plan took. */
 const pausePerPlanTime = 10
-/** While `wakeDemand` is unchanged, a plan is repeated only after this time: backoffs end, and other units come and go. */
+/**
+ * While `wakeDemand` is unchanged, the plan is repeated at this interval. Its result may still change, because backoffs
+ * end and other units start or stop.
+ */
 const samePlanMs = 30_000
 /** The most machines whose steps run at the same time. */
 const concurrentStepsMax = 32
@@ -45,7 +48,7 @@ export class PowerController {
     demand: '',
     reserved: new Set() as ReadonlySet<MachineId>,
   }
-  /** By machine that is off: the revision of its record at which it had no global units. */
+  /** For each machine that is off: the revision of its record when no global units were left to remove. */
   readonly #revisionWithoutGlobalUnits = new Map<string, number>()
 
   constructor(options: PowerControllerOptions) {
@@ -55,7 +58,10 @@ export class PowerController {
     this.#wakes = new Wakes(options, records)
   }
 
-  /** Call this after each plan of the scheduler. The controller runs only while the cluster switches machines off. */
+  /**
+   * Call this after each plan of the scheduler. The controller runs only while an idle time is set, or a machine has
+   * the field `power`.
+   */
   readonly afterPlan = (): void => {
     if (!this.#isRunning && this.#isInUse) void this.#run()
   }
@@ -91,7 +97,7 @@ export class PowerController {
     context.log.warn('cannot switch machines on or off', { cause: describeError(error) })
   }
 
-  /** Takes the next step for every machine that is on its way on or off. Never rejects. */
+  /** Takes the next step for every machine that has the field `power`. Never rejects. */
   async #advanceAll(): Promise<void> {
     const machines = this.#machines
     const all = machines.map(({ value }) => value)
@@ -122,13 +128,13 @@ export class PowerController {
   async #decide(): Promise<void> {
     const all = this.#machines.map(({ value }) => value)
     const idleSeconds = this.#settings?.powerOffIdleSeconds
-    const quiet = this.#shutdowns.quietMachines(all, 1000 * (idleSeconds ?? Infinity))
-    const canSwitchAny = quiet.length > 0 || all.some(({ power }) => power?.state === 'off')
+    const candidates = this.#shutdowns.idleCandidates(all, 1000 * (idleSeconds ?? Infinity))
+    const canSwitchAny = candidates.length > 0 || all.some(({ power }) => power?.state === 'off')
     const reserved = await this.#wakeForWaitingUnits(canSwitchAny)
-    if (reserved !== undefined) await this.#shutdowns.beginIdle(quiet, reserved)
+    if (reserved !== undefined) await this.#shutdowns.switchOffIdle(candidates, reserved)
   }
 
-  /** Resolves with the running machines that waiting units will get; undefined while that is not known. */
+  /** Resolves with the running machines that will get a waiting unit, or with undefined if they are not known yet. */
   async #wakeForWaitingUnits(canSwitchAny: boolean): Promise<ReadonlySet<MachineId> | undefined> {
     const { context, placement } = this.#options
     const nowMs = context.clock.monotonicMs()

@@ -16,8 +16,8 @@ export class PowerRecords {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   /**
-   * By machine: when this leader first saw its current field, on the monotonic clock. `sinceMs` in the record comes from
-   * a wall clock, which may be wrong.
+   * By machine: when this leader first saw the current value of `power`, on the monotonic clock. `sinceMs` in the
+   * record comes from a wall clock, which may be wrong.
    */
   readonly #seen = new Map<string, { readonly power: PowerRecord; readonly atMs: number }>()
 
@@ -32,7 +32,7 @@ export class PowerRecords {
     return stored.map(({ value }) => value)
   }
 
-  /** How long the machine has had this field, as far as this leader has seen. */
+  /** The time since this leader first saw this value of `power` on the machine. */
   waitedMs(id: string, power: PowerRecord): number {
     const nowMs = this.#context.clock.monotonicMs()
     const seen = this.#seen.get(id)
@@ -41,7 +41,10 @@ export class PowerRecords {
     return 0
   }
 
-  /** Replaces or removes the field. Resolves to false if the record has changed since it was read. Rejects like the store. */
+  /**
+   * Replaces or removes the field `power`. Resolves to false if the record has changed since it was read. Rejects like
+   * the store.
+   */
   async write(
     stored: StoredMachine,
     power: Omit<PowerRecord, 'sinceMs'> | undefined,

@@ -15,12 +15,12 @@ export interface WakeTarget {
 }
 
 /**
- * Sends Wake-on-LAN packets from that machine, and resolves with the links on which it sent them: none if the
- * sleeping machine is on another link. Rejects with JGD_MACHINE_UNREACHABLE.
+ * Sends Wake-on-LAN packets from `machine`, and resolves with the links that it used. The list is empty if `target` is
+ * on none of its links. Rejects with JGD_MACHINE_UNREACHABLE.
  */
 export type WakeFrom = (machine: MachineId, target: WakeTarget) => Promise<readonly string[]>
 
-/** Adds the addresses that boot nodes have given to these network cards to `known`. */
+/** The target's addresses are `known`, plus those that boot nodes have assigned to `macs`. */
 export async function readWakeTarget(
   store: RecordReader,
   macs: readonly string[],

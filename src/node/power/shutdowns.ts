@@ -46,7 +46,7 @@ export class Shutdowns {
   }
 
   /** The running machines whose placements have not changed for `idleMs`. They may still have units. */
-  quietMachines(all: readonly MachineRecord[], idleMs: number): string[] {
+  idleCandidates(all: readonly MachineRecord[], idleMs: number): string[] {
     const { context, leaderTerm } = this.#options
     const keysOnly = { ...placements, read: () => undefined }
     this.#placementChanges ??= changeTrackingViewOf(context, keysOnly, leaderTerm, () => {
@@ -58,23 +58,23 @@ export class Shutdowns {
     return this.#idleTimes.due(ids, idleMs, context.clock.monotonicMs())
   }
 
-  /** Closes the idle machines among `quiet` to new units. `reserved`: the machines that will get a waiting unit. */
-  async beginIdle(quiet: readonly string[], reserved: ReadonlySet<MachineId>): Promise<void> {
+  /** Begins the power-off of the `candidates` that are idle. `reserved`: the machines that will get a waiting unit. */
+  async switchOffIdle(candidates: readonly string[], reserved: ReadonlySet<MachineId>): Promise<void> {
     const { context } = this.#options
     const store = slicedReader(context)
     let checks = 0
     const reader = new PowerFactsReader(store)
-    for (const id of quiet) {
+    for (const id of candidates) {
       if (checks >= idleChecksMax) return
       // A machine that stays on is examined again after the idle time.
       this.#idleTimes.markUsed(id, context.clock.monotonicMs())
       if (reserved.has(machineId(id)) || (await findUnitOn(store, id)) !== undefined) continue
       checks += 1
-      await this.#beginIfIdle(machineId(id), reader)
+      await this.#switchOffIfIdle(machineId(id), reader)
     }
   }
 
-  async #beginIfIdle(id: MachineId, reader: PowerFactsReader): Promise<void> {
+  async #switchOffIfIdle(id: MachineId, reader: PowerFactsReader): Promise<void> {
     const { context, machinePower } = this.#options
     const store = slicedReader(context)
     const stored = await readLocalRecord(store, machines, id)
@@ -83,7 +83,7 @@ export class Shutdowns {
     if (whyStaysOn(facts) !== undefined) return
     const report = await machinePower.prepare(id).catch((error: unknown) => ({
       subnets: [],
-      problem: `it does not confirm that it can be woken: ${describeError(error)}`,
+      problem: `the leader cannot check that it can be woken: ${describeError(error)}`,
     }))
     const why = whyNotWakeable(stored.value, await this.#records.readMachines(), report)
     if (why !== undefined) return this.#reportOnce(stored.value, why)
@@ -109,7 +109,8 @@ export class Shutdowns {
   ): Promise<void> {
     const { machinePower } = this.#options
     const { id, name } = stored.value
-    // These facts are read after the record. Every placement is guarded by the record, so no later one can follow.
+    // Every placement is guarded by the machine's record, which already has `power`. So no unit can be placed after
+    // these facts are read.
     const facts = dependsOnVolumes(power)
       ? await reader.readWithVolumes(stored.value)
       : await reader.readWithoutVolumes(stored.value)
@@ -144,7 +145,7 @@ export class Shutdowns {
     const { id, name } = stored.value
     if (isFailure) this.#idleTimes.backOff(id, this.#options.context.clock.monotonicMs())
     const next =
-      `. It is not switched off for being idle in the next ${failureBackoffMs / 60_000} minutes. ` +
+      `. It will not be switched off automatically for ${failureBackoffMs / 60_000} minutes. ` +
       'Next: run "journalctl -u jangada" there'
     await this.#records.write(stored, undefined, {
       kind: isFailure ? 'machine.power-off-failed' : 'machine.stays-on',

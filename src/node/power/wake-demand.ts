@@ -5,8 +5,9 @@ import type { UnitRecord } from '../../core/records/schemas.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 
 /**
- * A text that changes when the waiting units or the records of the machines change. Undefined if no unit waits that a
- * further machine could help: global units wake none, and a unit that waits for its old copy has not looked for one yet.
+ * Returns a fingerprint of the waiting units and the machines' records. Undefined if waking a machine could help no
+ * waiting unit. Global units do not count. Neither do units that wait for their old copy to stop, because the scheduler
+ * has not tried to place them yet.
  */
 export function wakeDemand(
   unplaced: Plan['unplaced'],

@@ -16,7 +16,7 @@ import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
 import { readWakeTarget, sendWake, type WakeFrom } from './send-wake.ts'
 
-/** The pause before the leader tries again to wake a machine on whose link no node could send. */
+/** If no node is on a machine's link, the leader waits this long before it tries to wake the machine again. */
 const unreachableBackoffMs = 10 * 60_000
 /** Longer than a container engine takes to start after its node. */
 const engineStartMs = 120_000
@@ -33,7 +33,7 @@ interface SentPackets {
   readonly senders: readonly string[]
 }
 
-/** The maps are by machine. Their times are on the monotonic clock. */
+/** The keys of the maps are machine ids. Their times are on the monotonic clock. */
 export class Wakes {
   readonly #options: WakesOptions
   readonly #records: PowerRecords
@@ -102,7 +102,7 @@ export class Wakes {
     if (step === 'wait') return
     const earlier = sent?.senders ?? []
     const sender = await this.#send(stored.value, senders(), earlier)
-    // After one sent packet, the machine may be booting even if the sender is gone.
+    // Once a packet was sent, the machine may be booting even if the sender is gone.
     if (sender === undefined && sent === undefined) return this.#postpone(stored, power)
     const latest =
       sender === undefined ? earlier : [...earlier.filter((each) => each !== sender), sender]

@@ -1,6 +1,6 @@
 /**
- * Wake-on-LAN for the rack's machines. Neither a virtual cable nor QEMU can wake anything, so the rack plays the part of the
- * network cards: it listens on the switch, and switches a machine on when its magic packet passes.
+ * Wake-on-LAN for the rack's machines. Neither a virtual cable nor QEMU can wake anything, so the rack plays the part
+ * of the network cards: it listens on the switch, and switches a machine on when its magic packet passes.
  */
 import { spawn } from 'node:child_process'
 import { describeError } from '../../base/errors.ts'
@@ -18,8 +18,8 @@ import { rackError } from './until.ts'
 const overlapBytes = 101
 
 /**
- * Resolves when the rack listens, with a function that ends this. `onWake` is called when a machine has been switched on.
- * Rejects with JGD_RACK if tcpdump does not start.
+ * Resolves once the rack is listening, with a function that stops listening. `onWake` is called when a machine has been
+ * switched on. Rejects with JGD_RACK if tcpdump does not start.
  */
 export async function listenForWakeOnLan(
   rack: Rack,
@@ -35,7 +35,7 @@ export async function listenForWakeOnLan(
   const wake = async (machine: MachineSpec): Promise<void> => {
     starting.add(machine)
     try {
-      if (!(await listens(rack, machine))) return
+      if (!(await canBeWoken(rack, machine))) return
       await rack.powerOn(machine.name)
       onWake(machine.name)
     } catch (error) {
@@ -68,7 +68,7 @@ export async function listenForWakeOnLan(
 }
 
 /** A host wakes only if `ethtool -s eth0 wol g` has run on it since its last boot (`host-disk.ts`). */
-async function listens(rack: Rack, { kind, name }: MachineSpec): Promise<boolean> {
+async function canBeWoken(rack: Rack, { kind, name }: MachineSpec): Promise<boolean> {
   if (await rack.isOn(name)) return false
   const setting = await readTextIfExists(rackPaths(rack.spec.stateDir).wakeOnLan(name))
   return kind === 'blank' || setting?.includes('g') === true

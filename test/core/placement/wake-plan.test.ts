@@ -66,7 +66,7 @@ t.test('lost, drained and unreachable machines are not woken', async (t) => {
   t.same(woken({ machines, units: needing(4, 4) }, { unreachable: new Set([id(3)]) }), [4])
 })
 
-t.test('capacity that is on its way counts', async (t) => {
+t.test('no machine is woken if capacity will be free soon', async (t) => {
   const units = needing(4, 1)
   t.same(woken({ machines: [off(1), off(2, { power: 'waking' })], units }), [])
   const machines = [off(1), { ...machine(2), engineDown: true } as const]

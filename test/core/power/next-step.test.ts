@@ -7,14 +7,14 @@ const empty = { machine: { id: 'a', name: 'n1', metadata: {}, durable: true } } 
 const stepOf = (power: Omit<PowerRecord, 'sinceMs'>, facts: Partial<PowerFacts>, waitedMs = 0) =>
   nextShutdownStep({ ...power, sinceMs: 1 }, { ...empty, ...facts }, waitedMs).kind
 
-t.test('a unit keeps an idle machine on, and delays the power-off of an operator', async (t) => {
+t.test('a unit cancels an idle power-off, but only delays a manual one', async (t) => {
   const busy = { unit: 'web.service' }
   t.equal(stepOf({ state: 'draining', cause: 'idle' }, {}), 'record-shutdown')
   t.equal(stepOf({ state: 'draining', cause: 'idle' }, busy), 'cancel')
   t.equal(stepOf({ state: 'draining', cause: 'operator' }, busy), 'wait')
 })
 
-t.test('a shutdown is given up for a new member, and when it takes too long', async (t) => {
+t.test('a shutdown is cancelled if the machine becomes a member, or on timeout', async (t) => {
   const off = { state: 'off', cause: 'operator' } as const
   t.equal(stepOf({ ...off, state: 'draining' }, { isMember: true }), 'cancel')
   t.equal(stepOf(off, { isMember: true }), 'cancel')

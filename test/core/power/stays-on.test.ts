@@ -39,7 +39,7 @@ t.test('an empty machine stays on while the cluster needs it, or it would lose d
   t.equal(why({ upgrade: missed, isUpgraded: true }), undefined)
 })
 
-t.test('every link with a sleeping machine keeps a sender, and its last boot node', async (t) => {
+t.test('the last Wake-on-LAN sender and the last boot node of a link stay on', async (t) => {
   const report = { subnets: ['10.0.1.0/24', '10.0.2.0/24'], problem: '' }
   const why = (others: readonly MachineRecord[], changes: Partial<MachineRecord> = {}) =>
     whyNotWakeable({ ...own, ...changes }, [own, ...others], report)

@@ -4,7 +4,7 @@ import { readRecord } from '../../../src/node/cluster-state/record-access.ts'
 import { MachinePower, type MachinePowerOptions } from '../../../src/node/power/machine-power.ts'
 import { clock, ids, machine, makeNode, silentLog } from '../api/fixture.ts'
 
-t.test('a failed shutdown is reported for its own order, and not for the next one', async (t) => {
+t.test('a failed shutdown is reported, and does not affect the next power-off', async (t) => {
   const { store } = await makeNode()
   const machineId = Object.values(ids)[1]!
   store.put(machine(machineId, 'spare'))

@@ -6,7 +6,7 @@ import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import { wakeDemand } from '../../../src/node/power/wake-demand.ts'
 import { makeNode, unitFile } from '../api/fixture.ts'
 
-t.test('only other waiting units or changed machines call for a new wake plan', async (t) => {
+t.test('the demand changes only when the waiting units or the machines change', async (t) => {
   const { ask, store } = await makeNode()
   for (const name of ['a', 'b']) await ask('PUT', `/v1/units/${name}.service`, { file: unitFile() })
   await ask('PUT', '/v1/units/all.service', {

@@ -1,6 +1,7 @@
 /**
  * No unit is placed on a machine that is being switched off. A machine that is off counts as lost in plans.
- * `../wake-plan.ts` decides whether it is woken, and `../explain.ts` explains it with the obstacles of this file.
+ * `../wake-plan.ts` decides whether to wake it. Only `../explain.ts` produces the obstacles `machineOff` and
+ * `machineWaking`.
  */
 import type { Constraint } from './constraint.ts'
 

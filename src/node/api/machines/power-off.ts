@@ -5,7 +5,7 @@ import { machineId } from '../../../base/ids.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
 import {
   type PowerFacts,
-  findClusterDuty,
+  whyClusterNeedsMachine,
   whyShutdownIsUnsafe,
   whyNotWakeable,
 } from '../../../core/power/stays-on.ts'
@@ -81,9 +81,9 @@ async function decidePowerOff(
     return { value: answerWith(machine.power), compare: [], then: [] }
   const facts = await new PowerFactsReader(store).readWithVolumes(machine)
   await requireMayPowerOff(context, facts, all, force)
-  const order = { cause: 'operator', sinceMs: context.clock.wallMs() } as const
+  const request = { cause: 'operator', sinceMs: context.clock.wallMs() } as const
   const power: PowerRecord =
-    status === 'ready' ? { ...order, state: 'draining', bootId } : { ...order, state: 'off' }
+    status === 'ready' ? { ...request, state: 'draining', bootId } : { ...request, state: 'off' }
   const message =
     status === 'ready'
       ? `${name} is being switched off: its units move to other machines`
@@ -107,13 +107,14 @@ async function requireMayPowerOff(
 ): Promise<void> {
   const { id, name, status } = facts.machine
   const refusal = (why: string, hint: string): JangadaError =>
-    new JangadaError('JGD_CONFLICT', `${name} is not switched off: ${why}`, { hint })
-  const duty = findClusterDuty(facts)
-  if (duty !== undefined) throw refusal(duty.text, duty.hint)
+    new JangadaError('JGD_CONFLICT', `cannot switch ${name} off: ${why}`, { hint })
+  const need = whyClusterNeedsMachine(facts)
+  if (need !== undefined) throw refusal(need.text, need.hint)
   if (status !== 'ready') return
-  // Even with `force`, the card is enabled where possible. A machine that does not answer could not shut down either.
+  // Wake-on-LAN is enabled where possible, even with `force`. A machine that does not answer could not shut down
+  // either.
   const report = await context.preparePowerOff(machineId(id)).catch((error: unknown) => {
-    const message = `${name} cannot be asked to switch off: ${describeError(error)}`
+    const message = `cannot ask ${name} to switch off: ${describeError(error)}`
     const hint = 'check in "jangada machines --full" that it is ready and runs this release'
     throw new JangadaError('JGD_MACHINE_UNREACHABLE', message, { hint, cause: error })
   })
@@ -129,8 +130,8 @@ const isAdministrator = (caller: Caller): boolean =>
   caller.kind === 'root' || ('rights' in caller && caller.rights.scope === 'admin')
 
 /**
- * Lets a machine take units again that has not begun to shut down. Throws JGD_CONFLICT if it has, and JGD_FORBIDDEN if
- * the caller could not have ordered this power-off.
+ * Cancels a power-off, so that the machine takes units again. Throws JGD_CONFLICT if the shutdown has begun, and
+ * JGD_FORBIDDEN if an operator requested the power-off and the caller is not an administrator.
  */
 export const cancelPowerOff = (context: ApiContext, caller: Caller, id: string): Promise<void> =>
   commitAndAwaitLocal(context.store, async () => {
