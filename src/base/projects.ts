@@ -12,7 +12,7 @@ export function unitsOfService(
   return Array.from({ length: replicas }, (_, at) => `${project}-${name}@${at + 1}.service`)
 }
 
-/** The name under which the instances of a service are known together. No unit has this name. */
+/** The template name that stands for all instances of a service, such as `shop-web@.service`. No unit has this name. */
 export const templateOfService = (project: string, service: string): string =>
   `${project}-${service}@.service`
 

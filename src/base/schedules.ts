@@ -1,7 +1,7 @@
 /** The terms and limits of schedules that clients and the leader share. docs/schedules.md explains them. */
 import { jobLimits } from './jobs.ts'
 
-/** With the time that `scheduledJobName` appends, the name is still that of a job. */
+/** The length limit leaves room for the time that `scheduledJobName` appends, so the result is a valid job name. */
 export const scheduleNamePattern = '^[A-Za-z0-9][A-Za-z0-9_.-]{0,99}$'
 
 /** The policies for a run that could not start within its grace time. */
@@ -12,7 +12,10 @@ export const overlapPolicies = ['forbid', 'allow', 'replace'] as const
 export const scheduleLimits = {
   /** The ended jobs that one schedule keeps, besides its last success. */
   keep: 100,
-  /** The sum of `jobsHeldMax` of all schedules. The other half is for runs that overlap, and for those that users start. */
+  /**
+   * The limit on the sum of `jobsHeldMax` over all schedules. The rest of the cluster's job limit is for overlapping
+   * runs, and for jobs that users start.
+   */
   keptByAll: jobLimits.jobs / 2,
   /** The jobs of one schedule that run at the same time. */
   running: 20,

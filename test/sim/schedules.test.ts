@@ -78,7 +78,7 @@ t.test('each time starts one job while leaders lose power around it', async (t) 
   t.equal(await statusOf(cluster, created[0]!), undefined, 'old jobs are removed')
 })
 
-t.test('the policy decides about the runs that a cluster without power has missed', async (t) => {
+t.test('runs that were missed during a power outage follow the policy', async (t) => {
   const cluster = await startCluster(3)
   const skip = await schedule(cluster, 'skip', 10, { graceMs: 1000 })
   const once = await schedule(cluster, 'once', 10, { graceMs: 1000, missed: 'run-once' })
@@ -96,7 +96,7 @@ t.test('the policy decides about the runs that a cluster without power has misse
   ])
 })
 
-t.test('wrong clocks neither repeat a run nor silence a schedule', async (t) => {
+t.test('wrong clocks neither repeat a run nor stop a schedule', async (t) => {
   const cluster = await startCluster(3)
   const { created, timeOf, namesOf } = await schedule(cluster, 'tick', 2, {
     keep: 1,
@@ -124,7 +124,7 @@ t.test('wrong clocks neither repeat a run nor silence a schedule', async (t) => 
   t.equal((await eventMessages(cluster, 'schedule.clock-set-back')).length, 1)
 })
 
-t.test('a job that still runs is awaited or replaced, and a pause misses nothing', async (t) => {
+t.test('an overlap skips the run or stops the old job, and a pause misses no run', async (t) => {
   const cluster = await startCluster(3)
   const job = { file: jobFile('sleep 1000') }
   const forbid = await schedule(cluster, 'forbid', 2, { job })

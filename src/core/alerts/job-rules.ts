@@ -10,7 +10,7 @@ const about = (job: string, state: string, details: string): Problem => ({
   description: `The job ${job} ${details}`,
 })
 
-/** Of the jobs of a schedule, only the newest that has succeeded or failed counts. So a later success resolves the alert. */
+/** For a schedule, only its newest succeeded or failed job counts, so a later success resolves the alert. */
 export const jobFailed: Rule = {
   name: 'JangadaJobFailed',
   severity: 'warning',
@@ -50,7 +50,7 @@ export const jobBlocked: Rule = {
   },
 }
 
-/** Instances that wait while others of their job run are the usual case, and no problem. */
+/** Fires only if no row of the job runs. It is normal for some instances to wait while others run. */
 export const jobNotPlaced: Rule = {
   name: 'JangadaJobNotPlaced',
   severity: 'warning',
@@ -71,8 +71,8 @@ export const jobNotPlaced: Rule = {
   },
 }
 
-/** A job that takes a little longer than usual causes fewer skips. */
-const alertingSkips = 3
+/** One or two skips do not raise the alert, because a job may just take a little longer than usual. */
+const skipsBeforeAlert = 3
 
 export const scheduleStalled: Rule = {
   name: 'JangadaScheduleStalled',
@@ -82,7 +82,7 @@ export const scheduleStalled: Rule = {
   command: 'jangada job schedule ls --full',
   *problems({ schedules }) {
     for (const { name, jobs, lastRun, skips = 0 } of schedules) {
-      if (lastRun === undefined || (lastRun.outcome !== 'failed' && skips < alertingSkips)) continue
+      if (lastRun === undefined || (lastRun.outcome !== 'failed' && skips < skipsBeforeAlert)) continue
       yield {
         subject: name,
         // Tokens that are limited to the jobs of the schedule see the alert.

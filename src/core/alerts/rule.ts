@@ -9,7 +9,7 @@ export interface JobFacts extends JobStatusRecord {
   readonly schedule: string | undefined
   /** Orders jobs by their age, whatever the clocks say. */
   readonly createRevision: number
-  /** The job has failed, and its container needed a client, such as `jangada run`, which reports the failure. */
+  /** The job failed, and was started by an attached client such as `jangada run`. That client reports the failure. */
   readonly wasAttached: boolean
 }
 

@@ -33,7 +33,7 @@ export interface UsageGoal {
   readonly metric: 'cpu' | 'memory'
   /** Above 0. */
   readonly target: number
-  /** The usage that a `missing` instance is assumed to have before scaling down. At least `target`. */
+  /** The assumed usage of a `missing` instance when scaling down. At least `target`. */
   readonly assumed: number
 }
 
@@ -48,8 +48,8 @@ export function readTotal(metric: Metric, total: number, target: number, current
 }
 
 /**
- * Reads the usage of all instances. Instances without a measurement make a change smaller, never larger: they count as idle
- * before scaling up. Before scaling down, missing ones count as busy, and pending ones are left out.
+ * Reads the usage of all instances. Instances without a measurement make a change smaller, never larger: when scaling
+ * up, they count as idle. When scaling down, missing instances count as busy, and pending instances are left out.
  */
 export function readUsage(goal: UsageGoal, samples: readonly Sample[]): Reading {
   const { metric, target, assumed } = goal

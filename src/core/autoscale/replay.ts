@@ -50,7 +50,7 @@ export function replay(rules: ScalingRules, usage: RecordedUsage): Replay | unde
   return { startMs: usage.startMs + first * stepMs, startCount, changes }
 }
 
-/** An older measurement says nothing about the present. */
+/** `firstRound` ignores measurements that are older than this. */
 const currentWithinMs = 60_000
 
 /** The first round of a new autoscaler, from the latest measurements. It assumes that all `count` instances are ready. */

@@ -10,7 +10,7 @@ const addedPerRound = 4
 
 export type ScalingRules = Pick<AutoscalerRecord, 'min' | 'max' | 'downWindowMs'>
 
-/** A bound on the number of instances. `reason` explains a decision that the bound has changed. */
+/** A bound on the number of instances. `reason` is shown if the bound changes the decision. */
 export interface Bound {
   readonly min?: number
   readonly max?: number
@@ -24,14 +24,14 @@ export interface Round {
   readonly readiness: readonly boolean[]
   /** At least one. */
   readonly readings: readonly Reading[]
-  /** They override the rules, and later ones override earlier ones. */
+  /** These bounds override the rules. A later bound overrides an earlier one. */
   readonly bounds: readonly Bound[]
 }
 
 export interface Scaling {
   readonly from: number
   readonly to: number
-  /** Names the metric that has decided, and the bound that has held it back. */
+  /** Names the deciding metric, and the bound that limited its result, if any. */
   readonly reason: string
 }
 
@@ -41,9 +41,9 @@ export interface Scaling {
  */
 export class Scaler {
   readonly #rules: ScalingRules
-  /** The numbers that were needed within the window, oldest first, each with the time at which that need ended. */
+  /** The instance counts that were needed within the window, oldest first. `endMs`: when the need ended. */
   #window: { readonly count: number; readonly endMs: number }[] = []
-  /** The need of the last round, and the most instances that it can have left. */
+  /** The last round. `count` is the larger of its `from` and `to`, because its change may not have been committed. */
   #last = { needed: 0, count: 0 }
 
   constructor(rules: ScalingRules) {
@@ -107,8 +107,8 @@ const applyBounds = (start: BoundedCount, bounds: readonly Bound[]): BoundedCoun
   }, start)
 
 /**
- * Keeps `wanted` ready instances, or all ready ones if they are fewer. Kubernetes removes unready pods first. Here the
- * last instances go, which may be the only ones that work.
+ * Keeps enough instances that `wanted` of them are ready. If fewer are ready, it keeps all ready instances. Kubernetes
+ * removes unready pods first, but this scaler removes the highest numbers, which may be the only ready instances.
  */
 function readinessBound(readiness: readonly boolean[], wanted: number): Bound {
   const readyPositions = readiness.flatMap((isReady, at) => (isReady ? at + 1 : []))

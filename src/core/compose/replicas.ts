@@ -14,7 +14,10 @@ interface ScaledService {
   readonly replicas: number | 'global'
 }
 
-/** Returns `services` with the current number of replicas for each one that has an autoscaler and can be scaled. */
+/**
+ * Returns `services`, except that each autoscaled service keeps its current number of replicas if it can still be
+ * scaled.
+ */
 export const keepAutoscaledReplicas = <Service extends ScaledService>(
   services: readonly Service[],
   current: { readonly services: readonly ScaledService[]; readonly autoscaled: readonly string[] },

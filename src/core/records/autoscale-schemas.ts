@@ -10,7 +10,7 @@ export const instancesMax = 1000
 /** As in Kubernetes. */
 export const downWindowMsMax = 3_600_000
 
-/** The rights that the sender of a request had, for work that the leader does later on its behalf. */
+/** The stored rights of a request's sender. The leader uses them when it later acts on the sender's behalf. */
 export const senderRightsSchema = Type.Object({
   isPrivileged: Type.Boolean(),
   mayUseHostUnits: Type.Boolean(),
@@ -39,9 +39,9 @@ export const urlMetricSchema = Type.Object({
 })
 
 /**
- * `/jangada/autoscalers/TEMPLATE`: sets the number of the instances `1`, `2`, … of a template, or of the service of a
- * project whose units have these names. It has at least one metric, and `min` is at most `max`. Its decisions are only
- * in the leader's memory.
+ * `/jangada/autoscalers/TEMPLATE`: scales the numbered instances of a template, or of a project's service
+ * (`PROJECT-SERVICE@.service`). It has at least one metric, and `min` is at most `max`. Its decisions are only in the
+ * leader's memory.
  */
 export const autoscalerSchema = Type.Object({
   v: version,

@@ -39,7 +39,10 @@ export const projectRevisionSchema = Type.Object({
   project: text,
   number: count,
   services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
-  /** The services whose autoscalers are paused until a deployment starts them. A service without units has no other mark of a stop. */
+  /**
+   * The services whose autoscalers are paused until a deployment starts them. For a service with 0 units, nothing else
+   * records that it is stopped.
+   */
   paused: Type.Optional(Type.Array(text, { maxItems: projectUnitsMax })),
 })
 export type ProjectRevisionRecord = Type.Static<typeof projectRevisionSchema>

@@ -30,7 +30,10 @@ export const scheduleSchema = Type.Object({
   spec: jobSpecSchema,
   rights: jobRightsSchema,
   isPaused: Type.Boolean(),
-  /** When the schedule was created or resumed, or got other times, by the clock of the node that took the request. */
+  /**
+   * When the schedule was created or resumed, or its cron expression or time zone was changed. It comes from the clock
+   * of the node that handled the request.
+   */
   activeSinceMs: timeMs,
 })
 export type ScheduleRecord = Type.Static<typeof scheduleSchema>
@@ -47,7 +50,7 @@ export const scheduleStatusSchema = Type.Object({
   checkedMs: Type.Optional(timeMs),
   /** The first and last time of each range of runs that were handled. The latest range comes last. */
   handledRanges: Type.Array(Type.Tuple([timeMs, timeMs])),
-  /** The jobs that the schedule has created, oldest first. Some may be removed. */
+  /** The jobs that the schedule has created, oldest first. Some may have been removed since. */
   jobs: Type.Array(jobNameSchema),
   /** The number of runs that were skipped since a job was last started. Absent: none. */
   skips: Type.Optional(count),

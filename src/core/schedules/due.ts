@@ -1,6 +1,6 @@
 /**
  * Decides which run of a schedule is due. The clock may jump in both directions: no scheduled time is handled twice,
- * and no jump silences the schedule for more than `stepBackMsMax`.
+ * and no jump stops the schedule from running for more than `stepBackMsMax`.
  */
 import type {
   ScheduleRecord,
@@ -17,8 +17,8 @@ export interface Calendar {
 }
 
 /**
- * Runs that are further ahead than this were recorded by a wrong clock, and are forgotten. The bound covers a clock that
- * was set to the local time of any zone, or to the wrong day.
+ * Runs that lie further in the future than this were recorded by a wrong clock, and are forgotten. The bound covers a
+ * clock that was set to the local time of any zone, or to the wrong day.
  */
 export const stepBackMsMax = 25 * 3_600_000
 const rangesMax = 16
@@ -46,7 +46,8 @@ export function findDue(
   const { missed: policy, graceMs, activeSinceMs } = timing
   const withoutRun = { progress: { checkedMs: nowMs, handledRanges } }
   if (checkedMs === undefined) {
-    // A leader may see the request late. A request that seems older than the grace time may come from a wrong clock.
+    // A new or resumed schedule begins at `activeSinceMs`, because the leader may see the request late. If that time is
+    // older than the grace time, it may come from a wrong clock, so the schedule begins now.
     if (nowMs - activeSinceMs > graceMs) return withoutRun
     return (
       findDue(timing, { checkedMs: activeSinceMs, handledRanges }, calendar, nowMs) ?? withoutRun

@@ -21,7 +21,7 @@ export function findOverlap(
   return `${running.length} of its jobs are still running`
 }
 
-/** The most jobs of a schedule whose runs do not overlap: the kept ones, the last success, and that of the latest run. */
+/** How many jobs a schedule can have if its runs do not overlap: `keep`, its last success, and its latest job. */
 export const jobsHeldMax = ({ keep }: Pick<ScheduleSettings, 'keep'>): number => keep + 2
 
 /** `jobs`: all jobs of the schedule, oldest first. Running jobs and the newest that has succeeded are never removed. */

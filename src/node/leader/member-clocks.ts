@@ -3,7 +3,7 @@ import { clockErrorMsMax, commonOffsetMs } from '../../core/conditions/clock-in-
 import type { Clock } from '../../ports/clock.ts'
 import type { RelayedHeartbeat } from '../replica/heartbeat-messages.ts'
 
-/** A reading counts for this long. A new leader waits as long for a majority. */
+/** A clock reading is valid for this long. A new leader also waits this long for readings from a majority. */
 const readingMsMax = 5000
 
 export interface MemberClocksOptions {
@@ -31,8 +31,8 @@ export class MemberClocks {
   }
 
   /**
-   * The leader's own time, unless most members that it hears agree on another one. Undefined while a new leader waits for
-   * a majority.
+   * Returns the leader's own time, unless most members with a valid reading agree on a different time. Undefined while
+   * a new leader waits for a majority.
    */
   wallMs(): number | undefined {
     const { clock, machineId, memberMachines } = this.#options

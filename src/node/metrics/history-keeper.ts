@@ -52,7 +52,7 @@ const answerBytesMax = 262_144
 const answerPauseMs = 50
 /** `machineLoads` does not return older values. This covers the gap after an election. */
 const loadsAgeMsMax = 60_000
-/** `latestUsage` does not return older values. One missed frame leaves no gap. */
+/** `latestUsage` does not return older values. The limit tolerates one missed frame. */
 const usageAgeMsMax = 2.5 * finestStepMs
 /** A machine deletes its history when it has had no member for this long. */
 const withoutMemberMsMax = 600_000
@@ -181,8 +181,8 @@ export class HistoryKeeper implements MetricsHistory {
   }
 
   /**
-   * The usage of each unit, on the leader. It does not read the history, whose frame for the present is an old one
-   * after the wall clock was set back.
+   * The latest usage of each unit. Only the leader has it. It does not come from the history, because after the wall
+   * clock is set back, the history has old frames for the current time.
    */
   async latestUsage(units: readonly string[]): Promise<readonly LatestUsage[]> {
     const { clock, newSha256 } = this.#options

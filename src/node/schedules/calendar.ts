@@ -12,7 +12,8 @@ export async function calendarOf({
 }: Pick<ScheduleSettings, 'cron' | 'timeZone'>): Promise<Calendar> {
   const { Cron } = await (library ??= import('croner'))
   requireTimeZone(timeZone)
-  // With `no-wildcard`, "30 1,13 * * *" runs twice on the days when the clocks change too, as with Debian's cron.
+  // With `no-wildcard`, a list of hours counts as fixed times, as in Debian's cron. So "30 1,13 * * *" runs exactly
+  // twice a day, even when daylight saving time begins or ends.
   const options = {
     timezone: timeZone,
     mode: '5-or-6-parts',
@@ -20,7 +21,7 @@ export async function calendarOf({
   } as const
   // croner reads a text with a colon as a single date.
   if (expression.includes(':')) throw expressionError(expression, 'it has a colon')
-  // croner's own message also offers seven fields.
+  // The count is checked here, because croner's error message says that seven fields are allowed.
   const fields = expression.match(/\S+/g) ?? []
   if (fields.length !== 5 && fields.length !== 6 && !fields[0]?.startsWith('@')) {
     throw expressionError(expression, `it needs five or six fields, and has ${fields.length}`)

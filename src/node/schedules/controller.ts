@@ -18,9 +18,9 @@ import { calendarOf } from './calendar.ts'
 import { readSchedule } from './decisions.ts'
 import { decideDue } from './runs.ts'
 
-/** The longest wait for a time on the wall clock, which may be changed meanwhile. Also the pause after an error. */
+/** The longest sleep, because the wall clock may be changed meanwhile. It is also the pause after an error. */
 const waitMsMax = 5000
-/** The pause after a lost race, and while the time is not known. */
+/** The pause after a conflicting write, and while a new leader waits for the clocks of the members. */
 const retryMs = 50
 
 /** A schedule needs no step while its record is unchanged and the wall clock is in this span. */
@@ -38,7 +38,7 @@ export class ScheduleController {
   readonly #task = new CoalescedTask(() => this.#run())
   /** By key. */
   #idle = new Map<string, Idle>()
-  /** Set only while a schedule exists that is not paused. */
+  /** Runs only while at least one schedule is not paused. */
   #timer: Timer | undefined
 
   /** Runs until the leader's term ends. */

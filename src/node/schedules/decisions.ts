@@ -59,7 +59,7 @@ const putChangeEvent = (writer: EventWriter, name: string, kind: string): Operat
   putScheduleEvent(writer, { name }, { kind, severity: 'info', message: `was ${kind}` })
 
 /** Makes the leader ignore the times before `activeSinceMs`, so that they do not count as missed. */
-function beginNow({ schedule, status }: FoundSchedule): Operation[] {
+function skipEarlierRuns({ schedule, status }: FoundSchedule): Operation[] {
   if (status === undefined) return []
   const { checkedMs: _, ...rest } = status.value
   return [scheduleStatuses.put(rest, schedule.value.name)]
@@ -88,7 +88,7 @@ export async function decidePut(
     compare: guardsOf(name, found),
     then: [
       schedules.put(schedule, name),
-      ...(found === undefined || hasSameTimes ? [] : beginNow(found)),
+      ...(found === undefined || hasSameTimes ? [] : skipEarlierRuns(found)),
       putChangeEvent(context, name, found === undefined ? 'created' : 'replaced'),
     ],
   }
@@ -98,7 +98,7 @@ async function requireRoom(store: RecordReader, name: string, needed: number): P
   const all = await listRecords(store, schedules, 'local')
   const kept = sumOf(all, ({ value }) => (value.name === name ? 0 : jobsHeldMax(value.settings)))
   if (kept + needed <= scheduleLimits.keptByAll) return
-  const message = `all schedules together may keep ${scheduleLimits.keptByAll} jobs: the others need room for ${kept}, and this one for ${needed}`
+  const message = `all schedules together may keep ${scheduleLimits.keptByAll} jobs. The other schedules reserve ${kept}, and this one needs ${needed}`
   throw new JangadaError('JGD_TOO_MANY', message, {
     hint: 'use a smaller --keep, or remove a schedule: see "jangada job schedule ls"',
   })
@@ -114,7 +114,7 @@ export function decidePause(
   const { name } = schedule
   const writes = [
     schedules.put(schedule, name),
-    ...beginNow(found),
+    ...skipEarlierRuns(found),
     putChangeEvent(context, name, isPaused ? 'paused' : 'resumed'),
   ]
   const then = found.schedule.value.isPaused === isPaused ? [] : writes

@@ -17,7 +17,7 @@ import type { Decision } from '../cluster-state/record-access.ts'
 import { type DecisionContext, decideStart } from '../jobs/decisions.ts'
 import { type FoundSchedule, guardsOf, putScheduleEvent } from './decisions.ts'
 
-/** `earlier`: the jobs of the schedule that exist, oldest first. The value is the new status. */
+/** `earlier`: the schedule's existing jobs, oldest first. The decision's value is the new status. */
 export async function decideDue(
   context: DecisionContext,
   found: FoundSchedule,

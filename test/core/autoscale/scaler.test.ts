@@ -30,7 +30,7 @@ class Service {
     return this.count
   }
 
-  /** The seconds from the next round to the one that changes the count; Infinity if none does within an hour. */
+  /** The seconds from the next round until the count changes; Infinity if it does not change within an hour. */
   secondsUntilChange(...needs: readonly (number | null)[]): number {
     const before = this.count
     for (let ms = 0; ms < 3_600_000; ms += roundMs)

@@ -40,7 +40,7 @@ t.test('a leader that sees a new schedule late starts its first run', async (t) 
   }
 })
 
-t.test('the policy decides about the latest missed run', async (t) => {
+t.test('the policy decides whether the latest missed run starts', async (t) => {
   t.same(follow('skip', [10.5, 13.5, 13.6, 14]), { runs: [14], missed: [[11, 13]] })
   t.same(follow('run-once', [10.5, 13.5, 13.6, 14]), { runs: [13, 14], missed: [[11, 12]] })
   t.same(follow('skip', [10.5, 13.1]), { runs: [13], missed: [[11, 12]] }, 'within the grace time')
@@ -58,7 +58,7 @@ t.test('a clock that goes back repeats no run', async (t) => {
   )
 })
 
-t.test('a clock that was ahead does not silence the schedule', async (t) => {
+t.test('the schedule keeps running after the clock was ahead', async (t) => {
   t.same(
     follow('skip', [10.5, 11, 11 + year, 11.5, 12, 11 + year]).runs,
     [11, 11 + year, 12, 11 + year],

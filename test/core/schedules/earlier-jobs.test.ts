@@ -11,7 +11,7 @@ const jobsIn = (...states: EarlierJob['state'][]): EarlierJob[] =>
 const jobs = jobsIn('running', 'failed', 'succeeded', 'running')
 const [a, b] = jobs
 
-t.test('a running job makes a run skip only with forbid, or when too many run', async (t) => {
+t.test('a run is skipped only with "forbid", or when too many jobs are running', async (t) => {
   t.equal(findOverlap({ overlap: 'forbid' }, jobs), 'the job job-0 is still running')
   t.equal(findOverlap({ overlap: 'forbid' }, [b!]), undefined)
   t.equal(findOverlap({ overlap: 'allow' }, jobs), undefined)
@@ -19,7 +19,7 @@ t.test('a running job makes a run skip only with forbid, or when too many run', 
   t.equal(findOverlap({ overlap: 'allow' }, many), '20 of its jobs are still running')
 })
 
-t.test('old jobs are removed once they have ended, and only replace stops them', async (t) => {
+t.test('old jobs are removed once they have ended, and only "replace" stops them', async (t) => {
   t.same(outdatedJobs({ overlap: 'allow', keep: 1 }, jobs), { toStop: [], toRemove: [b] })
   t.same(outdatedJobs({ overlap: 'replace', keep: 4 }, jobs), { toStop: [a], toRemove: [] })
 })

@@ -50,7 +50,7 @@ const cases = [
     ['2027-01-08T00:00', '2027-01-13T00:00', '2027-01-15T00:00'],
   ],
   [
-    'a day with a step is no exception',
+    'the day or the weekday must match, even if the day has a step',
     '0 0 */2 * fri',
     'UTC',
     ['2027-01-07T00:00', '2027-01-08T00:00', '2027-01-09T00:00'],

@@ -1,4 +1,4 @@
-/** The requests and answers about autoscalers. No answer has more of a URL than its origin. */
+/** The requests and answers about autoscalers. Answers contain only the origin of a URL. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/autoscale-schemas.ts'
 import { component, fieldsOf, integer, list, number, oneOf, string, time } from '../fields.ts'
@@ -19,8 +19,8 @@ const usageTargets = {
   memory: Type.Optional(usageTargetSchema),
 }
 const { downWindowMs, ...counts } = fieldsOf(records.autoscalerSchema, {
-  min: 'The least number of instances. It may be 0 if a URL is the only metric.',
-  max: 'The highest number of instances.',
+  min: 'The minimum number of instances. It may be 0 if a URL is the only metric.',
+  max: 'The maximum number of instances.',
   downWindowMs: 'Instances are removed only when they have not been needed for this long.',
 })
 const { origin, ...urlFields } = fieldsOf(records.urlMetricSchema, {
@@ -29,7 +29,7 @@ const { origin, ...urlFields } = fieldsOf(records.urlMetricSchema, {
   perInstance: 'The share of the number that one instance handles.',
 })
 
-export const settingsSchema = component('AutoscalerSettings', 'It needs at least one metric.', {
+export const settingsSchema = component('AutoscalerSettings', 'At least one metric is required.', {
   ...counts,
   downWindowMs: Type.Optional(
     Type.With(downWindowMs, { description: 'The wait before scaling down; 300,000 by default.' }),
@@ -110,14 +110,14 @@ export const dryRunSchema = component('AutoscalerDryRun', 'A preview of an autos
         startCount: integer('The number of instances that the first measurement needs.'),
         changes: list(Type.Object({ atMs: time('The time of the round.'), ...scalingFields })),
       },
-      { description: 'The rounds on CPU and memory. Null without a history of them.' },
+      { description: 'A replay of the recorded CPU and memory usage. Null if none is recorded.' },
     ),
   ),
   url: nullable(readingSchema),
   firstRound: nullable(
     Type.Object(scalingFields, {
       description:
-        'An estimate of the decision that it would make now. Null if it would be paused.',
+        "An estimate of the autoscaler's first decision. Null if the autoscaler would be paused.",
     }),
   ),
 })

@@ -112,7 +112,7 @@ const writeRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-/** Throws unless `name` is that of a template of services, and the sender has access to all its instances. */
+/** Throws unless `name` has the form `NAME@.service`, and the sender has access to all its instances. */
 function requireTemplate({ limits }: Rights, name: string): void {
   if (requireName(name).kind !== 'template' || !name.endsWith('.service')) {
     throw badRequest(
@@ -139,7 +139,7 @@ function requireValid(rights: Rights, { min, max, cpu, memory, url }: Autoscaler
   if (url === undefined) return
   // A privileged unit may use the network of the leader's machine, so its sender can reach the same servers anyway.
   if (!rights.isPrivileged || rights.limits !== undefined) {
-    const message = 'the leader reads the URL from its own machine, and you have no access to that'
+    const message = "you may not use a URL, because the leader requests it from its own machine's network"
     throw new JangadaError('JGD_FORBIDDEN', message, {
       hint: 'use a privileged token without limits: jangada token create --scope deploy --privileged',
     })

@@ -46,14 +46,14 @@ interface RunningLoop {
 export class Autoscaling implements LeaderAutoscalers {
   readonly #options: AutoscalingOptions
   readonly #reads = new ConcurrencyLimit(concurrentReadsMax)
-  /** The last term in which this node led, with its loops by the names of their autoscalers. */
+  /** The last term in which this node led, and its loops by autoscaler name. */
   #leading: { readonly signal: AbortSignal; readonly loops: Map<string, RunningLoop> } | undefined
 
   constructor(options: AutoscalingOptions) {
     this.#options = options
   }
 
-  /** Starts the leader's part, which runs until the term ends. Without autoscalers, it has no timer. */
+  /** Runs a loop for each autoscaler until the term ends. Without autoscalers, no timer runs. */
   lead(context: ControllerContext, leaderTerm: LeaderTerm): void {
     const loops = new Map<string, RunningLoop>()
     this.#leading = { signal: leaderTerm.signal, loops }

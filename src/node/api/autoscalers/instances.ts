@@ -12,8 +12,8 @@ import type { LatestUsage } from '../../metrics/history-keeper.ts'
 import type { StoreContext } from '../context.ts'
 
 /**
- * A rate covers one step, its report waits up to a step for the next frame, and a frame is the latest for a step. So
- * after three steps, the rate no longer includes the work of starting.
+ * After three steps of the history, a container's CPU rate no longer includes its startup. The rate is measured over
+ * one step, its report waits up to one step for the next frame, and that frame is used for one more step.
  */
 const warmUpMs = 3 * finestStepMs
 /** All autoscalers share one list of the placements for this long. */
@@ -28,7 +28,7 @@ export class RunningStates {
     this.#context = context
   }
 
-  /** For each unit, its state on a ready machine where it is placed and active, and has ended its start. */
+  /** Returns the state of each unit that runs on a ready machine and has finished starting; otherwise undefined. */
   async read(units: readonly string[]): Promise<readonly (UnitStateRecord | undefined)[]> {
     const nowMs = this.#context.clock.monotonicMs()
     if (this.#placed === undefined || nowMs - this.#placed.atMs >= placementsFreshMs) {
@@ -62,23 +62,26 @@ export class RunningStates {
   }
 }
 
-/** An unhealthy container counts, because overload may be the cause. So does an old one that waits for its update. */
+/**
+ * An unhealthy container counts, because overload may be the cause. An old container that waits for its update counts
+ * too.
+ */
 const isRunning = ({ active, sub, health, containerId }: UnitStateRecord): boolean =>
   health !== 'starting' &&
   (active === 'active' || (containerId !== '' && (sub === 'waiting' || sub === 'pulling')))
 
-/** Remembers since when the containers of one autoscaler run, on the leader's monotonic clock. */
+/** Tracks how long the containers of one autoscaler have been running, on the leader's monotonic clock. */
 export class WarmUp {
   /** By container. Undefined before the first round. */
   #sinceMs: ReadonlyMap<string, number> | undefined
 
-  /** Returns the ids of the containers whose start no longer shows in their use of processors. */
+  /** Returns the ids of the containers that have run for at least `warmUpMs`. */
   observe(
     running: readonly UnitStateRecord[],
     { nowMs, wallMs }: { readonly nowMs: number; readonly wallMs: number },
   ): ReadonlySet<string> {
     const known = this.#sinceMs
-    // Only the first round trusts the clocks of other machines. A wrong one costs at most one warm-up.
+    // Only the first round trusts the clocks of other machines. A wrong clock can at worst skip or add one warm-up.
     const firstSeenMs = ({ sinceMs }: UnitStateRecord): number =>
       known === undefined ? nowMs - Math.max(0, wallMs - sinceMs) : nowMs
     const entries = running.map(

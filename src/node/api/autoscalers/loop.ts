@@ -156,7 +156,9 @@ export class AutoscalerLoop {
     return succeeded
   }
 
-  /** Events are public, and the reason of a refusal may quote the unit file. So the event only names the command. */
+  /**
+   * The event names a command instead of the reason, because events are public and the reason may quote the unit file.
+   */
   async #reportLastingProblem({ state }: Outcome): Promise<void> {
     const nowMs = this.#context.clock.monotonicMs()
     if (state === 'active' || state === 'paused') {

@@ -1,4 +1,4 @@
-/** The instances that an autoscaler scales: those of a service of a project, or else those of a template. */
+/** The target of an autoscaler: a project's service or a template. If both have the name, the service is used. */
 import { JangadaError } from '../../../base/errors.ts'
 import { templateOfService, unitsOfService } from '../../../base/projects.ts'
 import type { Needs } from '../../../base/resources.ts'
@@ -37,14 +37,16 @@ export interface Target {
   readonly file: string
   /** The resources that an instance with this file reserves. */
   readonly needs: Needs
-  /** The names, by number. A unit of a service still counts after `jangada destroy`. */
+  /** The unit names, in the order of their numbers. A unit of a service still counts after `jangada destroy`. */
   readonly instances: readonly string[]
   readonly bounds: readonly Bound[]
-  /** Why the autoscaler must change nothing, with the next step; undefined unless an operator has stopped something. */
+  /**
+   * Why the autoscaler is paused, with the next step. Set only if an operator has stopped an instance or the service.
+   */
   readonly whyPaused: string | undefined
   /** Rejects with JGD_FORBIDDEN unless a sender with these rights could create an instance. */
   requireMayScale(rights: Rights): Promise<void>
-  /** Its value is the names of the created or destroyed units. It has no events. Rejects like `decideNew`. */
+  /** The decision's value lists the created or destroyed units. It writes no events. Rejects like `decideNew`. */
   decideCount(rights: Rights, count: number): Promise<Decision<readonly string[]>>
 }
 
@@ -54,7 +56,7 @@ const instanceName = (template: string, number: number): string =>
 const cannotScale = (message: string, hint: string): JangadaError =>
   new JangadaError('JGD_CONFLICT', message, { hint })
 
-/** `name` is a template's. Reads this node's copy. Rejects with JGD_NOT_FOUND or JGD_CONFLICT. */
+/** `name` is a template name. Reads this node's copy of the store. Rejects with JGD_NOT_FOUND or JGD_CONFLICT. */
 export async function readTarget(context: StoreContext, name: string): Promise<Target> {
   const existing = await readNumberedInstances(context, name)
   const ofJob = existing.find((record) => unitFileOf(record).job !== undefined)
@@ -80,7 +82,10 @@ async function readNumberedInstances(context: StoreContext, template: string) {
     .flatMap((item) => units.read(item)?.value ?? [])
 }
 
-/** The needs and the bound that follow from the file. Throws JGD_CONFLICT for a global or unreadable unit. */
+/**
+ * Returns the needs of one instance, and the largest change that fits one transaction. Throws JGD_CONFLICT for a global
+ * or unreadable unit.
+ */
 function readFile(template: string, file: string, current: number) {
   const parsed = parseUnit(instanceName(template, 1), file)
   if (!parsed.ok) {
@@ -101,7 +106,7 @@ function findStopped(instances: readonly UnitRecord[]): string | undefined {
   return stopped && `${stopped.name} is stopped. Next: start it, or destroy it`
 }
 
-const besideUnloadedBound: Bound = {
+const keepLastLoadedBound: Bound = {
   min: 1,
   reason: 'the last instance stays until the unloaded ones are destroyed',
 }
@@ -112,12 +117,14 @@ function templateTarget(
   existing: readonly UnitRecord[],
 ): Target {
   const { name, file, submitter } = template.value
-  // Unloaded instances only keep their numbers. If all are unloaded, they count, and pause the autoscaler. So the
-  // autoscaler itself must never leave only unloaded ones.
+  // Unloaded instances do not count, but their numbers stay taken. If all instances are unloaded, they do count, and
+  // pause the autoscaler. So scaling down must not remove the last loaded instance while unloaded ones exist.
   const loaded = existing.filter(({ desired }) => desired !== 'inactive')
   const counted = loaded.length > 0 ? loaded : existing
   const { needs, stepBound } = readFile(name, file, counted.length)
-  /** Both senders need the right: otherwise one of them could act with the rights of the other. */
+  /**
+   * Checks the rights of both the template's sender and the autoscaler, so that neither can borrow the other's rights.
+   */
   const decideCreation = async (rights: Rights, instance: string) => {
     const source = { text: file, fileName: name }
     const decideWith = (each: Rights) =>
@@ -133,7 +140,7 @@ function templateTarget(
     whyPaused: findStopped(counted),
     bounds:
       loaded.length > 0 && loaded.length < existing.length
-        ? [stepBound, besideUnloadedBound]
+        ? [stepBound, keepLastLoadedBound]
         : [stepBound],
     requireMayScale: async (rights) => void (await decideCreation(rights, instanceName(name, 1))),
     async decideCount(rights, count) {
@@ -285,7 +292,10 @@ function requireUnlimited({ limits }: Rights, project: string): void {
   })
 }
 
-/** The targets for CPU and memory, in processors and bytes. Throws JGD_CONFLICT for a percentage of nothing. */
+/**
+ * The targets for CPU and memory, in processors and bytes. Throws JGD_CONFLICT for a percentage of a resource that the
+ * unit does not reserve.
+ */
 export function usageGoals(
   autoscaler: Pick<AutoscalerRecord, 'name' | 'cpu' | 'memory'>,
   { nanoCpus, memoryBytes }: Needs,

@@ -242,7 +242,7 @@ const summaryOf = (
 
 const namesOf = (services: readonly ServiceRecord[]): string[] => services.map(({ name }) => name)
 
-/** Empty if the revision has this list already. */
+/** Returns the write that sets `paused` in the revision, or no write if it is unchanged. */
 function putPaused(
   revision: Stored<ProjectRevisionRecord> | undefined,
   paused: string[],
@@ -254,7 +254,10 @@ function putPaused(
   return [projectRevisions.put(record, rest.project, String(rest.number))]
 }
 
-/** Pauses the autoscalers of those `services` that have one. The value is all paused services. Rejects with JGD_NOT_FOUND. */
+/**
+ * Pauses the autoscalers of those `services` that have one. The decision's value lists all paused services. Rejects
+ * with JGD_NOT_FOUND.
+ */
 export async function decidePause(
   context: StoreContext,
   project: string,
@@ -270,8 +273,8 @@ export async function decidePause(
 }
 
 /**
- * Changes the number of replicas within the current revision, so that scaling pushes no earlier revision out of the
- * history. The value is the names of the changed units. The decision has no event, and fails if `revision` is outdated.
+ * Changes the number of replicas within the current revision, so that scaling does not push earlier revisions out of
+ * the history. The decision's value lists the changed units. It writes no event, and fails if `revision` is outdated.
  */
 export async function decideReplicas(
   context: Context,
@@ -444,7 +447,7 @@ async function findUnusedSecrets(
       .filter(({ value }) => !ownNames.has(value.name))
       .flatMap(({ value }) => unitFileOf(value).secrets),
   )
-  // A job has no unit between two rows, nor before a rerun. A schedule may have no job.
+  // Jobs and schedules need their secrets even while they have no units, such as between two rows or before a rerun.
   for (const { value } of [
     ...(await listRecords(store, jobs, 'local')),
     ...(await listRecords(store, schedules, 'local')),

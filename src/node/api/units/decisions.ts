@@ -271,8 +271,9 @@ export async function requireSecretAccess(
 }
 
 /**
- * An instance with the file of its template gets only the secrets that the template's sender may use, whoever starts it.
- * The template itself cannot be checked: secrets are allowed by the name of the instance, and may contain `%i`.
+ * If an instance has the same file as its template, it may use only the secrets that the template's sender may use,
+ * whoever starts it. This cannot be checked when the template is submitted: access depends on the instance's name, and
+ * a secret's name may contain `%i`.
  */
 async function requireSecretAccessOfSubmitter(
   context: StoreContext,

@@ -11,8 +11,8 @@ import { type Column, printJson, printTable, type TableArguments } from '../outp
 import { readingColumns, targetPositional, templateOf } from './targets.ts'
 
 const setOptions = {
-  min: { default: 1, ...wholeNumber('Least number of instances (default 1)', 0) },
-  max: { ...wholeNumber('Highest number of instances'), demandOption: true },
+  min: { default: 1, ...wholeNumber('Minimum number of instances (default 1)', 0) },
+  max: { ...wholeNumber('Maximum number of instances'), demandOption: true },
   cpu: text('Target for each instance: processors such as 0.5, or 70% of its reservation'),
   memory: text('Target for each instance: a size such as 512M, or 70% of its reservation'),
   url: text('URL of a number that all instances share; - reads it from standard input'),
@@ -115,7 +115,7 @@ function printDryRun(
   if (replay !== null) {
     const { startMs, startCount, changes } = replay
     const start = `The history of ${name} begins ${agoText(startMs, wallMs())}`
-    printLines([`${start}, with a load for ${countText(startCount, 'instance')}.`])
+    printLines([`${start}, when the load needed ${countText(startCount, 'instance')}.`])
     if (changes.length > 0) printTable(args, changeColumns(wallMs()), changes)
     else printLines(['The autoscaler would have kept that number.'])
   } else if ((cpu ?? memory) !== undefined) {

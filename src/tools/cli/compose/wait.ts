@@ -143,7 +143,7 @@ class RolloutWait {
       const { units: allRows, history, watchedUnits } = await readState(this.#node, this.#project)
       const { rollbackCause } = history.find(({ number }) => number === revision + 1) ?? {}
       if (rollbackCause !== undefined) return { code: 1, rollbackCause }
-      await this.#forgetScaledAway(allRows)
+      await this.#dropUnitsRemovedByAutoscaler(allRows)
       const units = this.#units.map((unit) => {
         // Ignore the unit's row on a lost machine once it has a row on another machine.
         const own = allRows.filter(({ name }) => name === unit.name)
@@ -184,7 +184,7 @@ class RolloutWait {
   }
 
   /** An autoscaler may remove units during the wait. */
-  async #forgetScaledAway(rows: readonly UnitRow[]): Promise<void> {
+  async #dropUnitsRemovedByAutoscaler(rows: readonly UnitRow[]): Promise<void> {
     if (this.#units.every((unit) => rows.some(({ name }) => name === unit.name))) return
     const { services, autoscaled } = await readRevision(this.#node, this.#project)
     const names = new Set(services.flatMap((service) => unitsOfService(this.#project, service)))

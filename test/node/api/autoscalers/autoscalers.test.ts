@@ -64,7 +64,7 @@ t.test("a limited token cannot use the rights of an administrator's autoscaler",
   t.notOk((await readRecord(node.store, units, 'web@1.service'))!.value.mayRunOnHost)
 })
 
-t.test("an administrator's start gives a limited token's template no secret", async (t) => {
+t.test("a limited token's template gets no secret, even if an admin starts it", async (t) => {
   const node = await nodeWithTemplate()
   await node.ask('PUT', '/v1/secrets/payroll5', { value: btoa('secret') })
   const limited = await deployToken(node, { units: ['web@*'] })
