@@ -110,7 +110,10 @@ function makeEntry() {
   )
 }
 
-/** Writes the bundles that entry.cjs loads, each as a function with its code cache. Resolves like `assetFiles`. */
+/**
+ * Writes the bundles that entry.cjs loads, each as a function with its code cache. Resolves with the paths of the
+ * files, by asset name.
+ */
 async function makeBundles() {
   const entries = [
     ['main', './src/main.ts'],

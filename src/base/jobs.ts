@@ -15,7 +15,7 @@ export const jobLimits = {
   blocks: 2048,
   /** The rows of one instance. */
   batchRows: 1000,
-  /** The rows of one instance as JSON. They are one variable, and Linux limits a variable to 128 KiB. */
+  /** The rows of one instance as JSON. They are passed in one environment variable, which Linux limits to 128 KiB. */
   batchBytes: 96 * 1024,
   /** With its rows, the file of an instance must stay below the limit for all unit files. */
   fileBytes: 128 * 1024,
@@ -27,20 +27,20 @@ export const jobLimits = {
   resultEntries: 4096,
   /** The end of an instance's output that its result keeps, in characters. */
   outputLength: 16 * 1024,
-  /** The interruptions that a job lists. It counts all of them. */
+  /** The interruptions that a job lists. Further interruptions are only counted. */
   interruptions: 10_000,
 } as const
 
 /**
- * How long an upgrade, or `leave` without a deadline, waits for the instances on a machine. An instance may never end.
- * Nomad's drains have the same default.
+ * How long an upgrade, or `leave` without a deadline, waits for the instances on a machine. The wait needs a limit,
+ * because an instance may run for ever. Nomad's drains have the same default.
  */
 export const drainWaitsForJobsMs = 3_600_000
 
 /** The path of the results directory in a container. */
 export const resultsPath = '/results'
 
-/** The file in a row's directory that gives the row of a batch its own exit code. */
+/** In a batch, the container can write this file into a row's directory to set the exit code of that row. */
 export const exitCodeFile = 'exit-code'
 
 /** One row of a job's table. Rows are numbered from 1. */

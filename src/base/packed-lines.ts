@@ -1,5 +1,5 @@
 /**
- * Many lines of output as one value. Writing and reading it as JSON takes a third of the time of an object for each line
+ * Packs many lines of output into one value. As JSON, it is written and read three times as fast as one object per line
  * (docs/bench/dashboard.md).
  */
 
@@ -22,7 +22,10 @@ export interface PackedLines {
   kind: 'lines'
   origins: Origin[]
   originIndexes: number[]
-  /** The time of the first line, in µs since 1970. JSON is faster for the small differences to it. */
+  /**
+   * The time of the first line, in µs since 1970. The lines store offsets from it, because JSON handles small numbers
+   * faster.
+   */
   firstUs: number
   afterUs: number[]
   isStderr: boolean[]

@@ -17,5 +17,5 @@ export function reasonsByMachine(
   return groups.length > reasonsMax ? `${shown.join('; ')}; …` : shown.join('; ')
 }
 
-/** The explanation of an instance of a job on a draining machine begins with this text. */
+/** For a job instance on a draining machine, the reason in `why` begins with this text. */
 export const staysToFinishText = 'it stays here until it has finished'

@@ -715,7 +715,7 @@ export class ClusterCore {
     })
   }
 
-  /** The machines with a member, those that are ready first. */
+  /** The machines that have a member. Ready machines come first. */
   membersByReadiness(): readonly string[] {
     const rank = (id: string): number => (this.machine(id)?.status === 'ready' ? 0 : 1)
     const all = new Set(this.#knownMembers().map((member) => member.machineId))

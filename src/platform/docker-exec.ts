@@ -86,7 +86,8 @@ export async function dockerAttach(
   nextExit.catch(() => undefined)
   return processOn(stream, hasTerminal, {
     resize: (size) => connection.read((docker) => docker.getContainer(id).resize(size)),
-    // A process may close its output before it ends. A short one may have ended before the engine got the first request.
+    // Wait for the exit, because a process may close its output before it ends. `nextExit` is only the fallback: it
+    // misses a short process that ended before the engine received that request.
     exitCode: () => waitUntil('not-running').catch(() => nextExit),
   })
 }

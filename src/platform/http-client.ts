@@ -19,7 +19,8 @@ export function openHttpClient(given: NodeTarget): HttpClient {
     request: async (request) => {
       const target = await withCertificates(given)
       const socket = await connectTo(target, request.signal)
-      // A machine that has lost power closes no connection, and a command such as `run` may wait long for its next bytes.
+      // TCP keepalive detects a machine that has lost power. A read timeout would not do, because a command such as
+      // `run` may get no data for a long time.
       if (target.kind !== 'socket') socket.setKeepAlive(true, keepAliveMs)
       return sendRequest(socket, target, request)
     },

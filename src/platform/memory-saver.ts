@@ -1,7 +1,7 @@
 /**
- * Makes V8 return unused memory to the system. V8 does so by itself only in a process that allocates almost nothing, and
- * the heartbeats of a node are too much for that. So a node keeps about 20 MB of garbage and empty pages
- * (docs/bench/footprint.md).
+ * Makes V8 return unused memory to the system. V8 does so by itself only in a process that allocates almost nothing,
+ * and a node allocates too much for its heartbeats. Without this class, a node keeps about 20 MB of garbage and empty
+ * pages (docs/bench/footprint.md).
  */
 import { setFlagsFromString } from 'node:v8'
 

@@ -5,7 +5,7 @@ import path from 'node:path'
 import { jobLimits, type ResultFile } from '../base/jobs.ts'
 import type { ResultDirectories } from '../ports/result-directories.ts'
 
-/** A report has room for names of this length. */
+/** The longest file path that an instance's report may contain. */
 const nameLengthMax = 512
 
 /**

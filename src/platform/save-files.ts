@@ -5,7 +5,7 @@ import { hasControlCharacters } from '../base/control-characters.ts'
 import { describeError, JangadaError } from '../base/errors.ts'
 import type { ResultFile } from '../base/jobs.ts'
 
-/** These errors are caused by a name: it is too long, or another file has it or a part of it. */
+/** The errors that a bad path causes: it is too long, or it collides with another file or directory. */
 const nameErrorCodes = new Set(['EEXIST', 'ENOTDIR', 'EISDIR', 'ENAMETOOLONG'])
 
 const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException).code ?? ''

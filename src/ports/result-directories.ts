@@ -8,11 +8,14 @@ export interface ResultDirectories {
   list(): Promise<readonly string[]>
   /** Creates an empty directory in which every user may write. Resolves with its path as the engine sees it. */
   create(name: string): Promise<string>
-  /** Whether the content exceeds `jobLimits`. Reads no file, so the container may still be running. */
+  /**
+   * Whether the content exceeds `jobLimits`, or has a path that is too long or not UTF-8. Reads no file, so the
+   * container may still be running.
+   */
   isTooLarge(name: string): Promise<boolean>
   /**
-   * The regular files, sorted by name. Symbolic links and special files are left out. Undefined if the content exceeds
-   * `jobLimits`. The container must have exited.
+   * The regular files, sorted by name. Symbolic links and special files are left out. Undefined if `isTooLarge` is
+   * true. The container must have exited.
    */
   read(name: string): Promise<readonly ResultFile[] | undefined>
   /** Does nothing when the directory is absent. */

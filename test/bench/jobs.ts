@@ -15,7 +15,7 @@ import { startSwarm, swarmImage } from './failover-swarm.ts'
 import type { Figure } from './figures.ts'
 import { withRack } from './rack.ts'
 
-/** GNU parallel and Swarm try each of these with a few rows, and run all rows with their fastest. */
+/** GNU parallel and Swarm try each of these values on a few rows, and then run all rows with the fastest value. */
 const parallelisms = [3, 6, 12, 24]
 const trialRows = 48
 const timeoutMs = 1_800_000

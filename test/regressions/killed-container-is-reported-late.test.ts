@@ -11,7 +11,7 @@ import {
 } from '../sim/unit-helpers.ts'
 import { runningState } from '../support/unit-state.ts'
 
-/** The agent, the voter and the leader each waited for further changes first: 120 ms together. */
+/** The agent, the voter and the leader each waited to batch further changes, which added up to 120 ms. */
 t.test('a single change of state does not wait for other changes', async (t) => {
   const cluster = await startCluster(3)
   const [machine] = nonLeaders(cluster)

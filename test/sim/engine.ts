@@ -79,7 +79,7 @@ export class SimulatedEngine implements Containers {
   /** The images of the engine, and the disk that holds them. */
   readonly imageStore: SimulatedImages
   readonly resultDirectories = new SimulatedResultDirectories()
-  /** Replaces the program of containers for which it returns one. */
+  /** If this function returns a program, the container runs it instead of its usual one. */
   programOf: (spec: ContainerSpec) => readonly ProgramStep[] | undefined = () => undefined
   readonly #containers = new Map<string, SimulatedContainer>()
   /** Running containers that the engine does not list, because they belong to another storage driver. */

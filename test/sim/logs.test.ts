@@ -369,7 +369,7 @@ t.test(
   },
 )
 
-t.test('a lost machine misses only the output of units that have run on it', async (t) => {
+t.test('output is reported as missing only for units that ran on the lost machine', async (t) => {
   const cluster = await startCluster(3)
   const [n1, n2] = cluster.machines as [SimulatedMachine, SimulatedMachine]
   await startOn(cluster, n1, web)
@@ -486,7 +486,7 @@ t.test(
   },
 )
 
-t.test('a pattern follows the instances of a job, which leave no copies', async (t) => {
+t.test('a pattern follows job instances, and their output is not copied', async (t) => {
   const cluster = await startCluster(3)
   const reader = await follow(cluster, cluster.machines[0]!, 'unit=load@*')
   const file = jobFile('echo line ${N};sleep 1')

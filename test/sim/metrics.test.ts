@@ -254,7 +254,7 @@ t.test('series end with their container and with leadership, and follow the sett
   t.equal(changesOf(later), changesOf(full) + 1)
 })
 
-t.test('the instances of a job count only under its name', async (t) => {
+t.test('job instances count only in the metrics of their job', async (t) => {
   const cluster = await startCluster()
   const leader = cluster.leader!.machine
   const file = jobFile('sleep 8', '', `MachineID=${leader.id}`)

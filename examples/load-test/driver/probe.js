@@ -16,7 +16,7 @@ export function probe() {
       })
     }
 
-    // The chat answers a message with the same message. Your application may need another rule, such as an equal id.
+    // The chat echoes each message. For your application, you may need to match replies differently, such as by id.
     send(message) {
       const sentMs = performance.now()
       const onMessage = ({ data }) => {

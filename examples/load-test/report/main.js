@@ -44,7 +44,7 @@ if (counts.size > 0) console.log('\nErrors:')
 for (const [message, count] of counts) console.log(`  ${count} × ${message}`)
 
 if (interruptions.length > 0)
-  console.log('\nInterruptions (the figures lack the interrupted visits):')
+  console.log('\nInterruptions (the figures leave out the interrupted visits):')
 for (const { atMs, machineName, cause, rows } of interruptions) {
   const ranges = rows.map((range) => range.join('..')).join(', ')
   console.log(`  ${timeOf(atMs)} ${machineName} ${cause}: rows ${ranges} started again`)

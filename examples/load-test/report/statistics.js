@@ -35,7 +35,7 @@ export function summarize(people) {
   return { startMs, stepSeconds, steps, total: figuresOf(events, 0), slowPeople }
 }
 
-/** All events in the order of time, each with the number of sockets that all people have open after it. */
+/** All events in chronological order. `openInAll` is the total number of open sockets after the event. */
 function withSocketTotals(people) {
   const openOf = people.map(() => 0)
   let openInAll = 0

@@ -37,12 +37,13 @@ export interface JobOptions extends Pick<OneOffOptions, 'command' | 'flags' | 's
   readonly isAlone: boolean
 }
 
-/** The plan of the file that all instances of a job have. */
+/** Plans the unit file that all instances of the job share. */
 export function jobOf(project: string, service: ServicePlan, options: JobOptions): ServicePlan {
   const { job, isAlone } = options
   const settings = { ...options, hasTerminal: false, entrypoint: undefined }
   const copy = copyOf(service, `${job}-${instanceTemplate}`, settings)
-  // The anonymous volumes of a service have names, so that they survive updates. Each row would leave one behind.
+  // The anonymous volumes of a service have names, so that they survive updates. A job drops these names, because each
+  // row would leave a volume behind.
   const anonymous = `${project}_${service.name}-${instanceTemplate}_`
   const flags = copy.flags.map((flag) =>
     flag.name === 'volume' && flag.value?.startsWith(anonymous) === true

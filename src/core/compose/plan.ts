@@ -45,7 +45,7 @@ export interface ServicePlan {
   readonly waitsForAttach?: true
   /** The file has `mode: replicated-job`. */
   isReplicatedJob?: true
-  /** The plan is that of a job with this name, and not part of a revision. */
+  /** The name of the job, if this plans a job. Such a plan is not part of a revision. */
   readonly job?: string
   readonly dependencies: Dependency[]
   /** The published ports as `docker ps` shows them. The address `*` stands for every machine. */

@@ -40,10 +40,10 @@ export const engineInstanceLabel = 'jangada.engine-instance'
 /** The label with the `--name` of a container unit. Host units find the container by it. */
 export const givenNameLabel = 'jangada.name'
 
-/** The label with the name of the job whose instance a container is. */
+/** On the container of a job instance, this label has the name of the job. */
 export const jobLabel = 'jangada.job'
 
-/** Undefined for a container that is no instance of a job. */
+/** Undefined for a container that is not a job instance. */
 export const jobOf = ({
   labels,
 }: {

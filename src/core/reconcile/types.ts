@@ -51,7 +51,7 @@ export interface UnitRules {
   readonly remainsAfterExit?: boolean
   /** A container that has been healthy is replaced when it becomes unhealthy. */
   readonly restartsUnhealthy?: boolean
-  /** The job records the end of the unit together with its result. Until then, the unit can move. */
+  /** A job instance is not marked as ended. Its job records the result instead, and until then the unit can move. */
   readonly isJobInstance?: boolean
 }
 

@@ -65,7 +65,7 @@ export const jobRightsSchema = Type.Object({
       machines: Type.Optional(Type.Record(Type.String(), Type.Array(text))),
     }),
   ),
-  /** The secrets of the first row, which the owner may use. With `limits`, instances may use no others. */
+  /** The secrets that the first row uses. The API has checked them. With `limits`, no row may use other secrets. */
   secrets: Type.Optional(Type.Array(text)),
 })
 export type JobRights = Type.Static<typeof jobRightsSchema>
@@ -79,7 +79,7 @@ export const jobSchema = Type.Object({
   createdMs: timeMs,
   /** After `removed`, the leader deletes all records of the job, and this one last. */
   desired: Type.Enum(['running', 'stopped', 'removed']),
-  /** From 1. A rerun begins a new round, in which all rows run that are not done. */
+  /** From 1. A rerun begins a new round, which runs all rows that are not done. */
   round: count,
   /** The schedule that has created the job. */
   schedule: Type.Optional(text),
@@ -137,7 +137,7 @@ export const jobHistorySchema = Type.Object({
 })
 export type JobHistoryRecord = Type.Static<typeof jobHistorySchema>
 
-/** Ascending ranges that do not touch, each as its first and last row. */
+/** Ascending ranges that neither overlap nor adjoin, each as its first and last row. */
 const rowRanges = Type.Array(Type.Tuple([rowNumber, rowNumber]))
 export type RowRanges = Type.Static<typeof rowRanges>
 

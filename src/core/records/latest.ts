@@ -35,8 +35,9 @@ export interface EventQuotas {
   readonly refusals: number
   readonly others: number
   /**
-   * Routine events say that a unit or job was started, placed or stopped. They count among `others`, but displace
-   * another event only while they are no more than this. So the start of 50,000 units leaves the events about machines.
+   * Routine events say that a unit or job was started, placed or stopped. They count towards `others`. When that quota
+   * is full, routine events beyond this number are deleted first. So starting 50,000 units does not push out the events
+   * about machines.
    */
   readonly routine: number
 }

@@ -1,6 +1,6 @@
 /**
- * The section `[X-JobInstance]`. The leader appends it to the file of a job, and so makes the unit of one instance. The
- * API refuses files with this section.
+ * The section `[X-JobInstance]`. The leader appends it to a job's file to create the unit of one instance. The API
+ * refuses files with this section.
  */
 import { type JobInstance, type JobRow, resultsPath } from '../../base/jobs.ts'
 import { nearestWord } from '../../base/nearest.ts'
@@ -31,11 +31,11 @@ export function instanceFile(jobFile: string, instance: JobInstance): string {
     ...(timeoutMs === undefined ? [] : [`TimeoutMs=${timeoutMs}`]),
     `Rows=${rowsJson(rows)}`,
   ]
-  // The empty line ends a last line that a backslash continues.
+  // If the job's file ends with a backslash, the empty line keeps it from continuing into the section.
   return `${jobFile}\n\n${lines.join('\n')}\n`
 }
 
-/** Undefined for a file without the section. A section that the leader cannot have written is reported. */
+/** Undefined for a file without the section. An incomplete or malformed section is reported. */
 export function readJobInstance(
   options: readonly LocatedOption[],
   report: (line: number, reason: string) => void,
@@ -83,7 +83,7 @@ export function instanceVariables(instance: JobInstance): Readonly<Record<string
 
 const columnsTextMax = 200
 
-/** Sentences that say why the table of a job does not set `variable`. Undefined unless the file is that of an instance. */
+/** Explains why the job's table does not set `variable`. Undefined unless the file belongs to a job instance. */
 export function explainMissingColumn(
   options: readonly LocatedOption[],
   variable: string,
@@ -99,8 +99,7 @@ export function explainMissingColumn(
 }
 
 /**
- * The settings that an instance has in place of those of its file. The job repeats a failed instance, so the agent does
- * not.
+ * The settings that override those of the job's file. The agent never restarts an instance, because the job retries it.
  */
 export function instanceSettings(job: JobInstance, environment: ContainerUnitSpec['environment']) {
   const variables = Object.entries(instanceVariables(job)).map(([name, text]) => ({

@@ -303,7 +303,7 @@ export function namedVolumes({ spec, options }: ParsedFile): readonly string[] {
   ]
 }
 
-/** The paths in the container at which a unit mounts something. Empty for a unit that cannot be checked. */
+/** The mount points in a unit's container. Empty for a unit that cannot be checked. */
 export function mountTargets({ spec }: ParsedFile): readonly string[] {
   const result = engineRequest(spec, new ReadFiles())
   if (result.kind !== 'ready') return []

@@ -11,7 +11,7 @@ const powersOfTwo = Array.from({ length: 50 }, (_, power) => 2 ** power)
 const wholeSteps = Array.from({ length: 7 }, (_, power) =>
   [1, 2, 5].map((digit) => digit * 10 ** power),
 ).flat()
-/** In seconds. With the wider gaps between uPlot's own steps, a graph of three minutes may have no label. */
+/** In seconds. uPlot's default steps are further apart, and can leave a graph of three minutes without a label. */
 const timeSteps = [
   ...[1, 60].flatMap((unit) => [1, 2, 5, 10, 15, 30].map((count) => count * unit)),
   ...[1, 2, 3, 6, 12, 24, 48, 168, 672, 4032].map((hours) => hours * 3600),

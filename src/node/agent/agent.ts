@@ -257,7 +257,10 @@ export class Agent {
     return this.#reports.states
   }
 
-  /** An instance's container outlasts its placement for a moment. */
+  /**
+   * Falls back to the container's label, because the container still exists for a moment after its placement is
+   * deleted.
+   */
   isJobInstance({ unit, hash, containerId }: UnitStateRecord): boolean {
     const spec = this.#placedUnits.specOf(unit as UnitName, hash)
     if (spec !== undefined) return spec.job !== undefined
@@ -511,7 +514,8 @@ export class Agent {
 
   async #savePreviousRun(unit: UnitName, id: string): Promise<void> {
     const container = this.#engineWatch.containers?.find((each) => each.id === id)
-    // The result of an instance has its output, and many instances would displace the runs of all other units.
+    // The runs of job instances are not saved. Their results contain their output, and they would push out the saved
+    // runs of all other units.
     if (container !== undefined && jobOf(container) !== undefined) return
     return this.#previousRuns.save(unit, id, (container && ownerOf(container)?.generation) ?? 0)
   }

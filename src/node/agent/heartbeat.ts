@@ -59,8 +59,8 @@ const avoidMs = 3_000
  */
 const unansweredMax = 4
 /**
- * A change triggers an early heartbeat, but not sooner than this after the previous heartbeat. So the first change
- * leaves at once, and the changes that follow it share a heartbeat.
+ * A change triggers an early heartbeat, but not sooner than this after the previous heartbeat. So the first change is
+ * sent at once, and the changes that follow it are batched.
  */
 const combineChangesMs = 20
 /** The minimum timeout for the voters to acknowledge that the agent is stopping. */

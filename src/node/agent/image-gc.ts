@@ -209,8 +209,8 @@ export class ImageGc {
   }
 
   /**
-   * Whether a unit that was placed here after `key` may need an image besides `references`. The instances of a job
-   * change the placements all the time, which alone must not prevent a cleanup.
+   * Whether the units that were placed here since `key` was taken may need an image that is not in `references`. A
+   * change of placements alone must not stop a cleanup, because a job changes them all the time.
    */
   async #mayNeedOtherImages(key: string, references: ReadonlySet<string>): Promise<boolean> {
     const { placedUnits } = this.#options

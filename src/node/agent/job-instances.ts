@@ -1,7 +1,7 @@
 /**
  * The instances of jobs on this machine: their results directories, their time limits, and the reports that take their
  * results to the leader. The container and its directory stay until the leader has stored the result and deleted the
- * unit. So the next process of the agent can send the report again.
+ * unit. So a restarted agent can send the report again.
  */
 import type { ContainerSpec } from '../../base/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
@@ -41,15 +41,15 @@ const tooLargeText =
   'or 512 characters in a path, or have a name that is not UTF-8. Write large files to a volume or a server'
 
 /**
- * How long the agent keeps the states of a new unit to itself. A short instance would otherwise cause more writes for
- * its states than for its result. An instance is reported at once if the cluster acts on its state.
+ * How long the agent delays the first state report of a new unit. Without the delay, a short job instance would cause
+ * more writes for its states than for its result. There is no delay if the cluster acts on the instance's state.
  */
 export function stateHoldMs(spec: ContainerUnitSpec | undefined): number {
   if (spec?.job === undefined || spec.waitsForAttach || spec.overlay !== undefined) return 0
   return spec.orderScope === 'cluster' || spec.placement.fencing === 'stop' ? 0 : 2000
 }
 
-/** The leader, as an agent reaches it. Both methods reject while there is none. */
+/** The agent's calls to the leader. Both reject while there is no leader. */
 export interface JobReports {
   send(report: InstanceReport): Promise<void>
   /** False if the leader has the report already, or no longer has the instance. */
@@ -68,7 +68,9 @@ export interface JobInstancesOptions {
   readonly signal: AbortSignal
 }
 
-/** One run of an instance: its container while it runs, or its report after that. */
+/**
+ * The background task of an instance: it enforces the limits while the container runs, or sends the report afterwards.
+ */
 interface Activity {
   readonly key: string
   readonly abort: AbortController
@@ -133,7 +135,7 @@ export class JobInstances {
     this.#removeUnusedDirectories(desired, containers)
   }
 
-  /** Returns false if the instance neither runs nor has ended. */
+  /** Starts the instance's current activity. Returns false if the instance is neither running nor finished. */
   #follow(
     instance: Instance,
     { running, lastRun, shortRuns }: UnitHistory,
@@ -204,7 +206,8 @@ export class JobInstances {
   ): Promise<void> {
     const { clock, jobReports, log } = this.#options
     const { unit, hash } = instance
-    // A shutdown of the machine may have sent the signal. This process then ends too, and the row runs again.
+    // A shutdown of the machine may have killed the container. So the report waits: in that case this process ends
+    // before it sends the report, and the row runs again.
     const isKilled = result.kind === 'exited' && result.exitCode > 128
     if (isKilled && !hasTimedOut(instance, container)) await sleep(clock, finalAfterMs, signal)
     for (let isFirst = true; !signal.aborted; isFirst = false) {
@@ -313,7 +316,7 @@ function hasTimedOut({ spec }: Instance, container: ContainerFacts | undefined):
   return finishedAtMs - startedAtMs >= (spec.job?.timeoutMs ?? Infinity)
 }
 
-/** The reason of a failed start loses the codes of errors, and the layers of the runtime that Docker lists before it. */
+/** For a failed start, strips our error codes and the prefixes that Docker's runtime puts before the actual reason. */
 function describeFailure(result: RunResult): string {
   if (result.kind !== 'start-failed') return describeRunResult(result)
   const reason = result.message

@@ -30,8 +30,8 @@ export class Reports {
   #resentAllAtMs = -Infinity
 
   /**
-   * Returns true when there is a new state to send. The states of a unit are sent only when `holdMs` have passed since
-   * its first one.
+   * Returns true when there is a new state to send. No state of a unit is sent until `holdMs` after its first state was
+   * set.
    */
   set(state: UnitStateRecord, nowMs: number, holdMs = 0): boolean {
     const previous = this.#entries.get(state.unit)

@@ -29,7 +29,7 @@ export const checkUsage = checker(usageSchema)
 export interface MeasuredContainer {
   readonly id: string
   readonly unit: string
-  /** The job of which the unit is an instance. */
+  /** The job's name, if the unit is a job instance. */
   readonly job?: string | undefined
   /** On the wall clock. */
   readonly startedAtMs: number | undefined

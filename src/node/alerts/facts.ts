@@ -108,7 +108,7 @@ export class FactSource {
     })
   }
 
-  /** Empty for a unit that is no instance of a job. */
+  /** Empty for a unit that is not a job instance. */
   #jobOf(unit: string): string {
     const record = this.#leader.placement.records.units.get(unit)?.value
     return (record && unitFileOf(record).job) ?? ''

@@ -98,7 +98,7 @@ export const machineRowSchema = component('MachineRow', 'A machine, as the statu
 })
 export type MachineRow = Shape<typeof machineRowSchema>
 
-const jobField = Type.Optional(string('The job of which the unit is an instance.'))
+const jobField = Type.Optional(string('The name of the job, if the unit is a job instance.'))
 
 export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields of a UnitRow.', {
   name: unitNameField,
@@ -111,7 +111,7 @@ export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields
     "systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, " +
       '`crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost.',
   ),
-  image: Type.Optional(string('The image of the container. That of a job is not public.')),
+  image: Type.Optional(string('The image of the container. It is not public for a job instance.')),
   job: jobField,
   hash: hashField,
   restarts: integer('How often the machine has restarted the unit.'),
@@ -296,13 +296,13 @@ export const drainSchema = nullable(
   component('Drain', 'The units of a draining machine move to other machines.', {
     sinceMs: time('When the drain began.'),
     deadlineMs: Type.Optional(time('Until then, units wait for their replacements.')),
-    jobsDeadlineMs: Type.Optional(time('After it, instances of jobs move instead of finishing.')),
+    jobsDeadlineMs: Type.Optional(time('After this time, unfinished job instances move too.')),
     byUpgrade: flag('An upgrade has begun the drain, and will end it.'),
   }),
   { description: 'Null if the machine is not draining.' },
 )
 
-const powerSchema = component('Power', 'The machine is off on purpose, or on its way on or off.', {
+const powerSchema = component('Power', 'The machine is being switched off, is off, or is being woken.', {
   state: oneOf(
     ['draining', 'shutting-down', 'off', 'waking'],
     '`draining`: the machine shuts down when its units have moved.',
@@ -341,7 +341,7 @@ export const machineDetailsSchema = component('MachineDetails', 'A machine of th
   drain: drainSchema,
   power: Type.Optional(powerSchema),
   unitsToMove: integer('The number of its units that may run elsewhere: all but global units.'),
-  jobInstances: integer('How many of `unitsToMove` are instances of jobs, which finish first.'),
+  jobInstances: integer('The job instances among `unitsToMove`. A drain lets them finish.'),
 })
 export type MachineDetails = Shape<typeof machineDetailsSchema>
 

@@ -234,7 +234,7 @@ export function* unitRowsInParts(
   return rows
 }
 
-/** An instance keeps its rows for a moment after its record is deleted. Only its name tells its job then. */
+/** A job instance is still listed for a moment after its record is deleted. Its job is then derived from its name. */
 function jobOfUnit({ units, jobs }: ClusterRecords, name: string): string | undefined {
   const [job, record] = [jobNameOf(name), units.get(name)]
   if (job === undefined) return undefined
@@ -485,7 +485,7 @@ export function publicUnitRow(row: UnitRow): PublicUnitRow {
     machineAddress,
     active,
     sub,
-    // The image of an instance may be a value of its row.
+    // The image of a job instance is hidden, because it may come from the job's table.
     ...(job === undefined ? image !== undefined && { image } : { job }),
     hash,
     restarts,

@@ -44,7 +44,7 @@ const checkEveryMs = 10_000
 const copyPauseMsMax = 300_000
 /** A blob that no record refers to is removed after this time. Until then, a deployment may be about to use it. */
 const unusedMsMax = 3_600_000
-/** A pack of results is never used again, and the quota for results no longer counts it. */
+/** An unused pack of results is removed sooner, because it is never used again and the quota no longer counts it. */
 const unusedPackMsMax = 30_000
 const answerTimeoutMs = 5000
 /** The largest blob takes nine minutes at the speed of `readSlowly`. */
@@ -82,9 +82,9 @@ export class Blobs {
   readonly #failedCopies = new Map<string, { readonly pauseMs: number; readonly retryMs: number }>()
   /** For each digest, the monotonic time since which the blob has been neither used nor requested on this node. */
   readonly #unusedSinceMs = new Map<string, number>()
-  /** The stored blobs that have been packs of results. */
+  /** The stored blobs that are or were packs of results. */
   readonly #packs = new Set<string>()
-  /** The member that has last failed to take a copy. It is asked last, because its disk may hang. */
+  /** The member that most recently failed to store a copy. It is asked last, because its disk may hang. */
   #lastRefusedBy: string | undefined
 
   constructor(options: BlobsOptions) {

@@ -35,7 +35,7 @@ export interface UnitFile {
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses. */
   readonly blobs: readonly string[]
-  /** The job of which the unit is an instance. */
+  /** The job's name, if the unit is a job instance. */
   readonly job?: string
   readonly overlay?: OverlaySettings
   readonly hasClusterSocket?: true

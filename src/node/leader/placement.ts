@@ -154,8 +154,8 @@ export class PlacementController {
   }
 
   /**
-   * The number of wanted units for which the last plan has found no machine, without the instances of jobs, which
-   * often wait for each other. Undefined before the first plan.
+   * The number of wanted units that the last plan could not place. Job instances do not count, because they often wait
+   * for each other. Undefined before the first plan.
    */
   get unplacedUnits(): number | undefined {
     return this.#unplaced?.keys().reduce((count, name) => {

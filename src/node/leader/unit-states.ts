@@ -84,7 +84,7 @@ export class UnitStates {
       // The next leader gets every state again, because agents repeat all reports when the term changes.
       this.#context.log.debug('cannot write unit states', { cause: describeError(error) })
     }
-    // A few repeated reports cost almost nothing, and must not delay a change that follows them.
+    // A small batch that wrote nothing causes no pause. It was cheap, and must not delay the next change.
     if (then.length > 0 || batch.length === reportsPerTransaction) {
       this.#pausedUntilMs = this.#context.clock.monotonicMs() + batchEveryMs
     }

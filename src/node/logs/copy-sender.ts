@@ -3,7 +3,8 @@
  * loss of this machine. Each round reads the runs that have printed since the last one. So an idle container causes
  * no work, and a container that prints without pause causes one short read in each round.
  *
- * The instances of jobs have no copies. Their results have their output, and they would displace the lines of all other units.
+ * The output of job instances is not copied. Their results contain it, and it would push out the lines of all other
+ * units.
  */
 import { inBatches } from '../../base/batches.ts'
 import { CoalescedTask } from '../../base/coalesced-task.ts'

@@ -188,7 +188,8 @@ class UnitFollower {
 
   async *batches(): AsyncGenerator<LogBatch> {
     let summary = this.#summarizeRuns()
-    // An update reads the unit's previous run from the disk, and the runs of other units may change many times a second.
+    // Update only when this unit's runs change. An update reads the previous run from the disk, and the runs of other
+    // units may change many times a second.
     const updateIfChanged = (): void => {
       const before = summary
       summary = this.#summarizeRuns()

@@ -191,7 +191,7 @@ class LogReader {
     if (machine === undefined || !mayReadMachine(machine) || this.#sources.has(key))
       return undefined
     const source = new LogSource(this.#context, unit.value.name, machine, unit.createRevision)
-    // A pattern may match a million instances of a job, and each runs only once.
+    // Starts of job instances are announced only if the query names them, because a pattern may match a million.
     source.announcesRuns =
       this.#selection.names.has(source.unit) || unitFileOf(unit.value).job === undefined
     if (!this.#activate(source)) return undefined
@@ -243,7 +243,7 @@ class LogReader {
     await this.#followPlacements()
   }
 
-  /** The machines where the unit has ended or failed, which may have no copies. */
+  /** The machines where the unit has ended or last failed. No member may have a copy of its output there. */
   async #earlierMachines({ name, ended }: UnitRecord): Promise<readonly string[]> {
     const crash = await readLocalRecord(this.#context.store, crashes, name)
     const failed = crash?.value.failures.at(-1)?.machine

@@ -154,8 +154,8 @@ export class LogSource {
 
   /**
    * Reads the copies of the runs that `readBacklog` did not get: all runs if the machine has failed, and otherwise
-   * those that it has lost, for example in a restart without a disk. With `isGuess`, only a copy shows that the unit
-   * has ever run on the machine, so nothing counts as missing without one.
+   * those that it has lost, for example in a restart without a disk. `isGuess`: no record says that the unit has run on
+   * the machine. If no copy exists either, no output is reported as missing.
    */
   async readCopies(finder: CopyFinder, sizeMax: number, isGuess = false): Promise<Backlog> {
     const { tail, previous, select } = this.#context

@@ -128,7 +128,8 @@ export class SyslogForwarder {
       }
       await sleep(clock, isJangadaError(error, 'JGD_ENGINE_DOWN') ? retryMs : refusedMs, signal)
     }
-    // The instances of a job would displace the positions of all other units, and have no previous run to repeat.
+    // The position of a finished job instance is dropped. It would push out the positions of other units, and an
+    // instance has no previous run that could be sent twice.
     if (isInstance && isComplete) this.#positions.delete(unit)
     else setNewest(this.#positions, unit, positions, stoppedUnitsMax)
     this.#followedUnits.delete(unit)

@@ -9,10 +9,12 @@ import type { ResourceUsage } from '../../ports/usage.ts'
 import type { MeasuredContainer } from '../agent/usage.ts'
 import { samplesOf } from './samples.ts'
 
-/** The usage of a job is kept this long after its last instance on this machine, so that a scrape sees its end. */
+/**
+ * The usage of a job is kept this long after its last instance on this machine, so that a scrape sees the final values.
+ */
 const keepMs = 300_000
 
-/** The numbers that name no job. */
+/** The totals over all jobs. They have no `job_name` label. */
 export function jobTotalSamples(
   statuses: readonly JobStatusRecord[],
   quotaBytes: number,
@@ -46,7 +48,7 @@ export class JobUsage {
   /** By job. `seenMs` is on the monotonic clock. */
   readonly #jobs = new Map<string, { readonly usage: ResourceUsage; readonly seenMs: number }>()
 
-  /** A container for each job, with the name of its template and an empty id. */
+  /** One entry for each job, as if it were a container: the unit is the job's template, and the id is empty. */
   get containers(): MeasuredContainer[] {
     return Array.from(this.#jobs, ([job, { usage }]) => ({
       ...{ id: '', unit: templateOfJob(job), usage },

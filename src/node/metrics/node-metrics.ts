@@ -127,7 +127,7 @@ export class NodeMetrics {
     ]
   }
 
-  /** Only the leader has these, so that a sum over all nodes counts everything once. */
+  /** Only the leader exports these samples, so that a sum over all nodes counts everything once. */
   async #jobSamples(detail: Detail): Promise<readonly Sample[]> {
     const { memberStore: store, leaderControllers } = this.#options.core()
     if (detail === 'off' || store === undefined || leaderControllers === undefined) return []

@@ -38,8 +38,8 @@ export function rowKeyOf(name: string, newSha256: NewSha256): RowKey {
 }
 
 /**
- * The rows in which a unit counts: its own, and that of its template. An instance of a job has no row of its own, because
- * the instances of one day would displace all other units.
+ * The rows of the history to which a unit's usage is added: its own row, and its template's. An instance of a job has
+ * no row of its own, because the instances of one day would displace all other units.
  */
 function keysOfUnit(unit: string, { newSha256, store }: RecorderOptions): readonly RowKey[] {
   const parsed = parseUnitName(unit)

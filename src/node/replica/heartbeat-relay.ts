@@ -1,7 +1,7 @@
 /**
- * Relays heartbeats on a voter. The relay receives heartbeats from agents and keeps a table of them. It
- * forwards them to the leader in one frame every 50 ms, and returns the leader's verdicts to the
- * agents. A heartbeat with unit states does not wait, unless other states have left within the last 50 ms.
+ * Relays heartbeats on a voter. The relay receives heartbeats from agents and keeps a table of them. It forwards them
+ * to the leader in one frame every 50 ms, and returns the leader's verdicts to the agents. A heartbeat with unit states
+ * is forwarded at once, unless other states were forwarded within the last 50 ms.
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { isMachineId, type MachineId, noMember } from '../../base/ids.ts'

@@ -14,8 +14,8 @@ export interface AppendRequest {
   /** A snapshot that replaces the whole log. Its file is already on the disk. `entries` follow it. */
   readonly snapshot?: SnapshotRef
   /**
-   * False when the request need not be durable immediately. Only a request without entries may set
-   * it to false. True also makes the hard state of such an earlier request durable.
+   * False when the request need not be durable immediately. Only a request without entries may set it to false. True
+   * also syncs a hard state that an earlier request has left unsynced.
    */
   readonly mustSync?: boolean
 }

@@ -74,8 +74,8 @@ export interface CliEnvironment {
   /** Rejects when the file cannot be read. */
   readonly openFile: (path: string) => Promise<CliFile>
   /**
-   * Creates a directory with these files, and resolves with the names that no file in it can have, such as `../x`. Rejects
-   * with JGD_CONFLICT if the directory exists.
+   * Creates a directory with these files, and resolves with the names that it has skipped as invalid, such as `../x`.
+   * Rejects with JGD_CONFLICT if the directory exists.
    */
   readonly saveFiles: (
     directory: string,

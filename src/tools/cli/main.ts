@@ -130,7 +130,7 @@ export async function runCli(
   return exitCode === 1 && environment.signal.aborted ? interruptedCode : exitCode
 }
 
-/** A usage error without a next step of its own refers to the help of its command. */
+/** Adds the hint `COMMAND --help` to a usage error that has no hint. */
 const withHelpOf = (command: string, error: JangadaError): JangadaError =>
   error.code === 'JGD_USAGE' && error.hint === undefined && error.details === undefined
     ? usageError(error.message, `${command} --help`)

@@ -18,7 +18,7 @@ function commandOf(file: string, values: Record<string, string>) {
   return result?.kind === 'ready' ? result.container.Cmd : parsed
 }
 
-t.test('a value stays one word, whatever the syntax of unit files means by it', async (t) => {
+t.test('a value stays one word, even with special characters of unit files', async (t) => {
   const values = ['', ' a  b ', '100%n', '${HOME} $X', '"\'\\', 'a\n[Service]\nb=c', 'ç😀\x7f', ';']
   for (const file of [
     '[Service]\nExecStart=/usr/bin/docker run busybox echo ${V} %i',

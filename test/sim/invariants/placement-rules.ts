@@ -28,7 +28,10 @@ const snapshots = new WeakMap<
   { readonly revision: number; readonly snapshot: Snapshot }
 >()
 
-/** Only the leader knows when this deadline passes. An instance may have a second placement from then on. */
+/**
+ * Treats `jobsDeadlineMs` as passed, because only the leader knows when it passes. After that deadline, a job instance
+ * may have a second placement.
+ */
 const withJobsDeadlinePassed = (machine: MachineRecord): MachineRecord =>
   machine.drain?.jobsDeadlineMs === undefined
     ? machine

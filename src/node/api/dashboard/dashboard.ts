@@ -20,7 +20,10 @@ import { detailFor, loadingNotice, noticeOf, type PageSource } from './pages/sou
 import type { Frame, PageName, PageQuery, View } from './views.ts'
 import { WorkQueue } from './work-queue.ts'
 
-/** Some parts of a view have no watch: the quorum, the load of machines, keys. They are checked at this interval, like the progress of jobs. */
+/**
+ * Some parts of a view have no watch: the quorum, the load of machines, keys. These parts and the progress of jobs are
+ * checked at this interval.
+ */
 const tickMs = 1000
 const keepFollowingMs = 600_000
 /** A first response waits this long for the records that its page needs. After that it says that they are loading. */

@@ -1,4 +1,7 @@
-/** The current instances of jobs. They are kept apart from the other units, so that one costs the same in any cluster. */
+/**
+ * The current instances of jobs. They are kept out of the sorted list of units, so that the cost of adding or removing
+ * an instance does not grow with the cluster.
+ */
 import { byName } from './names.ts'
 import type { ListedUnit } from './unit-groups.ts'
 

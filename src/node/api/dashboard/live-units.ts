@@ -68,10 +68,10 @@ class LiveUnit implements ListedUnit {
 }
 
 export class LiveUnits {
-  /** Has no instances of jobs, like `sorted`. */
+  /** Neither `groups` nor `sorted` contains job instances. */
   readonly groups = new UnitGroups()
   readonly jobInstances = new JobInstances()
-  /** Increases when a unit has changed that is no instance of a job. */
+  /** Increases when a unit changes, unless it is a job instance. */
   version = 0
   /** Has each unit with any record. */
   readonly #byName = new Map<string, LiveUnit>()
@@ -157,7 +157,7 @@ export class LiveUnits {
     unit.job = rows[0]?.job
     unit.record = unit.own.units[0]?.value
     unit.rows = rows.length < 2 ? rows : problemsFirst(rows.toSorted(byMachineName), healthOf)
-    // The image of an instance may be a value of its row.
+    // The image of a job instance is hidden, because it may come from the job's table.
     if (unit.job !== undefined) unit.rows = unit.rows.map(({ image: _image, ...row }) => row)
     unit.health = worstOf(countHealths(rows, healthOf))
     unit.isListed = unit.job === undefined && (unit.record !== undefined || rows.length > 0)

@@ -11,7 +11,7 @@ export interface ListedUnit {
   readonly name: string
   /** See `serviceOf`. */
   readonly service: string
-  /** The job of which the unit is an instance. */
+  /** The job's name, if the unit is a job instance. */
   readonly job: string | undefined
   readonly record: UnitRecord | undefined
   /** The problems first, then by the name of the machine. A template has no rows. */

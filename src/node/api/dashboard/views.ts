@@ -303,7 +303,7 @@ export interface JobItem {
   readonly failed: number
   readonly running: number
   readonly waiting: number
-  /** Lately while the job runs, and on average after that. Null if it is not known, like `leftMs`. */
+  /** The recent rate of a running job, or the average of an ended job. This field and `leftMs` are null if unknown. */
   readonly rowsPerSecond: number | null
   readonly leftMs: number | null
   /** The beginning and the end of the current round. */
@@ -317,7 +317,7 @@ export interface ScheduleItem {
   readonly timeZone: string
   /** Null while the schedule is paused. */
   readonly nextMs: number | null
-  /** `state` is that of the run's job, or says that the run has started none. */
+  /** `state` is the state of the run's job, or the run's outcome if it has no job. */
   readonly lastRun: {
     readonly atMs: number
     readonly health: Health
@@ -329,7 +329,7 @@ export interface ScheduleItem {
 export interface JobsPage {
   readonly kind: 'jobs'
   readonly jobs: Paged<JobItem>
-  /** The first ones. Needs the scope `monitor`. */
+  /** Only the first page. Needs the scope `monitor`. */
   readonly schedules: Paged<ScheduleItem> | undefined
 }
 
@@ -370,11 +370,11 @@ export interface JobPage {
   readonly instances: Paged<Instance>
   /** Needs the scope `read`, like the next three fields. */
   readonly file: string | undefined
-  /** The first ones. */
+  /** Only the first few failed rows. */
   readonly failedRows: readonly FailedRow[] | undefined
-  /** The latest ones, newest first. */
+  /** Only the latest few interruptions, newest first. */
   readonly interruptions: readonly Interruption[] | undefined
-  /** About a waiting instance, while none runs. */
+  /** Why one of the waiting instances has no machine. Set only while no instance runs. */
   readonly why: UnitPage['why']
   readonly events: readonly EventItem[]
   /** The usage of all instances, while the job runs. */

@@ -41,7 +41,7 @@ export async function dialogue<T>(
   }
 }
 
-/** Yields each byte, but only the first of the CR LF that ends a pasted line. */
+/** Yields each byte, except an LF that follows a CR, as at the end of a pasted line. */
 async function* keysOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<number, undefined> {
   let previous = 0
   for await (const bytes of chunks) {

@@ -112,7 +112,7 @@ function clusterLines(report: Report, nowMs: number): string[] {
   ]
 }
 
-/** An instance that waits or has failed is no problem of the cluster: its job takes care of it. */
+/** Waiting or failed job instances are not listed as problems, because their job handles them. */
 function jobRows(units: Report['units']): string[][] {
   const instances = units.filter(({ job }) => job !== undefined)
   if (instances.length === 0) return []

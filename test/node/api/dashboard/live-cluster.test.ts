@@ -73,7 +73,7 @@ t.test('after any changes, the rows are those of a complete read', async (t) => 
   t.same(differences, [])
 })
 
-t.test('instances that come and go build no page, and leave nothing behind', async (t) => {
+t.test('job instances trigger no rebuild of the pages, and leave nothing behind', async (t) => {
   const node = await makeNode()
   const job = putJob(node, 'load', { total: 9 })
   const stop = new AbortController()

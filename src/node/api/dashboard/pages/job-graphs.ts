@@ -7,7 +7,9 @@ type Sample = JobHistoryRecord['samples'][number]
 
 export const roughRate = (rate: number | null): number | null => rate && Number(rate.toPrecision(3))
 
-/** The last point of a running job is its status, because the samples of a long job are minutes apart. */
+/**
+ * For a running job, the last point comes from its current status, because the samples of a long job are minutes apart.
+ */
 export function progressGraphs(
   status: JobStatusRecord,
   history: JobHistoryRecord | undefined,
@@ -18,7 +20,7 @@ export function progressGraphs(
   // The clock of this node may be behind that of the leader.
   const latest = { atMs: Math.max(nowMs, history.samples.at(-1)?.atMs ?? 0), running, done, failed }
   const samples = ascending([...history.samples, ...(endedMs === undefined ? [latest] : [])])
-  // Each point has the rate that the job has shown at that time.
+  // Each point is the rate as `speedOf` would have reported it at that time.
   const rates = samples.map(({ atMs, ...counts }, at) => {
     const earlier = { ...history, samples: samples.slice(0, at) }
     return (
