@@ -5,7 +5,7 @@ import path from 'node:path'
 import { jobLimits, type ResultFile } from '../base/jobs.ts'
 import type { ResultDirectories } from '../ports/result-directories.ts'
 
-/** The longest file path that an instance's report may contain. */
+/** The longest path of a result file. It must not exceed the limit in `instanceReportSchema`. */
 const nameLengthMax = 512
 
 /**

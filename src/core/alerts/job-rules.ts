@@ -82,7 +82,8 @@ export const scheduleStalled: Rule = {
   command: 'jangada job schedule ls --full',
   *problems({ schedules }) {
     for (const { name, jobs, lastRun, skips = 0 } of schedules) {
-      if (lastRun === undefined || (lastRun.outcome !== 'failed' && skips < skipsBeforeAlert)) continue
+      if (lastRun === undefined || (lastRun.outcome !== 'failed' && skips < skipsBeforeAlert))
+        continue
       yield {
         subject: name,
         // Tokens that are limited to the jobs of the schedule see the alert.

@@ -302,14 +302,18 @@ export const drainSchema = nullable(
   { description: 'Null if the machine is not draining.' },
 )
 
-const powerSchema = component('Power', 'The machine is being switched off, is off, or is being woken.', {
-  state: oneOf(
-    ['draining', 'shutting-down', 'off', 'waking'],
-    '`draining`: the machine shuts down when its units have moved.',
-  ),
-  cause: oneOf(['operator', 'idle'], 'Why the machine is or was switched off.'),
-  sinceMs: time('When the machine entered the state; for `off`, when its shutdown began.'),
-})
+const powerSchema = component(
+  'Power',
+  'The machine is being switched off, is off, or is being woken.',
+  {
+    state: oneOf(
+      ['draining', 'shutting-down', 'off', 'waking'],
+      '`draining`: the machine shuts down when its units have moved.',
+    ),
+    cause: oneOf(['operator', 'idle'], 'Why the machine is or was switched off.'),
+    sinceMs: time('When the machine entered the state; for `off`, when its shutdown began.'),
+  },
+)
 
 export const powerOffAnswerSchema = component('PowerOffAnswer', 'A machine that is switched off.', {
   machine: machineIdField,

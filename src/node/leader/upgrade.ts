@@ -92,7 +92,8 @@ export class UpgradeController {
     if (isOver || state === 'paused' || state === 'failed') return false
     const all = await this.#readMachines(upgrade.value)
     if (all === undefined) return true
-    if ((await this.#cleanUp(upgrade, all)) || (await this.#addOffMachinesToAbsent(upgrade, all))) return true
+    if ((await this.#cleanUp(upgrade, all)) || (await this.#addOffMachinesToAbsent(upgrade, all)))
+      return true
     const step = nextUpgradeStep(upgrade.value, all)
     switch (step.kind) {
       case 'none':

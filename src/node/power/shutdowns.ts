@@ -59,7 +59,10 @@ export class Shutdowns {
   }
 
   /** Begins the power-off of the `candidates` that are idle. `reserved`: the machines that will get a waiting unit. */
-  async switchOffIdle(candidates: readonly string[], reserved: ReadonlySet<MachineId>): Promise<void> {
+  async switchOffIdle(
+    candidates: readonly string[],
+    reserved: ReadonlySet<MachineId>,
+  ): Promise<void> {
     const { context } = this.#options
     const store = slicedReader(context)
     let checks = 0
@@ -83,7 +86,7 @@ export class Shutdowns {
     if (whyStaysOn(facts) !== undefined) return
     const report = await machinePower.prepare(id).catch((error: unknown) => ({
       subnets: [],
-      problem: `the leader cannot check that it can be woken: ${describeError(error)}`,
+      problem: `the check of its Wake-on-LAN has failed: ${describeError(error)}`,
     }))
     const why = whyNotWakeable(stored.value, await this.#records.readMachines(), report)
     if (why !== undefined) return this.#reportOnce(stored.value, why)

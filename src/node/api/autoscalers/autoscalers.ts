@@ -139,7 +139,8 @@ function requireValid(rights: Rights, { min, max, cpu, memory, url }: Autoscaler
   if (url === undefined) return
   // A privileged unit may use the network of the leader's machine, so its sender can reach the same servers anyway.
   if (!rights.isPrivileged || rights.limits !== undefined) {
-    const message = "you may not use a URL, because the leader requests it from its own machine's network"
+    const message =
+      "you may not use a URL, because the leader requests it from its own machine's network"
     throw new JangadaError('JGD_FORBIDDEN', message, {
       hint: 'use a privileged token without limits: jangada token create --scope deploy --privileged',
     })

@@ -171,7 +171,7 @@ export interface AuditRow {
 export interface AutoscalerDryRun {
   /** The number of instances that exist now. */
   instances: number
-  /** The rounds on CPU and memory. Null without a history of them. */
+  /** A replay of the recorded CPU and memory usage. Null if none is recorded. */
   replay: {
     /** The time of the first measurement within the last hour. In Unix milliseconds. */
     startMs: number
@@ -189,7 +189,7 @@ export interface AutoscalerDryRun {
     }[]
   } | null
   url: MetricReading | null
-  /** An estimate of the decision that it would make now. Null if it would be paused. */
+  /** An estimate of the autoscaler's first decision. Null if the autoscaler would be paused. */
   firstRound: {
     /** The number of instances before the round. */
     from: number
@@ -226,13 +226,13 @@ export interface AutoscalerRow {
   /** The template of the instances, such as `web@.service`. */
   name: string
   /**
-   * The least number of instances. It may be 0 if a URL is the only metric.
+   * The minimum number of instances. It may be 0 if a URL is the only metric.
    * @min 0
    * @max 1000
    */
   min: number
   /**
-   * The highest number of instances.
+   * The maximum number of instances.
    * @min 1
    * @max 1000
    */
@@ -271,16 +271,16 @@ export interface AutoscalerRow {
   lastRound: AutoscalerRound | null
 }
 
-/** It needs at least one metric. */
+/** At least one metric is required. */
 export interface AutoscalerSettings {
   /**
-   * The least number of instances. It may be 0 if a URL is the only metric.
+   * The minimum number of instances. It may be 0 if a URL is the only metric.
    * @min 0
    * @max 1000
    */
   min: number
   /**
-   * The highest number of instances.
+   * The maximum number of instances.
    * @min 1
    * @max 1000
    */
@@ -637,7 +637,7 @@ export interface Drain {
   sinceMs: number
   /** Until then, units wait for their replacements. In Unix milliseconds. */
   deadlineMs?: number
-  /** After it, instances of jobs move instead of finishing. In Unix milliseconds. */
+  /** After this time, unfinished job instances move too. In Unix milliseconds. */
   jobsDeadlineMs?: number
   /** An upgrade has begun the drain, and will end it. */
   byUpgrade?: true
@@ -1599,11 +1599,11 @@ export interface MachineDetails {
   reserved: Amounts
   /** Null if the machine is not draining. */
   drain: Drain | null
-  /** The machine is off on purpose, or on its way on or off. */
+  /** The machine is being switched off, is off, or is being woken. */
   power?: Power
   /** The number of its units that may run elsewhere: all but global units. */
   unitsToMove: number
-  /** How many of `unitsToMove` are instances of jobs, which finish first. */
+  /** The job instances among `unitsToMove`. A drain lets them finish. */
   jobInstances: number
 }
 
@@ -2079,7 +2079,7 @@ export interface PlanUnitsRequest {
   replace?: boolean
 }
 
-/** The machine is off on purpose, or on its way on or off. */
+/** The machine is being switched off, is off, or is being woken. */
 export interface Power {
   /** `draining`: the machine shuts down when its units have moved. */
   state: 'draining' | 'shutting-down' | 'off' | 'waking'
@@ -2095,7 +2095,7 @@ export interface PowerOffAnswer {
   machine: string
   /** The name of the machine. */
   name: string
-  /** The machine is off on purpose, or on its way on or off. */
+  /** The machine is being switched off, is off, or is being woken. */
   power: Power
 }
 
@@ -2190,9 +2190,9 @@ export interface ProjectRow {
     active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
     /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
     sub: string
-    /** The image of the container. That of a job is not public. */
+    /** The image of the container. It is not public for a job instance. */
     image?: string
-    /** The job of which the unit is an instance. */
+    /** The name of the job, if the unit is a job instance. */
     job?: string
     /** The SHA-1 of the options of the unit file, as in fleet. */
     hash: string
@@ -2314,9 +2314,9 @@ export interface PublicUnitRow {
   active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
   /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
   sub: string
-  /** The image of the container. That of a job is not public. */
+  /** The image of the container. It is not public for a job instance. */
   image?: string
-  /** The job of which the unit is an instance. */
+  /** The name of the job, if the unit is a job instance. */
   job?: string
   /** The SHA-1 of the options of the unit file, as in fleet. */
   hash: string
@@ -3099,7 +3099,7 @@ export interface UnitFileRow {
   isTemplate: boolean
   /** The unit runs on every machine that may run it. */
   isGlobal: boolean
-  /** The job of which the unit is an instance. */
+  /** The name of the job, if the unit is a job instance. */
   job?: string
   /** `Description=` of the file. */
   description: string
@@ -3139,9 +3139,9 @@ export interface UnitRow {
   active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
   /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
   sub: string
-  /** The image of the container. That of a job is not public. */
+  /** The image of the container. It is not public for a job instance. */
   image?: string
-  /** The job of which the unit is an instance. */
+  /** The name of the job, if the unit is a job instance. */
   job?: string
   /** The SHA-1 of the options of the unit file, as in fleet. */
   hash: string

@@ -25,7 +25,8 @@ export const drain = defineCommand({
       ])
       .epilogue(
         'Each unit stops only when its replacement runs on another machine. Units that fit no other ' +
-          'machine stay until the deadline, and so do unfinished job instances. Global units always stay. ' + 'The machine gets no new units, even after a reboot, until "jangada undrain".',
+          'machine stay until the deadline, and so do unfinished job instances. Global units always stay. ' +
+          'The machine gets no new units, even after a reboot, until "jangada undrain".',
       ),
   handler: async (args) => {
     const { environment, machine, deadline: deadlineMs, block, json, setExitCode } = args
