@@ -1,13 +1,14 @@
 /**
  * Packs the files of a site, such as the documentation, for the binary. `src/platform/static-files.ts` reads them.
  *
- * `.cache/static/SITE` has each file as `PATH.gz`, and `index.json` with the type and the digest of each. The format is
- * gzip, because browsers accept no other compression over plain HTTP.
+ * `.cache/static/SITE` has `content.zst` with all files in a row, and `index.json` with the type, the digest and the byte
+ * range of each. The files are compressed together, because the pages share their menu, and the search repeats their
+ * text. Compressed one by one, the documentation's text is more than twice as large.
  */
 import { createHash } from 'node:crypto'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { gzipSync } from 'node:zlib'
+import zlib from 'node:zlib'
 import { filesUnder, inRoot } from './project.mjs'
 
 const text = (type) => `${type}; charset=utf-8`
@@ -25,22 +26,29 @@ export const siteDirectory = (site) => inRoot('.cache/static', site)
 
 /**
  * Replaces the files of `site`. `files` is a Map from relative paths to strings or bytes. Run this on the pinned Node,
- * because other versions of zlib give other bytes.
+ * because older releases have no zstd, and other versions give other bytes.
  */
 export function packSite(site, files) {
   const directory = siteDirectory(site)
   rmSync(directory, { recursive: true, force: true })
+  mkdirSync(directory, { recursive: true })
   const index = {}
+  const contents = []
+  let start = 0
   for (const name of [...files.keys()].sort()) {
-    const content = files.get(name)
-    const file = path.join(directory, `${name}.gz`)
-    mkdirSync(path.dirname(file), { recursive: true })
-    writeFileSync(file, gzipSync(content, { level: 9 }))
+    const content = Buffer.from(files.get(name))
     index[name] = {
       type: types[path.extname(name)] ?? text('text/plain'),
       digest: createHash('sha256').update(content).digest('hex').slice(0, 16),
+      start,
+      end: start + content.length,
     }
+    contents.push(content)
+    start += content.length
   }
+  const params = { [zlib.constants.ZSTD_c_compressionLevel]: 19 }
+  const packed = zlib.zstdCompressSync(Buffer.concat(contents), { params })
+  writeFileSync(path.join(directory, 'content.zst'), packed)
   writeFileSync(path.join(directory, 'index.json'), JSON.stringify(index))
 }
 

@@ -1,29 +1,42 @@
 /**
- * Reads the sites that `scripts/lib/static-files.mjs` has packed. A site costs no memory until a client asks for it, and
- * then its compressed files are views of the executable.
+ * Reads the sites that `scripts/lib/static-files.mjs` has packed. A site costs no memory until a client asks for one of its
+ * files. Then the whole site is unpacked in the thread pool and kept, so that clients cannot keep the node busy. The
+ * bound is the site's size, plain and in gzip's format: about 3 MB for the documentation.
  */
-import { gunzipSync } from 'node:zlib'
+import { promisify } from 'node:util'
+import { gzip, zstdDecompress } from 'node:zlib'
 import { fromUtf8 } from '../base/bytes.ts'
 import type { StaticFile, StaticFiles } from '../ports/static-files.ts'
 import { embeddedAsset } from './assets.ts'
 
-type SiteIndex = Readonly<Record<string, Pick<StaticFile, 'type' | 'digest'>>>
+interface IndexEntry extends Pick<StaticFile, 'type' | 'digest'> {
+  /** The file's byte range in the unpacked site. `end` is exclusive. */
+  readonly start: number
+  readonly end: number
+}
 
 export function embeddedStaticFiles(readAsset = embeddedAsset): StaticFiles {
   const sites = new Map<string, ReadonlyMap<string, StaticFile>>()
 
   function openSite(site: string): ReadonlyMap<string, StaticFile> {
-    const index = JSON.parse(fromUtf8(readAsset(`static/${site}/index.json`))) as SiteIndex
+    const indexText = fromUtf8(readAsset(`static/${site}/index.json`))
+    const index = JSON.parse(indexText) as Readonly<Record<string, IndexEntry>>
+    const content = once(() => promisify(zstdDecompress)(readAsset(`static/${site}/content.zst`)))
     const files = new Map<string, StaticFile>()
-    for (const [path, { type, digest }] of Object.entries(index)) {
-      const gzipped = (): Uint8Array => readAsset(`static/${site}/${path}.gz`)
-      // The content is kept, so that clients without gzip cannot keep the node busy. The site's size is the bound.
-      let content: Uint8Array | undefined
-      files.set(path, { type, digest, gzipped, plain: () => (content ??= gunzipSync(gzipped())) })
+    for (const [path, { type, digest, start, end }] of Object.entries(index)) {
+      const plain = async (): Promise<Uint8Array> => (await content()).subarray(start, end)
+      // Browsers accept no other compression than gzip over plain HTTP.
+      const gzipped = once(async () => promisify(gzip)(await plain()))
+      files.set(path, { type, digest, plain, gzipped })
     }
     sites.set(site, files)
     return files
   }
 
   return { find: (site, path) => (sites.get(site) ?? openSite(site)).get(path) }
+}
+
+function once<T>(compute: () => Promise<T>): () => Promise<T> {
+  let result: Promise<T> | undefined
+  return () => (result ??= compute())
 }

@@ -6,9 +6,9 @@ export interface StaticFile {
   /** Changes whenever the content changes. */
   readonly digest: string
   /** The content in gzip's format. All callers share the bytes, and must not write to them. */
-  gzipped(): Uint8Array
+  gzipped(): Promise<Uint8Array>
   /** The content itself, shared in the same way. */
-  plain(): Uint8Array
+  plain(): Promise<Uint8Array>
 }
 
 export interface StaticFiles {

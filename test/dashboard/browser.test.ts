@@ -333,9 +333,9 @@ t.test('a page of another site cannot act with the password of a signed-in brows
 })
 
 t.test('the script and the style sheet have at most 150 kB when compressed', async (t) => {
-  const sizes = ['dashboard.js', 'dashboard.css', 'icon.svg'].map(
-    (name) => staticFiles.find('dashboard', name)?.gzipped().length ?? Infinity,
-  )
-  const bytes = sizes.reduce((sum, size) => sum + size)
+  let bytes = 0
+  for (const name of ['dashboard.js', 'dashboard.css', 'icon.svg']) {
+    bytes += (await staticFiles.find('dashboard', name)?.gzipped())?.length ?? Infinity
+  }
   t.ok(bytes <= 150_000, `${bytes} bytes`)
 })

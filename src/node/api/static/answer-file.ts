@@ -6,11 +6,11 @@ import type { ApiReply, ApiRequest } from '../route.ts'
  * Returns the body for the route's handler: compressed if the client accepts gzip, and none (304) if the client has this
  * version. Browsers ask each time, because an upgrade changes the files under their URLs.
  */
-export function answerFile(
+export async function answerFile(
   file: StaticFile,
   { headers }: Pick<ApiRequest, 'headers'>,
   reply: ApiReply,
-): Uint8Array | undefined {
+): Promise<Uint8Array | undefined> {
   // The tag is weak, because it stands for both encodings (RFC 9110, section 8.8.1).
   const tag = `"${file.digest}"`
   reply.headers({

@@ -1,4 +1,4 @@
-import { gunzipSync, gzipSync } from 'node:zlib'
+import { gunzipSync, zstdCompressSync } from 'node:zlib'
 import t, { type Test } from 'tap'
 import { get } from 'node:http'
 import { buffer } from 'node:stream/consumers'
@@ -14,12 +14,16 @@ const pages = ['index.html', 'units.html', 'bench/index.html']
 /** A node whose pages each contain their own path. `reads` lists the assets that it has read. */
 async function serve(t: Test) {
   const reads: string[] = []
-  const index = pages.map((page) => [page, { type: 'text/html', digest: `of-${page}` }])
+  const content = pages.join('')
+  const index = pages.map((page) => {
+    const start = content.indexOf(page)
+    return [page, { type: 'text/html', digest: `of-${page}`, start, end: start + page.length }]
+  })
   const staticFiles = embeddedStaticFiles((name) => {
     reads.push(name)
     return name === 'static/docs/index.json'
       ? utf8(JSON.stringify(Object.fromEntries(index)))
-      : gzipSync(name.slice('static/docs/'.length, -'.gz'.length))
+      : zstdCompressSync(content)
   })
   const { api } = await makeNode({ staticFiles })
   const listener = await openListener(api, { kind: 'plain', host: '127.0.0.1', port: 0 }, silentLog)
@@ -33,12 +37,15 @@ async function serve(t: Test) {
   return { ask, reads }
 }
 
-t.test('a node reads a page only when a client asks for it, and unpacks it once', async (t) => {
-  const { ask, reads } = await serve(t)
-  t.same(reads, [])
-  for (const _ of [1, 2]) t.equal((await ask('/docs/units.html')).text, 'units.html')
-  t.same(reads, ['static/docs/index.json', 'static/docs/units.html.gz'])
-})
+t.test(
+  'a node reads the site only when a client asks for a page, and unpacks it once',
+  async (t) => {
+    const { ask, reads } = await serve(t)
+    t.same(reads, [])
+    for (const _ of [1, 2]) t.equal((await ask('/docs/units.html')).text, 'units.html')
+    t.same(reads, ['static/docs/index.json', 'static/docs/content.zst'])
+  },
+)
 
 t.test('short URLs lead to their pages, and no URL leads out of the site', async (t) => {
   const { ask } = await serve(t)
