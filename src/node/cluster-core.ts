@@ -42,6 +42,7 @@ import { type QuorumReport, quorumReportSchema } from './leader/quorum-report.ts
 import { LeaderControllers } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
 import { Autoscaling, type AutoscalingOptions } from './api/autoscalers/autoscaling.ts'
+import { forwardMethod } from './api/forward.ts'
 import { startAutomaticRollbacks } from './api/projects/automatic-rollback.ts'
 import { requireInstanceAllowed } from './api/jobs/access.ts'
 import { writePeers } from './enrol/identity-files.ts'
@@ -753,7 +754,11 @@ export class ClusterCore {
 
   #createListedKeys(): ListedKeys {
     const { clock, streams } = this.#options
-    const closeUnlisted = (): void => void streams.closeDisallowedPeers()
+    const isRefused = (peer: PeerIdentity): boolean => this.keyStatusOf(peer) === 'refused'
+    const closeUnlisted = (): void => {
+      // A machine that removes itself waits for the answer to the write that has revoked its key.
+      streams.closeDisallowedPeers(this.connections.closeAfterAnswers(isRefused, [forwardMethod]))
+    }
     const remoteSource: RecordSource = {
       // A machine without a member has no contact to the leader itself. Only `barrier` shows whether its records are
       // current.

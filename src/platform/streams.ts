@@ -114,9 +114,9 @@ class NodeTlsStreams implements TlsStreams {
     }
   }
 
-  closeDisallowedPeers(): number {
+  closeDisallowedPeers(except?: ReadonlySet<Stream>): number {
     const disallowed = [...this.#streams].filter(
-      ({ peer }) => this.#options.keyStatusOf(peer) === 'refused',
+      (stream) => this.#options.keyStatusOf(stream.peer) === 'refused' && !except?.has(stream),
     )
     for (const stream of disallowed) {
       stream.fail(new StreamError('refused', 'the cluster no longer knows the key of the peer'))

@@ -19,8 +19,11 @@ export interface Streams {
 
 /** All streams between this process and its peers. */
 export interface PeerStreams extends Streams {
-  /** Closes the open streams of peers whose keys are no longer accepted. Returns the number of closed streams. */
-  closeDisallowedPeers(): number
+  /**
+   * Closes the open streams of peers whose keys are no longer accepted, and drops their unsent bytes. The caller must
+   * close the streams in `except` itself. Returns the number of closed streams.
+   */
+  closeDisallowedPeers(except?: ReadonlySet<Stream>): number
   /** This machine's addresses on its open streams, without duplicates, the most used first. */
   localAddresses(): readonly string[]
   /**

@@ -244,6 +244,7 @@ async function closesStreamsOfRefusedKeys(t: Test, fixture: StreamsFixture): Pro
     await connectPair(t, fixture)
   t.equal(server.streams.closeDisallowedPeers(), 0)
   server.refusedKeys.add(client.keyHash)
+  t.equal(server.streams.closeDisallowedPeers(new Set([serverStream])), 0)
   t.equal(server.streams.closeDisallowedPeers(), 1)
   await fixture.run(clientHandlers.until(() => clientHandlers.closes.length > 0))
   await fixture.run(serverHandlers.until(() => serverHandlers.closes.length > 0))

@@ -199,7 +199,7 @@ await t.test(
     t.ok((await unitsOn(rack, leaving)).length >= 2, 'the leader runs units')
     const containersBefore = await containerStarts(rack, others)
 
-    const output = await jangada(rack, commandHost, 'leave', leaving)
+    const output = await jangada(rack, leaving, 'leave')
     t.match(output, new RegExp(`${leaving} is drained[^]*${leaving} has left`))
     t.same((await containersOn(rack, [leaving])).filter(isRunning), [], 'its containers stopped')
     const { machines, units: rows } = await statusOf(rack, commandHost)

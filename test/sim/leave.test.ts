@@ -6,7 +6,7 @@ import t from 'tap'
 import { admissions, states } from '../../src/core/records/keyspace.ts'
 import type { MachinesAnswer } from '../../src/node/api/answers.ts'
 import type { LeaveAnswer } from '../../src/node/api/operation-answers.ts'
-import { startCluster, timeoutMs, votersOf } from './cluster-helpers.ts'
+import { putKey, startCluster, timeoutMs, votersOf, writeThrough } from './cluster-helpers.ts'
 import {
   requestFrom,
   nonLeaders,
@@ -20,7 +20,8 @@ import {
   unitsOn,
 } from './unit-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
-import type { SimulatedCluster } from './cluster.ts'
+import { SimulatedCluster } from './cluster.ts'
+import { clusterInvariants } from './invariants/all.ts'
 
 const names = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map((number) => `job-${number}.service`)
 
@@ -36,19 +37,19 @@ async function startWithUnits(): Promise<SimulatedCluster> {
   return cluster
 }
 
-/** Sends the same requests as `jangada leave`, through another machine. */
+/** Sends the same requests as `jangada leave`, by default through another machine. */
 async function removeMachine(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,
   force = false,
+  through = cluster.machines.find((each) => each !== machine && each.process !== undefined)!,
 ): Promise<LeaveAnswer> {
-  const otherMachine = cluster.machines.find(
-    (each) => each !== machine && each.process !== undefined,
-  )!
   for (let attempt = 0; attempt < 100; attempt += 1) {
     const path = `/v1/machines/${machine.id}/leave`
-    const { status, value } = await requestFrom(cluster, otherMachine, 'POST', path, { force })
-    if (status !== 200) throw new Error(JSON.stringify(value))
+    const { status, value } = await requestFrom(cluster, through, 'POST', path, { force })
+    // The node is briefly unavailable after its own member was removed.
+    const isTemporary = /JGD_NO_QUORUM|JGD_SHUTTING_DOWN/.test(JSON.stringify(value))
+    if (status !== 200 && !isTemporary) throw new Error(JSON.stringify(value))
     if ((value as LeaveAnswer).isDone) return value as LeaveAnswer
     await cluster.runFor(500)
   }
@@ -93,6 +94,27 @@ for (const role of ['a follower', 'the leader'] as const) {
     await cluster.runFor(30_000)
     t.same(unitsOn(machine), [], 'it runs no units, even after its agent restarts')
     await waitUntilEachRunsOnce(cluster, ...names)
+  })
+}
+
+const leavingMachines = {
+  'the leader': (cluster) => cluster.leader?.machine,
+  'a follower': (cluster) => votersOf(cluster).find((each) => each !== cluster.leader?.machine),
+  'a restricted worker': ({ machines }) =>
+    machines.find(({ spec }) => spec.roleCeiling === 'worker'),
+} satisfies Record<string, (cluster: SimulatedCluster) => SimulatedMachine | undefined>
+
+for (const [role, choose] of Object.entries(leavingMachines)) {
+  t.test(`${role} removes itself, gets the last answer, and is then refused`, async (t) => {
+    const shape = { machines: 5, voters: 3, workers: 1, memberSizes: {} } as const
+    const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
+    t.ok(await cluster.start())
+    const machine = choose(cluster)!
+    t.match(await removeMachine(cluster, machine, false, machine), { isDone: true })
+    const outcome = await writeThrough(cluster, machine, putKey('late', 'write'))
+    t.not(outcome, undefined, 'the connection that carried the answer accepts no more requests')
+    t.equal(cluster.records.get('late'), undefined)
+    t.equal(cluster.records.get(admissions.key(machine.id)), undefined, 'its key is revoked')
   })
 }
 

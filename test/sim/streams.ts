@@ -113,9 +113,9 @@ export class SimulatedStreams implements PeerStreams {
     this.#identity = identity
   }
 
-  closeDisallowedPeers(): number {
+  closeDisallowedPeers(except?: ReadonlySet<Stream>): number {
     const disallowed = [...this.#ends].filter(
-      ({ peer }) => this.#options.keyStatusOf(peer) === 'refused',
+      (end) => this.#options.keyStatusOf(end.peer) === 'refused' && !except?.has(end),
     )
     for (const end of disallowed) end.reset('the cluster no longer knows the key of the peer')
     return disallowed.length

@@ -22,6 +22,9 @@ import {
   uploadOf,
 } from './route.ts'
 
+/** The streaming call that carries a forwarded request and its response. */
+export const forwardMethod = 'api.request'
+
 /** The response is sent in chunks of this size, so that other calls on the same connection do not wait. */
 const pieceBytes = 262_144
 /** Maximum number of concurrent uploads. Further uploads are refused. */
@@ -100,7 +103,7 @@ export class ApiForwarder implements Forwarding {
       calls: new Map(),
       streamingCalls: new Map<string, StreamingHandler>([
         [
-          'api.request',
+          forwardMethod,
           (body, context, signal) => this.#answer(checkRequest(body), context, signal),
         ],
         ['api.request-body', (body) => this.#takeUpload(checkUpload(body).upload)],
@@ -216,7 +219,7 @@ export class ApiForwarder implements Forwarding {
   async *#send(request: ForwardedRequest, signal: AbortSignal): AsyncGenerator {
     try {
       const voter = await this.#options.connectToMember()
-      yield* voter.streamingCall('api.request', request, signal)
+      yield* voter.streamingCall(forwardMethod, request, signal)
     } finally {
       if (request.upload !== undefined) this.#uploads.delete(request.upload)
     }

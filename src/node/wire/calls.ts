@@ -23,6 +23,8 @@ const shortAnswerBytes = 65_536
 const pingEveryMs = 300
 /** A peer gets no ping if each side has sent something more recently than this. */
 const quietMs = 150
+/** `closeAfterAnswers` closes the stream after this time. A committed write is answered within a round trip. */
+const lastAnswersMs = 2000
 
 export interface CallStreamOptions {
   readonly methods: CallMethods
@@ -64,6 +66,7 @@ interface OutgoingStreamingCall {
 }
 
 interface IncomingStreamingCall {
+  readonly method: string
   readonly abort: AbortController
   /** Items that may still be sent. Invariant: 0 <= credit <= streamingWindow. */
   credit: number
@@ -89,6 +92,8 @@ export class CallStream {
   #pingTimer: Timer | undefined
   #closed = false
   #closesWhenIdle = false
+  /** Set by `closeAfterAnswers`. From then on, nothing that the peer sends is read. */
+  #lastAnswersTimer: Timer | undefined
 
   constructor(handshake: HandshakeResult, options: CallStreamOptions) {
     const { methods, clock, silenceMsMax, onClose } = options
@@ -195,7 +200,20 @@ export class CallStream {
     this.#closesWhenIdle = true
   }
 
+  /**
+   * Ignores the peer from now on, but answers the calls that it has made, and closes the stream after `lastAnswersMs`.
+   * Streaming calls get no more items, except those of `finishedMethods`. Returns the underlying stream. Idempotent.
+   */
+  closeAfterAnswers(finishedMethods: readonly string[]): Stream {
+    this.#lastAnswersTimer ??= this.#clock.after(lastAnswersMs, () => this.close())
+    for (const call of this.#incoming.values()) {
+      if (call !== 'call' && !finishedMethods.includes(call.method)) call.credit = 0
+    }
+    return this.#stream
+  }
+
   #receive(bytes: Uint8Array): void {
+    if (this.#lastAnswersTimer !== undefined) return
     this.#receivedAtMs = this.#clock.monotonicMs()
     this.#stalledMs = 0
     const frames = this.#reader.push(bytes)
@@ -337,6 +355,7 @@ export class CallStream {
     window: number,
   ): Promise<void> {
     const streamingCall: IncomingStreamingCall = {
+      method,
       abort: new AbortController(),
       credit: Math.min(streamingWindow, window),
       wake: undefined,
@@ -412,6 +431,7 @@ export class CallStream {
     if (this.#closed) return
     this.#closed = true
     this.#pingTimer?.cancel()
+    this.#lastAnswersTimer?.cancel()
     for (const call of this.#outgoing.values()) {
       const error = new JangadaError('JGD_OUTCOME_UNKNOWN', 'the connection broke', { cause })
       if (call.kind === 'call') {

@@ -10,6 +10,7 @@ import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import {
   type PeerIdentity,
+  type Stream,
   type StreamAddress,
   StreamError,
   type StreamListener,
@@ -273,6 +274,15 @@ export class PeerConnections {
   #addressText(machine: string): string {
     const known = this.#options.addresses.addressesOf(machine).map(formatAddress)
     return known.length === 0 ? `machine ${machine}` : known.join(' or ')
+  }
+
+  /** Calls `CallStream.closeAfterAnswers` on the call streams that these peers have opened, and returns the streams. */
+  closeAfterAnswers(
+    isRefused: (peer: PeerIdentity) => boolean,
+    finishedMethods: readonly string[],
+  ): Set<Stream> {
+    const refused = [...this.#accepted].filter(({ peer }) => isRefused(peer))
+    return new Set(refused.map((calls) => calls.closeAfterAnswers(finishedMethods)))
   }
 
   /** True after `close`: no connection is accepted or opened any more. */

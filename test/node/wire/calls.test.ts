@@ -112,7 +112,7 @@ async function connectedPeers(methods: CallMethods) {
   const client = await make('10.0.0.2', 'b'.repeat(32), neverCalled)
   await time.runUntilSettled(server.listen({ host: '10.0.0.1', port: 7382 }), 100)
   const calls = await time.runUntilSettled(client.callStreamTo('a'.repeat(32)), 5000)
-  return { time, network, calls, client, clocks }
+  return { time, network, calls, client, server, clocks }
 }
 
 /** The process on `host` handles no timer and reads no socket for `ms`. */
@@ -128,6 +128,35 @@ async function stall(
   network.resumeHost(host)
   await time.runFor(1000)
 }
+
+t.test('a refused peer gets the answers to its earlier calls, and nothing else', async (t) => {
+  const { promise: refusal, resolve: refuse } = Promise.withResolvers<void>()
+  const executed: unknown[] = []
+  const write = (body: unknown): Promise<unknown> => refusal.then(() => executed.push(body))
+  async function* items(): AsyncGenerator<string> {
+    yield 'before'
+    await refusal
+    yield 'after'
+  }
+  const { time, calls, server } = await connectedPeers({
+    calls: new Map([['write', write]]),
+    streamingCalls: new Map(['watch', 'request'].map((method) => [method, items])),
+  })
+  const received: string[] = []
+  const read = async (method: string): Promise<void> => {
+    for await (const item of calls.streamingCall(method, {}, new AbortController().signal)) {
+      received.push(`${method} ${String(item)}`)
+    }
+  }
+  const earlier = Promise.allSettled([calls.call('write', 1, 9000), read('request'), read('watch')])
+  await time.runFor(100)
+  server.closeAfterAnswers(() => true, ['request'])
+  refuse()
+  await t.rejects(time.runUntilSettled(calls.call('write', 2, 9000), 5000), /connection broke/)
+  t.match(await earlier, [{ value: 1 }, { status: 'fulfilled' }, { status: 'rejected' }])
+  t.same(executed, [1])
+  t.same(received.toSorted(), ['request after', 'request before', 'watch before'])
+})
 
 t.test('a call is answered, or fails with the error code of the other side', async (t) => {
   const { time, calls } = await connectedPeers({

@@ -4,6 +4,7 @@
  */
 import type { Test } from 'tap'
 import t from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { memberId } from '../../../src/base/ids.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import {
@@ -199,7 +200,11 @@ t.test(
       sinceMs: 1,
     } as const
     node.store.put(volumes.put(volume, 'data', ids.n2))
+    const range = node.store.range.bind(node.store)
     const changesWhileWaiting = [
+      // The node fails a request, as it does when its own member has just been removed.
+      () => (node.store.range = () => Promise.reject(new JangadaError('JGD_NO_QUORUM', 'none'))),
+      () => (node.store.range = range),
       () => node.store.put({ kind: 'delete', key: placements.key(ids.n2, 'a.service') }),
       () => node.store.put({ kind: 'delete', key: members.key('2') }),
     ]

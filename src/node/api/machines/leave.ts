@@ -26,6 +26,7 @@ import {
 import { putEvent } from '../../cluster-state/events.ts'
 import {
   commitAndAwaitLocal,
+  decideAndCommit,
   type Decision,
   readRecord,
   unchanged,
@@ -59,8 +60,11 @@ export const leaveRoutes = (context: ApiContext): Route[] => [
       body: leaveSchema,
       responses: { 200: leaveAnswerSchema },
     },
-    handler: ({ params: { id }, body: { force = false } }) =>
-      commitAndAwaitLocal(context.store, () => decideLeave(context, id, force)),
+    handler: ({ params: { id }, body: { force = false } }) => {
+      // A machine cannot read from the cluster after the write that revokes its own key.
+      const commit = id === context.machineId ? decideAndCommit : commitAndAwaitLocal
+      return commit(context.store, () => decideLeave(context, id, force))
+    },
   }),
 ]
 
@@ -86,7 +90,8 @@ async function decideLeave(
   const message = `${machine.name} is leaving the cluster: its units are being stopped`
   const event = { kind: 'machine.leaving', severity: 'info', message, machine: machine.id } as const
   return {
-    value: answerOf(records, record, rows),
+    // The key is still valid, even if the machine has no units and no member. The next request revokes it.
+    value: { ...answerOf(records, record, rows), isDone: false },
     compare: [unchanged(machines.key(machine.id), stored)],
     then: [
       machines.put(record, machine.id),

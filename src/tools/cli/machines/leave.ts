@@ -1,4 +1,4 @@
-import { JangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
 import type { VolumeRow } from '../../../node/api/answers.ts'
 import type { LeaveAnswer } from '../../../node/api/operation-answers.ts'
@@ -11,6 +11,13 @@ import { printJson } from '../output.ts'
 import { requestDrain, waitForDrain } from './drain-machine.ts'
 
 const pollMs = 500
+/**
+ * A node fails requests with these codes for some seconds after its own member was removed, and so does every node while
+ * the leader changes.
+ */
+const temporaryCodes = new Set(['JGD_NO_QUORUM', 'JGD_SHUTTING_DOWN', 'JGD_OUTCOME_UNKNOWN'])
+/** The number of requests in a row that may fail with one of `temporaryCodes`. */
+const failuresMax = 10
 /** The maximum number of volume names to print. `jangada volumes` lists all of them. */
 const volumesMax = 10
 
@@ -111,13 +118,9 @@ async function removeMachine(
   machine: string,
   force: boolean,
 ): Promise<LeaveAnswer> {
-  let id = machine
-  for (let lastProgress = ''; ;) {
-    const answer = await node.removeMachine(id, {
-      force,
-    })
-    id = answer.id
-    if (answer.isDone) return answer
+  let answer = await node.removeMachine(machine, { force })
+  let failures = 0
+  for (let lastProgress = ''; !answer.isDone;) {
     const progress = progressText(answer)
     if (!json && progress !== lastProgress) environment.printLines(`${answer.name}: ${progress}\n`)
     lastProgress = progress
@@ -129,7 +132,17 @@ async function removeMachine(
       return answer
     }
     await environment.sleep(pollMs)
+    try {
+      answer = await node.removeMachine(answer.id, { force })
+      failures = 0
+    } catch (error) {
+      failures += 1
+      if (!isJangadaError(error) || !temporaryCodes.has(error.code) || failures > failuresMax) {
+        throw error
+      }
+    }
   }
+  return answer
 }
 
 const progressText = ({ units, isMember }: LeaveAnswer): string =>
