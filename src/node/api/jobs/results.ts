@@ -26,7 +26,10 @@ import { findAccessibleJob } from './reads.ts'
 
 /** Lines are sent in chunks of about this many characters. */
 const chunkLength = 64 * 1024
-/** One line may have megabytes, and the connection of a worker that forwards it also carries heartbeats. */
+/**
+ * Larger chunks are split, because a single line can have megabytes. A worker that forwards the request receives the
+ * chunks on the connection that carries its heartbeats, and a large chunk would delay them.
+ */
 const chunkBytesMax = 256 * 1024
 
 const resultsQuery = Type.Object({
