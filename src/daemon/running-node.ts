@@ -25,7 +25,6 @@ import { NodeMetrics } from '../node/metrics/node-metrics.ts'
 import { MachinePower } from '../node/power/machine-power.ts'
 import { MachineReboot } from '../node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
-import { upgradeSilenceMs } from '../node/upgrade/trial.ts'
 import type { CallMethods } from '../node/wire/calls.ts'
 import type { AddressSource } from '../node/wire/own-address.ts'
 import { udpBroadcasts } from '../platform/broadcasts.ts'
@@ -87,6 +86,7 @@ import type { InstalledProgram } from './program.ts'
 import { readSavedAddress, readSavedName, openStateDirectory } from './membership.ts'
 import { bootOthersWhileAllowed, ownBootLink } from './own-boot-link.ts'
 import { keepCertificateValid } from './renewal.ts'
+import { shutDown } from './shutdown.ts'
 
 const bootRetryMs = 1000
 /**
@@ -99,14 +99,6 @@ const startupMs = 5000
  * over the last minute.
  */
 const loopDelayWindowMs = 1000
-/** How long the cluster waits for an agent after a planned stop. */
-const plannedSilenceMs = 15_000
-/**
- * A stopping agent announces its stop to the members, and waits at most this long after SIGTERM for their
- * answers. This takes longest on a busy machine with a new address, which first has to connect again. The
- * rest of `exitMs` (`platform/exit-deadline.ts`) is reserved for closing the log of the member.
- */
-const announceStopMs = 750
 
 export interface Logging {
   readonly log: Log
@@ -496,25 +488,15 @@ export class RunningNode {
    * time to close the member's log.
    */
   async stop(): Promise<void> {
-    const startedMs = this.#clock.monotonicMs()
-    this.#core?.jobs.stopReports()
     this.#stopping = 'closing the listeners'
     this.#etcdPorts.close()
     const closed = Promise.all(this.#listeners.map((listener) => listener.close()))
-    const isMachineShuttingDown = isShuttingDown()
-    // Hand over leadership first, because the next leader must remember the planned silence.
-    this.#stopping = 'transferring leadership'
-    await this.#core?.transferLeadership()
-    // The members wait for an agent that restarts, but not for a machine that shuts down.
-    const restartSilenceMs =
-      this.#upgrade?.isReplacing === true ? upgradeSilenceMs : plannedSilenceMs
-    const silentForMs = (await isMachineShuttingDown) ? 0 : restartSilenceMs
-    this.#stopping = 'announcing the stop to the members'
-    const announceTimeoutMs = announceStopMs - (this.#clock.monotonicMs() - startedMs)
-    await this.#agent?.stop({ silentForMs, announceTimeoutMs })
-    this.#stopController.abort()
-    this.#stopping = 'closing the log of the member'
-    await this.#core?.stop()
+    await shutDown({
+      ...{ core: this.#core, agent: () => this.#agent, upgrade: this.#upgrade, clock: this.#clock },
+      isMachineShuttingDown: isShuttingDown,
+      stopLoops: () => this.#stopController.abort(),
+      onStep: (step) => (this.#stopping = step),
+    })
     this.#closeStreams()
     this.#stopping = 'waiting for open connections'
     await closed

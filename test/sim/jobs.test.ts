@@ -133,7 +133,8 @@ t.test('a container that exits with 0 because its machine shuts down is not done
   await startJob(cluster, 'patient', { file: jobFile('sleep 5;echo yes > /results/complete') })
   await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
   const machine = cluster.machines.find(({ engine }) => engine.starts === 1)!
-  machine.process!.core!.jobs.stopReports()
+  const slowAnswer = new Promise<boolean>((resolve) => cluster.time.after(500, () => resolve(true)))
+  void machine.process!.stop({ isShuttingDown: slowAnswer })
   machine.engine.killContainer(machine.engine.running[0]!.id, 0)
   await cluster.runFor(1000)
   machine.losePower()

@@ -8,6 +8,7 @@ import type { ForeignServer } from '../../src/core/conditions/foreign-dhcp-serve
 import { firstFeatureLevel } from '../../src/core/records/features.ts'
 import { NodeForwarder } from '../../src/daemon/forward.ts'
 import { keepCertificateValid } from '../../src/daemon/renewal.ts'
+import { shutDown } from '../../src/daemon/shutdown.ts'
 import { Agent } from '../../src/node/agent/agent.ts'
 import { type Api, createApi } from '../../src/node/api/api.ts'
 import { ApiForwarder } from '../../src/node/api/forward.ts'
@@ -27,7 +28,6 @@ import { newSha256 } from '../../src/platform/digest.ts'
 import { NodeMetrics } from '../../src/node/metrics/node-metrics.ts'
 import { MachineReboot } from '../../src/node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../../src/node/upgrade/machine-upgrade.ts'
-import { upgradeSilenceMs } from '../../src/node/upgrade/trial.ts'
 import type { Containers } from '../../src/ports/containers.ts'
 import type { Crypto, KeyPair } from '../../src/ports/crypto.ts'
 import type { Disk } from '../../src/ports/disk.ts'
@@ -60,11 +60,6 @@ import { SimulatedStreams, type SimulatedEndpoints } from './streams.ts'
 export const peerPort = 7382
 const loopDelayIntervalMs = 1000
 const version = 'simulated'
-/**
- * The announced downtime of an agent that is stopped on purpose. The cluster waits this long before it
- * declares the machine lost.
- */
-const plannedSilenceMs = 15_000
 
 export interface ProcessOptions {
   readonly machine: MachineSpec
@@ -241,14 +236,12 @@ export class SimulatedProcess {
     this.#start().catch((error: unknown) => this.#end(describeError(error)))
   }
 
-  /** Stops the process in the same steps as the daemon. Resolves when the process has ended. */
-  async stop({ isShuttingDown = false } = {}): Promise<void> {
-    this.#core?.jobs.stopReports()
-    await this.#core?.transferLeadership()
-    const isUpgrading = this.#upgrade?.isReplacing === true
-    const restartSilenceMs = isUpgrading ? upgradeSilenceMs : plannedSilenceMs
-    await this.#agent?.stop({ silentForMs: isShuttingDown ? 0 : restartSilenceMs })
-    await this.#core?.stop()
+  /** Resolves when the process has ended. `isShuttingDown` is systemd's answer, which may take time. */
+  stop({ isShuttingDown = false }: { isShuttingDown?: boolean | Promise<boolean> } = {}) {
+    return shutDown({
+      ...{ core: this.#core, agent: () => this.#agent, upgrade: this.#upgrade, clock: this.clock },
+      isMachineShuttingDown: async () => isShuttingDown,
+    })
   }
 
   /** Ends the process. The kernel resets its connections. */

@@ -1,0 +1,48 @@
+/** The order in which a node leaves its work to the cluster. The daemon and the simulation both use it. */
+import type { Agent } from '../node/agent/agent.ts'
+import type { ClusterCore } from '../node/cluster-core.ts'
+import type { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
+import { upgradeSilenceMs } from '../node/upgrade/trial.ts'
+import type { Clock } from '../ports/clock.ts'
+
+/** How long the cluster waits for an agent after a planned stop. */
+const plannedSilenceMs = 15_000
+/**
+ * A stopping agent announces its stop to the members, and waits at most this long after SIGTERM for their
+ * answers. This takes longest on a busy machine with a new address, which first has to connect again. The
+ * rest of `exitMs` (`platform/exit-deadline.ts`) is reserved for closing the log of the member.
+ */
+const announceStopMs = 750
+
+export interface Shutdown {
+  /** This part and the next two are undefined until they have started. */
+  readonly core: ClusterCore | undefined
+  readonly agent: () => Agent | undefined
+  readonly upgrade: MachineUpgrade | undefined
+  readonly clock: Clock
+  /** Resolves with false if only the node stops. */
+  readonly isMachineShuttingDown: () => Promise<boolean>
+  /** Ends the node's other loops. It is called while the store is still open. */
+  readonly stopLoops?: () => void
+  readonly onStep?: (step: string) => void
+}
+
+/** Stops the agent and the cluster core. Containers keep running. */
+export async function shutDown(shutdown: Shutdown): Promise<void> {
+  const { core, agent, upgrade, clock, stopLoops, onStep } = shutdown
+  const startedMs = clock.monotonicMs()
+  core?.jobs.stopReports()
+  const isMachineShuttingDown = shutdown.isMachineShuttingDown()
+  // Hand over leadership first, because the next leader must remember the planned silence.
+  onStep?.('transferring leadership')
+  await core?.transferLeadership()
+  // The members wait for an agent that restarts, but not for a machine that shuts down.
+  const restartSilenceMs = upgrade?.isReplacing === true ? upgradeSilenceMs : plannedSilenceMs
+  const silentForMs = (await isMachineShuttingDown) ? 0 : restartSilenceMs
+  onStep?.('announcing the stop to the members')
+  const announceTimeoutMs = announceStopMs - (clock.monotonicMs() - startedMs)
+  await agent()?.stop({ silentForMs, announceTimeoutMs })
+  stopLoops?.()
+  onStep?.('closing the log of the member')
+  await core?.stop()
+}
