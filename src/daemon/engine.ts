@@ -53,6 +53,7 @@ export const openBlobs = (
     store: () => core().store,
     members: () => core().membersByReadiness(),
     isRestrictedWorker: (peer) => core().isRestrictedWorker(peer),
+    isOnRestrictedWorker: () => core().isOnRestrictedWorker,
     connect: (machine) => core().connections.openTransferTo(machine),
   })
 

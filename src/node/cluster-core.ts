@@ -704,9 +704,11 @@ export class ClusterCore {
 
   #startJobs(context: ControllerContext, leaderTerm: LeaderTerm): void {
     const isReady = (machine?: MachineRecord): boolean => machine?.status === 'ready'
+    const { blobs, crypto, machineId: ownMachineId } = this.#options
     this.jobs.lead({
-      ...{ ...context, leaderTerm, blobs: this.#options.blobs, machineId: this.#options.machineId },
+      ...{ ...context, leaderTerm, blobs, crypto, machineId: ownMachineId },
       machine: (id) => this.machine(id),
+      machines: () => this.machineRecords,
       processors: () =>
         this.machineRecords
           .filter((machine) => isReady(machine) && machine.drain === undefined)

@@ -1,5 +1,6 @@
 /** Implements `ports/Crypto`: node:crypto for keys, and @peculiar/x509 to write certificates. */
 import {
+  createCipheriv,
   createHash,
   createHmac,
   createPrivateKey,
@@ -44,6 +45,8 @@ export function nodeCrypto(): Crypto {
   return {
     sha256: (bytes) => new Uint8Array(createHash('sha256').update(bytes).digest()),
     hmacSha256: (key, bytes) => new Uint8Array(createHmac('sha256', key).update(bytes).digest()),
+    aes256Ctr: (key, bytes) =>
+      new Uint8Array(createCipheriv('aes-256-ctr', key, new Uint8Array(16)).update(bytes)),
     constantTimeEqual: (a, b) => a.length === b.length && timingSafeEqual(a, b),
     generateKey: async () => {
       const { privateKey } = await generateKeyPairAsync('ec', { namedCurve: ecdsa.namedCurve })

@@ -28,6 +28,11 @@ const issueFor = async (crypto: Crypto, ca: CertificateAuthority, publicKeySpki:
 
 export function cryptoContract(t: Test, makeFixture: () => Crypto): void {
   t.test('hashes match the test vectors of the standards', (t) => hashes(t, makeFixture()))
+  t.test('AES-256-CTR matches the test vector, and decrypts what it has encrypted', async (t) => {
+    const [crypto, key] = [makeFixture(), new Uint8Array(32)]
+    t.equal(toHex(crypto.aes256Ctr(key, new Uint8Array(16))), 'dc95c078a2408989ad48a21492842087')
+    t.equal(fromUtf8(crypto.aes256Ctr(key, crypto.aes256Ctr(key, utf8('results')))), 'results')
+  })
   t.test('a key can be read back from its PEM, and every key is different', (t) =>
     keepsKeys(t, makeFixture()),
   )

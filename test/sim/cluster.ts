@@ -6,6 +6,7 @@ import { toHex } from '../../src/base/bytes.ts'
 import { machineId, type MemberId } from '../../src/base/ids.ts'
 import { SeededRandom } from '../../src/base/random.ts'
 import { clusterSettings, members } from '../../src/core/records/keyspace.ts'
+import { largestOdd } from '../../src/core/voters/view.ts'
 import type { ApiClient } from '../../src/node/api/route.ts'
 import { writeIdentity, writePeers } from '../../src/node/enrol/identity-files.ts'
 import { createCluster } from '../../src/node/enrol/init.ts'
@@ -221,8 +222,9 @@ export class SimulatedCluster {
   #isComplete(): boolean {
     const config = this.leader?.store.member.status().config
     const ready = this.records.machines.values.filter(({ status }) => status === 'ready')
+    const mayVote = this.shape.machines - (this.shape.workers ?? 0)
     return (
-      config?.voters.length === this.voterTarget &&
+      config?.voters.length === Math.min(this.voterTarget, largestOdd(mayVote)) &&
       config.outgoing.length === 0 &&
       ready.length === this.machines.length
     )

@@ -3,7 +3,7 @@
  * the same in every run. They are not secret, because no simulated attacker guesses them. An operation that
  * fails with real keys, such as decrypting with the wrong key, fails here too.
  */
-import { createHash, createHmac } from 'node:crypto'
+import { createCipheriv, createHash, createHmac } from 'node:crypto'
 import { bytesEqual, concat, fromUtf8, toHex, utf8 } from '../../src/base/bytes.ts'
 import { assert } from '../../src/base/assert.ts'
 import { JangadaError } from '../../src/base/errors.ts'
@@ -24,6 +24,8 @@ const hashHex = (text: string): string => toHex(sha256(utf8(text)))
 export function simulatedCrypto(random: SeededRandom): Crypto {
   return {
     sha256,
+    aes256Ctr: (key, bytes) =>
+      new Uint8Array(createCipheriv('aes-256-ctr', key, new Uint8Array(16)).update(bytes)),
     hmacSha256: (key, bytes) => new Uint8Array(createHmac('sha256', key).update(bytes).digest()),
     constantTimeEqual: bytesEqual,
     generateKey: async () => toKeyPair(toHex(random.bytes(16))),

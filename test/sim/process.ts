@@ -192,6 +192,7 @@ export class SimulatedProcess {
       store: () => this.#core!.store,
       members: () => this.#core!.membersByReadiness(),
       isRestrictedWorker: (peer) => this.#core!.isRestrictedWorker(peer),
+      isOnRestrictedWorker: () => this.#core!.isOnRestrictedWorker,
       connect: (to) => this.#core!.connections.openTransferTo(to),
       signal: new AbortController().signal,
     })

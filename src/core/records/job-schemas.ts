@@ -148,6 +148,10 @@ export type RowRanges = Type.Static<typeof rowRanges>
 export const jobPackSchema = Type.Object({
   v: version,
   digest,
+  /** The blob is encrypted with this key, in AES-256-CTR. Present with `holder`. */
+  key: Type.Optional(Type.String({ pattern: '^[0-9a-f]{64}$' })),
+  /** This machine has taken the second copy, because no second member was ready. */
+  holder: Type.Optional(hexId),
   bytes: count,
   round: count,
   done: rowRanges,

@@ -269,6 +269,7 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'registry.open',
   'secret.open',
   'blob.read',
+  'blob.listHeld',
   'logs.keep',
   'job.report',
   'job.needsReport',

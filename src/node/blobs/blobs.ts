@@ -6,12 +6,15 @@
  * quorum. Before a project is deployed, two members get each of its blobs, or one if no second member can take it
  * (`replicate`). The remaining members, and any new member, copy the blobs soon after. Machines without a member read
  * a blob when a unit needs it, and keep no copy.
+ *
+ * The exception is a pack of results that was written while no second member was ready. Another machine, its holder,
+ * keeps a copy (`copyToOneOf`), and members that lack the pack get it from there.
  */
 import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { KeyedQueues } from '../../base/keyed-queues.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
-import type { JobSpec } from '../../core/records/job-schemas.ts'
+import type { JobPackRecord, JobSpec } from '../../core/records/job-schemas.ts'
 import {
   jobPacks,
   jobs,
@@ -46,7 +49,11 @@ const copyPauseMsMax = 300_000
 const unusedMsMax = 3_600_000
 /** An unused pack of results is removed sooner, because it is never used again and the quota no longer counts it. */
 const unusedPackMsMax = 30_000
+/** A restricted worker asks this often which packs it must keep. The leader records a new pack much sooner. */
+const heldPackCheckMs = 300_000
 const answerTimeoutMs = 5000
+/** A pack has a few megabytes at most. */
+const packTimeoutMs = 15_000
 /** The largest blob takes nine minutes at the speed of `readSlowly`. */
 const copyTimeoutMs = 1_200_000
 const transfersMax = 16
@@ -54,6 +61,7 @@ const transfersMax = 16
 const busyPauseMs = 250
 
 const checkRequest = checker(Type.Object({ digest: digestSchema }))
+const checkDigests = checker(Type.Array(digestSchema))
 
 export interface BlobsOptions {
   readonly machineId: string
@@ -63,6 +71,8 @@ export interface BlobsOptions {
   /** The ids of the machines that have a member. */
   readonly members: () => readonly string[]
   readonly isRestrictedWorker: (peer: PeerIdentity) => boolean
+  /** Whether this machine itself is a restricted worker. */
+  readonly isOnRestrictedWorker: () => boolean
   /** Opens a dedicated stream to the machine. */
   readonly connect: (
     machine: string,
@@ -84,6 +94,8 @@ export class Blobs {
   readonly #unusedSinceMs = new Map<string, number>()
   /** The stored blobs that are or were packs of results. */
   readonly #packs = new Set<string>()
+  /** By digest, the machine that `copyToOneOf` is asking now. It may read that blob even if it is a restricted worker. */
+  readonly #offers = new Map<string, string>()
   /** The member that most recently failed to store a copy. It is asked last, because its disk may hang. */
   #lastRefusedBy: string | undefined
 
@@ -133,6 +145,24 @@ export class Blobs {
   }
 
   /**
+   * Asks the machines in turn to copy the blob from this node. Resolves with the first that has done so, or with
+   * undefined. The caller must record that machine as the `holder` of a pack, or else the copy is removed again.
+   */
+  async copyToOneOf(
+    digest: string,
+    machines: readonly string[],
+    timeoutMs: number,
+  ): Promise<string | undefined> {
+    for (const machine of machines) {
+      this.#offers.set(digest, machine)
+      const hasCopied = await this.#ask(machine, 'blob.keep', digest, timeoutMs)
+      this.#offers.delete(digest)
+      if (hasCopied) return machine
+    }
+    return undefined
+  }
+
+  /**
    * Passes the blob to `use`, from this node or from a member. The iterator throws JGD_DIGEST_MISMATCH if the bytes do
    * not match the digest. When `use` rejects, it is called again with the next source. If all sources fail, rejects
    * with the first error other than JGD_NOT_FOUND, or else with JGD_NOT_FOUND.
@@ -179,9 +209,13 @@ export class Blobs {
     const keep = (body: unknown, { peer }: CallContext): Promise<boolean> =>
       this.#ensureLocalCopy(checkRequest(body).digest, [peer.machineId])
     return {
-      calls: new Map([
+      calls: new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
         ['blob.has', (body) => this.#hasAndDelayRemoval(checkRequest(body).digest)],
         ['blob.keep', keep],
+        [
+          'blob.listHeld',
+          (_body, { peer }) => readHeldPacks(this.#options.store(), peer.machineId),
+        ],
       ]),
       streamingCalls: new Map([
         [
@@ -197,35 +231,61 @@ export class Blobs {
   }
 
   async #check(): Promise<void> {
-    const { machineId, members, store } = this.#options
+    const { machineId, members, store, isOnRestrictedWorker } = this.#options
     const isMember = members().includes(machineId)
     const stored = await this.#files.list()
     if (!isMember && stored.length === 0) return
-    const packs = await readPackDigests(store())
-    const used = packs.union(await readUsedBlobs(store(), 'local'))
-    for (const digest of packs.intersection(new Set(stored))) this.#packs.add(digest)
+    if (isOnRestrictedWorker()) return this.#removeReleasedPacks(stored)
+    const jobOfPack = await readJobOfEachPack(store())
+    const used = (await readUsedBlobs(store(), 'local')).union(jobOfPack)
+    for (const digest of stored) if (jobOfPack.has(digest)) this.#packs.add(digest)
     await this.#removeUnused(stored, used)
-    if (isMember) await this.#copyMissing(used, new Set(stored))
+    if (isMember) await this.#copyMissing(used.difference(new Set(stored)), jobOfPack)
   }
 
   async #removeUnused(stored: readonly string[], used: ReadonlySet<string>): Promise<void> {
-    const { store, clock } = this.#options
-    const nowMs = clock.monotonicMs()
-    const expired = stored.filter((digest) => {
-      const sinceMs = used.has(digest) ? nowMs : (this.#unusedSinceMs.get(digest) ?? nowMs)
-      this.#unusedSinceMs.set(digest, sinceMs)
-      return nowMs - sinceMs >= (this.#packs.has(digest) ? unusedPackMsMax : unusedMsMax)
-    })
+    const { store } = this.#options
+    for (const digest of used) this.#unusedSinceMs.delete(digest)
+    const expired = stored.filter(
+      (digest) =>
+        this.#unusedMs(digest) >= (this.#packs.has(digest) ? unusedPackMsMax : unusedMsMax),
+    )
     if (expired.length === 0) return
     // Confirm with a linearizable read, because the local records may be stale. Units are read only here, because
     // there are too many to read at every check.
     const needed = new Set([
       ...(await readUsedBlobs(store(), 'linearizable')),
-      ...(await readPackDigests(store())),
+      ...(await readJobOfEachPack(store())).keys(),
       ...(await listRecords(store(), units, 'local')).flatMap(
         ({ value }) => unitFileOf(value).blobs,
       ),
     ])
+    await this.#remove(expired, needed)
+  }
+
+  /** A restricted worker may not read the records of packs, so it asks a member. */
+  async #removeReleasedPacks(stored: readonly string[]): Promise<void> {
+    const expired = stored.filter((digest) => this.#unusedMs(digest) >= heldPackCheckMs)
+    if (expired.length === 0) return
+    for (const member of this.#otherMembers) {
+      const answer = await this.#call(member, 'blob.listHeld', {}, answerTimeoutMs)
+      if (answer === undefined) continue
+      const held = new Set(checkDigests(answer))
+      // All held packs then expire together, so that one question covers them.
+      for (const digest of held) this.#unusedSinceMs.delete(digest)
+      return this.#remove(expired, held)
+    }
+  }
+
+  /** The time since the blob was last used or requested. The first call after that starts the time. */
+  #unusedMs(digest: string): number {
+    const nowMs = this.#options.clock.monotonicMs()
+    const sinceMs = this.#unusedSinceMs.get(digest) ?? nowMs
+    this.#unusedSinceMs.set(digest, sinceMs)
+    return nowMs - sinceMs
+  }
+
+  async #remove(expired: readonly string[], needed: ReadonlySet<string>): Promise<void> {
     for (const digest of expired) {
       await this.#changes.run(digest, async () => {
         // The entry is gone if a client or a deployment has asked for the blob meanwhile.
@@ -236,9 +296,11 @@ export class Blobs {
     }
   }
 
-  async #copyMissing(used: ReadonlySet<string>, stored: ReadonlySet<string>): Promise<void> {
-    const { clock } = this.#options
-    const missing = used.difference(stored)
+  async #copyMissing(
+    missing: ReadonlySet<string>,
+    jobOfPack: ReadonlyMap<string, string>,
+  ): Promise<void> {
+    const { clock, store } = this.#options
     for (const digest of this.#failedCopies.keys()) {
       if (!missing.has(digest)) this.#failedCopies.delete(digest)
     }
@@ -246,8 +308,30 @@ export class Blobs {
       const failed = this.#failedCopies.get(digest)
       if (failed !== undefined && clock.monotonicMs() < failed.retryMs) continue
       if (await this.#ensureLocalCopy(digest, [])) continue
+      const job = jobOfPack.get(digest)
+      const pack = job && (await readLocalRecord(store(), jobPacks, job, digest))
+      if (pack && (await this.#copyFromHolder(pack.value))) continue
       const pauseMs = Math.min(copyPauseMsMax, failed ? 2 * failed.pauseMs : checkEveryMs)
       this.#failedCopies.set(digest, { pauseMs, retryMs: clock.monotonicMs() + pauseMs })
+    }
+  }
+
+  /** The holder may be a stolen worker, so the size and the time are limited. Resolves with false after a failure. */
+  async #copyFromHolder({ digest, bytes, holder }: JobPackRecord): Promise<boolean> {
+    if (holder === undefined) return false
+    const { clock, log, signal } = this.#options
+    const timeout = new AbortController()
+    const timer = clock.after(packTimeoutMs, () => timeout.abort())
+    const receive = (chunks: AsyncIterable<Uint8Array>): Promise<string> =>
+      this.#files.receive(limitSize(chunks, digest, bytes))
+    try {
+      await this.read(digest, receive, AbortSignal.any([signal, timeout.signal]), [holder])
+      return true
+    } catch (error) {
+      log.warn('cannot copy a pack from its holder', { digest, cause: describeError(error) })
+      return false
+    } finally {
+      timer.cancel()
     }
   }
 
@@ -274,15 +358,20 @@ export class Blobs {
 
   /** Resolves with false if the machine answers no or does not answer. */
   async #ask(machine: string, method: string, digest: string, timeoutMs: number): Promise<boolean> {
+    return (await this.#call(machine, method, { digest }, timeoutMs)) === true
+  }
+
+  /** Resolves with undefined if the call fails. */
+  async #call(machine: string, method: string, body: object, timeoutMs: number): Promise<unknown> {
     try {
       const calls = await this.#options.connect(machine)
-      return (await calls.call(method, { digest }, timeoutMs).finally(() => calls.close())) === true
+      return await calls.call(method, body, timeoutMs).finally(() => calls.close())
     } catch (error) {
-      this.#options.log.debug('cannot ask a member for a blob', {
+      this.#options.log.debug('cannot ask a machine about blobs', {
         machine,
         cause: describeError(error),
       })
-      return false
+      return undefined
     }
   }
 
@@ -346,12 +435,29 @@ export class Blobs {
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     const { store, isRestrictedWorker, clock } = this.#options
-    if (isRestrictedWorker(peer) && !(await isUsedOn(store(), peer.machineId, digest))) {
+    const mayRead = !isRestrictedWorker(peer) || this.#offers.get(digest) === peer.machineId
+    if (!mayRead && !(await isUsedOn(store(), peer.machineId, digest))) {
       throw new JangadaError('JGD_FORBIDDEN', `no unit on this machine uses the blob ${digest}`)
     }
     yield* this.#transfers.send(peer.machineId, () =>
       readSlowly(this.#readOwn(digest), clock, signal),
     )
+  }
+}
+
+/** Passes the chunks of a blob on. Throws JGD_TOO_LARGE as soon as they exceed `bytesMax`. */
+export async function* limitSize(
+  chunks: AsyncIterable<Uint8Array>,
+  digest: string,
+  bytesMax: number,
+): AsyncGenerator<Uint8Array> {
+  let bytes = 0
+  for await (const chunk of chunks) {
+    bytes += chunk.length
+    if (bytes > bytesMax) {
+      throw new JangadaError('JGD_TOO_LARGE', `the blob ${digest} is larger than expected`)
+    }
+    yield chunk
   }
 }
 
@@ -374,9 +480,21 @@ async function readUsedBlobs(
   ])
 }
 
-async function readPackDigests(store: Pick<StoreAccess, 'range'>): Promise<ReadonlySet<string>> {
+/** The names of the jobs, by the digests of their packs. */
+async function readJobOfEachPack(
+  store: Pick<StoreAccess, 'range'>,
+): Promise<ReadonlyMap<string, string>> {
   const { items } = await listAll(store, jobPacks.range, 'local', { keysOnly: true })
-  return new Set(items.map(({ key }) => jobPacks.partsOf(key)[1]))
+  return new Map(items.map(({ key }) => jobPacks.partsOf(key)).map(([job, pack]) => [pack, job]))
+}
+
+/** The digests of the packs whose holder is this machine. */
+async function readHeldPacks(
+  store: Pick<StoreAccess, 'range'>,
+  machine: string,
+): Promise<readonly string[]> {
+  const packs = await listRecords(store, jobPacks, 'linearizable')
+  return packs.flatMap(({ value }) => (value.holder === machine ? value.digest : []))
 }
 
 /** The blocks of a job's table, and the blobs that its file mounts or runs. */

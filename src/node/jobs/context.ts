@@ -2,19 +2,22 @@
 import type { JobRights } from '../../core/records/job-schemas.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { ParsedFile } from '../../core/units/privileged-settings.ts'
+import type { Crypto } from '../../ports/crypto.ts'
 import type { Blobs } from '../blobs/blobs.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
 
-export type JobBlobs = Pick<Blobs, 'receive' | 'replicate' | 'read'>
+export type JobBlobs = Pick<Blobs, 'receive' | 'replicate' | 'copyToOneOf' | 'read'>
 
 export interface JobsContext extends Omit<ControllerContext, 'store'> {
   readonly store: Pick<StoreAccess, 'range' | 'watch' | 'transact'>
   readonly leaderTerm: LeaderTerm
   readonly blobs: JobBlobs
+  readonly crypto: Pick<Crypto, 'hmacSha256' | 'aes256Ctr'>
   /** The machine of the leader. */
   readonly machineId: string
   readonly machine: (id: string) => MachineRecord | undefined
+  readonly machines: () => readonly MachineRecord[]
   /** The processors of all machines that take new units. */
   readonly processors: () => number
   /** The number of members whose machines are ready. */

@@ -1,5 +1,5 @@
 /**
- * Collects the outcomes of a job's instances, and stores them as a pack on two members. The job then records the pack,
+ * Collects the outcomes of a job's instances, and stores them as a pack on two machines. The job then records the pack,
  * and only that makes its rows done. One pack is written at a time.
  */
 import { concat } from '../../base/bytes.ts'
@@ -14,8 +14,8 @@ import { defaults } from '../../core/records/settings.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import type { Instance } from './instances.ts'
+import { PackCopies } from './pack-copies.ts'
 import { encodeResults, readPack } from './packs.ts'
-import { storeBlob } from './tables.ts'
 
 /** One transaction records a batch, so a batch must fit into it together with the units of its retries. */
 const batchLimits = { instances: 128, bytes: 2 ** 20, retryBytes: 256 * 1024 }
@@ -35,7 +35,7 @@ export interface EndedInstance {
   readonly atMs: number
 }
 
-/** A batch whose results are on two members. */
+/** A batch whose results are on two machines. */
 export interface StoredBatch {
   readonly ended: readonly EndedInstance[]
   /** Undefined if all rows get another attempt. */
@@ -57,6 +57,7 @@ export interface PackWriterOptions {
 export class PackWriter {
   readonly #context: JobsContext
   readonly #options: PackWriterOptions
+  readonly #copies: PackCopies
   /** In the order of arrival. An entry stays here until `take` returns it. */
   #queue: EndedInstance[] = []
   #queuedBytes = 0
@@ -68,6 +69,7 @@ export class PackWriter {
   constructor(context: JobsContext, options: PackWriterOptions) {
     this.#context = context
     this.#options = options
+    this.#copies = new PackCopies(context)
     this.#smallPacks = options.packs.filter(
       (pack) => pack.round === options.round && isSmallPack(pack),
     )
@@ -167,12 +169,7 @@ export class PackWriter {
     const merged = await this.#readPacksToMerge()
     const replaced = [...merged.keys()]
     const bytes = concat([...merged.values(), ...ended.map((each) => each.bytes)])
-    const { digest, copies } = await storeBlob(this.#context.blobs, bytes)
-    if (copies < Math.min(2, this.#context.readyMembers())) {
-      throw new Error(
-        'only one member could store them. Next: check the disks in "jangada machines"',
-      )
-    }
+    const stored = await this.#copies.store(bytes)
     const rowsWith = (status: 'done' | 'failed') =>
       toRanges([
         ...replaced.flatMap((pack) => [...rowsIn(pack[status])]),
@@ -180,7 +177,7 @@ export class PackWriter {
       ])
     const { round } = this.#options
     const rows = { done: rowsWith('done'), failed: rowsWith('failed') }
-    return { ended, replaced, pack: { v: 1, digest, bytes: bytes.length, round, ...rows } }
+    return { ended, replaced, pack: { v: 1, ...stored, bytes: bytes.length, round, ...rows } }
   }
 
   async #requireQuota(newBytes: number): Promise<void> {
@@ -195,11 +192,11 @@ export class PackWriter {
 
   /** A pack that cannot be read stays as it is. */
   async #readPacksToMerge(): Promise<ReadonlyMap<JobPackRecord, Uint8Array>> {
-    const { blobs, leaderTerm, log } = this.#context
+    const { leaderTerm, log } = this.#context
     const contents = new Map<JobPackRecord, Uint8Array>()
     for (const pack of shouldMerge(this.#smallPacks) ? this.#smallPacks : []) {
       try {
-        contents.set(pack, await readPack(blobs, pack, leaderTerm.signal))
+        contents.set(pack, await readPack(this.#context, pack, leaderTerm.signal))
       } catch (error) {
         log.warn('cannot read results', { digest: pack.digest, cause: describeError(error) })
         this.#smallPacks = this.#smallPacks.filter((each) => each !== pack)

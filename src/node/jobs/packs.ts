@@ -1,6 +1,6 @@
 /** Packs are the blobs that hold results. A pack is a sequence of `RowResult`s in MessagePack, so packs can be concatenated. */
 import { Packr } from 'msgpackr'
-import { concat } from '../../base/bytes.ts'
+import { concat, fromHex } from '../../base/bytes.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { RowResult } from '../../core/jobs/results.ts'
 import { packOfEachRow } from '../../core/jobs/rows.ts'
@@ -10,7 +10,7 @@ import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import type { RecordReader } from '../cluster-state/record-access.ts'
-import type { JobBlobs } from './context.ts'
+import type { JobBlobs, JobsContext } from './context.ts'
 import { readBlob } from './tables.ts'
 
 /** The packs that one reader keeps in memory. */
@@ -21,15 +21,22 @@ const packr = new Packr({ useRecords: false })
 export const encodeResults = (results: readonly RowResult[]): Uint8Array =>
   concat(results.map((result) => packr.pack(result)))
 
-export const readPack = (
-  blobs: Pick<JobBlobs, 'read'>,
-  { digest, bytes }: JobPackRecord,
-  signal: AbortSignal,
-): Promise<Uint8Array> => readBlob(blobs, { digest, bytesMax: bytes }, signal)
-
-export interface ResultsContext {
-  readonly store: RecordReader
+export interface PackSource {
   readonly blobs: Pick<JobBlobs, 'read'>
+  readonly crypto: JobsContext['crypto']
+}
+
+export async function readPack(
+  { blobs, crypto }: PackSource,
+  { digest, bytes, key }: JobPackRecord,
+  signal: AbortSignal,
+): Promise<Uint8Array> {
+  const content = await readBlob(blobs, { digest, bytesMax: bytes }, signal)
+  return key === undefined ? content : crypto.aes256Ctr(fromHex(key), content)
+}
+
+export interface ResultsContext extends PackSource {
+  readonly store: RecordReader
   readonly clock: Clock
 }
 
@@ -38,7 +45,7 @@ export interface ResultsContext {
  * and while the job runs. Throws JGD_NOT_FOUND if no member that answers has a pack.
  */
 export async function* readResults(
-  { store, blobs, clock }: ResultsContext,
+  { store, blobs, crypto, clock }: ResultsContext,
   { name, total }: Pick<JobStatusRecord, 'name' | 'total'>,
   signal: AbortSignal,
   { onlyFailed = false } = {},
@@ -48,7 +55,7 @@ export async function* readResults(
     const packs = stored.map(({ value }) => value)
     return { packs, packOf: packOfEachRow(total, packs) }
   }
-  const [cache, slices] = [new PackCache(blobs), new TimeSlices(clock)]
+  const [cache, slices] = [new PackCache({ blobs, crypto }), new TimeSlices(clock)]
   let index = await readIndex()
   for (let row = 1; row <= total; row += 1) {
     const pack = index.packs[index.packOf[row] ?? -1]
@@ -76,14 +83,14 @@ const missingResultError = (job: string, row: number): JangadaError =>
 
 /** Rows finish roughly in order, so a few packs at a time have all the next rows. */
 class PackCache {
-  readonly #blobs: Pick<JobBlobs, 'read'>
+  readonly #source: PackSource
   /** The results that were not taken yet, by row. The oldest pack comes first. */
   readonly #packs = new Map<JobPackRecord, Map<number, RowResult>>()
   /** Invariant: the sum of `bytes` of the keys of `#packs`. */
   #bytes = 0
 
-  constructor(blobs: Pick<JobBlobs, 'read'>) {
-    this.#blobs = blobs
+  constructor(source: PackSource) {
+    this.#source = source
   }
 
   /** Each call must ask for a higher row than the one before. */
@@ -96,7 +103,7 @@ class PackCache {
   }
 
   async #load(pack: JobPackRecord, fromRow: number, signal: AbortSignal) {
-    const all = packr.unpackMultiple(await readPack(this.#blobs, pack, signal)) as RowResult[]
+    const all = packr.unpackMultiple(await readPack(this.#source, pack, signal)) as RowResult[]
     for (const oldest of this.#packs.keys()) {
       if (this.#bytes + pack.bytes <= cacheBytesMax) break
       this.#drop(oldest)

@@ -10,22 +10,28 @@ import {
   toJobRow,
 } from '../../core/jobs/table.ts'
 import type { JobSpec, StoredTable } from '../../core/records/job-schemas.ts'
+import { limitSize } from '../blobs/blobs.ts'
 import type { JobBlobs } from './context.ts'
 
 /** No block is larger. A client may name any blob as a block, such as an image. */
 const blobBytesMax = 2 ** 20
-/** Blocks and packs are small. After this time, another member is asked to copy one. */
-const copyTimeoutMs = 5000
+/** Blocks and packs are small. After this time, another machine is asked to copy one. */
+export const copyTimeoutMs = 5000
+
+/** Stores `bytes` on this node, and resolves with their digest. */
+export function receiveBytes(blobs: Pick<JobBlobs, 'receive'>, bytes: Uint8Array): Promise<string> {
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    yield bytes
+  }
+  return blobs.receive(chunks())
+}
 
 /** Stores `bytes` on this node, and resolves with their digest and the number of members that have them. */
 export async function storeBlob(
   blobs: Pick<JobBlobs, 'receive' | 'replicate'>,
   bytes: Uint8Array,
 ): Promise<{ readonly digest: string; readonly copies: number }> {
-  async function* chunks(): AsyncGenerator<Uint8Array> {
-    yield bytes
-  }
-  const digest = await blobs.receive(chunks())
+  const digest = await receiveBytes(blobs, bytes)
   return { digest, copies: await blobs.replicate(digest, copyTimeoutMs) }
 }
 
@@ -39,14 +45,7 @@ export const readBlob = (
     digest,
     async (chunks) => {
       const parts: Uint8Array[] = []
-      let bytes = 0
-      for await (const chunk of chunks) {
-        bytes += chunk.length
-        if (bytes > bytesMax) {
-          throw new JangadaError('JGD_TOO_LARGE', `the blob ${digest} is larger than expected`)
-        }
-        parts.push(chunk)
-      }
+      for await (const chunk of limitSize(chunks, digest, bytesMax)) parts.push(chunk)
       return concat(parts)
     },
     signal,

@@ -3,7 +3,7 @@ import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
-import { projects, schedules, units } from '../../../src/core/records/keyspace.ts'
+import { jobPacks, projects, schedules, units } from '../../../src/core/records/keyspace.ts'
 import type { ScheduleRecord } from '../../../src/core/records/schedule-schemas.ts'
 import { Blobs } from '../../../src/node/blobs/blobs.ts'
 import type { CallContext, CallStream } from '../../../src/node/wire/calls.ts'
@@ -77,6 +77,7 @@ class Cluster {
       store: () => this.store,
       members: () => this.members,
       isRestrictedWorker: (peer) => peer.machineId === worker,
+      isOnRestrictedWorker: () => machineId === worker,
       connect: async (to) => this.#connect(machineId, to),
       clock: new SimulatedClock(this.time, this.#random),
       log: silentLog,
@@ -133,6 +134,29 @@ t.test('a worker reads only the blobs of the units that are placed on it', async
   cluster.store.put(placement('a.service', worker))
   t.equal(await cluster.read(worker), content)
   t.same(cluster.holders, ['b'], 'the worker keeps no copy')
+})
+
+t.test('a worker keeps a pack as long as a record names it as the holder', async (t) => {
+  const cluster = new Cluster()
+  cluster.members = ['a']
+  await cluster.upload('a')
+  cluster.down.add('d')
+  t.equal(await cluster.node('a').blobs.copyToOneOf(digest, ['d', worker], 5000), worker)
+  const pack = { v: 1, digest, bytes: content.length, round: 1, holder: worker } as const
+  cluster.store.put(jobPacks.put({ ...pack, done: [], failed: [] }, 'load', digest))
+  await cluster.time.runFor(20 * minuteMs)
+  t.same(cluster.holders, ['a', worker])
+  t.ok(cluster.connectionCount < 10, 'it seldom asks')
+  const fromMember = cluster.node(worker).blobs.read(digest, readText, cluster.stop.signal, ['a'])
+  await t.rejects(fromMember, { code: 'JGD_FORBIDDEN' }, 'the offer has ended')
+
+  cluster.store.put({ kind: 'delete', key: jobPacks.key('load', digest) })
+  cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: false }
+  await cluster.time.runFor(10 * minuteMs)
+  t.same(cluster.holders, ['a', worker], 'only a quorum can release it')
+  cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: true }
+  await cluster.time.runFor(minuteMs)
+  t.same(cluster.holders, [])
 })
 
 t.test('a blob is removed after an hour in no revision, but not without a quorum', async (t) => {

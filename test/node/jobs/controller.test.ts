@@ -28,11 +28,11 @@ t.test('every row has one result while machines and leaders come and go', async 
   t.ok((await keysOf(farm, jobPacks.prefix)).length < 40, 'small packs are merged')
 })
 
-t.test('a row is not done while only one member has its result', async (t) => {
+t.test('a row is not done while only one machine has its result', async (t) => {
   const farm = new Farm(3)
   farm.blobs.copies = 1
   await farm.start(1)
-  t.match(await farm.finish(60_000), { done: 0, isBlocked: true, message: /only one member/ })
+  t.match(await farm.finish(60_000), { done: 0, isBlocked: true, message: /only one machine/ })
   farm.changeLeader()
   farm.blobs.copies = 2
   t.has(await farm.finish(), { state: 'succeeded', message: '' })

@@ -15,6 +15,7 @@ import { JobController } from '../../../src/node/jobs/controller.ts'
 import { decideStart } from '../../../src/node/jobs/decisions.ts'
 import { readResults } from '../../../src/node/jobs/packs.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { simulatedCrypto } from '../../sim/crypto.ts'
 import { seededEntropy } from '../../sim/entropy.ts'
 import { logTo, noMetrics } from '../../sim/logs-and-metrics.ts'
 import { LocalStore } from '../../support/local-store.ts'
@@ -23,6 +24,7 @@ import { memoryBlobs } from './memory-blobs.ts'
 /** As long as an agent waits before it asks whether the leader still has its report. */
 const askEveryMs = 2000
 const name = 'farm'
+const crypto = simulatedCrypto(new SeededRandom(1))
 
 interface Run {
   readonly unit: UnitRecord
@@ -73,7 +75,7 @@ export class Farm {
 
   get context() {
     const { store, clock, blobs } = this
-    return { store, clock, blobs, entropy: seededEntropy(this.random.fork()) }
+    return { store, clock, blobs, crypto, entropy: seededEntropy(this.random.fork()) }
   }
 
   async start(rows: number, given: Partial<JobSpec> = {}): Promise<void> {
@@ -119,6 +121,7 @@ export class Farm {
         const status = this.#lost.has(id) ? 'lost' : 'ready'
         return { name: `m${Number(id)}`, status, conditions: this.conditions } as MachineRecord
       },
+      machines: () => [],
       processors: () => 2 * this.machines.length,
       readyMembers: () => 3,
       requireMaySubmit: () => undefined,

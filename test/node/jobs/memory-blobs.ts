@@ -28,6 +28,7 @@ export function memoryBlobs(): MemoryBlobs {
       return digest
     },
     replicate: async () => blobs.copies,
+    copyToOneOf: async (_digest, [machine]) => (blobs.copies > 1 ? machine : undefined),
     read: (digest, use) => use(chunksOf(digest)),
   }
   return blobs

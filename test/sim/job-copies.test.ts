@@ -1,0 +1,73 @@
+/** The second copy of a job's results in clusters without a second member. */
+import { text as readText } from 'node:stream/consumers'
+import t from 'tap'
+import { waitsForLostMachineMs } from '../../src/core/jobs/second-copy.ts'
+import { jobPacks, machines } from '../../src/core/records/keyspace.ts'
+import { listRecords } from '../../src/node/cluster-state/follow.ts'
+import { write } from './cluster-helpers.ts'
+import { SimulatedCluster } from './cluster.ts'
+import { clusterInvariants } from './invariants/all.ts'
+import { filesOf, jobFile, onLeader, resultsOf, startJob, waitForJob } from './job-helpers.ts'
+import type { SimulatedMachine } from './machine.ts'
+
+const file = jobFile('echo confidential > /results/text')
+
+/** The second machine is a restricted worker or a standby. */
+async function startTwoMachines({ workers }: { workers: 0 | 1 }) {
+  const shape = { machines: 2, voters: 3, workers, memberSizes: {} } as const
+  const cluster = new SimulatedCluster({ seed: 1, invariants: clusterInvariants, shape })
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  const [leader, other] = cluster.machines as [SimulatedMachine, SimulatedMachine]
+  return { cluster, leader, other }
+}
+
+const blobsOn = ({ disk }: SimulatedMachine): string[] =>
+  disk.names('').includes('blobs') ? disk.names('blobs').filter((name) => name !== 'incoming') : []
+
+t.test('a worker holds a copy that it cannot read, and the member gets it back', async (t) => {
+  const { cluster, leader, other: worker } = await startTwoMachines({ workers: 1 })
+  await startJob(cluster, 'once', { file })
+  t.has(await waitForJob(cluster, 'once'), { state: 'succeeded' })
+  const [pack] = await onLeader(cluster, ({ store }) => listRecords(store, jobPacks, 'local'))
+  const { digest } = pack!.value
+  t.same([blobsOn(leader), blobsOn(worker)], [[digest], [digest]])
+
+  const { blobs, core } = worker.process!
+  const { signal } = new AbortController()
+  const copy = await onLeader(cluster, () => blobs.read(digest, readText, signal))
+  t.notMatch(copy, 'confidential')
+  const readKey = () => core!.store.range({ key: pack!.key }, 'local')
+  await t.rejects(onLeader(cluster, readKey), { code: 'JGD_FORBIDDEN' })
+
+  leader.disk.corrupt(`blobs/${digest}`, 0)
+  await t.rejects(resultsOf(cluster, 'once'))
+  void leader.process!.blobs.run()
+  await cluster.runFor(11_000)
+  t.same((await resultsOf(cluster, 'once')).map(filesOf), [{ text: 'confidential\n' }])
+})
+
+for (const [role, workers] of [
+  ['worker', 1],
+  ['standby', 0],
+] as const) {
+  t.test(`a job waits for the only ${role} when it is lost, but not for long`, async (t) => {
+    const { cluster, other } = await startTwoMachines({ workers })
+    const record = () => cluster.records.machines.values.find(({ id }) => id === other.id)!
+    const startWithoutOther = async (name: string): Promise<void> => {
+      other.losePower()
+      await cluster.runUntil(() => record().status === 'lost', 20_000)
+      await startJob(cluster, name, { file })
+      const status = await waitForJob(cluster, name, (each) => each.isBlocked ?? each.done > 0)
+      t.match(status, { done: 0, message: /they need a second machine, and m2 is lost/ })
+    }
+    await startWithoutOther('first')
+    other.restorePower()
+    t.has(await waitForJob(cluster, 'first'), { state: 'succeeded' })
+    t.equal(blobsOn(other).length, 1)
+
+    await startWithoutOther('second')
+    const statusSinceMs = record().statusSinceMs - waitsForLostMachineMs
+    await write(cluster, machines.put({ ...record(), statusSinceMs }, other.id))
+    t.has(await waitForJob(cluster, 'second'), { state: 'succeeded' })
+  })
+}
