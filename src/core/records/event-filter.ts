@@ -1,4 +1,4 @@
-/** Selects the events about a unit or a machine. */
+/** Selects the events about a unit or a machine, or from a time on. */
 import { globMatcher } from '../../base/glob.ts'
 import type { EventRecord } from './schemas.ts'
 
@@ -8,16 +8,19 @@ export interface EventFilter {
   readonly unit?: string | undefined
   /** The full id of a machine. */
   readonly machine?: string | undefined
+  /** In ms since 1970, inclusive. The time of an event comes from the clock of the machine that wrote it. */
+  readonly sinceMs?: number | undefined
 }
 
 export type EventMatcher = (event: EventRecord) => boolean
 
-export function eventMatcher({ unit, machine }: EventFilter): EventMatcher {
+export function eventMatcher({ unit, machine, sinceMs = 0 }: EventFilter): EventMatcher {
   const matchesPattern = globMatcher(unit ?? '*')
   // A name such as `a\x2db.service` does not match itself as a pattern.
   const isUnit = (name: string): boolean =>
     name !== '' && (name === unit || matchesPattern?.(name) === true)
   return (event) =>
+    event.atMs >= sinceMs &&
     (unit === undefined || isUnit(event.unit) || event.units?.some(isUnit) === true) &&
     (machine === undefined || event.machine === machine || event.fromMachine === machine)
 }

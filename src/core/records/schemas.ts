@@ -256,7 +256,10 @@ export const unitSchema = Type.Object({
    * where a timer, path or socket activates it.
    */
   mayRunOnHost: Type.Optional(Type.Literal(true)),
-  /** The rights of the template's sender, if they were unprivileged or limited. An autoscaler stays within them. */
+  /**
+   * The rights of the file's sender, unless the sender had all rights. Instances and jobs that are made from the file
+   * stay within them. An instance does not have this field.
+   */
   submitter: Type.Optional(senderRightsSchema),
   /**
    * The final state, and the machine where the unit ended. Deleted when `desired` changes. Never present for

@@ -2,7 +2,7 @@
  * Each route requires a scope. This file has the other checks of a sender's rights: whether the sender may
  * submit privileged settings, and to which units and machines it is limited.
  */
-import { JangadaError } from '../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { SenderRights } from '../../core/records/autoscale-schemas.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
@@ -112,6 +112,27 @@ export function requireMaySubmit(
 ): void {
   if (spec.runsAs === 'host') requireMaySubmitHostUnit(rights, spec, fileName)
   else requireMaySubmitContainer(rights, { spec, options }, fileName)
+}
+
+/**
+ * Like `requireMaySubmit`, for a unit that is made from a stored file, with the rights that the file's `submitter` had.
+ * `%i` and variables can give the unit settings that the check of the stored file did not see.
+ */
+export function requireSubmitterMay(
+  submitter: SenderRights | undefined,
+  parsed: Parameters<typeof requireMaySubmit>[1],
+  fileName: string,
+): void {
+  if (submitter === undefined) return
+  try {
+    requireMaySubmit(restoreRights(submitter), parsed, fileName)
+  } catch (error) {
+    if (!isJangadaError(error, 'JGD_FORBIDDEN')) throw error
+    throw forbiddenError({
+      message: `the submitter of ${fileName} would be refused ${parsed.spec.name}, with "${error.message}"`,
+      hint: 'read the file. If you trust it, submit a changed copy yourself',
+    })
+  }
 }
 
 function requireMaySubmitHostUnit(rights: Rights, spec: HostUnitSpec, fileName: string): void {

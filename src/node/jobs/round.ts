@@ -10,7 +10,13 @@ import { sumOf } from '../../base/sum.ts'
 import { cutText } from '../../base/text.ts'
 import { freeSlots, hasRoomForUnit, StartRate } from '../../core/jobs/pace.ts'
 import { emptyHistory, type Ending, endingOf, withSample } from '../../core/jobs/progress.ts'
-import { type InstanceReport, outcomeOf, retryDelayMs } from '../../core/jobs/results.ts'
+import {
+  type InstanceReport,
+  type Origin,
+  type Outcome,
+  outcomeOf,
+  retryDelayMs,
+} from '../../core/jobs/results.ts'
 import { FinishedRows, toRanges } from '../../core/jobs/rows.ts'
 import {
   type JobHistoryRecord,
@@ -201,8 +207,25 @@ export class Round {
     if (first !== machine) this.#overtaken.set(instance, first)
     const origin = { machine, machineName: this.#nameOf(machine) }
     this.#instances.setPhase(instance, 'ended', this.#context.clock.monotonicMs())
-    this.#writer.add(instance, outcomeOf(instance, report, origin, this.#job.spec.attempts))
+    this.#writer.add(instance, this.#outcomeOf(instance, report, origin))
     this.#options.onChange()
+  }
+
+  /** Rows fail without another attempt if its variables, such as JANGADA_ATTEMPT, give a unit that must not run. */
+  #outcomeOf(instance: Instance, report: InstanceReport, origin: Origin): Outcome {
+    const { spec } = this.#job
+    const outcome = outcomeOf(instance, report, origin, spec.attempts)
+    if (outcome.retried.length === 0) return outcome
+    const next = { ...instance, rows: outcome.retried, attempt: instance.attempt + 1 }
+    const record = unitOf(spec, instance.unit, next, { desired: 'inactive', submittedMs: 0 })
+    const problem = findUnitProblem(this.#context, this.#job, record)
+    if (problem === undefined) return outcome
+    const { results } = outcomeOf(instance, report, origin, instance.attempt)
+    const explained = results.map((result) => {
+      const message = cutText(`${result.message}; no further attempt: ${problem}`, textMax)
+      return result.status === 'failed' ? { ...result, message } : result
+    })
+    return { results: explained, retried: [] }
   }
 
   /**

@@ -205,3 +205,14 @@ t.test(
     t.same(left, [])
   },
 )
+
+t.test('an attempt whose number would make its unit privileged does not run', async (t) => {
+  const farm = new Farm(1)
+  farm.exitCodeOf = () => 1
+  // The third attempt would publish the ports up to 7380, which is one of the cluster's.
+  const file = '[Service]\nExecStart=docker run -p 7000-7${JANGADA_ATTEMPT}80:80 busybox\n'
+  await farm.start(1, { file, attempts: 5 })
+  t.match(await farm.finish(), { state: 'failed', failed: 1 })
+  t.equal(farm.starts.length, 2)
+  t.match((await farm.results().next()).value, { message: /no further attempt: .*own ports/ })
+})

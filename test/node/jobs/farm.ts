@@ -10,6 +10,7 @@ import type { JobSpec, JobStatusRecord } from '../../../src/core/records/job-sch
 import { jobStatuses, placements, units } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord, UnitRecord } from '../../../src/core/records/schemas.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
+import { requireInstanceAllowed } from '../../../src/node/api/jobs/access.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { JobController } from '../../../src/node/jobs/controller.ts'
 import { decideStart } from '../../../src/node/jobs/decisions.ts'
@@ -82,7 +83,7 @@ export class Farm {
     const file = '[Container]\nImage=busybox\nExec=echo ${N}\n'
     const table = { kind: 'range', first: 1, last: rows } as const
     const spec = { file, table, attempts: 1, retentionMs: 3_600_000, ...given }
-    const fields = { name, spec, rights: { isPrivileged: true } }
+    const fields = { name, spec, rights: { isPrivileged: false } }
     await decideAndCommit(this.store, () => decideStart(this.context, fields))
   }
 
@@ -124,7 +125,7 @@ export class Farm {
       machines: () => [],
       processors: () => 2 * this.machines.length,
       readyMembers: () => 3,
-      requireMaySubmit: () => undefined,
+      requireMaySubmit: requireInstanceAllowed,
     })
     controller.start()
     return { controller, abort }

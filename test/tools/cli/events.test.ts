@@ -49,6 +49,20 @@ t.test('a filter finds old events among many others', async (t) => {
   t.match((await cluster.jangada('events --machine n9')).err, 'the cluster has no machine n9')
 })
 
+t.test('--since leaves out earlier events, and lists more than the usual 50', async (t) => {
+  const cluster = await makeTestCluster(t)
+  const atMs = Date.parse('2100-05-01T12:00Z')
+  write(cluster, 'early', { atMs: atMs - 1 })
+  for (let at = 0; at < 120; at += 1) write(cluster, 'late', { atMs })
+  write(cluster, 'from a slow clock', { atMs: atMs - 1 })
+  const { out } = await cluster.jangada(
+    'events --no-legend --fields message --since 2100-05-01T12:00Z',
+  )
+  t.equal(out, 'late\n'.repeat(120))
+  t.equal((await cluster.node.ask('GET', `/v1/events?since=${atMs}`)).value.events.length, 120)
+  t.match(await cluster.jangada('events --since soon'), { code: 2, err: /--since/ })
+})
+
 /** Starts `jangada events -f`. `disconnect` breaks its connection, and `reconnect` lets it connect again. */
 function follow({ jangada }: TestCluster, options: string, changes: Partial<CliEnvironment> = {}) {
   const [stop, output] = [new AbortController(), { text: '' }]

@@ -15,8 +15,6 @@ import {
 import { prefixEnd, type Stored } from '../../../core/records/record.ts'
 import type { UnitRecord } from '../../../core/records/schemas.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
-import { parseContainerUnit } from '../../../core/units/container-unit.ts'
-import { privilegedSettings } from '../../../core/units/privileged-settings.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { slicedReader } from '../../cluster-state/cluster-records.ts'
@@ -25,8 +23,8 @@ import { type Decision, readLocalRecord, unchanged } from '../../cluster-state/r
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
 import { decideReplicas } from '../projects/deployment.ts'
-import { restoreRights, type Rights } from '../rights.ts'
-import { decideDestroy, decideNew, requireName } from '../units/decisions.ts'
+import type { Rights } from '../rights.ts'
+import { decideDestroy, decideNew, requireName, sourceOfTemplate } from '../units/decisions.ts'
 
 /** A round is one transaction, with two operations for each instance and the file of each new one. */
 const changesMax = 200
@@ -116,22 +114,17 @@ function templateTarget(
   template: Stored<UnitRecord>,
   existing: readonly UnitRecord[],
 ): Target {
-  const { name, file, submitter } = template.value
+  const { name, file } = template.value
   // Unloaded instances do not count, but their numbers stay taken. If all instances are unloaded, they do count, and
   // pause the autoscaler. So scaling down must not remove the last loaded instance while unloaded ones exist.
   const loaded = existing.filter(({ desired }) => desired !== 'inactive')
   const counted = loaded.length > 0 ? loaded : existing
   const { needs, stepBound } = readFile(name, file, counted.length)
-  /**
-   * Checks the rights of both the template's sender and the autoscaler, so that neither can borrow the other's rights.
-   */
-  const decideCreation = async (rights: Rights, instance: string) => {
-    const source = { text: file, fileName: name }
-    const decideWith = (each: Rights) =>
-      decideNew(context, each, requireName(instance), undefined, source, 'launched')
-    if (submitter !== undefined) await decideWith(restoreRights(submitter))
+  const source = sourceOfTemplate(template.value)
+  const decideCreation = (rights: Rights, instance: string) => {
     const mayUseHostUnits = rights.mayUseHostUnits && template.value.mayRunOnHost === true
-    return decideWith({ ...rights, mayUseHostUnits })
+    const narrowed = { ...rights, mayUseHostUnits }
+    return decideNew(context, narrowed, requireName(instance), undefined, source, 'launched')
   }
   return {
     file,
@@ -242,36 +235,9 @@ function serviceTarget(
     },
     async decideCount(rights, count) {
       requireUnlimited(rights, project)
-      const files = [
-        canary?.otherFile ?? file,
-        ...(canary !== undefined && replicas < canary.replicas ? [file] : []),
-      ]
-      const isPrivileged =
-        rights.isPrivileged && (await isAlwaysPrivileged(context, template, files))
-      const narrowed = { ...rights, isPrivileged, mayUseHostUnits: false }
-      return decideReplicas({ ...context, rights: narrowed }, revision, service, count)
+      return decideReplicas({ ...context, rights }, revision, service, count)
     },
   }
-}
-
-/**
- * Whether the files are privileged under the name of every instance, which proves that a privileged sender has deployed
- * them. With `%i`, an unprivileged sender can write a file that is privileged only for later instances.
- */
-async function isAlwaysPrivileged(
-  { clock }: StoreContext,
-  template: string,
-  files: readonly string[],
-): Promise<boolean> {
-  const slices = new TimeSlices(clock)
-  for (const file of files) {
-    for (let number = 1; number <= projectUnitsMax; number += 1) {
-      const parsed = parseContainerUnit(instanceName(template, number), file)
-      if (parsed.ok && privilegedSettings(parsed).length === 0) return false
-      if (slices.isSliceOver) await slices.yieldToEventLoop()
-    }
-  }
-  return true
 }
 
 /** Rejects with JGD_FORBIDDEN if `name` is a service of a project, and the sender may not scale projects. */

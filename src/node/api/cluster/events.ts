@@ -26,6 +26,7 @@ import { type ApiRequest, type Route, route } from '../route.ts'
 import { eventRow, publicEventRow, stalenessOf } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
 
+const eventsDefault = 100
 const eventsMax = 1000
 
 const filterFields = {
@@ -46,12 +47,20 @@ const filterFields = {
 }
 const listQuery = Type.Object({
   ...filterFields,
-  limit: Type.Integer({
-    minimum: 1,
-    maximum: eventsMax,
-    default: 100,
-    description: 'The number of events.',
-  }),
+  since: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: 9e12,
+      description: 'Leaves out earlier events. In ms since 1970.',
+    }),
+  ),
+  limit: Type.Optional(
+    Type.Integer({
+      minimum: 1,
+      maximum: eventsMax,
+      description: `The number of events, counted from the latest. The default is ${eventsDefault}, or with \`since\` the maximum.`,
+    }),
+  ),
 })
 const watchQuery = Type.Object({
   ...filterFields,
@@ -126,23 +135,24 @@ export async function listEvents(
 ): Promise<EventsAnswer> {
   const stale = stalenessOf(await viewOrUnreachable(context))
   const matches = await matcherOf(context, rights, query)
+  const { limit = query.since === undefined ? eventsDefault : eventsMax } = query
   // A limit to some machines hides further events, and only the units' records can tell which.
-  const count = rights.limits?.machines === undefined ? query.limit : eventsMax
+  const count = rights.limits?.machines === undefined ? limit : eventsMax
   const found = await readEvents(slicedReader(context), count, { ...(matches && { matches }) })
   const events = await rowsOf(context, rights, found.events)
-  return { revision: found.revision, stale, events: events.slice(-query.limit) }
+  return { revision: found.revision, stale, events: events.slice(-limit) }
 }
 
 /** Undefined if all events match. */
 async function matcherOf(
   context: ApiContext,
   rights: Rights,
-  { unit, machine }: { readonly unit?: string; readonly machine?: string },
+  { unit, machine, since }: Omit<Type.Static<typeof listQuery>, 'limit'>,
 ): Promise<EventMatcher | undefined> {
   const { limits } = rights
-  if ((unit ?? machine ?? limits) === undefined) return undefined
+  if ((unit ?? machine ?? since ?? limits) === undefined) return undefined
   const id = machine === undefined ? undefined : await findMachineId(context, rights, machine)
-  const matches = eventMatcher({ unit, machine: id })
+  const matches = eventMatcher({ unit, machine: id, sinceMs: since })
   if (limits === undefined) return matches
   return (event) => event.unit !== '' && coversName(limits, event.unit) && matches(event)
 }

@@ -56,6 +56,13 @@ export const newJobSchema = component('NewJob', 'The file, the table and the set
   fileName: Type.Optional(
     Type.String({ maxLength: 256, description: 'The name of the file in errors and warnings.' }),
   ),
+  fromUnit: Type.Optional(
+    Type.String({
+      maxLength: 256,
+      description:
+        "The unit or template of the cluster that has this file. The job then stays within the rights of the unit's submitter.",
+    }),
+  ),
   ...Type.Partial(Type.Object(jobSettingsSchema.properties)).properties,
 })
 export type NewJob = Type.Static<typeof newJobSchema>

@@ -2,6 +2,7 @@
 import { utf8 } from '../../../base/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { jobLimits, jobNamePattern, resultsPath } from '../../../base/jobs.ts'
+import type { SenderRights } from '../../../core/records/autoscale-schemas.ts'
 import type { JobRights, JobSpec } from '../../../core/records/job-schemas.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { jobSection, jobSectionRefusal } from '../../../core/units/job-instance.ts'
@@ -15,8 +16,14 @@ import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { blobsOf } from '../projects/blobs.ts'
-import { requireMaySubmit, type Rights } from '../rights.ts'
-import { refusalOf, requireFeaturesOf, requireSecretAccess } from '../units/decisions.ts'
+import { requireMaySubmit, requireSubmitterMay, restoreRights, type Rights } from '../rights.ts'
+import {
+  findUnit,
+  refusalOf,
+  requireFeaturesOf,
+  requireName,
+  requireSecretAccess,
+} from '../units/decisions.ts'
 import { requireJobAccess } from './access.ts'
 import { type JobSettings, jobSettingsSchema, type NewJob } from './answers.ts'
 
@@ -51,13 +58,17 @@ export async function checkNewJob(
   const firstRow = await new TableReader(blobsOf(context), given).read(1, signal)
   const parsed = parseSample(sampleInstance(name, given, firstRow), file, fileName)
   requireMaySubmit(sender, parsed, fileName)
+  const submitter = await readSubmitter(context, sender, job)
+  requireSubmitterMay(submitter, parsed, fileName)
   await requireFeaturesOf(context, parsed)
   await requireSecretAccess(context, sender, parsed.spec)
+  if (submitter !== undefined)
+    await requireSecretAccess(context, restoreRights(submitter), parsed.spec)
   const { blobs, secrets } = parsed.spec
   for (const digest of blobs) await blobsOf(context).replicate(digest)
   return {
     spec: { ...given, ...(blobs.length > 0 && { blobs: [...blobs] }) },
-    rights: ownerOf(sender, secrets),
+    rights: ownerOf(sender, submitter, secrets),
     warnings: [...parsed.warnings, ...restartWarnings(parsed, fileName)],
   }
 }
@@ -90,11 +101,37 @@ const tableOf = (table: Table): Table =>
         blocks: table.blocks.map(({ digest, rows }) => ({ digest, rows })),
       }
 
-const ownerOf = ({ isPrivileged, limits }: Rights, secrets: readonly string[]): JobRights => ({
-  isPrivileged,
-  ...(limits && { limits: limits as NonNullable<JobRights['limits']> }),
-  ...(secrets.length > 0 && { secrets: [...secrets] }),
-})
+/** The submitter of the unit from which the client has copied the file. Rejects with JGD_CONFLICT if it has changed. */
+async function readSubmitter(
+  context: ApiContext,
+  sender: Rights,
+  { file, fromUnit }: NewJob,
+): Promise<SenderRights | undefined> {
+  if (fromUnit === undefined) return undefined
+  const name = requireName(fromUnit)
+  if (name.kind === 'instance') {
+    throw badRequest(`${fromUnit} is an instance`, 'start the job from a template or from a file')
+  }
+  const unit = (await findUnit(context, sender, name))?.value
+  if (unit?.file === file) return unit.submitter
+  throw new JangadaError('JGD_CONFLICT', `${fromUnit} has changed since it was read`, {
+    hint: 'run the command again',
+  })
+}
+
+/** A job records only one set of limits. Those of the sender take precedence, because they decide who sees the job. */
+function ownerOf(
+  sender: Rights,
+  submitter: SenderRights | undefined,
+  secrets: readonly string[],
+): JobRights {
+  const limits = sender.limits ?? submitter?.limits
+  return {
+    isPrivileged: sender.isPrivileged && submitter?.isPrivileged !== false,
+    ...(limits && { limits: limits as NonNullable<JobRights['limits']> }),
+    ...(secrets.length > 0 && { secrets: [...secrets] }),
+  }
+}
 
 async function requireBlocks(context: ApiContext, { table }: JobSpec): Promise<void> {
   for (const { digest } of table?.kind === 'blocks' ? table.blocks : []) {

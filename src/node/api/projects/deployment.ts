@@ -72,6 +72,17 @@ interface Context extends StoreContext {
   readonly rights: Rights
 }
 
+/** A deployment with the result of `findUnprivilegedFiles`. */
+type CheckedDeployment = Deployment & { readonly unprivilegedFiles: readonly string[] }
+
+interface WantedUnit extends Pick<CheckedDeployment, 'unprivilegedFiles'> {
+  readonly name: string
+  readonly service: ServiceRecord
+  readonly found: Stored<UnitRecord> | undefined
+}
+
+const unprivileged = { isPrivileged: false, mayUseHostUnits: false } as const
+
 type UnitDecision = Decision<DeployedUnit>
 
 /** The blobs and secrets that the services use. Throws for an invalid unit file, and for too many units. */
@@ -124,7 +135,18 @@ function parseService(project: string, { name, replicas, file }: ServiceRecord):
   throw badRequest(`a project has only containers, but ${describeHostUnit(spec, unit)}`)
 }
 
-/** Checks the new files that no unit uses yet, because a user with more rights may later scale the service up. */
+/** The files of `services` that the same service does not have in `before`. */
+function newVersions(
+  services: readonly ServiceRecord[],
+  before: readonly ServiceRecord[],
+): readonly ServiceRecord[] {
+  const old = before.flatMap(versionsOf)
+  return services
+    .flatMap(versionsOf)
+    .filter((each) => !old.some(({ name, file }) => name === each.name && file === each.file))
+}
+
+/** Checks the new files that no unit uses yet, so that their sender gets the error, not the user who scales them up. */
 function requireMaySubmitUnusedFiles(
   rights: Rights,
   { project, services }: Deployment,
@@ -135,16 +157,30 @@ function requireMaySubmitUnusedFiles(
       .values()
       .map(({ file }) => file),
   )
-  for (const service of services.flatMap(versionsOf).filter(({ file }) => !used.has(file))) {
-    if (
-      before
-        .flatMap(versionsOf)
-        .some(({ name, file }) => name === service.name && file === service.file)
-    )
-      continue
+  for (const service of newVersions(services, before).filter(({ file }) => !used.has(file))) {
     const parsed = parseService(project, service)
     requireMaySubmit(rights, parsed, parsed.spec.name)
   }
+}
+
+const hashOfFile = ({ file }: ServiceRecord): string => unitHash(parseOptions(file).options)
+
+/**
+ * The hashes of those files of `services` that an unprivileged sender has submitted, now or in a kept revision. Clients
+ * send stored files back when they scale or roll back, so the rights of the current sender say nothing about these.
+ */
+function findUnprivilegedFiles(
+  { isPrivileged }: Rights,
+  services: readonly ServiceRecord[],
+  current: Pick<Awaited<ReturnType<typeof readProject>>, 'stored' | 'services'>,
+): readonly string[] {
+  const known = new Set([
+    ...(current.stored?.value.revisions.flatMap((each) => each.unprivilegedFiles ?? []) ?? []),
+    ...(isPrivileged ? [] : newVersions(services, current.services).map(hashOfFile)),
+  ])
+  return [...new Set(services.flatMap(versionsOf).map(hashOfFile))].filter((each) =>
+    known.has(each),
+  )
 }
 
 /** The project's record, the services of its current revision, and the conditions that neither has changed. */
@@ -189,7 +225,8 @@ export async function decideDeployment(
   }
   const autoscaled = await findAutoscaled(context, project, current.services)
   const services = keepAutoscaledReplicas(requested.services, { ...current, autoscaled })
-  const deployment = { ...requested, services }
+  const unprivilegedFiles = findUnprivilegedFiles(context.rights, services, current)
+  const deployment = { ...requested, services, unprivilegedFiles }
   requireMaySubmitUnusedFiles(context.rights, deployment, current.services)
   await requireNoClash(context, project, services)
   const unitDecisions = await decideUnits(context, deployment, current.services)
@@ -231,12 +268,13 @@ export async function decideDeployment(
 
 const summaryOf = (
   { clock }: Context,
-  { project, services, rollbackCause }: Deployment,
+  { project, services, rollbackCause, unprivilegedFiles }: CheckedDeployment,
   number: number,
 ): ProjectRecord['revisions'][number] => ({
   number,
   createdMs: clock.wallMs(),
   ...usesOf(project, services),
+  ...(unprivilegedFiles.length > 0 && { unprivilegedFiles: [...unprivilegedFiles] }),
   ...(rollbackCause !== undefined && { rollbackCause }),
 })
 
@@ -284,7 +322,9 @@ export async function decideReplicas(
 ): Promise<Decision<readonly string[]>> {
   const { project, number } = revision.value
   const scaled = { ...service, replicas }
-  const change = { project, services: [scaled], start: [] }
+  const summaries = (await readLocalRecord(context.store, projects, project))?.value.revisions
+  const { unprivilegedFiles = [] } = summaries?.find((each) => each.number === number) ?? {}
+  const change = { project, services: [scaled], start: [], unprivilegedFiles }
   const unitDecisions = await decideUnits(context, change, [service])
   const services = revision.value.services.map((each) =>
     each.name === scaled.name ? scaled : each,
@@ -324,7 +364,7 @@ export async function decideRemoval(
     if (unused.length === 0) throw unknownProjectError(project)
     return { value: { number: 0, units: [] }, compare: [], then: [] }
   }
-  const nothing = { project, services: [], start: [] }
+  const nothing = { project, services: [], start: [], unprivilegedFiles: [] }
   const unitDecisions = await decideUnits(context, nothing, current.services)
   const message = `the project ${project} was removed`
   return combine({ number: 0, units: unitDecisions.map(({ value }) => value) }, unitDecisions, {
@@ -358,7 +398,7 @@ export const unknownProjectError = (name: string): JangadaError =>
 
 async function decideUnits(
   context: Context,
-  { project, services, start }: Omit<Deployment, 'basedOn'>,
+  { project, services, start, unprivilegedFiles }: Omit<CheckedDeployment, 'basedOn'>,
   before: readonly ServiceRecord[],
 ): Promise<readonly UnitDecision[]> {
   const [oldUnits, newUnits] = [unitsOf(project, before), unitsOf(project, services)]
@@ -378,7 +418,11 @@ async function decideUnits(
       )
     }
     decisions.push(
-      await decideUnit(context, { name, service, found }, start.includes(service.name)),
+      await decideUnit(
+        context,
+        { name, service, found, unprivilegedFiles },
+        start.includes(service.name),
+      ),
     )
   }
   for (const [name, service] of oldUnits) {
@@ -405,11 +449,7 @@ function hasFileOf(unit: UnitRecord, { file }: ServiceRecord): boolean {
 
 async function decideUnit(
   context: Context,
-  {
-    name,
-    service,
-    found,
-  }: { name: string; service: ServiceRecord; found: Stored<UnitRecord> | undefined },
+  { name, service, found, unprivilegedFiles }: WantedUnit,
   mustRun: boolean,
 ): Promise<UnitDecision> {
   const parsedName = requireName(name)
@@ -417,7 +457,11 @@ async function decideUnit(
   const desired = mustRun ? 'launched' : (found?.value.desired ?? 'launched')
   const unit = { name, service: service.name }
   if (found === undefined || !hasContent(found.value, hashOf(name, source))) {
-    const decision = await decideNew(context, context.rights, parsedName, found, source, desired)
+    const submitter = unprivilegedFiles.includes(hashOfFile(service)) ? unprivileged : undefined
+    // A project has only containers, whatever `%i` makes of a file.
+    const rights = { ...context.rights, mayUseHostUnits: false }
+    const stored = { ...source, submitter }
+    const decision = await decideNew(context, rights, parsedName, found, stored, desired)
     const change = found === undefined ? 'created' : 'replaced'
     return { ...decision, value: { ...unit, hash: decision.value.hash, change } }
   }

@@ -232,7 +232,11 @@ async function projectRow(
   return {
     name,
     number: revisions.at(-1)?.number ?? 0,
-    history: revisions.map(({ blobs: _blobs, secrets: _secrets, ...revision }) => revision),
+    history: revisions.map(({ number, createdMs, rollbackCause }) => ({
+      number,
+      createdMs,
+      ...(rollbackCause !== undefined && { rollbackCause }),
+    })),
     networks: networksOf([...serviceByUnit.keys()].flatMap((unit) => units.get(unit) ?? [])),
     watchedUnits: update?.units ?? [],
     units: [...serviceByUnit].flatMap(([unit, service]) =>

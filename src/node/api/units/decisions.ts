@@ -1,5 +1,6 @@
 /** Decides how a unit's record changes and which events are written, for Jangada's API and for fleet's. */
 import { JangadaError } from '../../../base/errors.ts'
+import type { SenderRights } from '../../../core/records/autoscale-schemas.ts'
 import { binaryFeatureLevel } from '../../../core/records/features.ts'
 import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -32,6 +33,7 @@ import {
   describeHostUnit,
   requireAccess,
   requireMaySubmit,
+  requireSubmitterMay,
   restoreRights,
   type Rights,
   storableRights,
@@ -116,7 +118,22 @@ export interface UnitFileSource {
   readonly text: string
   /** The name of the file in reported problems. */
   readonly fileName: string
+  /** Set if the text comes from a record: the rights of its sender, unless the sender had all rights. */
+  readonly submitter?: SenderRights | undefined
 }
+
+export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFileSource => ({
+  text: file,
+  fileName: name,
+  submitter,
+})
+
+/** The submitter of `template`, if an instance with this hash has its file. fleetctl copies the file in the client. */
+export const submitterOfCopy = (
+  template: UnitRecord | undefined,
+  hash: string,
+): SenderRights | undefined =>
+  template?.submitter !== undefined && hasContent(template, hash) ? template.submitter : undefined
 
 /** Throws an error that lists every problem of the file. */
 export const hashOf = (name: string, source: UnitFileSource): string =>
@@ -177,19 +194,22 @@ export async function decideNew(
   requireMaySubmit(rights, parsed, source.fileName)
   const { spec, options } = parsed
   const hash = unitHash(options)
+  const submitter = source.submitter ?? (await readSubmitterOfCopy(context, templateName, hash))
+  requireSubmitterMay(submitter, parsed, source.fileName)
   await requireFeaturesOf(context, parsed)
   const areHostUnitsAllowed = await areHostUnitsOn(context)
   if (!areHostUnitsAllowed) refuseHostUnit(spec, source.fileName)
   if (kind !== 'template' && spec.runsAs === 'container') {
     await requireSecretAccess(context, rights, spec)
-    await requireSecretAccessOfSubmitter(context, templateName, hash, spec)
+    if (submitter !== undefined) await requireSecretAccess(context, restoreRights(submitter), spec)
   }
-  const mayRunOnHost = rights.mayUseHostUnits && areHostUnitsAllowed
+  const mayRunOnHost =
+    rights.mayUseHostUnits && submitter?.mayUseHostUnits !== false && areHostUnitsAllowed
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const submittedMs = context.clock.wallMs()
   const { text } = source
   const acceptedLevel = binaryFeatureLevel
-  const isRestricted = !rights.isPrivileged || rights.limits !== undefined
+  const isRestricted = !rights.mayUseHostUnits || rights.limits !== undefined
   const record: UnitRecord = {
     v: 1,
     name,
@@ -199,7 +219,7 @@ export async function decideNew(
     submittedMs,
     acceptedLevel,
     ...(mayRunOnHost && { mayRunOnHost }),
-    ...(kind === 'template' && isRestricted && { submitter: storableRights(rights) }),
+    ...(kind !== 'instance' && isRestricted && { submitter: storableRights(rights) }),
   }
   const verb = found === undefined ? 'submitted' : 'replaced'
   const message = `${name} was ${verb}${stateAfterSubmit[desired]}`
@@ -270,21 +290,13 @@ export async function requireSecretAccess(
   }
 }
 
-/**
- * If an instance has the same file as its template, it may use only the secrets that the template's sender may use,
- * whoever starts it. This cannot be checked when the template is submitted: access depends on the instance's name, and
- * a secret's name may contain `%i`.
- */
-async function requireSecretAccessOfSubmitter(
-  context: StoreContext,
+async function readSubmitterOfCopy(
+  { store }: StoreContext,
   templateName: string | undefined,
   hash: string,
-  spec: ContainerUnitSpec,
-): Promise<void> {
-  if (templateName === undefined || spec.secrets.length === 0) return
-  const template = (await readLocalRecord(context.store, units, templateName))?.value
-  if (template?.submitter === undefined || !hasContent(template, hash)) return
-  await requireSecretAccess(context, restoreRights(template.submitter), spec)
+): Promise<SenderRights | undefined> {
+  if (templateName === undefined) return undefined
+  return submitterOfCopy((await readLocalRecord(store, units, templateName))?.value, hash)
 }
 
 /**

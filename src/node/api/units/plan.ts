@@ -37,9 +37,17 @@ import {
   refuseHostUnit,
   refuseInactiveHostUnit,
   requireName,
+  submitterOfCopy,
   missingTemplateError,
 } from './decisions.ts'
-import { requireAccess, requireMaySubmit, type Rights, rightsOf, visibleTo } from '../rights.ts'
+import {
+  requireAccess,
+  requireMaySubmit,
+  requireSubmitterMay,
+  type Rights,
+  rightsOf,
+  visibleTo,
+} from '../rights.ts'
 import { type Caller, type Route, route } from '../route.ts'
 
 const unitsMax = 1000
@@ -274,6 +282,7 @@ function recordOf(
     throw otherContentError(name.name, found.hash, hash)
   }
   requireMaySubmit(rights, parsed, fileName)
+  requireSubmitterMay(submitterOfCopy(template, hash), parsed, fileName)
   if (!areHostUnitsOn) refuseHostUnit(parsed.spec, fileName)
   return {
     v: 1,

@@ -18,6 +18,7 @@ import {
   hashOf,
   missingReplacementError,
   requireName,
+  sourceOfTemplate,
   type UnitFileSource,
   templateOf,
 } from './decisions.ts'
@@ -139,8 +140,7 @@ async function sourceOf(
 ): Promise<UnitFileSource> {
   if (text !== undefined) return { text, fileName: name.name }
   try {
-    const template = await templateOf(context, rights, name)
-    return { text: template.file, fileName: template.name }
+    return sourceOfTemplate(await templateOf(context, rights, name))
   } catch (error) {
     const isMissing = exists && isJangadaError(error, 'JGD_UNIT_UNKNOWN')
     throw isMissing ? missingReplacementError(name) : error

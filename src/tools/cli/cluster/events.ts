@@ -9,8 +9,10 @@ import { readEvents } from '../kv/server-sent-events.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text, wholeNumber } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
+import { timeOf } from '../time-argument.ts'
 import { fullNames } from '../units/unit-names.ts'
 
+const eventsDefault = 50
 const eventsMax = 1000
 const retryMs = 500
 
@@ -48,13 +50,17 @@ export const events = defineCommand({
         machine: text('Only events about this machine'),
         lines: {
           alias: 'n',
-          default: 50,
-          ...wholeNumber(`Number of events (default 50, at most ${eventsMax})`, 1, eventsMax),
+          ...wholeNumber(
+            `Number of events (default ${eventsDefault}; with --since, the maximum of ${eventsMax})`,
+            1,
+            eventsMax,
+          ),
         },
+        since: text('Oldest event: a time such as 2026-05-01T12:00Z, or a duration such as 2h'),
         ...tableOptions,
       })
       .example([
-        ['$0 events --unit web', ''],
+        ['$0 events --unit web --since 2h', ''],
         ['$0 events -f --machine n2', ''],
         ['$0 events -f --json', 'One JSON object per line'],
       ])
@@ -63,11 +69,18 @@ export const events = defineCommand({
           'address, without gaps or duplicates.',
       ),
   handler: async (args) => {
-    const { environment, lines, json, follow, machine } = args
+    const { environment, json, follow, machine } = args
     if (follow && args.fields !== undefined)
       throw usageError('--fields and --follow exclude each other')
     const filter = { unit: args.unit === undefined ? undefined : unitPattern(args.unit), machine }
-    const answer = await openNode(args).listEvents({ limit: lines, ...filter })
+    const since = timeOf('--since', args.since, environment.wallMs())
+    const limit = args.lines ?? (since === undefined ? eventsDefault : eventsMax)
+    const answer = await openNode(args).listEvents({ limit, since, ...filter })
+    if (args.lines === undefined && answer.events.length === eventsMax) {
+      environment.stderr(
+        `jangada: only the latest ${eventsMax} events are shown; --unit and --machine find earlier ones\n`,
+      )
+    }
     if (follow) {
       printEach(args, answer.events)
       await followEvents(args, filter, answer.revision)

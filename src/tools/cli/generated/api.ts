@@ -1852,6 +1852,11 @@ export interface NewJob {
    */
   fileName?: string
   /**
+   * The unit or template of the cluster that has this file. The job then stays within the rights of the unit's submitter.
+   * @maxLength 256
+   */
+  fromUnit?: string
+  /**
    * The most rows of one instance. If absent, each instance gets one row, as variables.
    * @min 1
    * @max 1000
@@ -4270,10 +4275,15 @@ export abstract class Operations {
        */
       machine?: string
       /**
-       * The number of events.
+       * Leaves out earlier events. In ms since 1970.
+       * @min 0
+       * @max 9000000000000
+       */
+      since?: number
+      /**
+       * The number of events, counted from the latest. The default is 100, or with `since` the maximum.
        * @min 1
        * @max 1000
-       * @default 100
        */
       limit?: number
     }>,

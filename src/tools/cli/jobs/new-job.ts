@@ -81,6 +81,8 @@ export type JobArguments = GlobalArguments & Partial<InferredOptionTypes<typeof 
 export interface JobFile {
   readonly file: string
   readonly fileName: string
+  /** Set if the file is that of a unit of the cluster. */
+  readonly fromUnit?: string
   /** The default name of the job: `load` for `jobs/load@.service`. */
   readonly name: string
 }
@@ -103,7 +105,8 @@ export async function readJobFile(args: GlobalArguments, word: string): Promise<
   }
   for (const fileName of word.includes('/') ? [] : candidates) {
     try {
-      return { file: (await openNode(args).getUnit(fileName)).file, fileName, name }
+      const { file } = await openNode(args).getUnit(fileName)
+      return { file, fileName, fromUnit: fileName, name }
     } catch (error) {
       if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
     }
@@ -114,7 +117,7 @@ export async function readJobFile(args: GlobalArguments, word: string): Promise<
 /** Uploads the table, and resolves with the body of `startJob`. */
 export async function readNewJob(
   args: JobArguments,
-  { file, fileName }: Omit<JobFile, 'name'>,
+  { file, fileName, fromUnit }: Omit<JobFile, 'name'>,
 ): Promise<NewJob> {
   const table = await readTable(args)
   const settings = {
@@ -128,7 +131,13 @@ export async function readNewJob(
     retentionMs: args.retention,
   }
   const given = Object.entries(settings).filter(([, value]) => value !== undefined)
-  return { file, fileName, ...(table && { table }), ...Object.fromEntries(given) }
+  return {
+    file,
+    fileName,
+    ...(fromUnit && { fromUnit }),
+    ...(table && { table }),
+    ...Object.fromEntries(given),
+  }
 }
 
 async function readTable(args: JobArguments): Promise<NewJob['table']> {
