@@ -1,10 +1,10 @@
-/** No command of the documentation escapes the tests: a story runs it, or the page says why none can. */
+/** No command of the documentation escapes the tests: a story runs it, or it is a test itself. */
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
 import { completeInlineCommands, inlineStory } from './inline-story.ts'
 import { longStories } from './long-stories.ts'
-import { parsePage, readPage, repository, userPages } from './pages.ts'
-import { parseJangada, shellSyntaxErrorOf } from './parse.ts'
+import { type Command, isTestItself, parsePage, readPage, repository, userPages } from './pages.ts'
+import { parseJangada } from './parse.ts'
 import { quickStories } from './quick-stories.ts'
 import { commandsOf, keyOf, type Story } from './story.ts'
 
@@ -13,8 +13,9 @@ const commands = pages.flatMap((page) => page.commands)
 const slowStories = Object.values(longStories).flat()
 const locationsOf = (stories: readonly Story[]): Set<string> =>
   new Set(stories.flatMap(commandsOf).map(({ location }) => location))
+const describe = ({ location, text }: Command): string => `${location}: ${text}`
 
-t.test('each command of a block belongs to a story, or has a reason', async (t) => {
+t.test('a story runs each command of a block, unless the command is a test itself', async (t) => {
   const quick = locationsOf(quickStories)
   const inBlocks = slowStories.filter((story) => story.commands === undefined)
   const long = locationsOf(inBlocks).difference(quick)
@@ -24,13 +25,38 @@ t.test('each command of a block belongs to a story, or has a reason', async (t) 
     [],
   )
   t.same(
-    others.filter((each) => each.notRunBecause === undefined).map((each) => each.location),
+    others.filter((each) => !isTestItself(each)).map(describe),
     [],
-    'add a story to test/docs/quick-stories.ts',
+    'add a story to test/docs/quick-stories.ts or long-stories.ts',
   )
-  for (const { location, text } of others) t.equal(shellSyntaxErrorOf(text), '', location)
   t.comment(
-    `${commands.length} in blocks: ${quick.size} in npm test, ${long.size} in test:long, ${others.length} not run`,
+    `${commands.length} in blocks: ${quick.size} in npm test, ${long.size} in test:long, ${others.length} are tests themselves`,
+  )
+})
+
+t.test('a story runs each jangada command within a sentence', async (t) => {
+  const inline = pages.flatMap((page) => page.inlineCommands).map(({ text }) => text)
+  const complete = await completeInlineCommands()
+  const run = new Set(
+    [inlineStory(complete), ...slowStories].flatMap(commandsOf).map(({ text }) => text),
+  )
+  t.same(
+    complete.filter(({ text }) => !run.has(text)).map(describe),
+    [],
+    'add a story to test/docs/situation-stories.ts',
+  )
+  const distinct = new Set(inline).size
+  t.comment(
+    `${inline.length} in the text, ${distinct} distinct: ${complete.length} in test:long, ${distinct - complete.length} are only names`,
+  )
+})
+
+t.test('a part of the long test tells each long story', async (t) => {
+  const source = readFileSync(`${repository}/test/long/docs.ts`, 'utf8')
+  const told = [...source.matchAll(/longStories\.(\w+)/g)].map(([, name]) => name)
+  t.same(
+    Object.keys(longStories).filter((name) => !told.includes(name)),
+    [],
   )
 })
 
@@ -58,16 +84,6 @@ t.test('the parser accepts every jangada command of every page', async (t) => {
     }
   }
   t.same(refused, [])
-  const inline = pages.flatMap((page) => page.inlineCommands).map(({ text }) => text)
-  const complete = await completeInlineCommands()
-  const run = new Set(
-    [inlineStory(complete), ...slowStories].flatMap(commandsOf).map(({ text }) => text),
-  )
-  const onlyParsed = complete.map(({ text }) => text).filter((text) => !run.has(text))
-  t.comment(
-    `${inline.length} in the text, ${new Set(inline).size} distinct, ${complete.length} complete, ` +
-      `${complete.length - onlyParsed.length} in test:long; only parsed: ${onlyParsed.join(', ')}`,
-  )
 })
 
 t.test('the parser accepts every example of the help texts', async (t) => {
@@ -97,12 +113,11 @@ t.test('the parser finds mistakes, also in the mere name of a command', async (t
   }
 })
 
-t.test('the commands, files and marks of a page are found', async (t) => {
+t.test('the commands, files and exit codes of a page are found', async (t) => {
   const page = parsePage(
     'a.md',
     [
       '# Title\n| a |\n|---|\n| `jangada logs web \\| cat` |\n',
-      '<!-- not run: `fleetctl`, because it is gone -->',
       '```sh\n# a comment\nfleetctl list \\\n  --full\njangada start big   # exits with 3\n```',
       '```console\n$ jangada units\nUNIT  HOST\n```',
       '```ini\n# a.service\n[Unit]\n```',
@@ -111,13 +126,23 @@ t.test('the commands, files and marks of a page are found', async (t) => {
   )
   t.match(page.inlineCommands, [{ location: 'a.md:4', text: 'jangada logs web | cat' }])
   t.same(
-    page.commands.map((each) => [each.location, each.exitCode, each.notRunBecause, each.output[0]]),
+    page.commands.map((each) => [each.location, each.exitCode, each.output[0]]),
     [
-      ['a.md:9', 0, 'it is gone', undefined],
-      ['a.md:11', 3, undefined, undefined],
-      ['a.md:14', 0, undefined, 'UNIT  HOST'],
+      ['a.md:8', 0, undefined],
+      ['a.md:10', 3, undefined],
+      ['a.md:13', 0, 'UNIT  HOST'],
     ],
   )
   t.same([...page.files.keys()], ['a.service'])
   t.equal(page.problems.length, 2)
+})
+
+t.test('only the tests of this repository need no story', async (t) => {
+  const tests = ['npm test   # runs all tests', 'npm run test:long -- reproducible DIR']
+  const others = ['npm start', 'npm test && npm start', 'npm run test:long -- conjure']
+  const page = parsePage('a.md', ['```sh', ...tests, ...others, '```'].join('\n'))
+  t.same(
+    page.commands.filter(isTestItself).map(({ text }) => text),
+    tests,
+  )
 })

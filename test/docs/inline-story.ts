@@ -51,6 +51,13 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
     'jangada compose': inProject,
     'jangada compose rollback': { before: 'jangada compose scale store=2' },
     'jangada compose rollback --to': { fill: { ' N': ' 2' } },
+    'jangada compose job': { fill: { SERVICE: 'web -- true' }, prints: /1 of 1 done|succeeded/ },
+    'jangada autoscale set shop/web': {
+      before: `echo 'services: { web: { image: "busybox:jangada", command: sleep 1d, init: true,
+        deploy: { resources: { reservations: { cpus: "0.1" } } } } }' >shop.yaml
+        jangada compose -f shop.yaml -p shop up --spread`,
+      after: 'jangada autoscale rm shop/web; jangada compose -f shop.yaml -p shop down',
+    },
     'jangada registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
     'jangada secret set': { answers: { alice: 'secret' } },
     'jangada secret allow db-password': { before: 'echo secret | jangada secret set db-password' },

@@ -1,7 +1,7 @@
 /** The stories that `npm run test:long -- docs` tells. `test/long/docs.ts` gives each part its rack. */
 import path from 'node:path'
 import type { Command } from './pages.ts'
-import { install, situationStories } from './situation-stories.ts'
+import { blankId, install, situationStories } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
 const beginsWith =
@@ -54,9 +54,6 @@ const release: readonly Story[] = [
   },
 ]
 
-/** The blank machine that the pages name. */
-export const blank = { mac: '52:54:00:12:34:56', uuid: '4c4c4544-0000-4000-8000-000000000001' }
-const blankId = blank.uuid.replaceAll('-', '')
 const isAdmission = beginsWith(/^jangada (machines --pending|admit)/)
 const nodeAnswers = 'eventually jangada quorum'
 
@@ -218,15 +215,63 @@ const jobs: readonly Story[] = [
 const loadTest: readonly Story[] = [
   {
     page: 'docs/load-testing.md',
+    selects: inSections('Run it'),
     // Two people with short visits are enough for the commands. `npm run test:long -- load-test` has them all.
     prepare: `cd examples/load-test; sed -i '4,$d; s/,100$/,1/' people.csv; PATH=${path.dirname(process.execPath)}:$PATH`,
     steps: { 'node report/main.js': { prints: /all +2 +2 /, after: 'test -s people.svg' } },
   },
 ]
 
+/** Hosts share the computer's kernel. So `sudo` runs its command on the virtual machine, as a host unit. */
+const sudoOnBlank = `sudo() {
+  local unit=sudo-$RANDOM.service script=$(echo "cd /root; $*" | base64 -w 0)
+  printf '%s\\n' '[Service]' Type=oneshot RemainAfterExit=yes \\
+    "ExecStart=/bin/sh -c 'echo $script | base64 -d | sh -e && echo succeeded || echo failed'" \\
+    '[X-Fleet]' MachineID=${blankId} >$unit
+  jangada start --no-block ./$unit
+  eventually sh -c "jangada logs $unit >$unit.log; grep -qE '(succeeded|failed)$' $unit.log" 2>/dev/null
+  cat $unit.log; grep -q 'succeeded$' $unit.log
+}`
+
+const kernelLimits: readonly Story[] = [
+  {
+    page: 'docs/load-testing.md',
+    selects: inSections('Limits of one machine'),
+    // The system image has these limits already, so the machine first gets the kernel's defaults back.
+    prepare: `jangada settings host-units=on; ${sudoOnBlank}
+      sudo "echo '$(cat 60-load-test.conf)' >60-load-test.conf; rm /etc/sysctl.d/50-jangada.conf
+        sysctl fs.inotify.max_user_instances=128 kernel.pid_max=32768
+        sysctl net.ipv4.neigh.default.gc_thresh2=512 net.ipv4.neigh.default.gc_thresh3=1024"`,
+    steps: {
+      'sudo sysctl': { after: `sudo '[ "$(sysctl -a 2>&1 | grep -cxFf 60-load-test.conf)" = 4 ]'` },
+    },
+  },
+]
+
+const autoscaling: readonly Story[] = [
+  {
+    page: 'docs/autoscaling.md',
+    selects: inSections('A number from a URL'),
+    // Prometheus scrapes two queues with 250 messages in all.
+    prepare: `cp examples/hello@.service worker@.service; jangada submit worker@.service
+      mkdir www; printf '%s\\n' 'queue_messages{queue="a"} 150' 'queue_messages{queue="b"} 100' >www/metrics
+      busybox httpd -p 9100 -h www
+      echo 'scrape_configs: [{ job_name: queues, scrape_interval: 1s, static_configs: [{ targets: ["n1:9100"] }] }]' >prometheus.yml
+      prometheus/usr/bin/prometheus --config.file prometheus.yml &
+      eventually sh -c 'curl -s 127.0.0.1:9090/api/v1/query?query=queue_messages | grep 150'`,
+    steps: {
+      jangada: {
+        after: `eventually sh -c 'jangada units | grep -c "worker@.* running" | grep -x 3'`,
+      },
+    },
+  },
+]
+
 export const longStories = {
   fleet,
   jobs,
+  autoscaling,
+  kernelLimits,
   ...situationStories,
   loadTest,
   start,

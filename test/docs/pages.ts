@@ -1,5 +1,5 @@
 /** Finds the commands and the files that a Markdown page shows. CONTRIBUTING.md has the rules for authors. */
-import { globSync, readFileSync } from 'node:fs'
+import { existsSync, globSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import MarkdownIt from 'markdown-it'
 
@@ -16,8 +16,6 @@ export interface Command {
   readonly exitCode: number
   /** The lines that a `console` block shows below the command. */
   readonly output: string[]
-  /** The reason from a comment above the block: <!-- not run: `BEGINNING OF THE COMMAND`, because REASON --> */
-  readonly notRunBecause: string | undefined
 }
 
 export interface Page {
@@ -34,6 +32,13 @@ export interface Page {
 /** The pages for users, whose commands run. The other pages record decisions and measurements. */
 export const userPages = ['README.md', ...globSync('docs/*.md', { cwd: repository }).toSorted()]
 
+/** Whether the command is `npm test` or starts a file of `test/long`. It runs as that test, so no story types it. */
+export function isTestItself({ text }: Command): boolean {
+  const name = /^npm run test:long -- ([\w-]+)[\w -]*(#.*)?$/.exec(text)?.[1]
+  if (name === undefined) return /^npm test *(#.*)?$/.test(text)
+  return existsSync(path.join(repository, `test/long/${name}.ts`))
+}
+
 const markdown = new MarkdownIt({ html: true })
 const jangadaCommand = /^(\$ )?(dist\/)?jangada [\w-]/m
 
@@ -46,18 +51,14 @@ export function parsePage(name: string, source: string): Page {
   let section = ''
   let line = 0
   for (const [at, { type, info, content, children, map }] of tokens.entries()) {
-    const before = tokens[at - 1]
     line = map === null ? line : map[0] + 1
-    if (before?.type === 'heading_open') section = content
-    const [, skipped, reason] =
-      /^ *<!-- not run: `(.+?)`, because (.+) -->/.exec(before?.content ?? '') ?? []
+    if (tokens[at - 1]?.type === 'heading_open') section = content
     const command = (text: string, offset: number): Command => ({
       location: `${name}:${line + offset}`,
       section,
       text,
       exitCode: Number(/ # .*exits with (\d+)/.exec(text)?.[1] ?? 0),
       output: [],
-      notRunBecause: skipped !== undefined && text.startsWith(skipped) ? reason : undefined,
     })
     for (const child of children ?? []) {
       const text = /[$<]\((jangada [^)]*)\)/.exec(child.content)?.[1] ?? child.content

@@ -1,5 +1,4 @@
 /** Checks a command with the real parser of `jangada`, and stops before its handler. */
-import { spawnSync } from 'node:child_process'
 import { isJangadaError } from '../../src/base/errors.ts'
 import { createParser, normalizeArguments } from '../../src/tools/cli/main.ts'
 
@@ -62,7 +61,3 @@ export async function parseJangada(text: string): Promise<Parsed> {
     else return { refusal, isComplete: added === 0 }
   }
 }
-
-/** Bash's message about the syntax of a command. Empty if it is valid. */
-export const shellSyntaxErrorOf = (text: string): string =>
-  spawnSync('bash', ['-n', '-c', text], { encoding: 'utf8' }).stderr

@@ -137,6 +137,7 @@ export const quickStories: readonly Story[] = [
   { page: 'docs/placement.md' },
   {
     page: 'docs/autoscaling.md',
+    selects: outside('A number from a URL'),
     prepare: 'jangada start examples/hello@.service hello@{1..2}',
   },
   {

@@ -18,6 +18,9 @@ const shown = (...texts: readonly string[]): Command[] =>
 const page = 'docs/README.md'
 export const install =
   'install dist/jangada /usr/local/bin/; cp systemd/jangada.service /etc/systemd/system/'
+/** The blank machine that the pages name. */
+export const blank = { mac: '52:54:00:12:34:56', uuid: '4c4c4544-0000-4000-8000-000000000001' }
+export const blankId = blank.uuid.replaceAll('-', '')
 const emptyState = 'find /var/lib/jangada -mindepth 1 -delete'
 /** The node prints its log to standard error. */
 const inForeground = { fill: { ' up': ' up 2>&1' }, followsWhile: 'true' }
@@ -48,7 +51,6 @@ const settled = `eventually sh -c 'jangada quorum | grep "3 voters"'`
 
 const onNewMachine = { on: 'n2', before: `${join}; cp /etc/machine-id n2.id` }
 
-/** `jangada leave` on the machine itself is left out: it often misses its last answer (docs/known-limits.md). */
 const secondMachine: Story = {
   page,
   commands: shown(
@@ -166,4 +168,104 @@ const ownRack: readonly Story[] = [
   },
 ]
 
-export const situationStories = { lifecycle, ownRack }
+/** For a rack with the default name, whose n4 is a worker. */
+const power: readonly Story[] = [
+  {
+    page,
+    commands: shown(
+      'jangada rack wake-on-lan',
+      'jangada power off n4',
+      'jangada power on n4',
+      'jangada power off n4 --force',
+    ),
+    steps: {
+      // The command runs in the background, and ends with the rack.
+      'jangada rack': {
+        on: 'computer',
+        before: 'PATH=$PWD/dist:$PATH',
+        fill: { 'wake-on-lan': 'wake-on-lan >woken &' },
+        after: 'eventually grep -q Ctrl-C woken',
+      },
+      'jangada power off': { prints: /n4 is off/ },
+      'jangada power on': { prints: /n4 boots/, after: `eventually grep -q 'n4 was woken' woken` },
+      // A machine that cannot enable Wake-on-LAN needs `--force`.
+      'jangada power off n4 --force': {
+        on: 'computer',
+        before: `jangada rack exec n4 -- ln -sf /bin/false /usr/local/sbin/ethtool
+          jangada() { dist/jangada rack exec n1 -- jangada "$@"; }
+          (jangada power off n4 2>&1 || true) | grep 'switch it off anyway'`,
+        prints: /n4 is off/,
+      },
+    },
+  },
+]
+
+/** For four hosts that may vote. The fourth one replaces n2, and n3 has no replacement. */
+const leave: readonly Story[] = [
+  {
+    page,
+    commands: shown('jangada leave', 'jangada leave --force'),
+    prepare: `${settled}; jangada start examples/hello@.service hello@{1..4}`,
+    steps: {
+      'jangada leave': { on: 'n2', prints: /n2 has left/ },
+      'jangada leave --force': { on: 'n3', before: settled, prints: /n3 has left/ },
+    },
+  },
+]
+
+/** The blank machine boots this image. */
+const systemImage: readonly Story[] = [
+  {
+    page,
+    commands: shown('jangada image build'),
+    // Hosts do not reach Debian's packages.
+    steps: { jangada: { on: 'computer', before: 'PATH=$PWD/dist:$PATH' } },
+    cleanUp:
+      'jangada image import jangada-image.tar.zst --sha256 $(cut -c 1-64 jangada-image.tar.zst.sha256)',
+  },
+]
+
+const waitsWith = (disk: string): string =>
+  `until jangada machines --pending | grep '${disk}'; do sleep 2; done`
+
+/** The blank machine boots with the disk of another cluster. */
+const foreignDisk: readonly Story[] = [
+  {
+    page,
+    commands: shown('jangada admit ID --erase-disk DISK'),
+    prepare: waitsWith('another cluster'),
+    fill: {
+      ID: blankId,
+      DISK: `$(jangada machines --pending --json | jq -r '.machines[0].disks[0].diskId')`,
+    },
+    steps: {
+      jangada: { exitCode: 1, prints: /deletes everything on vda .* in another cluster[^]* --yes/ },
+    },
+  },
+]
+
+/** The blank machine boots with an empty disk. */
+const emptyDisk: readonly Story[] = [
+  {
+    page,
+    commands: shown('jangada admit ID --disk'),
+    prepare: waitsWith('empty'),
+    fill: { ID: blankId },
+    steps: {
+      jangada: {
+        prints: /admitted, and may vote/,
+        after: `until jangada machines --full | grep 'ready.*vda.*used'; do sleep 2; done`,
+      },
+    },
+  },
+]
+
+export const situationStories = {
+  lifecycle,
+  ownRack,
+  power,
+  leave,
+  systemImage,
+  foreignDisk,
+  emptyDisk,
+}

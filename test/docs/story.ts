@@ -19,7 +19,7 @@ import { systemClock } from '../../src/platform/clock.ts'
 import type { RunResult } from '../../src/tools/rack/processes.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { orUndefined, timeLimit, until } from '../../src/tools/rack/until.ts'
-import { type Command, readPage, repository } from './pages.ts'
+import { type Command, isTestItself, readPage, repository } from './pages.ts'
 
 export interface Step {
   /** A host of the rack, or `computer`. The default is `n1`, and `computer` for `npm` and `dist/jangada`. */
@@ -34,6 +34,8 @@ export interface Step {
   readonly followsWhile?: string
   /** A reader is slower than the test, or is told to wait. So the command is repeated until it has the expected result. */
   readonly isRepeated?: true
+  /** The exit code of a command within a sentence, which has no comment that could say `exits with N`. */
+  readonly exitCode?: number
   readonly prints?: RegExp
   /** The reader copies the output to this file of the page's directory. */
   readonly saves?: string
@@ -69,9 +71,7 @@ export const inSections =
     sections.includes(section)
 
 export const commandsOf = ({ page, commands, selects = () => true }: Story): Command[] =>
-  (commands ?? readPage(page).commands).filter(
-    (each) => each.notRunBecause === undefined && selects(each),
-  )
+  (commands ?? readPage(page).commands).filter((each) => !isTestItself(each) && selects(each))
 
 /** Hosts share the repository with the computer, so a page has the same directory everywhere. */
 const workDirectory = path.join(repository, `.cache/docs-${process.pid}`)
@@ -163,9 +163,10 @@ const headersOf = (lines: readonly string[]): string[] =>
   lines.filter((line) => /^[A-Z]+  [A-Z0-9 ]+$/.test(line)).map((line) => line.replace(/ +/g, ' '))
 
 /** The difference between the result and what the page says. */
-function mismatchOf(command: Command, { prints }: Step, result: Result): string | undefined {
+function mismatchOf(command: Command, step: Step, result: Result): string | undefined {
+  const { exitCode = command.exitCode, prints } = step
   if (result.timedOut) return 'it did not end'
-  if (result.code !== command.exitCode) return `it exited with ${result.code}`
+  if (result.code !== exitCode) return `it exited with ${result.code}`
   if (prints?.test(result.output) === false) return `it did not print ${prints}`
   const printed = headersOf(result.output.split('\n'))
   const missing = headersOf(command.output).find((header) => !printed.includes(header))

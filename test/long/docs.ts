@@ -4,40 +4,53 @@
  *
  *     npm run test:long -- docs [PART…]     (as root; the results are in docs/bench/docs.md)
  */
-import { existsSync, mkdirSync, symlinkSync } from 'node:fs'
+import { existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
-import { emulationArguments } from '../../src/tools/rack/blank.ts'
-import { jangadaPath } from '../../src/tools/rack/cluster.ts'
+import { systemBlockDevices } from '../../src/platform/block-devices.ts'
+import { diskFile, emulationArguments, serialLog } from '../../src/tools/rack/blank.ts'
+import { bringUpCluster, jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { runScript } from '../../src/tools/rack/demo/scripts.ts'
-import { openRack, rackDown } from '../../src/tools/rack/lifecycle.ts'
+import { openRack, rackDown, rackUp } from '../../src/tools/rack/lifecycle.ts'
 import { defaultRackName, defaultStateDir } from '../../src/tools/rack/names.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { debianPrograms } from '../bench/debian-programs.ts'
 import { buildFleetctl } from '../docs/fleetctl.ts'
 import { completeInlineCommands, inlineStory } from '../docs/inline-story.ts'
-import { blank, longStories } from '../docs/long-stories.ts'
+import { longStories } from '../docs/long-stories.ts'
 import { repository } from '../docs/pages.ts'
+import { blank } from '../docs/situation-stories.ts'
 import { prepareDirectory, removeDirectories, type Story, tell } from '../docs/story.ts'
 import { deps, startRack } from '../scenarios/rack-fixture.ts'
+import { makeEmptyDisk, run } from '../support/empty-disk.ts'
 import { deriveImage } from './machines/derived-image.ts'
 import { debianWithPackages } from './machines/base-images.ts'
 import { buildLoadTestImage, loadTestBase } from './machines/load-test-image.ts'
 
 const commandMsMax = 900_000
+const shortCommandMsMax = 60_000
 const partMsMax = 3_600_000
 
-async function tellAll(t: Test, stories: readonly Story[], rack?: Rack): Promise<void> {
-  const stage = { rack: async () => rack ?? openRack(deps), timeoutMs: commandMsMax }
+async function tellAll(
+  t: Test,
+  stories: readonly Story[],
+  rack?: Rack,
+  timeoutMs = commandMsMax,
+): Promise<void> {
+  const stage = { rack: async () => rack ?? openRack(deps), timeoutMs }
   for (const story of stories) await tell(t, stage, story)
 }
 
 /** The pages use the rack with the default name, which may be the user's own. */
-async function onDefaultRack(t: Test, stories: readonly Story[]): Promise<void> {
+function reserveDefaultRack(t: Test): void {
   if (existsSync(defaultStateDir(defaultRackName))) {
     throw new Error('this computer has a rack. Remove it first: dist/jangada rack down')
   }
   t.teardown(async () => void (await rackDown(deps, {})))
+}
+
+async function onDefaultRack(t: Test, stories: readonly Story[]): Promise<void> {
+  reserveDefaultRack(t)
   await tellAll(t, stories)
 }
 
@@ -51,8 +64,7 @@ async function uninstall(rack: Rack): Promise<void> {
 async function lifecycle(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 3 })
   await uninstall(rack)
-  const stage = { rack: async () => rack, timeoutMs: 180_000 }
-  for (const story of longStories.lifecycle) await tell(t, stage, story)
+  await tellAll(t, longStories.lifecycle, rack, 180_000)
 }
 
 async function fleet(t: Test): Promise<void> {
@@ -109,7 +121,56 @@ async function loadTest(t: Test): Promise<void> {
 async function inline(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 4, cluster: {} })
   const story = inlineStory(await completeInlineCommands())
-  await tell(t, { rack: async () => rack, timeoutMs: 60_000 }, story)
+  await tellAll(t, [story], rack, shortCommandMsMax)
+}
+
+async function autoscaling(t: Test): Promise<void> {
+  const prometheus = await debianPrograms(['prometheus'])
+  symlinkSync(prometheus, path.join(prepareDirectory('docs/autoscaling.md'), 'prometheus'))
+  const rack = await startRack(t, { hosts: 1, cluster: {} })
+  await tellAll(t, longStories.autoscaling, rack, shortCommandMsMax)
+}
+
+async function power(t: Test): Promise<void> {
+  reserveDefaultRack(t)
+  const rack = await rackUp(deps, { hosts: ['n1', 'n4'], binary: `${repository}/dist/jangada` })
+  await bringUpCluster(rack, { workers: ['n4'] })
+  await tellAll(t, longStories.power, rack, shortCommandMsMax)
+}
+
+async function leave(t: Test): Promise<void> {
+  const rack = await startRack(t, { hosts: 4, cluster: {} })
+  await tellAll(t, longStories.leave, rack, shortCommandMsMax)
+}
+
+/** Writes the image of a disk that a machine of another cluster has prepared. */
+async function writeForeignDisk(t: Test, file: string): Promise<void> {
+  const disk = makeEmptyDisk(t)
+  const devices = systemBlockDevices()
+  const label = { clusterId: 'c'.repeat(32), machineId: 'd'.repeat(32), preparedMs: 1 }
+  await devices.prepare(disk.name, label)
+  await devices.finish(disk.name)
+  mkdirSync(path.dirname(file), { recursive: true })
+  run('cp', '--sparse=always', disk.file, file)
+}
+
+async function disks(t: Test): Promise<void> {
+  const rack = await startRack(t, {
+    hosts: 1,
+    blanks: [{ ...blank, memoryMb: 2048, diskBytes: 8 * 2 ** 30 }],
+    cluster: { bootLink: 'eth0', admission: 'sticky', kernelArguments: emulationArguments },
+  })
+  await tellAll(t, longStories.systemImage, rack)
+
+  const disk = diskFile(serialLog(rack.spec, 'b1'))
+  await writeForeignDisk(t, disk)
+  await rack.blankUp('b1')
+  await tellAll(t, longStories.foreignDisk, rack)
+
+  await rack.powerOff('b1')
+  rmSync(disk)
+  await rack.blankUp('b1')
+  await tellAll(t, [...longStories.emptyDisk, ...longStories.kernelLimits], rack)
 }
 
 const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
@@ -117,14 +178,18 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
   start: (t) => onDefaultRack(t, longStories.start),
   release: (t) => tellAll(t, longStories.release),
   machines,
+  disks,
   images: async (t) =>
     tellAll(t, longStories.images, await startRack(t, { hosts: 1, cluster: {} })),
   postgresql,
   fleet,
   jobs,
   'load-test': loadTest,
+  autoscaling,
+  power,
   inline,
   lifecycle,
+  leave,
   rack: (t) => onDefaultRack(t, longStories.ownRack),
 }
 
