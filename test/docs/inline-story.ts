@@ -82,6 +82,6 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
     },
     'jangada why d': runs('d'),
     'jangada logs postgres@1': runs('postgres@1'),
-    'jangada drain': { before: 'jangada destroy fast-disk db-a db-b; jangada compose down' },
+    'jangada drain n2': { before: 'jangada destroy fast-disk db-a db-b; jangada compose down' },
   },
 })
