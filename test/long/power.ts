@@ -1,7 +1,7 @@
 /**
  * The cluster switches an idle worker off, and wakes it for a unit: four hosts.
  *
- *     npm run test:long -- power      (as root)
+ *     npm run test:long -- power      (as root; the results are in docs/bench/power.md)
  */
 import t from 'tap'
 import { jangada, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
