@@ -47,7 +47,8 @@ export const serialLog = (rack: RackSpec, blank: string): string =>
   path.join(rackPaths(rack.stateDir).blank(blank), 'serial.log')
 
 /** The machine's disk image is next to its serial log. */
-export const diskFile = (serialFile: string): string => path.join(path.dirname(serialFile), 'disk.img')
+export const diskFile = (serialFile: string): string =>
+  path.join(path.dirname(serialFile), 'disk.img')
 
 /** Creates the machine's disk image as a sparse file, if it is missing. */
 async function createDisk(file: string, bytes: number): Promise<void> {
