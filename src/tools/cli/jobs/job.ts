@@ -8,7 +8,8 @@ import { jobPositional } from './job-positional.ts'
 import { jobFilePositional, jobOptions, readJobFile, readNewJob, startJob } from './new-job.ts'
 import { results } from './results.ts'
 import { scheduleGroup } from './schedule.ts'
-import { detachOption, printJob, waitForEnd, waitForSuccess, waitUnlessDetached } from './wait.ts'
+import { stop } from './stop.ts'
+import { detachOption, waitForSuccess, waitUnlessDetached } from './wait.ts'
 
 const waitingText =
   'The exit code is 0 only if the job succeeds. Ctrl-C stops waiting; the job keeps running.'
@@ -44,22 +45,6 @@ const wait = defineCommand({
   describe: 'Show the progress of a job until it ends',
   builder: (yargs) => yargs.positional('job', jobPositional).epilogue(waitingText),
   handler: async (args) => waitForSuccess(args, (await openNode(args).getJob(args.job)).job),
-})
-
-const stop = defineCommand({
-  command: 'stop <job>',
-  describe: 'Stop the instances of a job, and keep its results',
-  builder: (yargs) => yargs.positional('job', jobPositional).options(detachOption),
-  handler: async (args) => {
-    const { job } = await openNode(args).stopJob(args.job)
-    const ended = args.detach ? job : await waitForEnd(args, job)
-    if (ended === undefined) return
-    printJob(args, ended)
-    if (job.running === 0 || args.json) return
-    args.environment.stderr([
-      'its containers may run until their stop timeout ends, so a rerun may overlap with them',
-    ])
-  },
 })
 
 const rerun = defineCommand({

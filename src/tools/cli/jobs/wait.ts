@@ -123,7 +123,7 @@ export class StallWatch {
 }
 
 /** Shows the progress line. Resolves with the job when it has ended, or with undefined after Ctrl-C. */
-export async function waitForEnd(
+async function waitForEnd(
   args: GlobalArguments,
   first: JobSummary,
 ): Promise<JobSummary | undefined> {

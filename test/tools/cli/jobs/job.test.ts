@@ -3,11 +3,11 @@ import path from 'node:path'
 import t from 'tap'
 import { utf8 } from '../../../../src/base/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import { jobs } from '../../../../src/core/records/keyspace.ts'
+import { jobs, leavingUnits } from '../../../../src/core/records/keyspace.ts'
 import { openFile } from '../../../../src/platform/file-tree.ts'
 import { openHttpClient } from '../../../../src/platform/http-client.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
-import { unitFile } from '../../../node/api/fixture.ts'
+import { ids, machine, unitFile } from '../../../node/api/fixture.ts'
 import { changeStatus, recordOf, storeResults } from '../../../node/api/jobs/fixture.ts'
 import { pipedTerminal } from '../fixture.ts'
 import { makeJobsCluster, rowsOf } from './fixture.ts'
@@ -69,13 +69,32 @@ t.test('"logs" refers to the results of a job that has no instances', async (t) 
   t.match((await jangada('logs load@*')).err, 'jangada job results load --logs')
 })
 
-t.test('"stop" warns that running containers may outlast it', async (t) => {
+t.test('"stop" waits until the containers have exited', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   await jangada('job start load -d')
-  await changeStatus(node, 'load', { running: 1 })
-  const end = stepping(() => changeStatus(node, 'load', { state: 'stopped', running: 0 }))
-  t.match((await jangada('job stop load', end)).err, /a rerun may overlap with them\n$/)
-  t.equal((await jangada('job stop load')).err, '')
+  const needs = { memoryBytes: 0, nanoCpus: 0, ports: [] }
+  const leaving = (unit: string, on: string) =>
+    leavingUnits.put({ v: 1, unit, machine: on, needs, sinceMs: 1 }, on, unit)
+  const exit = (unit: string) => () =>
+    node.store.put({ kind: 'delete', key: leavingUnits.key(ids.n1, unit) })
+  node.store.put(
+    ...[machine(ids.n1, 'n1'), machine(ids.n2, 'n2', { status: 'lost' })],
+    ...['load@1.service', 'load@2.service', 'web@1.service'].map((unit) => leaving(unit, ids.n1)),
+    leaving('load@3.service', ids.n2),
+  )
+  t.match(await jangada('job stop load --no-block'), { code: 0, out: 'stopping' })
+  await changeStatus(node, 'load', { isBlocked: true, message: 'the disk is full' })
+  t.match(await jangada('job stop load --timeout 5', stepping()), {
+    code: 1,
+    err: /the disk is full[^]*the time is up while waiting for the job load/,
+  })
+
+  const end = () => changeStatus(node, 'load', { state: 'stopped' })
+  const steps = stepping(end, exit('load@1.service'), exit('load@2.service'))
+  const { code, out, err } = await jangada('job stop load', { ...steps, isErrorTty: true })
+  t.match({ code, out }, { code: 0, out: 'load stopped' })
+  t.match(err, /\rload: waiting for 2 containers to exit *\rload: waiting for 1 container to exit/)
+  t.match(err, 'warning: containers of the job may still run on lost machines: n2\n')
 })
 
 t.test('a template of the cluster is the file of a job, and its warnings are shown', async (t) => {
