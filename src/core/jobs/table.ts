@@ -6,7 +6,8 @@ import { isVariableName } from '../units/environment.ts'
 import { placeholders } from '../units/words.ts'
 
 const blockRowsMax = 1000
-const blockBytesMax = 256 * 1024
+/** A block ends with the row that reaches this size. */
+export const blockBytesMax = 256 * 1024
 
 type CountedTable =
   | { readonly kind: 'range'; readonly first: number; readonly last: number }

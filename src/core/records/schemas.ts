@@ -861,8 +861,9 @@ export const clusterSettingsSchema = Type.Object({
   netbootDisks: Type.Optional(Type.Literal('all')),
   /** The addresses of the overlay, such as `10.192.0.0/10`. */
   overlayRange: Type.Optional(text),
-  /** The size of the results of all jobs. */
+  /** The size of the results of all jobs, and that of their tables. */
   resultsQuotaMib: Type.Optional(count),
+  tablesQuotaMib: Type.Optional(count),
   /** The part of `/status` that is shown without a credential. */
   status: Type.Union([Type.Literal('full'), Type.Literal('counts'), Type.Literal('off')]),
   /** How many units per second are started elsewhere when many machines are lost within a minute. */

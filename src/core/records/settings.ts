@@ -17,6 +17,8 @@ export const defaults = {
   overlayRange: '10.192.0.0/10',
   /** Every member keeps all results, and a member without a disk keeps them in memory. */
   resultsQuotaMib: 2048,
+  /** Enough for eight tables of a million short rows. */
+  tablesQuotaMib: 2048,
   /** Servers need minutes for their self-test. */
   powerOnSeconds: 300,
 } as const
@@ -28,7 +30,7 @@ export const defaults = {
 const rateMin = 0.1
 const rateMax = 10_000
 /** The store has a key for each pack of results, and a pack may be as small as 128 KiB. */
-const resultsQuotaMibMax = 16_384
+const quotaMibMax = 16_384
 
 export interface Setting {
   readonly name: string
@@ -100,6 +102,20 @@ export function findSettingsConflict(settings: ClusterSettingsRecord): string | 
     `image-gc-floor-percent=${floor} is not below ` +
     `image-gc-ceiling-percent=${ceiling}: set both in one command`
   )
+}
+
+function quotaSetting(subject: 'results' | 'tables'): Setting {
+  const field = `${subject}QuotaMib` as const
+  return {
+    name: `${subject}-quota-mib`,
+    values: `1 to ${quotaMibMax}`,
+    description: `MiB that the ${subject} of all jobs may take on the disk of each member`,
+    read: (settings) => String(settings[field] ?? defaults[field]),
+    withValue: (settings, text) => {
+      const mib = text === '' ? defaults[field] : /^\d+$/.test(text) ? Number(text) : 0
+      return mib >= 1 && mib <= quotaMibMax ? { ...settings, [field]: mib } : undefined
+    },
+  }
 }
 
 export const settingsList: readonly Setting[] = [
@@ -235,18 +251,7 @@ export const settingsList: readonly Setting[] = [
         : undefined
     },
   },
-  {
-    name: 'results-quota-mib',
-    values: `1 to ${resultsQuotaMibMax}`,
-    description: 'MiB that the results of all jobs may take on the disk of each member',
-    read: ({ resultsQuotaMib = defaults.resultsQuotaMib }) => String(resultsQuotaMib),
-    withValue: (settings, text) => {
-      const mib = text === '' ? defaults.resultsQuotaMib : /^\d+$/.test(text) ? Number(text) : 0
-      return mib >= 1 && mib <= resultsQuotaMibMax
-        ? { ...settings, resultsQuotaMib: mib }
-        : undefined
-    },
-  },
+  quotaSetting('results'),
   {
     name: 'status',
     values: statuses.join(', '),
@@ -268,4 +273,5 @@ export const settingsList: readonly Setting[] = [
       return parseSyslogServer(text) === undefined ? undefined : { ...others, syslog: text }
     },
   },
+  quotaSetting('tables'),
 ]

@@ -46,7 +46,7 @@ const checkEveryMs = 10_000
  */
 const copyPauseMsMax = 300_000
 /** A blob that no record refers to is removed after this time. Until then, a deployment may be about to use it. */
-const unusedMsMax = 3_600_000
+export const unusedMsMax = 3_600_000
 /** An unused pack of results is removed sooner, because it is never used again and the quota no longer counts it. */
 const unusedPackMsMax = 30_000
 /** A restricted worker asks this often which packs it must keep. The leader records a new pack much sooner. */
@@ -497,11 +497,12 @@ async function readHeldPacks(
   return packs.flatMap(({ value }) => (value.holder === machine ? value.digest : []))
 }
 
+/** The digests of the blocks of a job's table. */
+export const blocksOf = ({ table }: JobSpec): readonly string[] =>
+  table?.kind === 'blocks' ? table.blocks.map(({ digest }) => digest) : []
+
 /** The blocks of a job's table, and the blobs that its file mounts or runs. */
-const blobsOfJob = ({ table, blobs = [] }: JobSpec): readonly string[] => [
-  ...(table?.kind === 'blocks' ? table.blocks.map(({ digest }) => digest) : []),
-  ...blobs,
-]
+const blobsOfJob = (spec: JobSpec): readonly string[] => [...blocksOf(spec), ...(spec.blobs ?? [])]
 
 async function isUsedOn(
   store: Pick<StoreAccess, 'range'>,

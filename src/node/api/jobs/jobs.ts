@@ -9,6 +9,7 @@ import {
   type FoundJob,
   type JobAndStatus,
 } from '../../jobs/decisions.ts'
+import { TableQuota } from '../../jobs/table-quota.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Rights, rightsOf } from '../rights.ts'
@@ -79,7 +80,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
   }),
   ...changeRoutes(context),
   ...jobResultRoutes(context),
-  jobTableRoute(context),
+  jobTableRoute(context, new TableQuota(context)),
 ]
 
 interface Change extends Pick<Route, 'method'> {

@@ -1,6 +1,7 @@
 /** Receives the table of a job as a stream, and stores it block by block. */
 import { jobLimits } from '../../../base/jobs.ts'
 import { lineBatches } from '../../../base/text-lines.ts'
+import type { TableQuota } from '../../jobs/table-quota.ts'
 import { storeTable } from '../../jobs/tables.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
@@ -9,17 +10,17 @@ import { blobsOf } from '../projects/blobs.ts'
 import { type Route, route, uploadOf } from '../route.ts'
 import { jobTableSchema } from './answers.ts'
 
-/** JSON may write each character as an escape of six. */
+/** In JSON, a single character can take six bytes (`\u0001`). */
 const lineLengthMax = 6 * jobLimits.rowBytes
 const formatHint =
   'send lines of JSON as application/octet-stream: first ["NAME","AGE"], then rows such as ["Ann","31"]'
 
-export const jobTableRoute = (context: ApiContext): Route =>
+export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
   route({
     method: 'POST',
     url: '/v1/job-tables',
     access: 'deploy',
-    // The answer depends only on the upload, so it shows nothing of other users.
+    // The answer describes only the upload, and names no job of another user.
     limitedTokens: 'filtered',
     bodyFormat: 'bytes',
     schema: {
@@ -34,11 +35,12 @@ export const jobTableRoute = (context: ApiContext): Route =>
       const chunks = uploadOf(body)
       if (chunks === undefined) throw badRequest('the table is missing', formatHint)
       await readAndRequireFeature(context.store, 'jobs')
+      const requireRoom = await quota.beginUpload()
       const lines = parseLines(chunks)
       try {
         const { value: columns } = await lines.next()
         if (!isTexts(columns)) throw badRequest('line 1 must name the columns', formatHint)
-        return await storeTable(blobsOf(context), columns, lines)
+        return await storeTable(blobsOf(context), columns, lines, requireRoom)
       } finally {
         await lines.return(undefined)
       }

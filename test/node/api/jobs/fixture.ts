@@ -4,6 +4,7 @@ import { toRanges } from '../../../../src/core/jobs/rows.ts'
 import type { JobStatusRecord } from '../../../../src/core/records/job-schemas.ts'
 import { jobPacks, jobs, jobStatuses } from '../../../../src/core/records/keyspace.ts'
 import type { TokenRecord } from '../../../../src/core/records/schemas.ts'
+import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { readLocalRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { encodeResults } from '../../../../src/node/jobs/packs.ts'
@@ -15,10 +16,10 @@ export interface JobsNode extends Node {
   readonly blobs: MemoryBlobs
 }
 
-export async function makeJobsNode(): Promise<JobsNode> {
+export async function makeJobsNode(changes: Partial<ApiContext> = {}): Promise<JobsNode> {
   const blobs = memoryBlobs()
   const exists = async (digest: string): Promise<boolean> => blobs.stored.has(digest)
-  return { ...(await makeNode({ blobs: { ...blobs, exists } })), blobs }
+  return { ...(await makeNode({ blobs: { ...blobs, exists }, ...changes })), blobs }
 }
 
 /** The options of a request with a new token. */

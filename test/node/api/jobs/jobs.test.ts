@@ -3,7 +3,15 @@ import { utf8 } from '../../../../src/base/bytes.ts'
 import { jobInterruptions } from '../../../../src/core/records/keyspace.ts'
 import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
 import { findUnitProblem, firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
-import { type Answer, type AskOptions, ids, machine, type Node, unitFile } from '../fixture.ts'
+import {
+  type Answer,
+  type AskOptions,
+  clock,
+  ids,
+  machine,
+  type Node,
+  unitFile,
+} from '../fixture.ts'
 import { changeStatus, makeJobsNode, recordOf, storeResults, tokenOf } from './fixture.ts'
 
 const file = unitFile()
@@ -100,6 +108,27 @@ t.test('a table that is larger than any JSON body is stored in blocks', async (t
   ] as const) {
     t.match((await upload(node, text)).value.error, { code: 'JGD_BAD_REQUEST', message })
   }
+})
+
+t.test('uploads and the tables of jobs share a quota', async (t) => {
+  let nowMs = 0
+  const node = await makeJobsNode({ clock: { ...clock, monotonicMs: () => nowMs } })
+  const tableOf = (value: string, rows: number) => `["A"]\n${`["${value}"]\n`.repeat(rows)}`
+  await node.ask('PATCH', '/v1/settings', { settings: { 'tables-quota-mib': '1' } })
+  const table = (await upload(node, tableOf('used', 1001))).value
+  await node.ask('PUT', '/v1/jobs/load', { file, table })
+  t.equal((await upload(node, tableOf('unused', 1001))).status, 200)
+  const blobCount = node.blobs.stored.size
+  t.match((await upload(node, tableOf('more', 1))).value.error, {
+    code: 'JGD_TOO_MANY',
+    message: 'the tables of all jobs fill their quota of 1 MiB',
+  })
+  t.equal(node.blobs.stored.size, blobCount)
+  t.equal((await upload(node, tableOf('used', 1001))).status, 200, 'it needs no more space')
+
+  nowMs += 3_600_000
+  t.equal((await upload(node, tableOf('more', 1001))).status, 200, 'unused uploads have expired')
+  t.equal(codeOf(await upload(node, tableOf('even more', 1))), 'JGD_TOO_MANY')
 })
 
 t.test('results come in the order of the rows, and end with their count', async (t) => {

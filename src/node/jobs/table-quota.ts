@@ -1,0 +1,67 @@
+/**
+ * Limits the disk space of tables to the setting `tables-quota-mib`. The quota covers the tables of all jobs and
+ * schedules, and the uploads of the last hour to this node. Every block counts as full, because records do not have
+ * the sizes of blocks.
+ */
+import { toHex } from '../../base/bytes.ts'
+import { JangadaError } from '../../base/errors.ts'
+import { blockBytesMax } from '../../core/jobs/table.ts'
+import { clusterSettings, jobs, schedules } from '../../core/records/keyspace.ts'
+import { defaults } from '../../core/records/settings.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { Crypto } from '../../ports/crypto.ts'
+import { blocksOf, unusedMsMax } from '../blobs/blobs.ts'
+import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
+
+export interface TableQuotaContext {
+  readonly store: RecordReader
+  readonly clock: Clock
+  readonly crypto: Pick<Crypto, 'sha256'>
+}
+
+export class TableQuota {
+  readonly #context: TableQuotaContext
+  /** By digest, the monotonic time of the block's last upload. */
+  readonly #uploadedMs = new Map<string, number>()
+  /** The blocks that count. Invariant: it has all keys of `#uploadedMs`. Concurrent uploads share it. */
+  #counted = new Set<string>()
+
+  constructor(context: TableQuotaContext) {
+    this.#context = context
+  }
+
+  /**
+   * Resolves with a function that the upload must call before it stores a block. That function throws JGD_TOO_MANY if
+   * the quota has no room for the block.
+   */
+  async beginUpload(): Promise<(block: Uint8Array) => void> {
+    const { clock, crypto } = this.#context
+    const store = slicedReader(this.#context)
+    const settings = (await readLocalRecord(store, clusterSettings, 'cluster'))?.value
+    const quotaMib = settings?.tablesQuotaMib ?? defaults.tablesQuotaMib
+    const used = [
+      ...(await listRecords(store, schedules, 'local')),
+      ...(await listRecords(store, jobs, 'local')),
+    ].flatMap(({ value }) => blocksOf(value.spec))
+    for (const [digest, atMs] of this.#uploadedMs) {
+      if (clock.monotonicMs() - atMs >= unusedMsMax) this.#uploadedMs.delete(digest)
+    }
+    this.#counted = new Set([...used, ...this.#uploadedMs.keys()])
+    return (block) => {
+      const digest = toHex(crypto.sha256(block))
+      const isFull = this.#counted.size * blockBytesMax >= quotaMib * 2 ** 20
+      if (isFull && !this.#counted.has(digest)) throw quotaError(quotaMib)
+      this.#counted.add(digest)
+      this.#uploadedMs.set(digest, clock.monotonicMs())
+    }
+  }
+}
+
+const quotaError = (quotaMib: number): JangadaError =>
+  new JangadaError('JGD_TOO_MANY', `the tables of all jobs fill their quota of ${quotaMib} MiB`, {
+    hint:
+      'raise it with "jangada settings tables-quota-mib=N", or remove jobs with "jangada job rm". ' +
+      'A table counts for at least an hour after its upload',
+  })
