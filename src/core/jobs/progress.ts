@@ -76,13 +76,13 @@ export function withSample(
 }
 
 export interface Speed {
-  /** Finished rows per second: lately while the job runs, and on average after that. Null before the first result. */
+  /** Finished rows per second: the recent rate of a running job, or the average of an ended job. Null without results. */
   readonly rowsPerSecond: number | null
   /** Null if it is not known, or if the job has ended. */
   readonly leftMs: number | null
 }
 
-/** The rate is measured over at least this time, and over at least this many rows if there are as many. */
+/** The rate is measured over at least this time and this many rows, or over the whole history if it is shorter. */
 const window = { ms: 30_000, rows: 20 }
 
 export function speedOf(

@@ -36,7 +36,7 @@ t.test('an invalid table is refused with the row or column', async (t) => {
   }
 })
 
-t.test('a blob that is no block is not taken for one', async (t) => {
+t.test('a blob that is not a table block is refused', async (t) => {
   const blobs = memoryBlobs()
   for (const text of ['not JSON', '[["1"],["2"]]', '[{}]', ' '.repeat(2 ** 21)]) {
     const { digest } = await storeBlob(blobs, utf8(text))

@@ -6,8 +6,9 @@ import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import { requireMaySubmit, type Rights } from '../rights.ts'
 
 /**
- * Whether the rights cover every instance that the job can have. Without `job`, only the name is checked. The rules of
- * an instance may depend on its row, so only the limits of the job's owner prove on which machines it stays.
+ * Whether the rights cover every instance that the job can have. Without `job`, only the name is checked. Machine limits
+ * are compared with those of the job's owner, not with the unit file, because an instance's placement rules may depend on
+ * its row.
  */
 export const hasJobAccess = (
   { limits }: Rights,
@@ -29,7 +30,7 @@ export function requireJobAccess(
   throw new JangadaError('JGD_FORBIDDEN', message, { hint })
 }
 
-/** Throws JGD_FORBIDDEN if the instances of the job or schedule may do more to their machines than the sender's own units. */
+/** Throws JGD_FORBIDDEN if the job or schedule is privileged and the sender is not. */
 export function requireMayRerun(
   rights: Rights,
   kind: 'job' | 'schedule',

@@ -8,7 +8,7 @@ import { nullable, type Shape } from '../responses.ts'
 import { jobWarningsSchema, newJobSchema } from './answers.ts'
 
 const settingsFields = fieldsOf(scheduleSettingsSchema, {
-  cron: 'A cron expression with five fields, or with six if the first is the second.',
+  cron: 'A cron expression with five fields. An optional sixth field for the seconds goes in front.',
   timeZone: 'The time zone of `cron`, such as `Europe/Lisbon`. The default is `UTC`.',
   missed: '`skip`, the default: a missed run never starts. `run-once`: the latest one starts late.',
   graceMs: 'A run that is later than this is missed. The default is 5 minutes.',

@@ -68,7 +68,10 @@ export class AttachedRun {
     return interruptedCode
   }
 
-  /** Whether the last start is over, without a result. The state of a unit may lag behind a short command. */
+  /**
+   * Whether the instance was lost, or waits for a client again. The state from before the last start does not count,
+   * because it may lag behind a short command.
+   */
   #needsNewStart(row: UnitRow): boolean {
     const started = this.#startedIn
     if (row.sub !== 'waiting-for-client') return row.sub === 'lost'

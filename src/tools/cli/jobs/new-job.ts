@@ -69,7 +69,7 @@ export const jobOptions = {
   ),
   rate: parsed('Most instances that start in a time, such as 10/s or 30/min', ratePerSecondOf),
   'allow-failures': parsed(
-    'Succeed with up to N or P% failed rows, and start no more rows after more failures',
+    'Tolerate N or P% failed rows; beyond that, start no new rows and fail',
     allowanceOf,
   ),
   ...limitOptions,

@@ -5,7 +5,7 @@ import { lineBatches } from '../../../base/text-lines.ts'
 import type { JobResult, JobResultLine } from '../../../node/api/jobs/answers.ts'
 import type { NodeClient } from '../node-client.ts'
 
-/** JSON at most doubles the files of a row. Their names may take as much again, with an escape for each character. */
+/** JSON at most doubles the size of a row's files. The rest is room for their escaped names. */
 const lineLengthMax = 8 * jobLimits.resultBytes
 
 const tooLongError = (): JangadaError =>

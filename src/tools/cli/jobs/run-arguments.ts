@@ -10,10 +10,10 @@ export const dockerFlagOption = 'docker-flag'
 /** The options of `run` and the global options that are followed by a value. */
 const takesValue =
   /^--(?:name|attempts|timeout|deadline|retention|machine-label|context|endpoint|token-file|cert-file|token)$/
-/** The options without a value that Docker lacks, or that it has only without `no-`. */
+/** The boolean options of `run` itself, including their `--no-` forms. */
 const ownSwitch = /^(?:-h|--(?:no-)?(?:json|rm|detach|help|version))$/
 const runHelp = 'jangada run --help'
-/** Docker has these flags too, but they concern the job. */
+/** `run` handles these flags itself, and does not pass them to Docker. */
 const ownFlags = new Set(['name', 'detach', 'rm', 'help'])
 
 const toOption = (name: string, value: string | undefined): string =>

@@ -6,7 +6,7 @@ import { lineBatches } from '../../../base/text-lines.ts'
 import { findColumnsProblem, findRowProblem } from '../../../core/jobs/table.ts'
 import { usageError } from '../command.ts'
 
-/** JSON may write each character as an escape of six. */
+/** In JSON, a single character can take six bytes (`\u0001`). */
 const lineLengthMax = 6 * jobLimits.rowBytes
 /** The keys of this many JSON objects are the columns. Later lines are sent as they are read, so they cannot add any. */
 const sampleLines = 1000
