@@ -9,6 +9,7 @@ import {
   filesOf,
   interruptionsOf,
   jobFile,
+  onLeader,
   range,
   resultsOf,
   startCount,
@@ -46,6 +47,7 @@ t.test('rows get their columns, leave results, and nothing else remains', async 
   await startJob(cluster, 'greet', { file, table, attempts: 2 })
   const status = await waitForJob(cluster, 'greet')
   t.has(status, { state: 'failed', message: '1 row has failed', done: 2, failed: 1, retries: 1 })
+  t.equal(status.interruptions, 0, 'another attempt is not an interruption')
   const results = await resultsOf(cluster, 'greet')
   t.has(results, [
     { row: 1, status: 'done', exitCode: 0, attempt: 1, output: 'hello ana\n' },
@@ -184,6 +186,43 @@ t.test('a full results store blocks the job, is reported, and loses nothing', as
   t.has(await waitForJob(cluster, 'large'), { state: 'succeeded', done: 20, message: '' })
   t.equal(startCount(cluster), 20, 'no row has run twice')
 })
+
+t.test('a stop keeps the results that wait on their machines', async (t) => {
+  const cluster = await startCluster(3)
+  const setQuota = (resultsQuotaMib: number) =>
+    write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, resultsQuotaMib }, 'cluster'))
+  await setQuota(0)
+  const table = await uploadTable(cluster, [['SECONDS'], ['2'], ['1000']])
+  await startJob(cluster, 'mixed', { file: jobFile('sleep ${SECONDS}'), table })
+  await waitForJob(cluster, 'mixed', ({ isBlocked }) => isBlocked === true)
+  await changeJob(cluster, 'mixed', (_context, found) => decideStop(found))
+  const isRunning = (): boolean => cluster.machines.some(({ engine }) => engine.running.length > 0)
+  t.ok(await cluster.runUntil(() => !isRunning(), timeoutMs), 'the running row is stopped')
+  // The next leader has no report in its memory.
+  await onLeader(cluster, () => cluster.leader!.machine.process!.core!.transferLeadership())
+  await setQuota(1)
+  t.has(await waitForJob(cluster, 'mixed'), { state: 'stopped', done: 1 })
+  t.ok(await isCleanedUp(cluster))
+})
+
+for (const [event, keepsContainers] of [
+  ['a reboot', true],
+  ['a reboot that loses the containers', false],
+] as const) {
+  t.test(`a row that starts again on its machine after ${event} is listed`, async (t) => {
+    const cluster = await startCluster(3)
+    const machine = nonLeaders(cluster)[0]!
+    const file = jobFile('sleep 4', '', `MachineID=${machine.id}`)
+    await startJob(cluster, 'pinned', { file })
+    await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
+    await cluster.runFor(keepsContainers ? 500 : 3000)
+    machine.losePower()
+    if (!keepsContainers) machine.engine.removeContainer(machine.engine.all[0]!.id)
+    machine.restorePower()
+    t.has(await waitForJob(cluster, 'pinned'), { state: 'succeeded', interruptions: 1 })
+    t.has(await interruptionsOf(cluster, 'pinned'), [{ machine: machine.id, cause: 'restarted' }])
+  })
+}
 
 t.test('time limits, stop, and the retention time', async (t) => {
   const cluster = await startCluster(3)

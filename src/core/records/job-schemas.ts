@@ -159,7 +159,7 @@ export const jobPackSchema = Type.Object({
 })
 export type JobPackRecord = Type.Static<typeof jobPackSchema>
 
-/** `/jangada/job-interruptions/NAME/NUMBER`: an instance has lost its machine before it had a result. It runs again. */
+/** `/jangada/job-interruptions/NAME/NUMBER`: an instance has lost its machine or its container before it had a result. It runs again. */
 export const jobInterruptionSchema = Type.Object({
   v: version,
   unit: text,
@@ -167,7 +167,7 @@ export const jobInterruptionSchema = Type.Object({
   machine: hexId,
   machineName: text,
   atMs: timeMs,
-  /** `moved`: for any other reason, such as preemption. */
-  cause: Type.Enum(['lost', 'drained', 'moved']),
+  /** `restarted`: the instance started again on the same machine. `moved`: any other reason, such as preemption. */
+  cause: Type.Enum(['lost', 'drained', 'restarted', 'moved']),
 })
 export type JobInterruptionRecord = Type.Static<typeof jobInterruptionSchema>

@@ -270,7 +270,12 @@ const failedTable = (rows: readonly FailedRow[], { name }: JobItem): Markup =>
         { title: 'Machine', style: 'end', cell: ({ machine }) => machineLink(machine) },
       ])
 
-const causeTexts = { lost: ' was lost', drained: ' was drained', moved: ' gave up the instance' }
+const causeTexts = {
+  lost: ' was lost',
+  drained: ' was drained',
+  restarted: ' restarted the instance',
+  moved: ' gave up the instance',
+}
 
 const interruptionTable = (interruptions: readonly Interruption[]): Markup =>
   listTable(interruptions, ({ rows, atMs }) => `${rows} ${atMs}`, [

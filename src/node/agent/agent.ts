@@ -615,7 +615,8 @@ export class Agent {
       nowMs,
     )
     for (const action of result.actions) actionRunner.carryOut(action)
-    if (containers) this.#resources.jobInstances.update(desired, containers, result.history)
+    const { jobInstances } = this.#resources
+    if (containers) jobInstances.update(desired, containers, result.history, reported)
     if (hasChanged) this.#heartbeatLoop.sendSoon()
     this.#foreignContainers.report(result.foreign)
     metrics.gauge('jangada_agent_units', unitStates.size)

@@ -18,7 +18,12 @@ import {
   isFailedPull,
   isFailedRun,
 } from '../../core/reconcile/restart.ts'
-import type { DesiredUnit, RunResult, UnitHistory } from '../../core/reconcile/types.ts'
+import type {
+  DesiredUnit,
+  ReportedState,
+  RunResult,
+  UnitHistory,
+} from '../../core/reconcile/types.ts'
 import { instanceVariables } from '../../core/units/job-instance.ts'
 import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -88,6 +93,8 @@ export class JobInstances {
   readonly #activities = new Map<string, Activity>()
   /** The directories that may exist. */
   readonly #directories = new Set<string>()
+  /** The instances that have lost a container, with the hashes of their files. */
+  readonly #restarted = new Map<UnitName, string>()
   #hasListed = false
 
   constructor(options: JobInstancesOptions) {
@@ -119,17 +126,27 @@ export class JobInstances {
     }
   }
 
-  /** Call this after each reconciliation for which the engine has answered. */
+  /** Call this after each reconciliation for which the engine has answered. `reported` is that of `ReconcileInput`. */
   update(
     desired: readonly DesiredUnit[],
     containers: readonly ContainerFacts[],
     histories: ReadonlyMap<UnitName, UnitHistory>,
+    reported: ReadonlyMap<UnitName, ReportedState>,
   ): void {
     const active = new Set<string>()
     for (const { name: unit, hash } of desired) {
       const [spec, history] = [this.#options.specOf(unit, hash), histories.get(unit)]
-      if (spec?.job === undefined || history?.hash !== hash) continue
+      if (history?.hash !== hash) continue
+      // `reported` comes only once, and the unit's file may not have been read by then.
+      const mayBeInstance = spec === undefined || spec.job !== undefined
+      if (mayBeInstance && hasLostContainer(history, containers, reported.get(unit))) {
+        this.#restarted.set(unit, hash)
+      }
+      if (spec?.job === undefined) continue
       if (this.#follow({ unit, hash, spec }, history, containers)) active.add(hash)
+    }
+    for (const [unit, hash] of this.#restarted) {
+      if (histories.get(unit)?.hash !== hash) this.#restarted.delete(unit)
     }
     this.#endAllBut(active)
     this.#removeUnusedDirectories(desired, containers)
@@ -247,6 +264,7 @@ export class JobInstances {
       // Docker notes the start only after the runtime has answered, which may be after the exit of a short command.
       startedMs: Math.min(container?.startedAtMs ?? Infinity, finishedMs),
       finishedMs,
+      ...(this.#restarted.get(unit) === hash && { wasRestarted: true }),
     }
   }
 
@@ -308,6 +326,27 @@ export class JobInstances {
       resultDirectories.remove(name).catch(warn)
     }
   }
+}
+
+/**
+ * Whether a container has run for this placement, and has ended without a result: in a reboot, in a restart of the engine,
+ * or by fencing. If the machine has lost the container too, only the state from the previous agent process shows it.
+ */
+function hasLostContainer(
+  { hash, generation, stoppedOnPurpose, lastRun }: UnitHistory,
+  containers: readonly ContainerFacts[],
+  reported: ReportedState | undefined,
+): boolean {
+  if (lastRun !== undefined || (reported === undefined && stoppedOnPurpose.length === 0))
+    return false
+  const find = (id: string) => containers.find((each) => each.id === id)
+  const isOfPlacement = (run: Pick<ReportedState, 'hash' | 'generation'> | undefined): boolean =>
+    run?.hash === hash && run.generation === generation
+  if (reported?.containerId && !find(reported.containerId) && isOfPlacement(reported)) return true
+  return stoppedOnPurpose
+    .flatMap((id) => find(id) ?? [])
+    .map(ownerOf)
+    .some(isOfPlacement)
 }
 
 function hasTimedOut({ spec }: Instance, container: ContainerFacts | undefined): boolean {

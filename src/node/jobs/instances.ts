@@ -27,6 +27,8 @@ export interface Instance extends JobInstance {
   sinceMs: number
   /** The oldest placement. While its machine is drained, an instance may have two. */
   placement: InstancePlacement | undefined
+  /** The machine whose report says that it had to start the container again. */
+  restartedOn: string | undefined
 }
 
 export class Instances {

@@ -20,8 +20,6 @@ import { encodeResults, readPack } from './packs.ts'
 /** One transaction records a batch, so a batch must fit into it together with the units of its retries. */
 const batchLimits = { instances: 128, bytes: 2 ** 20, retryBytes: 256 * 1024 }
 const retryMs = 2000
-/** After failing for this long, the writer is stuck. A shorter failure may be a member that is about to be replaced. */
-const stuckAfterMs = 10_000
 
 /** An instance that has ended. */
 export interface EndedInstance {
@@ -63,8 +61,7 @@ export class PackWriter {
   #queuedBytes = 0
   #smallPacks: readonly JobPackRecord[]
   #write: 'none' | 'running' | StoredBatch = 'none'
-  #failure:
-    { readonly reason: string; readonly sinceMs: number; readonly retryAtMs: number } | undefined
+  #failure: { readonly reason: string; readonly retryAtMs: number } | undefined
 
   constructor(context: JobsContext, options: PackWriterOptions) {
     this.#context = context
@@ -87,10 +84,6 @@ export class PackWriter {
   /** Why the last write has failed, with the next step. Undefined if it has succeeded. */
   get problem(): string | undefined {
     return this.#failure?.reason
-  }
-
-  get isStuck(): boolean {
-    return this.#context.clock.monotonicMs() >= (this.#failure?.sinceMs ?? Infinity) + stuckAfterMs
   }
 
   add(instance: Instance | undefined, { results, retried }: Outcome): void {
@@ -139,12 +132,7 @@ export class PackWriter {
       this.#failure = undefined
     } catch (error) {
       this.#write = 'none'
-      const [reason, nowMs] = [describeError(error), clock.monotonicMs()]
-      this.#failure = {
-        reason,
-        sinceMs: this.#failure?.sinceMs ?? nowMs,
-        retryAtMs: nowMs + retryMs,
-      }
+      this.#failure = { reason: describeError(error), retryAtMs: clock.monotonicMs() + retryMs }
     }
     this.#options.onChange()
   }

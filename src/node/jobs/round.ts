@@ -5,6 +5,7 @@
  * drops this object and loads a new one, as a new leader does. Only reports are lost then, and agents repeat them.
  */
 import { describeError, isJangadaError } from '../../base/errors.ts'
+import type { Revision } from '../../base/ids.ts'
 import { instanceName, type JobInstance, jobLimits, type JobRow } from '../../base/jobs.ts'
 import { sumOf } from '../../base/sum.ts'
 import { cutText } from '../../base/text.ts'
@@ -20,6 +21,7 @@ import {
 import { FinishedRows, toRanges } from '../../core/jobs/rows.ts'
 import {
   type JobHistoryRecord,
+  type JobInterruptionRecord,
   type JobPackRecord,
   type JobRecord,
   type JobStatusRecord,
@@ -37,8 +39,9 @@ import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import { eventsBetween } from './events.ts'
+import { hasEndedAt, readRemovedPlacements } from './instance-records.ts'
 import { findUnitProblem, firstAttempt, instanceRange, unitOf } from './instance-units.ts'
-import { type Instance, type InstancePlacements, Instances } from './instances.ts'
+import { type Instance, type InstancePlacements, Instances, type Phase } from './instances.ts'
 import { PackWriter, type StoredBatch } from './pack-writer.ts'
 import { TableReader } from './tables.ts'
 
@@ -95,14 +98,14 @@ export class Round {
   readonly #foreignUnits = new Set<string>()
   /** The instances that are new, or whose placements have changed, since the last step. */
   readonly #changed = new Set<string>()
-  /** The instances whose replacement has ended before their first placement was removed, with that placement's machine. */
-  readonly #overtaken = new Map<Instance, string>()
+  /** Instances that finished on a second machine before their first placement was removed, with the first machine. */
+  readonly #finishedElsewhere = new Map<Instance, string>()
   readonly #finished: FinishedRows
   readonly #table: TableReader
   readonly #writer: PackWriter
   readonly #rate: StartRate
   #status: JobStatusRecord
-  /** Every commit requires that the store still has this record. A write whose outcome was unknown may come late. */
+  /** Every commit is guarded by this record, because an earlier write with an unknown outcome may still be committed. */
   #committed: Pick<Stored<JobStatusRecord>, 'value' | 'modRevision'>
   #history: JobHistoryRecord
   #tableProblem: { readonly reason: string; readonly retryAtMs: number } | undefined
@@ -131,7 +134,20 @@ export class Round {
       round.#adopt(keyspace.units.partsOf(item.key)[0], keyspace.units.read(item)?.value)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
+    await round.#recallPlacements(status.modRevision)
     return round
+  }
+
+  /**
+   * Gives the instances that have moved since the job's last commit their earlier placement. The first step then records
+   * these interruptions, which the previous leader has missed.
+   */
+  async #recallPlacements(lastCommit: Revision): Promise<void> {
+    const mayHaveMoved = [...this.#instances.inPhase('unplaced')].filter(
+      (instance) => (this.#options.placements.of(instance)[0]?.generation ?? Infinity) > lastCommit,
+    )
+    const removed = await readRemovedPlacements(this.#context, mayHaveMoved, lastCommit)
+    for (const [instance, placement] of removed) instance.placement = placement
   }
 
   private constructor(
@@ -204,7 +220,8 @@ export class Round {
     const placements = [instance.placement, ...this.#options.placements.of(instance)]
     if (!placements.some((each) => each?.machine === machine)) return
     const first = instance.placement?.machine ?? machine
-    if (first !== machine) this.#overtaken.set(instance, first)
+    if (first !== machine) this.#finishedElsewhere.set(instance, first)
+    if (report.wasRestarted === true) instance.restartedOn = machine
     const origin = { machine, machineName: this.#nameOf(machine) }
     this.#instances.setPhase(instance, 'ended', this.#context.clock.monotonicMs())
     this.#writer.add(instance, this.#outcomeOf(instance, report, origin))
@@ -241,12 +258,10 @@ export class Round {
     if (batch !== undefined) this.#record(batch, transaction)
     this.#followPlacements(transaction)
     const ending = endingOf(job, this.#status, clock.wallMs())
-    // A job that is removed needs no results, and a job that is blocked could never stop if it waited for them.
-    const dropsResults = job.desired === 'removed' || this.#writer.isStuck
     if (ending === undefined) {
       this.#resumePaused(transaction)
       await this.#startRows(transaction)
-    } else if (batch === undefined) this.#windDown(ending, dropsResults, transaction)
+    } else if (batch === undefined) await this.#windDown(ending, job, transaction)
     else this.#stepAt(0)
     if (transaction.isFull) this.#stepAt(0)
     await this.#commit(transaction)
@@ -304,6 +319,10 @@ export class Round {
     }
     for (const { instance, retried } of ended) {
       if (instance === undefined) continue
+      // A report may be repeated until this transaction commits, so an earlier record could be written twice.
+      if (instance.restartedOn !== undefined) {
+        this.#recordInterruption(instance, instance.restartedOn, transaction, 'restarted')
+      }
       if (retried.length === 0) {
         this.#deleteInstance(instance, transaction)
         continue
@@ -330,8 +349,8 @@ export class Round {
     const bytes = keyspace.units.encode(record).length
     const phase = desired === 'launched' ? 'unplaced' : 'paused'
     const sinceMs = this.#context.clock.monotonicMs()
-    const facts = { unit, hash, bytes, phase, sinceMs, placement: undefined } as const
-    this.#instances.add({ ...instance, ...facts })
+    const facts = { unit, hash, bytes, phase, sinceMs } as const
+    this.#instances.add({ ...instance, ...facts, placement: undefined, restartedOn: undefined })
     this.#changed.add(unit)
     if (phase === 'paused')
       this.#resumeAtMs = Math.min(this.#resumeAtMs, resumeMsOf({ ...instance, sinceMs }))
@@ -345,9 +364,9 @@ export class Round {
   /** The scheduler moves an instance like any other unit. This records the interruptions that its moves cause. */
   #followPlacements(transaction: Transaction): void {
     const nowMs = this.#context.clock.monotonicMs()
-    for (const [instance, machine] of this.#overtaken) {
+    for (const [instance, machine] of this.#finishedElsewhere) {
       if (transaction.isFull) return
-      this.#overtaken.delete(instance)
+      this.#finishedElsewhere.delete(instance)
       this.#recordInterruption(instance, machine, transaction)
     }
     for (const unit of this.#changed) {
@@ -364,19 +383,28 @@ export class Round {
     }
   }
 
-  #recordInterruption({ unit, rows }: Instance, machine: string, transaction: Transaction): void {
+  #recordInterruption(
+    { unit, rows }: Instance,
+    machine: string,
+    transaction: Transaction,
+    cause = this.#causeOfMoveFrom(machine),
+  ): void {
     const interruptions = this.#status.interruptions + 1
     this.#status = { ...this.#status, interruptions }
     if (interruptions > jobLimits.interruptions) return
-    const { status, drain } = this.#context.machine(machine) ?? { status: 'lost' }
-    const isDrained = drain !== undefined || status === 'left'
     const record = {
       ...{ unit, rows: toRanges(rows.map(({ row }) => row)) },
       ...{ machine, machineName: this.#nameOf(machine), atMs: this.#context.clock.wallMs() },
-      cause: status === 'lost' ? 'lost' : isDrained ? 'drained' : 'moved',
-    } as const
+      cause,
+    }
     const number = String(interruptions).padStart(6, '0')
     transaction.add(keyspace.jobInterruptions.put({ ...record, v: 1 }, this.#job.name, number))
+  }
+
+  #causeOfMoveFrom(machine: string): JobInterruptionRecord['cause'] {
+    const { status, drain } = this.#context.machine(machine) ?? { status: 'lost' }
+    if (status === 'lost') return 'lost'
+    return drain !== undefined || status === 'left' ? 'drained' : 'moved'
   }
 
   #nameOf(machine: string): string {
@@ -479,26 +507,37 @@ export class Round {
     this.#writer.add(undefined, outcomeOf(instance, report, { machine: '', machineName: '' }, 1))
   }
 
-  /** Deletes the instances that must not continue, and ends the job when none is left. */
-  #windDown(ending: Ending, dropsResults: boolean, transaction: Transaction): void {
-    const dropsEnded = ending.stopsInstances && dropsResults
-    const toDelete = [
-      ...(['paused', 'unplaced'] as const),
-      ...(ending.stopsInstances ? (['placed'] as const) : []),
-    ].flatMap((phase) => [...this.#instances.inPhase(phase).values().take(stepLimits.operations)])
-    for (const instance of toDelete) {
-      if (transaction.isFull) return
-      this.#deleteInstance(instance, transaction)
+  /**
+   * Deletes the instances that must not continue, and ends the job when none is left. An instance that has ended stays
+   * until its result is stored, however long that takes, unless the job is being removed.
+   */
+  async #windDown(ending: Ending, { desired }: JobRecord, transaction: Transaction): Promise<void> {
+    const { clock } = this.#context
+    const keepsResults = desired !== 'removed'
+    const slices = new TimeSlices(clock)
+    const phases: Phase[] = ['paused', 'unplaced']
+    if (ending.stopsInstances) phases.push('placed')
+    if (!keepsResults) phases.push('ended')
+    for (const phase of phases) {
+      for (const instance of this.#instances.inPhase(phase)) {
+        if (transaction.isFull) return
+        if (slices.isSliceOver) await slices.yieldToEventLoop()
+        if (keepsResults && (await this.#hasEndedOnMachine(instance))) continue
+        // Its report may have arrived during the read.
+        if (instance.phase === phase) this.#deleteInstance(instance, transaction)
+      }
     }
-    const { ended } = this.#instances.counts
-    if (this.#instances.size > ended || (this.#writer.length > 0 && !dropsEnded)) return
-    const lost = this.#writer.length > 0 ? '; the last results could not be stored' : ''
-    for (const instance of this.#instances.inPhase('ended')) {
-      if (transaction.isFull) return
-      this.#deleteInstance(instance, transaction)
+    if (this.#instances.size > 0 || (keepsResults && this.#writer.length > 0)) return
+    const { state, message } = ending
+    this.#status = { ...this.#status, state, message, endedMs: clock.wallMs() }
+  }
+
+  /** A result waits on its machine while the leader has no room for it, and for a moment after an election. */
+  async #hasEndedOnMachine(instance: Instance): Promise<boolean> {
+    for (const placement of this.#options.placements.of(instance)) {
+      if (await hasEndedAt(this.#context, instance, placement)) return true
     }
-    const [state, message] = [ending.state, ending.message + lost]
-    this.#status = { ...this.#status, state, message, endedMs: this.#context.clock.wallMs() }
+    return false
   }
 
   /** Adds the status, the history and the events, and commits. */

@@ -5,7 +5,7 @@ import { prefixEnd } from '../../../src/core/records/record.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
 import { listAll } from '../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
-import { decideRerun, decideStop, findJob } from '../../../src/node/jobs/decisions.ts'
+import { decideRemove, decideRerun, decideStop, findJob } from '../../../src/node/jobs/decisions.ts'
 import { storeTable } from '../../../src/node/jobs/tables.ts'
 import { countOwnResults, Farm } from './farm.ts'
 
@@ -39,23 +39,60 @@ t.test('a row is not done while only one machine has its result', async (t) => {
   t.equal(farm.starts.length, 1)
 })
 
-t.test('a job that is blocked can be stopped, and a rerun continues it', async (t) => {
+async function blockedFarm(given = {}): Promise<Farm> {
   const farm = new Farm(3)
-  await farm.start(40)
+  await farm.start(40, given)
   await farm.time.runFor(30_000)
   farm.blobs.copies = 1
   await farm.time.runFor(30_000)
+  return farm
+}
+
+for (const [ending, state, given] of [
+  ['is stopped', 'stopped', {}],
+  ['reaches its deadline', 'failed', { deadlineMs: 61_000 }],
+] as const) {
+  t.test(`a blocked job that ${ending} ends only when its results are stored`, async (t) => {
+    const farm = await blockedFarm(given)
+    const { store } = farm
+    if (state === 'stopped') {
+      await decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
+    }
+    t.has(await farm.finish(60_000), { state: 'running', isBlocked: true })
+    farm.blobs.copies = 2
+    t.has(await farm.finish(), { state, done: farm.starts.length })
+    t.same(await keysOf(farm, units.prefix), [])
+    if (state === 'failed') return
+    await decideAndCommit(store, async () =>
+      decideRerun(farm.context, await findJob(store, 'farm')),
+    )
+    t.has(await farm.finish(), { state: 'succeeded' })
+    t.same([await countOwnResults(farm), farm.starts.length], [40, 40], 'no row has run twice')
+  })
+}
+
+t.test('a blocked job can be removed', async (t) => {
+  const farm = await blockedFarm()
   const { store } = farm
-  await decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
-  const { state, done } = (await farm.finish())!
-  t.equal(state, 'stopped')
+  await decideAndCommit(store, async () => decideRemove(farm.context, await findJob(store, 'farm')))
+  t.equal(await farm.finish(), undefined)
   t.same(await keysOf(farm, units.prefix), [])
-  farm.blobs.copies = 2
-  const starts = farm.starts.length
-  await decideAndCommit(store, async () => decideRerun(farm.context, await findJob(store, 'farm')))
-  t.has(await farm.finish(), { state: 'succeeded', done: 40 })
-  t.equal(farm.starts.length - starts, 40 - done)
-  t.equal(await countOwnResults(farm), 40)
+})
+
+t.test('a new leader lists the interruptions that the previous one has not recorded', async (t) => {
+  const farm = new Farm(3)
+  farm.runMs = () => 10_000
+  await farm.start(6)
+  await farm.time.runFor(2000)
+  const { machine } = farm.runs[0]!
+  const moved = farm.runs.filter((run) => run.machine === machine).length
+  farm.stopLeader()
+  farm.loseMachine(machine, 20_000)
+  farm.changeLeader()
+  await farm.time.runFor(1000)
+  t.has(farm.status, { interruptions: moved })
+  farm.changeLeader()
+  t.has(await farm.finish(), { interruptions: moved }, 'the next leader does not repeat them')
 })
 
 t.test('a transaction whose outcome is unknown neither loses nor repeats a result', async (t) => {
@@ -93,20 +130,6 @@ t.test(
     t.has(await farm.finish(), { state: 'succeeded', done: 10, interruptions: 0 })
   },
 )
-
-t.test('a short failure of a member does not cost a stopped job its last results', async (t) => {
-  const farm = new Farm(3)
-  farm.runMs = () => 1000
-  farm.blobs.copies = 1
-  await farm.start(100)
-  await farm.time.runFor(2500)
-  const { store } = farm
-  await decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
-  await farm.time.runFor(3000)
-  farm.blobs.copies = 2
-  t.has(await farm.finish(), { state: 'stopped', message: 'a user has stopped it' })
-  t.ok(farm.status!.done >= 6)
-})
 
 t.test('a slow reader finds the results of packs that were merged meanwhile', async (t) => {
   const farm = new Farm(3)
@@ -163,7 +186,7 @@ t.test('the rate spaces the starts, also across a change of the leader', async (
   t.ok(farm.starts[40]! < 10_500, 'no drift')
 })
 
-t.test('a job tolerates the failures that it allows, and starts no rows after more', async (t) => {
+t.test('a job tolerates the allowed failures, and starts no new rows beyond them', async (t) => {
   for (const [failuresAllowed, state] of [
     [10, 'succeeded'],
     [2, 'failed'],
@@ -189,7 +212,7 @@ t.test('a job waits for a block of its table that no member has at the moment', 
 })
 
 t.test(
-  'a leader whose clock is wrong removes no job, and any other removes all of it',
+  'an expired job is removed completely, but not by a leader with a wrong clock',
   async (t) => {
     const farm = new Farm(3)
     await farm.start(20)

@@ -98,9 +98,13 @@ export class Farm {
     return readResults(this.context, this.status!, new AbortController().signal)
   }
 
+  stopLeader(): void {
+    this.#leader.abort.abort()
+  }
+
   /** The new leader knows only what the store has. */
   changeLeader(): void {
-    this.#leader.abort.abort()
+    this.stopLeader()
     this.store.leadership = { ...this.store.leadership, term: term(this.store.leadership.term + 1) }
     this.#leader = this.#elect()
   }

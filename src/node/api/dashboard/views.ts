@@ -347,7 +347,7 @@ export interface Interruption {
   /** For example `17` or `1–100`. */
   readonly rows: string
   readonly machine: MachineLink
-  readonly cause: 'lost' | 'drained' | 'moved'
+  readonly cause: 'lost' | 'drained' | 'restarted' | 'moved'
   readonly atMs: number
 }
 

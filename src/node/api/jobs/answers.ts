@@ -87,7 +87,9 @@ export const jobSummarySchema = component('JobSummary', 'A job and its progress.
   interruptions: integer('The number of times that an instance lost its machine and ran again.'),
   resultBytes: integer('The size of the stored results.'),
   rowsPerSecond: nullable(
-    number('Finished rows: lately while the job runs, and on average after that.'),
+    number(
+      'Finished rows per second: the recent rate of a running job, or the average of an ended job.',
+    ),
   ),
   leftMs: nullable(integer('An estimate of the time until the job ends.')),
 })
@@ -161,14 +163,15 @@ export type JobResultLine = Shape<typeof jobResultLineSchema>
 
 export const jobInterruptionRowSchema = component(
   'JobInterruption',
-  'An instance has lost its machine before it had a result.',
+  'An instance has lost its machine or its container before it had a result.',
   {
     ...fieldsOf(jobInterruptionSchema, {
       unit: 'The name of the instance.',
       machine: 'The id of the machine.',
       machineName: 'The name of the machine.',
       atMs: 'When the leader noticed it. In Unix milliseconds.',
-      cause: 'The machine was lost or drained, or the instance was moved for another reason.',
+      cause:
+        'The machine was lost or drained, it restarted the instance, or the instance was moved for another reason.',
     }),
     rows: list(list(integer()), 'The rows of the instance, as ranges: `[[FIRST, LAST]]`.'),
   },

@@ -67,7 +67,7 @@ export function jobResultRoutes(context: ApiContext): Route[] {
       url: '/v1/jobs/:name/interruptions',
       schema: {
         operationId: 'listJobInterruptions',
-        summary: 'Lists the instances of a job that lost their machine and ran again',
+        summary: 'Lists the instances of a job that were interrupted and ran again',
         responses: { 200: jobInterruptionsSchema },
       },
       handler: async ({ params: { name }, caller }) => {

@@ -976,7 +976,7 @@ export interface JobChange {
   job: JobSummary
 }
 
-/** An instance has lost its machine before it had a result. */
+/** An instance has lost its machine or its container before it had a result. */
 export interface JobInterruption {
   /**
    * The name of the instance.
@@ -998,8 +998,8 @@ export interface JobInterruption {
    * @min 0
    */
   atMs: number
-  /** The machine was lost or drained, or the instance was moved for another reason. */
-  cause: 'lost' | 'drained' | 'moved'
+  /** The machine was lost or drained, it restarted the instance, or the instance was moved for another reason. */
+  cause: 'lost' | 'drained' | 'restarted' | 'moved'
   /** The rows of the instance, as ranges: `[[FIRST, LAST]]`. */
   rows: readonly (readonly number[])[]
 }
@@ -1151,7 +1151,7 @@ export interface JobSummary {
   interruptions: number
   /** The size of the stored results. */
   resultBytes: number
-  /** Finished rows: lately while the job runs, and on average after that. */
+  /** Finished rows per second: the recent rate of a running job, or the average of an ended job. */
   rowsPerSecond: number | null
   /** An estimate of the time until the job ends. */
   leftMs: number | null
@@ -1909,7 +1909,7 @@ export interface NewJob {
 /** A job, and when it starts. */
 export interface NewSchedule {
   /**
-   * A cron expression with five fields, or with six if the first is the second.
+   * A cron expression with five fields. An optional sixth field for the seconds goes in front.
    * @maxLength 256
    */
   cron: string
@@ -2630,7 +2630,7 @@ export interface Schedule {
   /** The name of the schedule. Its jobs are `NAME-TIME`. */
   name: string
   /**
-   * A cron expression with five fields, or with six if the first is the second.
+   * A cron expression with five fields. An optional sixth field for the seconds goes in front.
    * @maxLength 256
    */
   cron: string
@@ -4048,7 +4048,7 @@ export abstract class Operations {
     })
   }
 
-  /** Lists the instances of a job that lost their machine and ran again. */
+  /** Lists the instances of a job that were interrupted and ran again. */
   listJobInterruptions(name: string): Promise<JobInterruptions> {
     return this.requestJson({
       method: 'GET',

@@ -1,0 +1,54 @@
+/** Reads facts about instances from the store that a leader does not have in its memory. */
+import { isJangadaError } from '../../base/errors.ts'
+import type { Revision } from '../../base/ids.ts'
+import { placements, states } from '../../core/records/keyspace.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { listAll } from '../cluster-state/follow.ts'
+import { readLocalRecord } from '../cluster-state/record-access.ts'
+import type { JobsContext } from './context.ts'
+import { type Instance, type InstancePlacement, InstancePlacements } from './instances.ts'
+
+/** Whether the instance has ended at this placement, on a machine that is ready. Its agent then repeats the report. */
+export async function hasEndedAt(
+  { store, machine: machineOf }: Pick<JobsContext, 'store' | 'machine'>,
+  { unit }: Instance,
+  { machine, hash, generation }: InstancePlacement,
+): Promise<boolean> {
+  if (machineOf(machine)?.status !== 'ready') return false
+  const state = (await readLocalRecord(store, states, machine, unit))?.value
+  if (state?.hash !== hash || state.generation !== generation) return false
+  const hasExited = state.containerId !== '' && ['dead', 'exited'].includes(state.sub)
+  return hasExited || state.active === 'failed'
+}
+
+/**
+ * The placements that these instances had at the revision `at`, and that were removed since then. The result is empty
+ * if the store no longer has that revision.
+ */
+export async function readRemovedPlacements(
+  { store, clock }: Pick<JobsContext, 'store' | 'clock'>,
+  instances: readonly Instance[],
+  at: Revision,
+): Promise<ReadonlyMap<Instance, InstancePlacement>> {
+  const removed = new Map<Instance, InstancePlacement>()
+  if (instances.length === 0) return removed
+  const earlier = new InstancePlacements(
+    (job) => job === instances[0]?.job,
+    () => undefined,
+  )
+  const slices = new TimeSlices(clock)
+  try {
+    const { items } = await listAll(store, placements.range, 'local', { at })
+    await slices.runToEnd(earlier.resetInParts(items))
+  } catch (error) {
+    if (!isJangadaError(error, 'JGD_COMPACTED')) throw error
+  }
+  for (const instance of instances) {
+    const [placement] = earlier.of(instance)
+    if (placement === undefined) continue
+    const current = await readLocalRecord(store, placements, placement.machine, instance.unit)
+    if (current?.createRevision !== placement.generation) removed.set(instance, placement)
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+  return removed
+}
