@@ -5,7 +5,7 @@ import { countsForMassLoss } from '../../src/core/liveness/mass-loss.ts'
 import type { MachineRecord } from '../../src/core/records/schemas.ts'
 import type { MachinesAnswer } from '../../src/node/api/answers.ts'
 import { callApi } from '../support/call-api.ts'
-import { eventMessages, timeoutMs } from './cluster-helpers.ts'
+import { configOf, eventMessages, timeoutMs, votersOf } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
 import { jobFile, range, startJob, waitForJob } from './job-helpers.ts'
@@ -145,6 +145,27 @@ t.test(
     t.match(await eventMessages(cluster, 'machine.wake-failed'), [/^m4 is not ready 10 s after/])
   },
 )
+
+t.test('a machine is woken to replace a lost voter when no standby is left', async (t) => {
+  const shape = { machines: 7, voters: 3, workers: 0, memberSizes } as const
+  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
+  t.ok(await cluster.start())
+  await waitUntil(cluster, 'two standbys', () => configOf(cluster)?.learners.length === 2)
+  const standbys = configOf(cluster)!.learners.map((id) => cluster.machineOfMember(id)!)
+  const voters = votersOf(cluster)
+  const others = cluster.machines.filter((each) => ![...voters, ...standbys].includes(each))
+  for (const machine of others) t.equal((await powerOff(cluster, machine)).status, 200)
+  await waitUntilOff(cluster, ...others)
+  for (const machine of standbys) machine.losePower()
+  await cluster.runFor(6000)
+  t.equal(statuses(cluster, [...standbys, ...others]), 'lost lost off off')
+  voters.find((each) => each !== cluster.leader?.machine)!.losePower()
+  // The standby takes the place of the lost voter after `voterReplaceAfterMs`.
+  const hasNewStandby = () =>
+    configOf(cluster)!.learners.some((id) => others.includes(cluster.machineOfMember(id)!))
+  t.ok(await cluster.runUntil(hasNewStandby, 40_000))
+  t.match(await eventMessages(cluster, 'machine.waking'), { length: 1, 0: /fewer than 3 running/ })
+})
 
 t.test('waking survives a lying sender, and pauses when no machine wakes', async (t) => {
   const { cluster, farm } = await startFarm(8, 6)

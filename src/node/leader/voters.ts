@@ -47,6 +47,17 @@ const transferRetryMs = 10_000
 /** An obstacle that lasts for this long is reported in an event. A normal catch-up takes less time. */
 const reportObstacleAfterMs = 30_000
 
+/** Whether the machine's admission, disk and release allow it to run a member. */
+export function isEligibleVoter(
+  { durable, featureLevel = firstFeatureLevel }: MachineRecord,
+  admission: AdmissionRecord | undefined,
+  settings: ClusterSettingsRecord | undefined,
+): boolean {
+  const isNewEnough = featureLevel >= (settings?.featureLevel ?? firstFeatureLevel)
+  const isDurable = durable || settings?.volatileVoters === true
+  return admission?.roleCeiling === 'voter' && isDurable && isNewEnough
+}
+
 export class VotersController {
   readonly #options: VotersOptions
   readonly #machines: RecordView<MachineRecord, [string]>
@@ -173,11 +184,9 @@ export class VotersController {
     }
   }
 
-  #isEligible({ id, durable, featureLevel }: MachineRecord): boolean {
-    const isNewEnough = (featureLevel ?? firstFeatureLevel) >= this.#level
-    const isDurable = durable || this.#storedSettings?.value.volatileVoters === true
-    const roleCeiling = this.#admissions.get(id)?.value.roleCeiling
-    return roleCeiling === 'voter' && isDurable && isNewEnough
+  #isEligible(machine: MachineRecord): boolean {
+    const admission = this.#admissions.get(machine.id)?.value
+    return isEligibleVoter(machine, admission, this.#storedSettings?.value)
   }
 
   #statusSinceMs({ id, status }: MachineRecord): number {

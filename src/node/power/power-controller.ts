@@ -1,5 +1,5 @@
 /**
- * The leader's power controller: wakes machines for units that wait, and switches machines off. `core/power` and
+ * The leader's power controller: wakes machines for waiting units and missing voters, and switches machines off. `core/power` and
  * `core/placement/wake-plan.ts` decide. Everything that the next leader needs is in the field `power` of the machines.
  */
 import { describeError } from '../../base/errors.ts'
@@ -127,7 +127,9 @@ export class PowerController {
   /** Chooses the machines to wake, and those to switch off. */
   async #decide(): Promise<void> {
     const all = this.#machines.map(({ value }) => value)
-    const idleSeconds = this.#settings?.powerOffIdleSeconds
+    const settings = this.#settings
+    if (settings !== undefined) await this.#wakes.beginForVoters(all, settings)
+    const idleSeconds = settings?.powerOffIdleSeconds
     const candidates = this.#shutdowns.idleCandidates(all, 1000 * (idleSeconds ?? Infinity))
     const canSwitchAny = candidates.length > 0 || all.some(({ power }) => power?.state === 'off')
     const reserved = await this.#wakeForWaitingUnits(canSwitchAny)

@@ -7,12 +7,13 @@ import { nextWakeStep } from '../../core/power/next-step.ts'
 import { WakeBackoff } from '../../core/power/wake-backoff.ts'
 import { admissions, machines } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
-import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { ClusterSettingsRecord, MachineRecord } from '../../core/records/schemas.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
-import { readClusterWithFiles, snapshotOf } from '../cluster-state/cluster-records.ts'
+import { readClusterWithFiles, slicedReader, snapshotOf } from '../cluster-state/cluster-records.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
+import { findVotersToWake } from './missing-voters.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
 import { readWakeTarget, sendWake, type WakeFrom } from './send-wake.ts'
 
@@ -59,7 +60,7 @@ export class Wakes {
   /** Marks the machines that the waiting units need as `waking`. `advance` sends the packets. */
   async planAndBegin(): Promise<WakePlan> {
     const { context, leaderTerm } = this.#options
-    const { clock, store } = context
+    const { clock } = context
     const snapshot = await snapshotOf(await readClusterWithFiles(context), clock)
     const input = {
       starting: unexpired(this.#startingUntilMs, clock.monotonicMs()),
@@ -68,17 +69,47 @@ export class Wakes {
     const slices = new TimeSlices(clock, leaderTerm.signal)
     const plan = await slices.runToEnd(wakePlanInParts(snapshot, input))
     const waking = snapshot.machines.filter(({ power }) => power === 'waking').length
+    const reasons = plan.wakes.map(({ machine, units }) => ({
+      machine,
+      why: `${waitingText(units)} for a machine`,
+    }))
+    await this.#begin(reasons, waking)
+    return plan
+  }
+
+  /** Marks machines as `waking` if too few of the running machines may vote. */
+  async beginForVoters(
+    all: readonly MachineRecord[],
+    settings: ClusterSettingsRecord,
+  ): Promise<void> {
+    const { context } = this.#options
+    const unreachable = unexpired(this.#unreachableUntilMs, context.clock.monotonicMs())
+    const isWakeable = (id: string): boolean => !unreachable.has(machineId(id))
+    const found = await findVotersToWake(slicedReader(context), all, settings, isWakeable)
+    const why = `fewer than ${settings.voters} running machines may vote`
+    const waking = all.filter(({ power }) => power?.state === 'waking').length
+    await this.#begin(
+      found.map(({ id }) => ({ machine: id, why })),
+      waking,
+    )
+  }
+
+  /** `waking` is the number of machines that are being woken already. */
+  async #begin(
+    wanted: readonly { readonly machine: string; readonly why: string }[],
+    waking: number,
+  ): Promise<void> {
+    const { clock, store } = this.#options.context
     const allowed = Math.max(0, this.#backoff.wakingMax(clock.monotonicMs()) - waking)
-    for (const { machine, units } of plan.wakes.slice(0, allowed)) {
+    for (const { machine, why } of wanted.slice(0, allowed)) {
       const stored = await readLocalRecord(store, machines, machine)
       if (stored?.value.status !== 'lost' || stored.value.power?.state !== 'off') continue
-      const message = `${stored.value.name} is being woken, because ${waitingText(units)} for a machine`
+      const message = `${stored.value.name} is being woken, because ${why}`
       const event = { kind: 'machine.waking', severity: 'info', message } as const
       const { cause } = stored.value.power
       await this.#records.write(stored, { state: 'waking', cause }, event)
       this.#sent.delete(machine)
     }
-    return plan
   }
 
   /** Takes the next step for a machine that is being woken. */
@@ -154,7 +185,7 @@ export class Wakes {
     this.#unreachableUntilMs.set(machineId(id), untilMs)
     const message =
       `${name} cannot be woken, because no ready node is on its link (${address}). The leader tries again in ` +
-      `${unreachableBackoffMs / 60_000} minutes if units still wait. Next: switch a machine on that link on by hand`
+      `${unreachableBackoffMs / 60_000} minutes if it still needs the machine. Next: switch a machine on that link on by hand`
     const event = { kind: 'machine.wake-failed', severity: 'warning', message } as const
     await this.#records.write(stored, { state: 'off', cause }, event)
   }

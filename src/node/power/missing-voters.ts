@@ -1,0 +1,49 @@
+/** Finds the machines to wake so that the cluster can have its number of voters again. */
+import { admissions, votingPreferences } from '../../core/records/keyspace.ts'
+import type { ClusterSettingsRecord, MachineRecord } from '../../core/records/schemas.ts'
+import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
+import { isEligibleVoter } from '../leader/voters.ts'
+
+/**
+ * Returns machines that are off and may vote, as many as voters are missing. Standbys and waking machines count as voters,
+ * so the list is empty until no standby is left. `isWakeable` excludes machines that no packet can reach.
+ */
+export async function findVotersToWake(
+  store: RecordReader,
+  machines: readonly MachineRecord[],
+  settings: ClusterSettingsRecord,
+  isWakeable: (id: string) => boolean,
+): Promise<readonly MachineRecord[]> {
+  const take = async (count: number, from: readonly MachineRecord[]): Promise<MachineRecord[]> => {
+    const taken: MachineRecord[] = []
+    for (const machine of from) {
+      if (taken.length >= count) break
+      if (await mayVote(store, machine, settings)) taken.push(machine)
+    }
+    return taken
+  }
+  // This filter only saves reads: a machine writes its record itself, so `mayVote` asks the admission.
+  const claimed = machines.filter(({ roleCeiling }) => roleCeiling === 'voter')
+  const running = claimed.filter(({ status, power }) =>
+    status === 'ready' ? power === undefined : status === 'lost' && power?.state === 'waking',
+  )
+  // An operator who has drained a machine is probably working on it.
+  const off = claimed.filter(
+    ({ id, status, power, drain }) =>
+      status === 'lost' && power?.state === 'off' && drain === undefined && isWakeable(id),
+  )
+  if (off.length === 0) return []
+  return take(settings.voters - (await take(settings.voters, running)).length, off)
+}
+
+async function mayVote(
+  store: RecordReader,
+  machine: MachineRecord,
+  settings: ClusterSettingsRecord,
+): Promise<boolean> {
+  const admission = await readLocalRecord(store, admissions, machine.id)
+  const voting = await readLocalRecord(store, votingPreferences, machine.id)
+  return (
+    isEligibleVoter(machine, admission?.value, settings) && voting?.value.preference !== 'worker'
+  )
+}
