@@ -3,10 +3,18 @@
  * their keys are no longer accepted.
  */
 import t from 'tap'
+import { features } from '../../src/core/records/features.ts'
 import { admissions, states } from '../../src/core/records/keyspace.ts'
 import type { MachinesAnswer } from '../../src/node/api/answers.ts'
 import type { LeaveAnswer } from '../../src/node/api/operation-answers.ts'
-import { putKey, startCluster, timeoutMs, votersOf, writeThrough } from './cluster-helpers.ts'
+import {
+  putKey,
+  settingsOf,
+  startCluster,
+  timeoutMs,
+  votersOf,
+  writeThrough,
+} from './cluster-helpers.ts'
 import {
   requestFrom,
   nonLeaders,
@@ -22,6 +30,8 @@ import {
 import type { SimulatedMachine } from './machine.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
+
+t.setTimeout(120_000)
 
 const names = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map((number) => `job-${number}.service`)
 
@@ -117,6 +127,20 @@ for (const [role, choose] of Object.entries(leavingMachines)) {
     t.equal(cluster.records.get(admissions.key(machine.id)), undefined, 'its key is revoked')
   })
 }
+
+t.test('the leader revokes the key if the command was interrupted', async (t) => {
+  const shape = { machines: 2, voters: 3, workers: 1, memberSizes: {} } as const
+  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
+  t.ok(await cluster.start())
+  await cluster.runUntil(
+    () => (settingsOf(cluster)?.featureLevel ?? 0) >= features.leave,
+    timeoutMs,
+  )
+  const key = admissions.key(cluster.machines[1]!.id)
+  await request(cluster, 'POST', `/v1/machines/${cluster.machines[1]!.id}/leave`)
+  t.ok(cluster.records.get(key))
+  t.ok(await cluster.runUntil(() => cluster.records.get(key) === undefined, 130_000))
+})
 
 t.test('a machine without power can be removed, and its units run elsewhere', async (t) => {
   const cluster = await startWithUnits()

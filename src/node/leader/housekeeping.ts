@@ -1,6 +1,7 @@
 /**
  * Keeps the store small: deletes old events, old redeemed nonces, crash records that no longer have an
- * effect, the contents of removed directories of etcd's v2 API, and old history.
+ * effect, the contents of removed directories of etcd's v2 API, and old history. It also revokes the keys of
+ * machines whose removal was interrupted.
  */
 import { describeError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
@@ -9,7 +10,10 @@ import { oldestRanges } from '../../core/records/latest.ts'
 import { isObsolete } from '../../core/placement/constraints/crash-loop.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
+import { slicedReader } from '../cluster-state/cluster-records.ts'
 import { sweepDirectories } from '../cluster-state/etcd-v2-sweep.ts'
+import { findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
+import { unchanged } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 
 const roundEveryMs = 60_000
@@ -47,6 +51,8 @@ export class Housekeeping {
   #nextCrashKey = crashes.range.key
   /** The next round looks for removed directories from this key on; undefined: from the first key. */
   #nextSweepKey: string | undefined
+  /** The ids that `findUnrevoked` found in the last round. */
+  #unrevoked: ReadonlySet<string> = new Set()
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
@@ -64,12 +70,31 @@ export class Housekeeping {
       try {
         await this.#deleteOldRecords()
         await this.#compactHistory()
+        await this.#finishRemovals()
         this.#nextSweepKey = await sweepDirectories(this.#context.store, this.#nextSweepKey)
       } catch (error) {
         this.#context.log.debug('housekeeping failed; trying again later', {
           cause: describeError(error),
         })
       }
+    }
+  }
+
+  /**
+   * Waits for one round first. `jangada leave` on the leaving machine must take this step itself, because it can ask
+   * nothing afterwards.
+   */
+  async #finishRemovals(): Promise<void> {
+    const found = await findUnrevoked(slicedReader(this.#context))
+    const due = found.filter(({ machine }) => this.#unrevoked.has(machine.value.id))
+    this.#unrevoked = new Set(found.map(({ machine }) => machine.value.id))
+    for (const { machine, admission } of due) {
+      await this.#context.store.transact({
+        compare: [unchanged(machine.key, machine), unchanged(admission.key, admission)],
+        then: revocationOf(this.#context, machine.value),
+        otherwise: [],
+        term: this.#leaderTerm.term,
+      })
     }
   }
 

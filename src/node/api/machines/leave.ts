@@ -2,21 +2,13 @@
  * Removes a machine from the cluster. First, the machine's status becomes `left`. Then its
  * remaining units move to other machines, and another machine replaces it as voter. When it has neither units
  * nor a Raft member any more, its key is revoked. The client repeats the request until the response has
- * `isDone: true`.
+ * `isDone: true`. If it stops earlier, the leader revokes the key (`leader/housekeeping.ts`).
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
 import { binaryFeatureLevel, features, firstFeatureLevel } from '../../../core/records/features.ts'
-import {
-  admissions,
-  bootFiles,
-  labels,
-  leavingUnits,
-  machines,
-  states,
-  votingPreferences,
-} from '../../../core/records/keyspace.ts'
+import { admissions, machines, votingPreferences } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import {
   type ClusterRecords,
@@ -24,6 +16,7 @@ import {
   readClusterWithFiles,
 } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
+import { revocationOf } from '../../cluster-state/left-machines.ts'
 import {
   commitAndAwaitLocal,
   decideAndCommit,
@@ -185,20 +178,10 @@ async function finish(
   const value = answerOf(records, machine, rows)
   const admission = await readRecord(context.store, admissions, id)
   if (!value.isDone || admission === undefined) return { value, compare: [], then: [] }
-  const message = `${name} has left the cluster, and its key is revoked`
-  const event = { kind: 'machine.left', severity: 'info', message, machine: id } as const
   return {
     value,
     compare: [unchanged(admission.key, admission)],
-    then: [
-      { kind: 'delete', key: admission.key },
-      { kind: 'delete', key: votingPreferences.key(id) },
-      { kind: 'delete', key: labels.key(id) },
-      { kind: 'delete', key: bootFiles.key(id) },
-      { kind: 'delete', ...states.under(id) },
-      { kind: 'delete', ...leavingUnits.under(id) },
-      putEvent(context, event),
-    ],
+    then: revocationOf(context, machine),
   }
 }
 

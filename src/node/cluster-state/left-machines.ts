@@ -1,0 +1,57 @@
+/** The last step of the removal of a machine. The API takes it, or the leader if the client has stopped asking. */
+import {
+  admissions,
+  bootFiles,
+  labels,
+  leavingUnits,
+  machines,
+  members,
+  placements,
+  states,
+  votingPreferences,
+} from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import type { AdmissionRecord, MachineRecord } from '../../core/records/schemas.ts'
+import type { Operation } from '../../core/store/types.ts'
+import { type EventWriter, putEvent } from './events.ts'
+import { listRecords } from './follow.ts'
+import { readLocalRecord, type RecordReader } from './record-access.ts'
+
+/** Revokes the key of a machine with the status `left`, and deletes its other records. The machine's record stays. */
+export function revocationOf(writer: EventWriter, { id, name }: MachineRecord): Operation[] {
+  const message = `${name} has left the cluster, and its key is revoked`
+  return [
+    { kind: 'delete', key: admissions.key(id) },
+    { kind: 'delete', key: votingPreferences.key(id) },
+    { kind: 'delete', key: labels.key(id) },
+    { kind: 'delete', key: bootFiles.key(id) },
+    { kind: 'delete', ...states.under(id) },
+    { kind: 'delete', ...leavingUnits.under(id) },
+    putEvent(writer, { kind: 'machine.left', severity: 'info', message, machine: id }),
+  ]
+}
+
+export interface EmptyMachine {
+  readonly machine: Stored<MachineRecord>
+  readonly admission: Stored<AdmissionRecord>
+}
+
+/** The machines with the status `left` whose keys are still valid, and that have no member and no units. */
+export async function findUnrevoked(store: RecordReader): Promise<readonly EmptyMachine[]> {
+  const found: EmptyMachine[] = []
+  const memberRecords = await listRecords(store, members, 'local')
+  // Every leaving machine has a voting preference until its key is revoked, and few other machines have one.
+  for (const { value } of await listRecords(store, votingPreferences, 'local')) {
+    const id = value.machineId
+    const machine = await readLocalRecord(store, machines, id)
+    if (machine?.value.status !== 'left') continue
+    const admission = await readLocalRecord(store, admissions, id)
+    // With another key, the machine has joined again, and is about to register.
+    if (admission?.value.keyHash !== machine.value.keyHash) continue
+    if (memberRecords.some((each) => each.value.machineId === id)) continue
+    const placed = await store.range({ ...placements.under(id), limit: 1 }, 'local')
+    const reported = await store.range({ ...states.under(id), limit: 1 }, 'local')
+    if (placed.items.length + reported.items.length === 0) found.push({ machine, admission })
+  }
+  return found
+}
