@@ -460,7 +460,7 @@ async function decideUnit(
     const submitter = unprivilegedFiles.includes(hashOfFile(service)) ? unprivileged : undefined
     // A project has only containers, whatever `%i` makes of a file.
     const rights = { ...context.rights, mayUseHostUnits: false }
-    const stored = { ...source, submitter }
+    const stored = { ...source, record: { submitter } }
     const decision = await decideNew(context, rights, parsedName, found, stored, desired)
     const change = found === undefined ? 'created' : 'replaced'
     return { ...decision, value: { ...unit, hash: decision.value.hash, change } }

@@ -118,14 +118,14 @@ export interface UnitFileSource {
   readonly text: string
   /** The name of the file in reported problems. */
   readonly fileName: string
-  /** Set if the text comes from a record: the rights of its sender, unless the sender had all rights. */
-  readonly submitter?: SenderRights | undefined
+  /** Set if the text comes from a record. `submitter` is undefined if the record's sender had all rights. */
+  readonly record?: { readonly submitter: SenderRights | undefined }
 }
 
 export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFileSource => ({
   text: file,
   fileName: name,
-  submitter,
+  record: { submitter },
 })
 
 /** The submitter of `template`, if an instance with this hash has its file. fleetctl copies the file in the client. */
@@ -194,7 +194,9 @@ export async function decideNew(
   requireMaySubmit(rights, parsed, source.fileName)
   const { spec, options } = parsed
   const hash = unitHash(options)
-  const submitter = source.submitter ?? (await readSubmitterOfCopy(context, templateName, hash))
+  const submitter = source.record
+    ? source.record.submitter
+    : await readSubmitterOfCopy(context, templateName, hash)
   requireSubmitterMay(submitter, parsed, source.fileName)
   await requireFeaturesOf(context, parsed)
   const areHostUnitsAllowed = await areHostUnitsOn(context)
