@@ -4,7 +4,7 @@
  * this format.
  */
 import { assert } from './assert.ts'
-import { utf8 } from './bytes.ts'
+import { pooledBytes, utf8 } from './bytes.ts'
 
 const initialBytes = 256
 /** Above this length `TextEncoder` is faster than a loop over the characters. */
@@ -16,7 +16,7 @@ export class ByteWriter {
   #length = 0
 
   constructor(capacity = initialBytes) {
-    this.#bytes = new Uint8Array(capacity)
+    this.#bytes = pooledBytes(capacity)
   }
 
   get length(): number {
@@ -111,7 +111,7 @@ export class ByteWriter {
   #reserve(more: number): void {
     const needed = this.#length + more
     if (needed <= this.#bytes.length) return
-    const grown = new Uint8Array(Math.max(needed, this.#bytes.length * 2))
+    const grown = pooledBytes(Math.max(needed, this.#bytes.length * 2))
     grown.set(this.#bytes.subarray(0, this.#length))
     this.#bytes = grown
   }

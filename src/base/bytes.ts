@@ -19,6 +19,25 @@ export function fromLatin1(text: string): Uint8Array {
   return bytes
 }
 
+const poolBytes = 32_768
+let pool = new ArrayBuffer(0)
+let poolUsed = 0
+
+/**
+ * Returns zeros, like `new Uint8Array(length)`, but cuts short arrays from a shared buffer, as `Buffer.allocUnsafe` does.
+ * An array with a buffer of its own costs a call of `malloc`, and work in each garbage collection. Use this only for
+ * short-lived bytes, because each array keeps the whole buffer in memory.
+ */
+export function pooledBytes(length: number): Uint8Array {
+  if (length > poolBytes / 4) return new Uint8Array(length)
+  if (poolUsed + length > pool.byteLength) {
+    pool = new ArrayBuffer(poolBytes)
+    poolUsed = 0
+  }
+  poolUsed += length
+  return new Uint8Array(pool, poolUsed - length, length)
+}
+
 export function concat(parts: readonly Uint8Array[]): Uint8Array {
   let length = 0
   for (const part of parts) length += part.length

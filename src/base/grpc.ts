@@ -1,5 +1,5 @@
 /** The status codes and message frames of gRPC: https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md */
-import { GrowingBytes, utf8 } from './bytes.ts'
+import { GrowingBytes, pooledBytes, utf8 } from './bytes.ts'
 
 export const grpcCodes = {
   ok: 0,
@@ -32,7 +32,7 @@ const prefixBytes = 5
 
 export function grpcFrame(message: Uint8Array): Uint8Array {
   const { length } = message
-  const frame = new Uint8Array(prefixBytes + length)
+  const frame = pooledBytes(prefixBytes + length)
   // An element of the array keeps the lowest byte of a number.
   frame[1] = length >>> 24
   frame[2] = length >>> 16

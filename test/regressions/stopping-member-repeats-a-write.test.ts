@@ -15,10 +15,9 @@ t.test(
     const random = new SeededRandom(1)
     const proposals = new Proposals(
       new SimulatedClock(new SimulatedTime(random.fork()), random.fork()),
+      () => undefined,
     )
     const inLog = proposals.open()
-    proposals.queue({ proposalId: inLog.id, data: new Uint8Array(1) })
-    proposals.takeQueued()
     proposals.onAppended(inLog.id, index(7), term(2))
     const notInLog = proposals.open()
     proposals.queue({ proposalId: notInLog.id, data: new Uint8Array(1) })

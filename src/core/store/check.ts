@@ -93,6 +93,7 @@ export function faultOfRange(range: RangeRequest): string | undefined {
  * revision, without an order.
  */
 function faultOfRepeatedKeys(operations: readonly Operation[]): string | undefined {
+  if (operations.length < 2) return undefined
   const puts = new Set<string>()
   for (const operation of operations) {
     if (operation.kind !== 'put') continue

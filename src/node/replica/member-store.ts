@@ -78,6 +78,7 @@ export class MemberStore extends StoreWrites {
   readonly #reads: TimeSlices
   /** Aborted and replaced whenever the leader changes. */
   #leaderChange = new AbortController()
+  #leader: KnownMember | undefined
 
   constructor(options: MemberStoreOptions) {
     super(options.entropy)
@@ -159,13 +160,18 @@ export class MemberStore extends StoreWrites {
     return answer.kind === 'range' ? this.#directory.read(answer.result.items) : []
   }
 
-  /**
-   * Returns the machine of a member. Each write to the leader calls this, so the parsed record is
-   * cached.
-   */
   machineOf(id: MemberId): string | undefined {
     const item = this.#member.store.get(members.key(String(id)))
     return item === undefined ? undefined : this.#directory.readOne(item)?.machineId
+  }
+
+  /** Each forwarded write needs this. A member never moves to another machine, so the result is cached. */
+  #machineOfLeader(id: MemberId): string | undefined {
+    if (this.#leader?.id !== id) {
+      const machineId = this.machineOf(id)
+      this.#leader = machineId === undefined ? undefined : { id, machineId }
+    }
+    return this.#leader?.machineId
   }
 
   /**
@@ -207,7 +213,7 @@ export class MemberStore extends StoreWrites {
       if (result === undefined) throw new JangadaError('JGD_INTERNAL', 'the command has no result')
       return result
     }
-    const machine = leader === noMember ? undefined : this.machineOf(leader)
+    const machine = leader === noMember ? undefined : this.#machineOfLeader(leader)
     if (machine === undefined) throw new JangadaError('JGD_NOT_LEADER', 'no leader is known')
     const calls = await this.#connections().callStreamTo(machine)
     const body = { command: encodeCommand(command) }

@@ -89,7 +89,7 @@ export class Member {
     this.#lastTickMs = clock.monotonicMs()
     this.#lastLeaderMessageMs = this.#lastTickMs
     this.#hub = new WatchHub(() => this.#store)
-    this.#proposals = new Proposals(clock)
+    this.#proposals = new Proposals(clock, (proposals) => this.#step({ kind: 'propose', proposals }))
     this.#reads = new Reads(
       clock,
       (readId) => this.#step({ kind: 'readIndex', readId }),
@@ -181,12 +181,7 @@ export class Member {
     const refusal = this.#stopped ? shuttingDownError() : invalidCommandError(command)
     if (refusal !== undefined) return Promise.reject(refusal)
     const { id, committed } = this.#proposals.open()
-    if (this.#proposals.queue({ proposalId: id, data: encodeCommand(command) })) {
-      // All proposals of one event loop turn go into one append per follower and one write here.
-      this.#options.clock.atEndOfLoopTurn(() => {
-        this.#step({ kind: 'propose', proposals: this.#proposals.takeQueued() })
-      })
-    }
+    this.#proposals.queue({ proposalId: id, data: encodeCommand(command) })
     return committed
   }
 

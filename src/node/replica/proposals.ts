@@ -1,6 +1,6 @@
 /**
- * Proposals that are in progress. They are queued for one turn of the event loop, get an index in
- * the log, and settle when the entry at that index is applied.
+ * Proposals that are in progress. They are queued and submitted in batches, get an index in the log, and settle when
+ * the entry at that index is applied.
  *
  * Invariant: until a proposal is settled, it is in either `#submitted` or `#appended`. It is settled once.
  */
@@ -13,6 +13,9 @@ import { droppedProposalError, unknownOutcomeError } from './errors.ts'
 
 /** After this time, a proposal that is not committed fails with JGD_OUTCOME_UNKNOWN. */
 export const proposalTimeoutMs = 5000
+
+/** Queued proposals wait at most this long for those in flight, which may never be committed. */
+const batchDelayMsMax = 10
 
 export interface Committed {
   readonly index: Index
@@ -36,16 +39,22 @@ interface AppendedProposal {
 
 export class Proposals {
   readonly #clock: Clock
+  readonly #submit: (batch: readonly Proposal[]) => void
   /** Proposals without an index in the log, including those in `#queued`. */
   readonly #submitted = new Map<ProposalId, Pending>()
   readonly #appended = new Map<Index, AppendedProposal>()
   /** Proposals that the Raft core has not received yet. */
   #queued: Proposal[] = []
+  #isCheckScheduled = false
+  /** Set while the queued proposals wait for those in flight. */
+  #batchTimer: Timer | undefined
   #nextId = 1
   #committedCount = 0
 
-  constructor(clock: Clock) {
+  /** `submit` passes a batch to the Raft core. It is never called from within another method of this class. */
+  constructor(clock: Clock, submit: (batch: readonly Proposal[]) => void) {
     this.#clock = clock
+    this.#submit = submit
   }
 
   /** Every proposal is in one of these states. A proposal whose outcome is unknown has failed. */
@@ -66,15 +75,37 @@ export class Proposals {
     return { id, committed }
   }
 
-  /** Returns true for the first proposal of a turn. The caller then schedules `takeQueued`. */
-  queue(proposal: Proposal): boolean {
+  /** Submits the proposal at the end of this turn of the event loop, or with a later batch. */
+  queue(proposal: Proposal): void {
     this.#queued.push(proposal)
-    return this.#queued.length === 1
+    this.#scheduleCheck()
   }
 
-  takeQueued(): readonly Proposal[] {
+  /**
+   * A batch is submitted when it is as large as the number of proposals in flight. An append costs each member a write,
+   * a sync and two messages, however few entries it has. With this rule, the batches grow with the load, the next batch
+   * overlaps the previous one, and one or two writers never wait.
+   */
+  #scheduleCheck(): void {
+    if (this.#isCheckScheduled || this.#queued.length === 0) return
+    this.#isCheckScheduled = true
+    this.#clock.atEndOfLoopTurn(() => {
+      this.#isCheckScheduled = false
+      if (this.#queued.length === 0) return
+      if (this.#appended.size <= this.#queued.length) this.#submitQueued()
+      else this.#batchTimer ??= this.#clock.after(batchDelayMsMax, () => this.#submitQueued())
+    })
+  }
+
+  #submitQueued(): void {
+    this.#submit(this.#takeQueued())
+  }
+
+  #takeQueued(): readonly Proposal[] {
     const queued = this.#queued
     this.#queued = []
+    this.#batchTimer?.cancel()
+    this.#batchTimer = undefined
     return queued
   }
 
@@ -101,6 +132,7 @@ export class Proposals {
     if (appended === undefined) return
     this.#appended.delete(committed.index)
     appended.pending.timer.cancel()
+    this.#scheduleCheck()
     // An entry of another term at this index means that ours was overwritten: it never took effect.
     if (appended.term === committed.term) {
       this.#committedCount += 1
@@ -127,7 +159,7 @@ export class Proposals {
    * proposer must not try again.
    */
   failAll(error: JangadaError): void {
-    const queued = new Set(this.#queued.map(({ proposalId }) => proposalId))
+    const queued = new Set(this.#takeQueued().map(({ proposalId }) => proposalId))
     for (const [id, pending] of this.#submitted) {
       pending.timer.cancel()
       pending.reject(queued.has(id) ? error : unknownOutcomeError(error.message))
@@ -136,7 +168,6 @@ export class Proposals {
       this.#rejectWithUnknownOutcome(index, error.message)
     this.#submitted.clear()
     this.#appended.clear()
-    this.#queued = []
   }
 
   #rejectWithUnknownOutcome(index: Index, why: string): void {

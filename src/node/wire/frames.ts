@@ -3,7 +3,7 @@
  * counts kind and payload. A length beyond the limit ends the stream before the payload is collected.
  */
 import { assert } from '../../base/assert.ts'
-import { concat } from '../../base/bytes.ts'
+import { concat, pooledBytes } from '../../base/bytes.ts'
 
 /** An append of `maxAppendBytes` (`replica/raft-config.ts`) or the response to a range request fits easily. */
 export const maxFrameBytes = 16 * 1024 * 1024
@@ -17,7 +17,7 @@ export interface Frame {
 export function encodeFrame(kind: number, payload: Uint8Array): Uint8Array {
   assert(kind >= 0 && kind <= 255, 'a frame kind is one byte')
   assert(payload.length + 1 <= maxFrameBytes, 'a frame is within its size limit')
-  const bytes = new Uint8Array(headerBytes + payload.length)
+  const bytes = pooledBytes(headerBytes + payload.length)
   writeLength(bytes, payload.length + 1)
   bytes[4] = kind
   bytes.set(payload, headerBytes)
