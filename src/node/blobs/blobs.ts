@@ -34,7 +34,8 @@ import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
-import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
+import type { CallContext, CallMethods } from '../wire/calls.ts'
+import { ReusedStreams, type TransferStream } from '../wire/reused-streams.ts'
 import { BlobFiles } from './blob-files.ts'
 
 /** With two copies, a blob survives the loss of one machine. */
@@ -74,9 +75,7 @@ export interface BlobsOptions {
   /** Whether this machine itself is a restricted worker. */
   readonly isOnRestrictedWorker: () => boolean
   /** Opens a dedicated stream to the machine. */
-  readonly connect: (
-    machine: string,
-  ) => Promise<Pick<CallStream, 'call' | 'streamingCall' | 'close'>>
+  readonly connect: (machine: string) => Promise<TransferStream>
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -85,6 +84,7 @@ export interface BlobsOptions {
 export class Blobs {
   readonly #options: BlobsOptions
   readonly #files: BlobFiles
+  readonly #streams: ReusedStreams
   readonly #transfers = new TransferLimit(transfersMax)
   /** Serializes the copying and removal of each blob on this node. */
   readonly #changes = new KeyedQueues()
@@ -102,6 +102,7 @@ export class Blobs {
   constructor(options: BlobsOptions) {
     this.#options = options
     this.#files = new BlobFiles(options.disk, options.newSha256)
+    this.#streams = new ReusedStreams(options)
   }
 
   /**
@@ -363,10 +364,14 @@ export class Blobs {
 
   /** Resolves with undefined if the call fails. */
   async #call(machine: string, method: string, body: object, timeoutMs: number): Promise<unknown> {
+    let calls: TransferStream | undefined
     try {
-      const calls = await this.#options.connect(machine)
-      return await calls.call(method, body, timeoutMs).finally(() => calls.close())
+      calls = await this.#streams.take(machine)
+      const answer = await calls.call(method, body, timeoutMs)
+      this.#streams.release(machine, calls)
+      return answer
     } catch (error) {
+      calls?.close()
       this.#options.log.debug('cannot ask a machine about blobs', {
         machine,
         cause: describeError(error),
@@ -384,11 +389,14 @@ export class Blobs {
       yield* this.#readOwn(digest)
       return
     }
-    const calls = await this.#options.connect(machine)
+    const calls = await this.#streams.take(machine)
+    let isComplete = false
     try {
       yield* this.#verified(onlyBytes(calls.streamingCall('blob.read', { digest }, signal)), digest)
+      isComplete = true
     } finally {
-      calls.close()
+      if (isComplete) this.#streams.release(machine, calls)
+      else calls.close()
     }
   }
 

@@ -122,6 +122,11 @@ export class CallStream {
     return this.#closed
   }
 
+  /** Whether the stream is open, and the peer has not missed a ping. */
+  get isResponsive(): boolean {
+    return !this.#closed && this.#clock.monotonicMs() - this.#receivedAtMs < 2 * pingEveryMs
+  }
+
   /**
    * Rejects with the `JangadaError` of the other side, with JGD_OUTCOME_UNKNOWN when no answer came in
    * `timeoutMs` or the stream broke, or with JGD_UNREACHABLE when the stream was closed before the call.
