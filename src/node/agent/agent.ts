@@ -153,7 +153,11 @@ export class Agent {
     this.#dataMounts = new DataMounts({
       ...options,
       enginePath: this.#enginePath,
-      placedUnits: () => this.#placedUnits.desired?.map(({ name }) => name) ?? [],
+      placedUnits: () =>
+        (this.#placedUnits.desired ?? []).map(({ name: unit, hash }) => ({
+          unit,
+          job: this.#placedUnits.specOf(unit, hash)?.job?.job,
+        })),
       runningUnits: () => this.#runningUnits(),
     })
     this.#machineConditions = this.#createMachineConditions()
@@ -413,7 +417,8 @@ export class Agent {
     return (this.#engineWatch.containers ?? []).flatMap((container) => {
       const owner = ownerOf(container)
       const isOurs = owner?.clusterId === this.#options.clusterId && container.state === 'running'
-      return isOurs ? [{ unit: owner.unit, hostPaths: container.hostPaths ?? [] }] : []
+      const { hostPaths = [] } = container
+      return isOurs ? [{ unit: owner.unit, job: jobOf(container), hostPaths }] : []
     })
   }
 

@@ -10,12 +10,14 @@ import { fromUtf8, utf8 } from '../../base/bytes.ts'
 import type { ContainerSpec } from '../../base/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
+import { templateOfJob } from '../../base/jobs.ts'
 import {
   abandonMountHint,
   missingMountOf,
   mountPointOf,
   mountPointsBelow,
 } from '../../core/conditions/mount-missing.ts'
+import { jobOf } from '../../core/reconcile/labels.ts'
 import { dataPathsOf } from '../../core/units/data-paths.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import { type Disk, replaceFile } from '../../ports/disk.ts'
@@ -43,8 +45,18 @@ const checkFile = checker(
   }),
 )
 
-export interface RunningUnit {
+export interface LocalUnit {
   readonly unit: UnitName
+  /** Undefined unless the unit is an instance of a job. */
+  readonly job: string | undefined
+}
+
+/** The instances of a job share one entry of the file. Otherwise its rows would push out the entries of all other units. */
+const entryOf = ({ unit, job }: LocalUnit): string =>
+  job === undefined ? unit : templateOfJob(job)
+const isShared = (entry: string): boolean => entry.endsWith(templateOfJob(''))
+
+export interface RunningUnit extends LocalUnit {
   /** Host paths that are mounted into the unit's container. */
   readonly hostPaths: readonly string[]
 }
@@ -57,8 +69,7 @@ export interface DataMountsOptions {
   readonly host: Pick<Host, 'mountPoints'>
   readonly clock: Clock
   readonly log: Log
-  /** Names of the units that are placed here. */
-  readonly placedUnits: () => readonly UnitName[]
+  readonly placedUnits: () => readonly LocalUnit[]
   readonly runningUnits: () => readonly RunningUnit[]
   /** Where the engine keeps its data; undefined before it has answered. */
   readonly enginePath: () => string | undefined
@@ -86,7 +97,7 @@ export class DataMounts {
     await this.#rememberRunning(mounted)
     const recorded = await this.#read()
     const points = [
-      ...placedUnits().flatMap((unit) => recorded.get(unit) ?? []),
+      ...placedUnits().flatMap((each) => recorded.get(entryOf(each)) ?? []),
       ...this.#awaitedMounts.values(),
     ]
     return [...new Set(points)].filter((point) => !mounted.includes(point)).toSorted()
@@ -101,8 +112,8 @@ export class DataMounts {
     const recorded = await this.#read()
     const newUnits = this.#options
       .runningUnits()
-      .filter(({ unit }) => !recorded.has(unit))
-      .map(({ unit, hostPaths }) => [unit, this.#mountPointsOf(hostPaths, mounted)] as const)
+      .filter((each) => !recorded.has(entryOf(each)))
+      .map((each) => [entryOf(each), this.#mountPointsOf(each.hostPaths, mounted)] as const)
     if (newUnits.length > 0) await this.#remember(new Map(newUnits), mounted)
   }
 
@@ -125,19 +136,24 @@ export class DataMounts {
    */
   async waitUntilMounted(
     unit: UnitName,
-    { HostConfig = {} }: ContainerSpec,
+    { HostConfig = {}, Labels: labels = {} }: ContainerSpec,
     report: (message: string) => void,
     signal: AbortSignal,
   ): Promise<void> {
     try {
-      await this.#waitForMounts(unit, dataPathsOf(HostConfig), report, signal)
+      await this.#waitForMounts(
+        { unit, job: jobOf({ labels }) },
+        dataPathsOf(HostConfig),
+        report,
+        signal,
+      )
     } finally {
       this.#awaitedMounts.delete(unit)
     }
   }
 
   async #waitForMounts(
-    unit: UnitName,
+    local: LocalUnit,
     paths: readonly string[],
     report: (message: string) => void,
     signal: AbortSignal,
@@ -151,12 +167,15 @@ export class DataMounts {
         .map((path) => missingMountOf(path, recorded, mounted))
         .find((point) => point !== undefined)
       if (missingMount === undefined) {
-        return this.#remember(new Map([[unit, this.#mountPointsOf(paths, mounted)]]), mounted)
+        return this.#remember(
+          new Map([[entryOf(local), this.#mountPointsOf(paths, mounted)]]),
+          mounted,
+        )
       }
       report(
         `waits until ${missingMount} is mounted, because its data is there. Next: mount it; ${abandonMountHint(missingMount)}`,
       )
-      this.#awaitedMounts.set(unit, missingMount)
+      this.#awaitedMounts.set(local.unit, missingMount)
       await sleep(clock, checkEveryMs, signal)
     }
     signal.throwIfAborted()
@@ -175,8 +194,8 @@ export class DataMounts {
     const recorded = await this.#read()
     const changed = [...found].flatMap(([unit, points]) => {
       const oldPoints = recorded.get(unit)
-      const missing = (oldPoints ?? []).filter((point) => !mounted.includes(point))
-      const newPoints = [...new Set([...points, ...missing])].slice(0, mountPointsMax).toSorted()
+      const kept = (oldPoints ?? []).filter((point) => isShared(unit) || !mounted.includes(point))
+      const newPoints = [...new Set([...points, ...kept])].slice(0, mountPointsMax).toSorted()
       return oldPoints?.join('\n') === newPoints.join('\n') ? [] : [[unit, newPoints] as const]
     })
     if (changed.length === 0) return

@@ -3,6 +3,7 @@
  * outgoing connections could take, and new name servers.
  */
 import t from 'tap'
+import { instanceFile } from '../../../src/core/units/job-instance.ts'
 import { checkHeartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
 import { AgentFixture } from './fixture.ts'
 
@@ -65,6 +66,21 @@ t.test('the mounts of all units that start at the same time are recorded', async
     byName,
     units.map(({ name, path }) => ({ unit: name, mountPoints: [path] })),
   )
+})
+
+t.test('the rows of a job share one entry, which has the mounts of all of them', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.mountPoints = ['/', '/data', '/srv']
+  fixture.agent.start()
+  for (const [at, path] of ['/data', '/srv', '/data'].entries()) {
+    const row = { row: at + 1, values: {} }
+    const job = { job: 'load', id: '1.1', attempt: 1, rows: [row], isBatch: false }
+    const lines = instanceFile(run(`-v ${path}:/d`).join('\n'), { ...job, timeoutMs: undefined })
+    fixture.place(`load@${row.row}.service`, lines.split('\n'))
+    await fixture.untilState(`load@${row.row}.service`, 'active/running')
+  }
+  const file = new TextDecoder().decode(fixture.disk.contentOf('data-mounts.json'))
+  t.same(JSON.parse(file).units, [{ unit: 'load@.service', mountPoints: ['/data', '/srv'] }])
 })
 
 t.test(
