@@ -391,11 +391,10 @@ export class RunningNode {
 
   /** An address that was given when the machine joined is used for as long as the machine has it. */
   #addressSource(savedAddress: string | undefined): AddressSource {
-    const isCurrent = (): boolean =>
-      localAddresses().some(({ address }) => address === savedAddress)
     return {
       initial: this.#initialAddress,
-      configured: () => this.#config.address ?? (isCurrent() ? savedAddress : undefined),
+      configured: (local) =>
+        this.#config.address ?? local.find(({ address }) => address === savedAddress)?.address,
       local: localAddresses,
     }
   }

@@ -2,6 +2,7 @@
 import { type FSWatcher, watch } from 'node:fs'
 import { connect } from 'node:net'
 import path from 'node:path'
+import type Docker from 'dockerode'
 import { lineLengthMax, type OutputLine } from '../base/output-lines.ts'
 import { setNewest } from '../base/set-newest.ts'
 import type { LogOptions } from '../ports/containers.ts'
@@ -87,11 +88,17 @@ export class DockerLogs {
   async #settingsOf(id: string): Promise<LogSettings> {
     const known = this.#settings.get(id)
     if (known !== undefined) return known
-    const { Config, LogPath, State } = await this.#connection.read((docker, abortSignal) =>
-      docker.getContainer(id).inspect({ abortSignal }),
+    return this.rememberSettings(
+      await this.#connection.read((docker, abortSignal) =>
+        docker.getContainer(id).inspect({ abortSignal }),
+      ),
     )
+  }
+
+  /** Call this with each inspection, so that reading the container's output needs no second one. */
+  rememberSettings({ Id, Config, LogPath, State }: Docker.ContainerInspectInfo): LogSettings {
     const settings = { hasTerminal: Config.Tty, file: LogPath }
-    if (State.Status !== 'created') setNewest(this.#settings, id, settings, containersMax)
+    if (State.Status !== 'created') setNewest(this.#settings, Id, settings, containersMax)
     return settings
   }
 }

@@ -412,6 +412,7 @@ class DockerEngine implements Containers {
       const inspection = await this.#connection.read((docker, abortSignal) =>
         docker.getContainer(id).inspect({ abortSignal }),
       )
+      this.#logs.rememberSettings(inspection)
       const facts = await this.#addReportedBy(toFacts(inspection))
       // The result is not cached if an event has arrived since the request.
       if (this.#pendingInspections.get(id) === token) this.#inspected.set(id, facts)

@@ -51,7 +51,7 @@ const tooLargeText =
  */
 export function stateHoldMs(spec: ContainerUnitSpec | undefined): number {
   if (spec?.job === undefined || spec.waitsForAttach || spec.overlay !== undefined) return 0
-  return spec.orderScope === 'cluster' || spec.placement.fencing === 'stop' ? 0 : 2000
+  return spec.orderScope === 'cluster' || spec.placement.fencing === 'stop' ? 0 : 5000
 }
 
 /** The agent's calls to the leader. Both reject while there is no leader. */

@@ -51,6 +51,7 @@ const stepLimits = { operations: 256, bytes: 512 * 1024 }
 const packDelayMs = { usual: 1000, whileUnplaced: 200 }
 /** A status in which only `running` and `waiting` have changed is written at most this often. */
 const countsEveryMs = 500
+const sampleDelayMsMax = 500
 /** How often the instances in memory are compared with the store, from which somebody may have deleted one. */
 const verifyEveryMs = 10_000
 const tableRetryMs = 5000
@@ -545,12 +546,14 @@ export class Round {
     const { store, clock, leaderTerm } = this.#context
     const [before, status, nowMs] = [this.status, this.#currentStatus(), clock.monotonicMs()]
     const { operations: then, compare } = transaction
-    if (nowMs >= this.#sampledMs + this.#history.stepMs || status.state !== 'running') {
+    // A sample that is due waits a little for other changes, which saves a commit.
+    const waitMs = then.length > 0 ? 0 : sampleDelayMsMax
+    if (nowMs >= this.#sampledMs + this.#history.stepMs + waitMs || status.state !== 'running') {
       this.#sampledMs = nowMs
       this.#history = withSample(this.#history, status, { atMs: clock.wallMs(), samplesMax })
       then.push(keyspace.jobHistories.put(this.#history, status.name))
     }
-    this.#stepAt(this.#sampledMs + this.#history.stepMs)
+    this.#stepAt(this.#sampledMs + this.#history.stepMs + sampleDelayMsMax)
     if (then.length === 0) {
       // The other fields change together with other records, except for `nextRow`, which can wait.
       const isMinor = status.message === before.message

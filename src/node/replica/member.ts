@@ -89,7 +89,9 @@ export class Member {
     this.#lastTickMs = clock.monotonicMs()
     this.#lastLeaderMessageMs = this.#lastTickMs
     this.#hub = new WatchHub(() => this.#store)
-    this.#proposals = new Proposals(clock, (proposals) => this.#step({ kind: 'propose', proposals }))
+    this.#proposals = new Proposals(clock, (proposals) =>
+      this.#step({ kind: 'propose', proposals }),
+    )
     this.#reads = new Reads(
       clock,
       (readId) => this.#step({ kind: 'readIndex', readId }),

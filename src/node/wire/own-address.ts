@@ -15,8 +15,8 @@ const updateEveryMs = 250
 export interface AddressSource {
   /** The address when the node starts. */
   readonly initial: string
-  /** The address set with `--address`. Undefined if none is set, or if the machine no longer has it. */
-  readonly configured: () => string | undefined
+  /** The address set with `--address`. Undefined if none is set, or if it is no longer one of `local`. */
+  readonly configured: (local: readonly LocalAddress[]) => string | undefined
   /** All addresses that the machine has now. */
   readonly local: () => readonly LocalAddress[]
 }
@@ -64,7 +64,7 @@ export class OwnAddress {
       streams.closeFromOtherAddresses(addresses)
     }
     const next = announcedAddress({
-      configured: source.configured(),
+      configured: source.configured(local),
       current: this.#current,
       local,
       inUse: streams.localAddresses(),
