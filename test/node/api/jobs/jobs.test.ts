@@ -131,6 +131,21 @@ t.test('uploads and the tables of jobs share a quota', async (t) => {
   t.equal(codeOf(await upload(node, tableOf('even more', 1))), 'JGD_TOO_MANY')
 })
 
+t.test(
+  'an upload over the quota is read to its end, so that the client gets the error',
+  async (t) => {
+    const { ask } = await makeJobsNode()
+    await ask('PATCH', '/v1/settings', { settings: { 'tables-quota-mib': '1' } })
+    let sentBlocks = 0
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      yield utf8('["A"]\n')
+      for (; sentBlocks < 20; sentBlocks += 1) yield utf8(`["${sentBlocks}"]\n`.repeat(1000))
+    }
+    const answer = await ask('POST', '/v1/job-tables', undefined, { upload: chunks() })
+    t.same([codeOf(answer), sentBlocks], ['JGD_TOO_MANY', 20])
+  },
+)
+
 t.test('results come in the order of the rows, and end with their count', async (t) => {
   const node = await makeJobsNode()
   const read = async (query = '') => linesOf(await node.ask('GET', `/v1/jobs/load/results${query}`))
