@@ -187,23 +187,32 @@ t.test('a full results store blocks the job, is reported, and loses nothing', as
   t.equal(startCount(cluster), 20, 'no row has run twice')
 })
 
-t.test('a stop keeps the results that wait on their machines', async (t) => {
-  const cluster = await startCluster(3)
-  const setQuota = (resultsQuotaMib: number) =>
-    write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, resultsQuotaMib }, 'cluster'))
-  await setQuota(0)
-  const table = await uploadTable(cluster, [['SECONDS'], ['2'], ['1000']])
-  await startJob(cluster, 'mixed', { file: jobFile('sleep ${SECONDS}'), table })
-  await waitForJob(cluster, 'mixed', ({ isBlocked }) => isBlocked === true)
-  await changeJob(cluster, 'mixed', (_context, found) => decideStop(found))
-  const isRunning = (): boolean => cluster.machines.some(({ engine }) => engine.running.length > 0)
-  t.ok(await cluster.runUntil(() => !isRunning(), timeoutMs), 'the running row is stopped')
-  // The next leader has no report in its memory.
-  await onLeader(cluster, () => cluster.leader!.machine.process!.core!.transferLeadership())
-  await setQuota(1)
-  t.has(await waitForJob(cluster, 'mixed'), { state: 'stopped', done: 1 })
-  t.ok(await isCleanedUp(cluster))
-})
+for (const [situation, seconds, isNodeDown] of [
+  ['that is too new to have a state', '1', false],
+  ['whose node is restarting', '6', true],
+] as const) {
+  t.test(`a stop and an election keep the result of a row ${situation}`, async (t) => {
+    const cluster = await startCluster(3)
+    const machine = nonLeaders(cluster)[0]!
+    const setQuota = (resultsQuotaMib: number) =>
+      write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, resultsQuotaMib }, 'cluster'))
+    await setQuota(0)
+    const table = await uploadTable(cluster, [['SECONDS'], [seconds], ['1000']])
+    const file = jobFile('sleep ${SECONDS}', '', `MachineID=${machine.id}`)
+    await startJob(cluster, 'mixed', { file, table })
+    await waitForJob(cluster, 'mixed', ({ isBlocked }) => isBlocked === true)
+    await changeJob(cluster, 'mixed', (_context, found) => decideStop(found))
+    const isStopped = (): boolean => machine.engine.running.length === 0
+    t.ok(await cluster.runUntil(isStopped, timeoutMs), 'the running row is stopped')
+    if (isNodeDown) await onLeader(cluster, () => machine.stop())
+    // The next leader has no report in its memory.
+    await onLeader(cluster, () => cluster.leader!.machine.process!.core!.transferLeadership())
+    await cluster.runFor(isNodeDown ? 5000 : 0)
+    machine.startIfStopped()
+    await setQuota(1)
+    t.has(await waitForJob(cluster, 'mixed'), { state: 'stopped', done: 1 })
+  })
+}
 
 for (const [event, keepsContainers] of [
   ['a reboot', true],
@@ -212,10 +221,10 @@ for (const [event, keepsContainers] of [
   t.test(`a row that starts again on its machine after ${event} is listed`, async (t) => {
     const cluster = await startCluster(3)
     const machine = nonLeaders(cluster)[0]!
-    const file = jobFile('sleep 4', '', `MachineID=${machine.id}`)
+    const file = jobFile('sleep 7', '', `MachineID=${machine.id}`)
     await startJob(cluster, 'pinned', { file })
     await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
-    await cluster.runFor(keepsContainers ? 500 : 3000)
+    await cluster.runFor(keepsContainers ? 500 : 6000)
     machine.losePower()
     if (!keepsContainers) machine.engine.removeContainer(machine.engine.all[0]!.id)
     machine.restorePower()

@@ -55,6 +55,8 @@ const sampleDelayMsMax = 500
 /** How often the instances in memory are compared with the store, from which somebody may have deleted one. */
 const verifyEveryMs = 10_000
 const tableRetryMs = 5000
+/** Within this time, the agents repeat the reports that a previous leader had only in its memory. */
+const repeatedReportsMs = 3000
 /** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
 const resumeEveryMs = 100
 /** The results of this job that may wait in the leader's memory. Further ones wait on their machines. */
@@ -114,6 +116,8 @@ export class Round {
   #committedMs = -Infinity
   #sampledMs = -Infinity
   #verifiedMs: number
+  /** Before this time, an instance that seems to run may have ended long ago. */
+  #reportsCompleteMs = -Infinity
   #resumeAtMs = Infinity
   #nextStepMs = Infinity
 
@@ -135,6 +139,8 @@ export class Round {
       round.#adopt(keyspace.units.partsOf(item.key)[0], keyspace.units.read(item)?.value)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
+    if (round.#instances.size > 0)
+      round.#reportsCompleteMs = clock.monotonicMs() + repeatedReportsMs
     await round.#recallPlacements(status.modRevision)
     return round
   }
@@ -517,7 +523,9 @@ export class Round {
     const keepsResults = desired !== 'removed'
     const slices = new TimeSlices(clock)
     const phases: Phase[] = ['paused', 'unplaced']
-    if (ending.stopsInstances) phases.push('placed')
+    const awaitsReports = keepsResults && clock.monotonicMs() < this.#reportsCompleteMs
+    if (awaitsReports) this.#stepAt(this.#reportsCompleteMs)
+    else if (ending.stopsInstances) phases.push('placed')
     if (!keepsResults) phases.push('ended')
     for (const phase of phases) {
       for (const instance of this.#instances.inPhase(phase)) {
@@ -533,7 +541,7 @@ export class Round {
     this.#status = { ...this.#status, state, message, endedMs: clock.wallMs() }
   }
 
-  /** A result waits on its machine while the leader has no room for it, and for a moment after an election. */
+  /** A result waits on its machine while the leader has no room for it, or while the machine's node restarts. */
   async #hasEndedOnMachine(instance: Instance): Promise<boolean> {
     for (const placement of this.#options.placements.of(instance)) {
       if (await hasEndedAt(this.#context, instance, placement)) return true
