@@ -1,6 +1,6 @@
 /** Decodes and encodes TFTP messages (RFC 1350, 2347, 2348, 2349, 7440). */
 import { assert } from '../../../base/assert.ts'
-import { concat, fromUtf8, utf8 } from '../../../base/bytes.ts'
+import { concat, fromUtf8, pooledBytes, utf8 } from '../../../base/bytes.ts'
 
 const opcode = { readRequest: 1, writeRequest: 2, data: 3, ack: 4, error: 5, optionAck: 6 } as const
 
@@ -90,8 +90,10 @@ function decodeReadRequest(bytes: Uint8Array): ReadRequest | undefined {
  */
 export function encodeData(block: number, content: Uint8Array): Uint8Array {
   assert(block >= 1, 'data blocks are counted from one')
-  const bytes = new Uint8Array(4 + content.length)
-  bytes.set([0, opcode.data, (block >>> 8) & 0xff, block & 0xff])
+  const bytes = pooledBytes(4 + content.length)
+  bytes[1] = opcode.data
+  bytes[2] = (block >>> 8) & 0xff
+  bytes[3] = block & 0xff
   bytes.set(content, 4)
   return bytes
 }
