@@ -113,7 +113,9 @@ t.test('only an instance that runs for a while has a state in the store', async 
     }
   })
   await startJob(cluster, 'short', { file: jobFile('true'), table: range(6) })
-  await startJob(cluster, 'long', { file: jobFile('sleep 7') })
+  // This row ends within the delay, but its unit is deleted only after it.
+  await startJob(cluster, 'medium', { file: jobFile('sleep 1.5') })
+  await startJob(cluster, 'long', { file: jobFile('sleep 4') })
   await waitForJob(cluster, 'long')
   t.same([...withState], ['long@1.service'])
 })

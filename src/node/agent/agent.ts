@@ -684,7 +684,7 @@ export class Agent {
           wallMs: this.#options.clock.wallMs(),
         },
       )
-      hasChanged = this.#reports.set(state, nowMs, stateHoldMs(spec)) || hasChanged
+      hasChanged = this.#reports.set(state, nowMs, stateHoldMs(spec, state)) || hasChanged
       if (state.health === 'unhealthy' && !isInstance) unhealthyCount += 1
       const events = this.#unitEvents.stateChanged(reportedStates.get(unit), state, history, nowMs)
       if (events.length > 0 && !this.isJobInstance(state))

@@ -10,6 +10,7 @@ import { jobLimits, resultsPath, startFailurePrefix } from '../../base/jobs.ts'
 import { LastLines } from '../../base/output-lines.ts'
 import { cutText } from '../../base/text.ts'
 import type { InstanceReport } from '../../core/jobs/results.ts'
+import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import { isRunning } from '../../core/reconcile/history.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import {
@@ -48,10 +49,16 @@ const tooLargeText =
 /**
  * How long the agent delays the first state report of a new unit. Without the delay, a short job instance would cause
  * more writes for its states than for its result. There is no delay if the cluster acts on the instance's state.
+ * The delay is longer once the instance has ended, because its unit is deleted as soon as its result is stored.
  */
-export function stateHoldMs(spec: ContainerUnitSpec | undefined): number {
+export function stateHoldMs(
+  spec: ContainerUnitSpec | undefined,
+  { active, containerId }: UnitStateRecord,
+): number {
   if (spec?.job === undefined || spec.waitsForAttach || spec.overlay !== undefined) return 0
-  return spec.orderScope === 'cluster' || spec.placement.fencing === 'stop' ? 0 : 5000
+  if (spec.orderScope === 'cluster' || spec.placement.fencing === 'stop') return 0
+  const hasEnded = containerId !== '' && (active === 'inactive' || active === 'failed')
+  return hasEnded ? 5000 : 2000
 }
 
 /** The agent's calls to the leader. Both reject while there is no leader. */

@@ -18,8 +18,14 @@ interface Entry {
   /** Grows with each change of the report. */
   readonly version: number
   readonly sinceMs: number
+  readonly hold: Hold
+}
+
+interface Hold {
+  /** When the unit got its first state. */
+  readonly fromMs: number
   /** The report is not sent before this time. */
-  readonly heldUntilMs: number
+  readonly untilMs: number
 }
 
 export class Reports {
@@ -31,20 +37,22 @@ export class Reports {
 
   /**
    * Returns true when there is a new state to send. No state of a unit is sent until `holdMs` after its first state was
-   * set.
+   * set. Until then, a later state can extend that time.
    */
   set(state: UnitStateRecord, nowMs: number, holdMs = 0): boolean {
     const previous = this.#entries.get(state.unit)
     if (previous?.report.kind === 'state' && sameState(previous.report.state, state)) return false
-    const heldUntilMs = previous?.heldUntilMs ?? nowMs + holdMs
-    this.#put(state.unit, { kind: 'state', state }, nowMs, heldUntilMs)
-    return heldUntilMs <= nowMs
+    let hold = previous?.hold ?? { fromMs: nowMs, untilMs: nowMs + holdMs }
+    if (hold.untilMs > nowMs)
+      hold = { ...hold, untilMs: Math.max(hold.untilMs, hold.fromMs + holdMs) }
+    this.#put(state.unit, { kind: 'state', state }, nowMs, hold)
+    return hold.untilMs <= nowMs
   }
 
   /** Reports that nothing of the unit is left on this machine. Returns true if the report changed. */
   setGone(unit: string, nowMs: number): boolean {
     if (this.#entries.get(unit)?.report.kind === 'gone') return false
-    this.#put(unit, { kind: 'gone', unit }, nowMs)
+    this.#put(unit, { kind: 'gone', unit }, nowMs, { fromMs: nowMs, untilMs: nowMs })
     return true
   }
 
@@ -65,9 +73,9 @@ export class Reports {
     if (nowMs - this.#resentAllAtMs >= resendAllEveryMs) this.resendAll(nowMs)
     const reports: UnitReport[] = []
     const versions = new Map<string, number>()
-    for (const [unit, { report, version, heldUntilMs }] of this.#entries) {
+    for (const [unit, { report, version, hold }] of this.#entries) {
       if (reports.length >= maxStatesPerHeartbeat) break
-      if (this.#acknowledged.get(unit) === version || nowMs < heldUntilMs) continue
+      if (this.#acknowledged.get(unit) === version || nowMs < hold.untilMs) continue
       reports.push(report)
       versions.set(unit, version)
     }
@@ -90,10 +98,10 @@ export class Reports {
     this.#acknowledged.clear()
   }
 
-  #put(unit: string, report: UnitReport, nowMs: number, heldUntilMs = nowMs): void {
+  #put(unit: string, report: UnitReport, nowMs: number, hold: Hold): void {
     this.#version += 1
     this.#entries.delete(unit)
-    this.#entries.set(unit, { report, version: this.#version, sinceMs: nowMs, heldUntilMs })
+    this.#entries.set(unit, { report, version: this.#version, sinceMs: nowMs, hold })
     this.#acknowledged.delete(unit)
     if (this.#entries.size <= goneMax) return
     const goneEntries = [...this.#entries].filter(([, entry]) => entry.report.kind === 'gone')
