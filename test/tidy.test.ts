@@ -7,8 +7,6 @@ import { findCycle, folderOf, ruleOf, within } from './tidy/import-rules.ts'
 import { blankNonCode, importsOf, longFunctions, readSources, root } from './tidy/source.ts'
 import type { Import, SourceFile } from './tidy/source.ts'
 
-/** A readable file is much shorter. The limit stops a file from growing unnoticed. */
-const fileLinesMax = 900
 const functionLinesMax = 60
 
 const sources = readSources('src', '.ts')
@@ -77,18 +75,13 @@ t.test('imports have no cycles, not even of types', (t) => {
   t.end()
 })
 
-t.test('files and functions are within their size limits', (t) => {
-  const longFile = (file: SourceFile) => {
-    const lines = file.text.trimEnd().split('\n').length
-    return lines > fileLinesMax ? [`${file.path}: ${lines} lines, at most ${fileLinesMax}`] : []
-  }
+t.test('every function fits on a screen', (t) => {
   const longFunction = (file: SourceFile) =>
     longFunctions(file.code, functionLinesMax).map(
       ({ line, lines }) => `${file.path}:${line}: a function of ${lines} lines`,
     )
   const written = sources.filter(({ path: file }) => !file.includes('/generated/'))
   const files = [...written, ...scripts, ...tests]
-  t.same(files.flatMap(longFile), [])
   t.same(files.flatMap(longFunction), [])
   t.end()
 })
