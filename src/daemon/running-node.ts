@@ -832,7 +832,7 @@ export class RunningNode {
   }
 
   /**
-   * Ends this process after a fatal error, such as a failed log or disk. If the log of the member failed, it has
+   * Ends this process after a fatal error, such as a failed log or disk. If the Raft log failed, it has
    * already been set aside, so the next process starts without it.
    */
   #exitAfterFailure(reason: string): void {

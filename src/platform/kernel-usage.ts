@@ -1,9 +1,9 @@
 /**
- * Reads the resource usage of containers and of the machine from the kernel's files, with cgroup v1 or v2. The engine's
- * statistics have the same source, but need a request for each container, and hang with the engine.
+ * Reads the resource usage of containers and of the machine from the kernel's files, with cgroup v1 or v2. Docker's
+ * stats API reads the same files, but it needs one request per container, and it hangs whenever Docker hangs.
  *
- * All files are read one after another in libuv's thread pool. So a slow `memory.stat` does not block the event loop,
- * and the log of the member never waits for a thread.
+ * All files are read one after another in libuv's thread pool. So a slow `memory.stat` does not block the event loop.
+ * It occupies only one thread, which leaves the others free for writes to the Raft log.
  */
 import { closeSync, openSync, read } from 'node:fs'
 import { access, readdir, stat } from 'node:fs/promises'
@@ -21,9 +21,9 @@ export const virtualLink = /^(docker|br-|jgd-|veth|virbr|cni|flannel|tap)/
 const tickMs = 10
 /** The statistics of disks count in these sectors, whatever the device uses. */
 const sectorBytes = 512
-/** The number of processes of a container whose I/O is read, where its cgroup does not count it. */
+/** If a container's cgroup does not count disk I/O, the I/O of at most this many of its processes is read instead. */
 const processesMax = 64
-/** A container that is not found causes a search of `/proc` in this many calls, and then only in every 30th call. */
+/** `read` searches `/proc` for a missing container this many times in a row, and after that only on every 30th call. */
 const searchesInARowMax = 3
 const callsPerLaterSearch = 30
 
@@ -37,7 +37,10 @@ type Cgroups = Readonly<Record<'cpuacct' | 'memory' | 'blkio', Cgroup>>
 interface KnownContainer {
   /** One of its processes. */
   readonly pid: string
-  /** Present where the disk I/O comes from the processes: their last sum, and the total of all increases of that sum. */
+  /**
+   * Set if the cgroup does not count disk I/O. `sum` is the I/O of all processes at the last read, and can fall.
+   * `total` adds up the increases of `sum`, so it never falls.
+   */
   readonly processIo?: { readonly sum: DiskUsage; readonly total: DiskUsage } | undefined
 }
 
@@ -120,7 +123,7 @@ export class ContainerUsageReader {
   }
 }
 
-/** `root` is `/`, or a directory with a `sys` and a `proc` in it. Undefined where the kernel reports nothing. */
+/** `root` is `/`, or a directory with a `sys` and a `proc` in it. Undefined if the kernel reports nothing. */
 export async function readMachineUsage(root: string): Promise<MachineUsage | undefined> {
   const memory = await readHostMemory(root)
   const statFile = await readFileIfExists(path.join(root, 'proc/stat'))
@@ -179,7 +182,7 @@ async function readCpuMs({ version, directory }: Cgroup): Promise<number | undef
   return text === '' ? undefined : sumOf(text, pattern) / perMs
 }
 
-/** Computes memory as `docker stats` and the kubelet do. 0 where the memory controller is switched off. */
+/** Computes memory as `docker stats` and the kubelet do. 0 if the memory controller is switched off. */
 async function readWorkingSet({ version, directory }: Cgroup): Promise<number> {
   const [file, inactivePattern] =
     version === 1
@@ -192,7 +195,7 @@ async function readWorkingSet({ version, directory }: Cgroup): Promise<number> {
 
 /**
  * Sums all devices, as `docker stats` does. `io.stat` is empty until the first read or write. In version 1, recent
- * kernels count only the devices for which some cgroup has a limit, so a file without a device proves nothing.
+ * kernels count only the devices for which some cgroup has a limit, so an empty device list means "unknown", not 0.
  */
 async function readIo({ version, directory }: Cgroup): Promise<DiskUsage | undefined> {
   const [file, readPattern, writtenPattern] =
@@ -210,7 +213,7 @@ function busyMsOf(statFile: string): number {
   return [0, 1, 2, 5, 6].reduce((sum, at) => sum + (ticks[at] ?? 0), 0) * tickMs
 }
 
-/** Sums the disks that have a device. Partitions, RAIDs and loop devices would count the same bytes again. */
+/** Sums the I/O of the hardware disks. Partitions, RAIDs and loop devices would count the same bytes again. */
 async function readDisks(root: string): Promise<DiskUsage> {
   const usage = { readBytes: 0, writtenBytes: 0 }
   for (const name of await namesIn(path.join(root, 'sys/block'))) {

@@ -100,7 +100,7 @@ export interface VolumeFacts {
   readonly exists: boolean
   /**
    * Identifies the disk that the engine's volumes are on now. A different disk has a different set of volumes.
-   * Undefined where the disk cannot be determined.
+   * Undefined if the disk cannot be determined.
    */
   readonly disk: string | undefined
 }

@@ -28,7 +28,7 @@ export interface HostUnits {
    * aborts; systemd then continues the stop.
    */
   stop(name: string, signal: AbortSignal): Promise<void>
-  /** Empties the owner's hash, so that any agent completes the removal, and deletes the unit's permit. */
+  /** Empties the owner's hash, so that any agent completes the removal, and deletes the unit's permit file. */
   beginRemoval(name: string): Promise<void>
   /** Deletes the file and the record of a stopped unit. Kills what is left in the slice of a fenced unit. */
   remove(name: string): Promise<void>

@@ -4,12 +4,12 @@ import type { MachineUsage } from './usage.ts'
 export interface Host {
   hostname(): string
   facts(): Promise<HostFacts>
-  /** How much memory is available now. Undefined where the system does not report it. */
+  /** How much memory is available now. Undefined if the system does not report it. */
   memory(): Promise<HostMemory | undefined>
-  /** Undefined where the system does not report it. */
+  /** Undefined if the system does not report it. */
   usage(): Promise<MachineUsage | undefined>
   /**
-   * The mount points of file systems whose data survives a restart of the machine. Undefined where the system
+   * The mount points of file systems whose data survives a restart of the machine. Undefined if the system
    * does not report them.
    */
   mountPoints(): Promise<readonly string[] | undefined>
@@ -60,7 +60,7 @@ export interface HostMemory {
   readonly availableBytes: number
   /**
    * The percentage of the last minute in which all non-idle processes were stalled waiting for memory.
-   * Undefined where the kernel has no pressure stall information.
+   * Undefined if the kernel has no pressure stall information.
    */
   readonly stalledPercent: number | undefined
 }

@@ -6,7 +6,7 @@ export interface ResourceUsage {
   readonly memoryBytes: number
   /** Absent for a container in the machine's network, whose traffic cannot be told from that of the machine. */
   readonly network?: NetworkUsage | undefined
-  /** Absent where the kernel does not count it. */
+  /** Absent if the kernel does not count it. */
   readonly disk?: DiskUsage | undefined
 }
 

@@ -37,15 +37,15 @@ const requirementsOf = ({ text }: Unit): string[] =>
   [...text.matchAll(/^(?:Requires|BindsTo)=(.+)$/gm)].flatMap(([, names = '']) => names.split(' '))
 
 export class SimulatedSystemd {
-  /** The units that the machine has by itself. */
+  /** The units of the machine's operating system, which no agent has installed. */
   readonly machineUnits = new Set(['docker.service'])
-  /** The name of a unit for each of its runs, in order. */
+  /** The names of the units that have run, in order, with one entry for each run. */
   readonly runs: string[] = []
   isAnswering = true
   readonly #time: Pick<SimulatedTime, 'after'>
   readonly #units = new Map<string, Unit>()
   readonly #journals = new Map<string, SimulatedOutput>()
-  readonly #permits = new Set<string>()
+  readonly #permitFiles = new Set<string>()
   readonly #listeners = new Set<() => void>()
 
   constructor(time: Pick<SimulatedTime, 'after'>) {
@@ -85,9 +85,9 @@ export class SimulatedSystemd {
       if (requirementsOf(each).includes(name)) this.stop(other)
   }
 
-  /** Deletes the permit and kills the processes, as the fencer does. */
+  /** Deletes the unit's permit file and kills the processes, as the fencer does. */
   fence(id: string): void {
-    this.#permits.delete(id)
+    this.#permitFiles.delete(id)
     for (const [name, unit] of this.#units) {
       if (unit.owner.fence?.id === id && this.isActive(name)) this.#end(name, unit, undefined)
     }
@@ -97,7 +97,7 @@ export class SimulatedSystemd {
     for (const name of this.#units.keys()) this.stop(name)
     this.#units.clear()
     this.#journals.clear()
-    this.#permits.clear()
+    this.#permitFiles.clear()
   }
 
   /** Connects an agent's process. `untilRunning` resolves when the process is not paused, and never after it has ended. */
@@ -139,7 +139,7 @@ export class SimulatedSystemd {
       beginRemoval: async (name) => {
         const unit = this.#units.get(name)
         if (unit !== undefined) unit.owner = { ...unit.owner, hash: '' }
-        this.#permits.delete(unit?.owner.fence?.id ?? '')
+        this.#permitFiles.delete(unit?.owner.fence?.id ?? '')
       },
       remove: (name) =>
         call(() => {
@@ -155,14 +155,14 @@ export class SimulatedSystemd {
     const known = this.#units.get(name)
     if (known !== undefined) return void Object.assign(known, { text, owner })
     this.#units.set(name, { text, owner, status: neverRun })
-    if (owner.fence !== undefined) this.#permits.add(owner.fence.id)
+    if (owner.fence !== undefined) this.#permitFiles.add(owner.fence.id)
   }
 
   #run(name: string, unit: Unit): void {
     // A stop has cancelled the job.
     if (!unit.status.hasJob) return
     const { fence } = unit.owner
-    if (fence !== undefined && !this.#permits.has(fence.id)) {
+    if (fence !== undefined && !this.#permitFiles.has(fence.id)) {
       return this.#set(unit, {
         active: 'inactive',
         sub: 'dead',

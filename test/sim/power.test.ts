@@ -29,7 +29,7 @@ import {
 t.setTimeout(300_000)
 
 const memberSizes = { segmentBytes: 65_536 }
-/** Each machine has room for one such unit. The voters have none, because of their labels. */
+/** Each worker has room for one such unit. The voters cannot run it, because they lack the label `pool=farm`. */
 const large = unitFile('MachineMetadata=pool=farm', { flags: '--memory 1200m' })
 const filled = (byte: number): Uint8Array => new Uint8Array(100).fill(byte)
 
@@ -97,7 +97,11 @@ t.test('idle machines go off, and only as many wake as the waiting units need', 
   await cluster.runFor(5000)
   t.same(await eventMessages(cluster, 'machine.waking'), [])
   t.match((await explainPlacement(cluster, 'gpu.service')).machines.at(-1), { reason: /gpu/ })
-  t.equal((await unitRows(cluster, 'everywhere.service')).length, 4, 'no row of a lost unit')
+  t.equal(
+    (await unitRows(cluster, 'everywhere.service')).length,
+    4,
+    'machines that are off have no row',
+  )
 
   for (const name of ['large@1.service', 'large@2.service']) await startUnit(cluster, name)
   t.match((await explainPlacement(cluster, 'large@1.service')).machines.at(-1), {
@@ -167,24 +171,27 @@ t.test('a machine is woken to replace a lost voter when no standby is left', asy
   t.match(await eventMessages(cluster, 'machine.waking'), { length: 1, 0: /fewer than 3 running/ })
 })
 
-t.test('waking survives a lying sender, and pauses when no machine wakes', async (t) => {
-  const { cluster, farm } = await startFarm(8, 6)
-  for (const machine of farm) await powerOff(cluster, machine)
-  await waitUntilOff(cluster, ...farm)
-  await change(cluster, { 'power-on-seconds': '20' })
-  for (const { power } of cluster.machines.slice(0, 2)) power.pretendsToSend = true
-  await startUnit(cluster, 'large@0.service')
-  await waitUntilEachRunsOnce(cluster, 'large@0.service')
+t.test(
+  'a machine wakes although some nodes only pretend to send its packet, and waking pauses after repeated failures',
+  async (t) => {
+    const { cluster, farm } = await startFarm(8, 6)
+    for (const machine of farm) await powerOff(cluster, machine)
+    await waitUntilOff(cluster, ...farm)
+    await change(cluster, { 'power-on-seconds': '20' })
+    for (const { power } of cluster.machines.slice(0, 2)) power.pretendsToSend = true
+    await startUnit(cluster, 'large@0.service')
+    await waitUntilEachRunsOnce(cluster, 'large@0.service')
 
-  await change(cluster, { 'power-on-seconds': '10' })
-  for (const { power } of farm) power.ignoresPackets = true
-  for (const number of [1, 2, 3, 4]) await startUnit(cluster, `large@${number}.service`)
-  await cluster.runFor(18_000)
-  t.equal(statuses(cluster, farm), 'ready lost lost lost lost off')
-  t.equal(farm[5]!.power.packets, 0, 'the last machine is spared')
-  t.match(await eventMessages(cluster, 'machine.waking-paused'), { length: 1, 0: /10 minutes/ })
-  t.equal(farm.filter((each) => countsForMassLoss(recordOf(cluster, each))).length, 1)
-})
+    await change(cluster, { 'power-on-seconds': '10' })
+    for (const { power } of farm) power.ignoresPackets = true
+    for (const number of [1, 2, 3, 4]) await startUnit(cluster, `large@${number}.service`)
+    await cluster.runFor(18_000)
+    t.equal(statuses(cluster, farm), 'ready lost lost lost lost off')
+    t.equal(farm[5]!.power.packets, 0, 'the last machine is spared')
+    t.match(await eventMessages(cluster, 'machine.waking-paused'), { length: 1, 0: /10 minutes/ })
+    t.equal(farm.filter((each) => countsForMassLoss(recordOf(cluster, each))).length, 1)
+  },
+)
 
 t.test('a job wakes the farm, and short rows keep a machine on until the job ends', async (t) => {
   const { cluster, farm } = await startFarm(7, 2)
@@ -203,12 +210,12 @@ t.test('a job wakes the farm, and short rows keep a machine on until the job end
 t.test('a unit that arrives just before an idle power-off keeps the machine on', async (t) => {
   const { cluster, farm } = await startFarm(3, 1)
   const [machine] = farm as [SimulatedMachine]
-  // The leader has found the machine empty, and waits for this answer.
+  // The leader has found the machine empty, and waits for it to enable Wake-on-LAN.
   const answer = Promise.withResolvers<undefined>()
   let isAsked = false
   machine.power.enableWakeOnLan = () => ((isAsked = true), answer.promise)
   await change(cluster, { 'power-off-idle-seconds': '1' })
-  await waitUntil(cluster, 'the question', () => isAsked)
+  await waitUntil(cluster, 'the request to enable Wake-on-LAN', () => isAsked)
   await startUnit(cluster, 'large@1.service')
   await waitUntilEachRunsOnce(cluster, 'large@1.service')
   answer.resolve(undefined)

@@ -29,7 +29,7 @@ export const defaults = {
  */
 const rateMin = 0.1
 const rateMax = 10_000
-/** The store has a key for each pack of results, and a pack may be as small as 128 KiB. */
+/** Bounds the number of keys in the store: each blob of job results has a key, and may be as small as 128 KiB. */
 const quotaMibMax = 16_384
 
 export interface Setting {
@@ -133,8 +133,8 @@ export const settingsList: readonly Setting[] = [
     name: 'boot-nodes',
     values: bootNodeChoices.join(', '),
     description:
-      'nodes that boot other machines: also those that booted over the network and have a disk (all), ' +
-      'or only those with --link (linked)',
+      'nodes that boot other machines: only those with --link (linked), ' +
+      'or also netbooted machines with a disk (all)',
     read: ({ bootNodes = 'all' }) => bootNodes,
     withValue: (settings, text) => {
       const bootNodes = oneOf(bootNodeChoices, text === '' ? 'all' : text)

@@ -1,4 +1,4 @@
-/** The refusal of a trust decision: an error code, a message and a hint. */
+/** The result of a trust check that refuses a request: an error code, a message and a hint. */
 import type { ErrorCode } from '../../base/errors.ts'
 
 export interface Refusal {

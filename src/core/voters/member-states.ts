@@ -121,16 +121,17 @@ export class MemberStates {
 }
 
 /**
- * Measures how far a set of voters is from the desired one, with the most serious criterion first: promoted
- * machines that do not vote; voters without a disk; voters that share a failure domain. The last number is
- * not 0 for an ideal set: it is the sum of the squared voter counts of the domains, which is smallest when
- * they are spread evenly. `promoted` may also contain machines that are not promoted; they do not count.
+ * Rates a set of voters. Lower is better, and the numbers are compared in this order:
+ * - `unmet`: the number of promoted machines that do not vote.
+ * - `volatile`: the number of voters without a disk.
+ * - `sharedDomains`: the number of voters in each failure domain, squared and summed. An even spread minimizes it.
  */
 export type Cost = readonly [unmet: number, volatile: number, sharedDomains: number]
 
-export function costOf(voters: readonly VoterMachine[], promoted: readonly VoterMachine[]): Cost {
+/** `machines` must include all promoted machines. The others are ignored. */
+export function costOf(voters: readonly VoterMachine[], machines: readonly VoterMachine[]): Cost {
   const voting = new Set(voters.map(({ id }) => id))
-  const unmet = promoted.filter(
+  const unmet = machines.filter(
     ({ id, preference }) => preference === 'voter' && !voting.has(id),
   ).length
   const volatile = voters.filter(({ durable }) => !durable).length

@@ -34,7 +34,10 @@ export interface StoreClusterOptions {
 const parseAll = (addresses: readonly string[]): readonly Ipv4[] =>
   addresses.flatMap((address) => parseIpv4(address) ?? [])
 
-/** Each machine writes its own record. A restricted worker must not reserve addresses with invented boot links. */
+/**
+ * The addresses that DHCP must not assign. The `bootAddresses` of a restricted worker are ignored: it writes its own
+ * record, so it could list false addresses to block them.
+ */
 const reservedAddressesOf = (records: readonly MachineRecord[]): readonly Ipv4[] =>
   records.flatMap(({ address, status, roleCeiling, bootAddresses = [] }) =>
     status === 'left' ? [] : parseAll([address, ...(roleCeiling === 'voter' ? bootAddresses : [])]),
@@ -80,7 +83,8 @@ export function storeCluster(options: StoreClusterOptions): StoreCluster {
     // A restricted worker may neither boot other machines nor forward their join requests.
     const trusted = all.filter(({ roleCeiling }) => roleCeiling === 'voter')
     addresses = reservedAddressesOf(all)
-    // A DHCP server at another address of a machine is not ours: an operator may run dnsmasq there.
+    // Only boot addresses count as this cluster's DHCP servers. An operator may run dnsmasq on a machine's
+    // other addresses.
     servers = trusted.flatMap(({ bootAddresses = [] }) => parseAll(bootAddresses))
     dhcpSubnets = dhcpSubnetsOf(trusted)
     bootNodes = trusted

@@ -69,8 +69,8 @@ export async function readCluster(
   }
 }
 
-/** Reads in time slices, for long lists. */
-export function slicedReader({
+/** Yields to the event loop between reads when its time slice is over. Use it for long lists. */
+export function timeSlicedReader({
   store,
   clock,
 }: {
@@ -94,7 +94,7 @@ export async function readClusterWithFiles(
   { store, clock }: { readonly store: RecordReader; readonly clock: Clock },
   consistency: Consistency = 'local',
 ): Promise<ClusterRecords> {
-  const records = await readCluster(slicedReader({ store, clock }), consistency)
+  const records = await readCluster(timeSlicedReader({ store, clock }), consistency)
   await parseUnitFiles(records.units, clock)
   return records
 }

@@ -53,7 +53,8 @@ export async function reportAction(
 
 /**
  * The last `count` events that match, oldest first, in the order in which they were written. With `matches`, all
- * events may have to be parsed, so `store` should be a `slicedReader`. `at`: the revision; by default the current one.
+ * events may have to be parsed, so `store` should be a `timeSlicedReader`.
+ * `at` is the revision, by default the current one.
  */
 export async function readEvents(
   store: RecordReader,

@@ -11,7 +11,7 @@ import { defaults } from '../../core/records/settings.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'
 import { blocksOf, unusedMsMax } from '../blobs/blobs.ts'
-import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 
@@ -38,7 +38,7 @@ export class TableQuota {
    */
   async beginUpload(): Promise<(block: Uint8Array) => void> {
     const { clock, crypto } = this.#context
-    const store = slicedReader(this.#context)
+    const store = timeSlicedReader(this.#context)
     const settings = (await readLocalRecord(store, clusterSettings, 'cluster'))?.value
     const quotaMib = settings?.tablesQuotaMib ?? defaults.tablesQuotaMib
     const used = [

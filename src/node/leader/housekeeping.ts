@@ -10,7 +10,7 @@ import { oldestRanges } from '../../core/records/latest.ts'
 import { isObsolete } from '../../core/placement/constraints/crash-loop.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
-import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { sweepDirectories } from '../cluster-state/etcd-v2-sweep.ts'
 import { findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
@@ -85,7 +85,7 @@ export class Housekeeping {
    * nothing afterwards.
    */
   async #finishRemovals(): Promise<void> {
-    const found = await findUnrevoked(slicedReader(this.#context))
+    const found = await findUnrevoked(timeSlicedReader(this.#context))
     const due = found.filter(({ machine }) => this.#unrevoked.has(machine.value.id))
     this.#unrevoked = new Set(found.map(({ machine }) => machine.value.id))
     for (const { machine, admission } of due) {

@@ -78,7 +78,7 @@ interface GuardedPlan {
   readonly decisions: readonly Decision[]
   /** The records that must be unchanged when a decision is committed. */
   readonly guards: ReadonlyMap<Decision, readonly Compare[]>
-  /** The writes to commit before the decisions: see `PlanWrites.marksOfStuckUnits`. */
+  /** The writes to commit before the decisions: see `PlanWrites.writesToMoveStuckUnits`. */
   readonly firstWrites: readonly GuardedWrites[]
   /** False if the plan ended early because it reached the decision limit. */
   readonly isComplete: boolean
@@ -415,7 +415,7 @@ export class PlacementController {
     )
     const guards = new Map<Decision, readonly Compare[]>()
     yield* inParts(decisions, (each) => guards.set(each, this.#planWrites.guardsOf(each)))
-    const firstWrites = yield* this.#planWrites.marksOfStuckUnits(decisions)
+    const firstWrites = yield* this.#planWrites.writesToMoveStuckUnits(decisions)
     return { decisions, guards, firstWrites, isComplete }
   }
 

@@ -142,7 +142,7 @@ export class PlanWrites {
    * these writes mark their old placements as moving. They are committed before the decisions. An old
    * placement stays until the unit runs elsewhere, because the old machine may recover first.
    */
-  *marksOfStuckUnits(
+  *writesToMoveStuckUnits(
     decisions: readonly Decision[],
   ): Generator<undefined, readonly GuardedWrites[]> {
     const updater = this.#updater()

@@ -17,7 +17,7 @@ import { nextUpgradeStep, type UpgradeMachine } from '../../core/upgrade/next-st
 import { completeUpgrade, describeTarget } from '../../core/upgrade/requests.ts'
 import { sleep } from '../../ports/clock.ts'
 import { putEvent } from '../cluster-state/events.ts'
-import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { readImageVersions } from '../cluster-state/image-versions.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
 import type { RecordView } from '../cluster-state/record-view.ts'
@@ -162,7 +162,7 @@ export class UpgradeController {
     }
     const all = toUpgradeMachines(records, upgrade, quorum())
     if (upgrade.image === undefined) return all
-    return readImageMachines(slicedReader(context), all, records.machines, upgrade)
+    return readImageMachines(timeSlicedReader(context), all, records.machines, upgrade)
   }
 
   /**

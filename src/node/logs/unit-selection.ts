@@ -9,7 +9,7 @@ import type { PlacementRecord, UnitRecord } from '../../core/records/schemas.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { Log } from '../../ports/log.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
-import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { follow, listAll } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
@@ -77,7 +77,7 @@ export class UnitSelection {
 
   /** Reads the placements, and resolves with the units that exist now. Rejects with JGD_TOO_LARGE. */
   async list(): Promise<readonly Stored<UnitRecord>[]> {
-    const store = slicedReader(this.#context)
+    const store = timeSlicedReader(this.#context)
     const slices = new TimeSlices(this.#context.clock)
     const { items, revision } = await listAll(store, placements.range, 'local')
     await slices.runToEnd(this.#placements.resetInParts(items, revision))

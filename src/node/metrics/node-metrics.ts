@@ -9,7 +9,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Host } from '../../ports/host.ts'
 import type { Sample } from '../../ports/metrics.ts'
 import type { Agent } from '../agent/agent.ts'
-import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { follow, listRecords } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import { checker } from '../replica/wire-schemas.ts'
@@ -131,7 +131,7 @@ export class NodeMetrics {
   async #jobSamples(detail: Detail): Promise<readonly Sample[]> {
     const { memberStore: store, leaderControllers } = this.#options.core()
     if (detail === 'off' || store === undefined || leaderControllers === undefined) return []
-    const reader = slicedReader({ store, clock: this.#options.clock })
+    const reader = timeSlicedReader({ store, clock: this.#options.clock })
     const statuses = (await listRecords(reader, jobStatuses, 'local')).map(({ value }) => value)
     const { resultsQuotaMib = defaults.resultsQuotaMib } =
       this.#settings.get('cluster')?.value ?? {}

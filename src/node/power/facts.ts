@@ -27,7 +27,7 @@ export class PowerFactsReader {
   #volumes: Promise<readonly VolumeRecord[]> | undefined
   #usedVolumes: Promise<ReadonlySet<string>> | undefined
 
-  /** `store` should be a `slicedReader`. */
+  /** `store` should be a `timeSlicedReader`, so that long lists do not block the event loop. */
   constructor(store: RecordReader) {
     this.#store = store
   }

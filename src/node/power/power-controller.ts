@@ -9,7 +9,7 @@ import { features, firstFeatureLevel } from '../../core/records/features.ts'
 import type { ClusterSettingsRecord, MachineRecord } from '../../core/records/schemas.ts'
 import { defaults } from '../../core/records/settings.ts'
 import { sleep } from '../../ports/clock.ts'
-import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import type { PlacementController } from '../leader/placement.ts'
 import { PowerFactsReader } from './facts.ts'
 import { PowerRecords, type StoredMachine } from './power-records.ts'
@@ -103,7 +103,7 @@ export class PowerController {
     const all = machines.map(({ value }) => value)
     const timeoutMs = 1000 * (this.#settings?.powerOnSeconds ?? defaults.powerOnSeconds)
     this.#wakes.observe(all)
-    const facts = new PowerFactsReader(slicedReader(this.#options.context))
+    const facts = new PowerFactsReader(timeSlicedReader(this.#options.context))
     let senders: WakeSenders<MachineRecord> | undefined
     const sendersOnce = () => (senders ??= readySenders(all))
     const step = async (stored: StoredMachine): Promise<void> => {

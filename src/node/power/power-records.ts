@@ -4,7 +4,7 @@ import { machines } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
-import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
@@ -28,7 +28,7 @@ export class PowerRecords {
 
   /** All machines, including this leader's latest writes, which a view may lack. */
   async readMachines(): Promise<MachineRecord[]> {
-    const stored = await listRecords(slicedReader(this.#context), machines, 'local')
+    const stored = await listRecords(timeSlicedReader(this.#context), machines, 'local')
     return stored.map(({ value }) => value)
   }
 

@@ -8,7 +8,7 @@ import { whyNotWakeable, whyStaysOn } from '../../core/power/stays-on.ts'
 import { machines, placements, units } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
-import { slicedReader } from '../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
@@ -64,7 +64,7 @@ export class Shutdowns {
     reserved: ReadonlySet<MachineId>,
   ): Promise<void> {
     const { context } = this.#options
-    const store = slicedReader(context)
+    const store = timeSlicedReader(context)
     let checks = 0
     const reader = new PowerFactsReader(store)
     for (const id of candidates) {
@@ -79,7 +79,7 @@ export class Shutdowns {
 
   async #switchOffIfIdle(id: MachineId, reader: PowerFactsReader): Promise<void> {
     const { context, machinePower } = this.#options
-    const store = slicedReader(context)
+    const store = timeSlicedReader(context)
     const stored = await readLocalRecord(store, machines, id)
     if (stored?.value.status !== 'ready' || stored.value.power !== undefined) return
     const facts = await reader.readWithVolumes(stored.value)

@@ -9,7 +9,11 @@ import { admissions, machines } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
 import type { ClusterSettingsRecord, MachineRecord } from '../../core/records/schemas.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
-import { readClusterWithFiles, slicedReader, snapshotOf } from '../cluster-state/cluster-records.ts'
+import {
+  readClusterWithFiles,
+  timeSlicedReader,
+  snapshotOf,
+} from '../cluster-state/cluster-records.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
@@ -85,7 +89,7 @@ export class Wakes {
     const { context } = this.#options
     const unreachable = unexpired(this.#unreachableUntilMs, context.clock.monotonicMs())
     const isWakeable = (id: string): boolean => !unreachable.has(machineId(id))
-    const found = await findVotersToWake(slicedReader(context), all, settings, isWakeable)
+    const found = await findVotersToWake(timeSlicedReader(context), all, settings, isWakeable)
     const why = `fewer than ${settings.voters} running machines may vote`
     const waking = all.filter(({ power }) => power?.state === 'waking').length
     await this.#begin(

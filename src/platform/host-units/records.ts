@@ -1,6 +1,6 @@
 /**
  * The agent's records of the installed host units: a JSON file for each unit, in a directory below `/run`. The Docker
- * proxy reads them too, and the fencer deletes the permits beside them.
+ * proxy reads them too, and the fencer deletes the permit files beside them.
  */
 import { readFileSync, rmSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'

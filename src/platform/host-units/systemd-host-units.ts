@@ -75,7 +75,7 @@ export class SystemdHostUnits implements HostUnits {
       const status = await this.#statuses
         .get(name, () => this.#manager.status(name))
         .catch(() => undefined)
-      // systemd can never start a unit whose permit is gone. Without its hash, the unit is installed anew.
+      // systemd can never start a unit whose permit file is gone. Without its hash, the unit is installed anew.
       const isRevoked = owner.fence !== undefined && !existsSync(this.permitFileOf(owner.fence.id))
       return { name: name as UnitName, owner: isRevoked ? { ...owner, hash: '' } : owner, status }
     }
@@ -103,7 +103,7 @@ export class SystemdHostUnits implements HostUnits {
 
   async install(name: string, text: string, owner: HostUnitOwner): Promise<void> {
     const owners = await this.#readOwners()
-    // A permit is written once. The fencer may have deleted it since.
+    // A permit file is written once. The fencer may have deleted it since.
     const needsPermit = owner.fence !== undefined && !owners.has(name)
     // The record comes first, or the file would count as a unit of the machine. It has no hash until systemd has read
     // the file, so that an interrupted installation is removed.

@@ -1,6 +1,6 @@
 /**
- * Chooses the node that a command talks to, and the credentials. Options come before variables, and variables
- * come before the current context. `docs/command-line.md` has the rules for users.
+ * Chooses the node that a command talks to, and the credentials. Options override variables, and variables
+ * override the current context. `docs/command-line.md` has the rules for users.
  */
 import { formatBearer, parseToken, rootNeedsNoToken } from '../../core/trust/token-text.ts'
 import type { HttpClient, NodeTarget } from '../../ports/http-client.ts'

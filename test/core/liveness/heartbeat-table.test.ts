@@ -32,7 +32,7 @@ t.test('a new leader learns from the other voters which agents announced a silen
   theirs.record(id(1), 900, status(8, 15_900))
   theirs.record(id(2), 900, status(3, 950))
   mine.merge(theirs.ages(1000, 5000), 60_000)
-  t.equal(mine.silentUntilMs(id(1)), 74_900, 'the rest of the silence counts')
+  t.equal(mine.silentUntilMs(id(1)), 74_900, 'the silence lasts for its remaining 14.9 s')
   t.equal(mine.silentUntilMs(id(2)), 0, 'this silence is over')
   mine.merge([{ machine: id(1), ageMs: 10, silentForMs: 0, last: lastHeartbeat(7, 10) }], 60_500)
   t.equal(

@@ -48,7 +48,7 @@ t.test('events about refused requests do not displace other events', async (t) =
   ])
 })
 
-t.test('the start of many units displaces at most a part of the other events', async (t) => {
+t.test('routine events displace other events only up to their own quota', async (t) => {
   const kinds = [
     'machine.lost',
     'machine.lost',

@@ -31,7 +31,7 @@ t.test(
     )
     const place: Decision = { kind: 'place', unit, machine: to }
     const marks = (...decisions: Decision[]) =>
-      runWithoutPause(planWrites.marksOfStuckUnits(decisions))
+      runWithoutPause(planWrites.writesToMoveStuckUnits(decisions))
     const [marked] = marks(place)
     t.same(
       marked?.then[0],

@@ -329,7 +329,7 @@ class TestCluster {
   #carryOut({ decisions }: Pick<Plan, 'decisions'>): void {
     const { planWrites, records, updater } = this.#leader
     records.resources.startPlan()
-    const marks = runWithoutPause(planWrites.marksOfStuckUnits(decisions))
+    const marks = runWithoutPause(planWrites.writesToMoveStuckUnits(decisions))
     for (const { then } of marks) this.#write(...then)
     const count = this.#random.chance(0.7) ? Infinity : this.#random.integer(0, decisions.length)
     for (const decision of decisions.slice(0, count)) {

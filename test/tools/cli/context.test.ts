@@ -52,7 +52,7 @@ async function setUp(t: Test) {
   return { ...local, prod, lab, home, directory, withVariables, whoAnswers }
 }
 
-t.test('options come before variables, and variables before the current context', async (t) => {
+t.test('options override variables, and variables override the current context', async (t) => {
   const { jangada, files, lab, whoAnswers } = await setUp(t)
   t.equal(await whoAnswers(), 'local', 'adding a context does not choose it')
   await jangada('context use prod')

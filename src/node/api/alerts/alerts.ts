@@ -8,7 +8,7 @@ import {
   requireReceiver,
   saveReceiver,
 } from '../../alerts/receivers.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listAll, listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
@@ -106,7 +106,7 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
 ]
 
 async function listAlerts(context: ApiContext, rights: Rights): Promise<AlertsAnswer> {
-  const store = slicedReader(context)
+  const store = timeSlicedReader(context)
   const stale = stalenessOf(await viewOrUnreachable(context))
   const { items, revision } = await listAll(store, alerts.range, 'local')
   const all = items.flatMap((item) => alerts.read(item)?.value ?? [])

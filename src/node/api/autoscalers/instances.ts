@@ -5,7 +5,7 @@ import { finestStepMs } from '../../../core/metrics/series.ts'
 import { machines, placements, states } from '../../../core/records/keyspace.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listAll } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { LatestUsage } from '../../metrics/history-keeper.ts'
@@ -35,7 +35,7 @@ export class RunningStates {
       this.#placed = { atMs: nowMs, machines: this.#listPlacements() }
     }
     const machinesByUnit = await this.#placed.machines
-    const store = slicedReader(this.#context)
+    const store = timeSlicedReader(this.#context)
     const found: (UnitStateRecord | undefined)[] = []
     for (const unit of units) {
       let running: UnitStateRecord | undefined
@@ -50,7 +50,7 @@ export class RunningStates {
   }
 
   async #listPlacements(): Promise<Map<string, string[]>> {
-    const store = slicedReader(this.#context)
+    const store = timeSlicedReader(this.#context)
     const { items } = await listAll(store, placements.range, 'local', { keysOnly: true })
     const machinesByUnit = new Map<string, string[]>()
     const add = ({ key }: { readonly key: string }): void => {

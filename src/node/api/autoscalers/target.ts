@@ -17,7 +17,7 @@ import type { UnitRecord } from '../../../core/records/schemas.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listAll } from '../../cluster-state/follow.ts'
 import { type Decision, readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
@@ -73,7 +73,11 @@ export async function readTarget(context: StoreContext, name: string): Promise<T
 /** Leaves out instances such as `web@blue.service` and `web@01.service`. */
 async function readNumberedInstances(context: StoreContext, template: string) {
   const key = units.prefix + template.slice(0, template.indexOf('@') + 1)
-  const { items } = await listAll(slicedReader(context), { key, rangeEnd: prefixEnd(key) }, 'local')
+  const { items } = await listAll(
+    timeSlicedReader(context),
+    { key, rangeEnd: prefixEnd(key) },
+    'local',
+  )
   return items
     .filter((item) => /^[1-9]\d*\.service$/.test(item.key.slice(key.length)))
     .toSorted((a, b) => a.key.length - b.key.length || (a.key < b.key ? -1 : 1))

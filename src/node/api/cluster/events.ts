@@ -5,7 +5,7 @@ import { eventMatcher, type EventMatcher } from '../../../core/records/event-fil
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas.ts'
 import { coversMachine, coversName } from '../../../core/trust/token-limits.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { followEvents, type NewEvents, readEvents } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -138,7 +138,7 @@ export async function listEvents(
   const { limit = query.since === undefined ? eventsDefault : eventsMax } = query
   // A limit to some machines hides further events, and only the units' records can tell which.
   const count = rights.limits?.machines === undefined ? limit : eventsMax
-  const found = await readEvents(slicedReader(context), count, { ...(matches && { matches }) })
+  const found = await readEvents(timeSlicedReader(context), count, { ...(matches && { matches }) })
   const events = await rowsOf(context, rights, found.events)
   return { revision: found.revision, stale, events: events.slice(-limit) }
 }
@@ -163,7 +163,7 @@ async function findMachineId(
   { limits }: Rights,
   text: string,
 ): Promise<string> {
-  const store = slicedReader(context)
+  const store = timeSlicedReader(context)
   const records = (await listRecords(store, machines, 'local')).map(({ value }) => value)
   const covered = records.filter(
     ({ metadata }) => limits === undefined || coversMachine(limits, metadata),
@@ -186,7 +186,7 @@ function rowsOf(
 ): Promise<readonly PublicEvent[]> {
   const rows = events.map(eventRow)
   return readVisibleEvents(
-    slicedReader(context),
+    timeSlicedReader(context),
     rights,
     rights.isMonitor ? rows.map(publicEventRow) : rows,
   )

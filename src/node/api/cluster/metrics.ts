@@ -12,7 +12,7 @@ import {
 } from '../../../core/trust/token-limits.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { metricsContentType } from '../../../ports/metrics.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { HistoryScope } from '../../metrics/messages.ts'
@@ -167,7 +167,7 @@ async function visibleMachines(
   context: ApiContext,
   { limits = {} }: Rights,
 ): Promise<ReadonlyMap<string, MachineRecord>> {
-  const all = await listRecords(slicedReader(context), machines, 'local')
+  const all = await listRecords(timeSlicedReader(context), machines, 'local')
   const visible = all.filter(({ value }) => coversMachine(limits, value.metadata))
   return new Map(visible.map(({ value }) => [value.id, value]))
 }

@@ -35,7 +35,7 @@ import {
   type UpgradeConditions,
 } from '../../../core/upgrade/requests.ts'
 import type { Program, ProgramFile } from '../../../ports/program.ts'
-import { readClusterWithFiles, slicedReader } from '../../cluster-state/cluster-records.ts'
+import { readClusterWithFiles, timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { findUnmovableUnits } from '../../cluster-state/drain-progress.ts'
 import { manifestOf, readImageVersions } from '../../cluster-state/image-versions.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -377,7 +377,7 @@ async function readRows(
   context: ApiContext,
   upgrade: Progress | undefined,
 ): Promise<UpgradeAnswer['machines']> {
-  const store = slicedReader(context)
+  const store = timeSlicedReader(context)
   const records = {
     machines: (await listRecords(store, machines, 'local')).map(({ value }) => value),
     members: (await listRecords(store, members, 'local')).map(({ value }) => value),

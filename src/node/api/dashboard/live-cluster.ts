@@ -9,7 +9,7 @@ import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
 import type { KeyValue } from '../../../core/store/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { type KeyRange, type RangeCopy, startFollowing } from '../../cluster-state/follow.ts'
 import { ChangeTrackingView, RecordView } from '../../cluster-state/record-view.ts'
 import type { PublicEvent } from '../answers.ts'
@@ -56,7 +56,7 @@ export class LiveCluster {
   ) {
     this.#slices = new TimeSlices(clock)
     this.#onChange = onChange
-    const reader = { ...slicedReader({ store, clock }), watch: store.watch.bind(store) }
+    const reader = { ...timeSlicedReader({ store, clock }), watch: store.watch.bind(store) }
     const start = (range: KeyRange, copy: RangeCopy): Promise<void> =>
       startFollowing({ store: reader, clock, log, range, copy, signal }).listed
     // The units come last, because they take the longest, and most pages can be shown without them.

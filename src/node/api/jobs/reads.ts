@@ -3,7 +3,7 @@ import { speedOf } from '../../../core/jobs/progress.ts'
 import { columnsOf } from '../../../core/jobs/table.ts'
 import type { JobHistoryRecord, JobStatusRecord } from '../../../core/records/job-schemas.ts'
 import { jobHistories, jobs, jobStatuses } from '../../../core/records/keyspace.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
 import { findJob, type FoundJob, type JobAndStatus } from '../../jobs/decisions.ts'
@@ -60,7 +60,7 @@ export async function readListing(context: ApiContext): Promise<Listing> {
 }
 
 export async function listJobs(context: ApiContext, rights: Rights): Promise<JobsAnswer> {
-  const [listing, store] = [await readListing(context), slicedReader(context)]
+  const [listing, store] = [await readListing(context), timeSlicedReader(context)]
   const summaries: JobSummary[] = []
   for (const { value: job } of await listRecords(store, jobs, 'local')) {
     if (job.desired === 'removed' || !hasJobAccess(rights, job.name, job)) continue

@@ -7,7 +7,7 @@ import type { RowResult } from '../../../core/jobs/results.ts'
 import { rowsIn } from '../../../core/jobs/rows.ts'
 import type { JobStatusRecord } from '../../../core/records/job-schemas.ts'
 import { jobInterruptions } from '../../../core/records/keyspace.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { cacheBytesMax, readResults } from '../../jobs/packs.ts'
 import type { ApiContext } from '../context.ts'
@@ -79,7 +79,9 @@ export function jobResultRoutes(context: ApiContext): Route[] {
 }
 
 async function readInterruptions(context: ApiContext, job: string) {
-  const all = await listRecords(slicedReader(context), jobInterruptions, 'local', { under: [job] })
+  const all = await listRecords(timeSlicedReader(context), jobInterruptions, 'local', {
+    under: [job],
+  })
   return all.map(({ value: { v: _version, ...interruption } }) => interruption)
 }
 

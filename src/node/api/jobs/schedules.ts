@@ -3,7 +3,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import { scheduledJobName, scheduleNamePattern } from '../../../base/schedules.ts'
 import { jobStatuses, schedules, scheduleStatuses } from '../../../core/records/keyspace.ts'
 import type { ScheduleRecord, ScheduleSettings } from '../../../core/records/schedule-schemas.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
   commitAndAwaitLocal,
@@ -80,7 +80,7 @@ const listRoute = (context: ApiContext): Route =>
       responses: { 200: schedulesAnswerSchema },
     },
     handler: async ({ caller }) => {
-      const [listing, store] = [await readListing(context), slicedReader(context)]
+      const [listing, store] = [await readListing(context), timeSlicedReader(context)]
       const rows: ScheduleRow[] = []
       for (const { value } of await listRecords(store, schedules, 'local')) {
         if (!hasJobAccess(rightsOf(caller), allJobsOf(value.name), value)) continue
@@ -123,7 +123,7 @@ const putRoute = (context: ApiContext): Route =>
         const found = await readAccessibleSchedule(store, sender, name)
         if (found !== undefined && body.replace !== true) throw nameTakenError(name)
         return decidePut(
-          { ...context, store: slicedReader(context) },
+          { ...context, store: timeSlicedReader(context) },
           { name, settings, ...job },
           found,
         )

@@ -18,7 +18,7 @@ import { isWaiting } from '../../../core/trust/admission.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { BootsOfNode } from '../../boot/boots-call.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type BootRow, type BootsAnswer, bootsAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
@@ -51,7 +51,7 @@ export const bootRoutes = (context: ApiContext): Route[] => {
         responses: { 200: bootsAnswerSchema },
       },
       handler: async ({ query: { machine } }): Promise<BootsAnswer> => {
-        const records = await listRecords(slicedReader(context), machines, 'local')
+        const records = await listRecords(timeSlicedReader(context), machines, 'local')
         const answer = await source.read(records.map(({ value }) => value))
         return machine === undefined
           ? answer
@@ -109,7 +109,7 @@ export class BootsSource {
     const admissionRecords =
       boots.length === 0 && bootNodes.every(({ bootAddresses = [] }) => bootAddresses.length === 0)
         ? []
-        : (await listRecords(slicedReader(this.#context), admissions, 'local')).map(
+        : (await listRecords(timeSlicedReader(this.#context), admissions, 'local')).map(
             ({ value }) => value,
           )
     return {

@@ -13,7 +13,7 @@ import { machines } from '../../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../../core/records/power-schemas.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -61,7 +61,7 @@ async function decidePowerOff(
   force: boolean,
 ): Promise<Decision<PowerOffAnswer>> {
   await readAndRequireFeature(context.store, 'power')
-  const store = slicedReader(context)
+  const store = timeSlicedReader(context)
   const all = (await listRecords(store, machines, 'linearizable')).map(({ value }) => value)
   const { id } = findMachine({ machines: new Map(all.map((each) => [each.id, each])) }, text)
   const stored = await readMachine(context, id)

@@ -4,7 +4,7 @@ import { machineId } from '../../../base/ids.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readWakeTarget, readySenders, sendWake, type WakeTarget } from '../../power/send-wake.ts'
@@ -37,7 +37,7 @@ interface Target extends WakeTarget {
 }
 
 async function powerOn(context: ApiContext, caller: Caller, text: string): Promise<PowerOnAnswer> {
-  const records = await listRecords(slicedReader(context), machines, 'local')
+  const records = await listRecords(timeSlicedReader(context), machines, 'local')
   const all = records.map(({ value }) => value)
   const { macs, addresses, ...target } = await findTarget(context, all, text)
   const answer = { ...target, sentMs: context.clock.wallMs() }
@@ -70,7 +70,7 @@ async function findTarget(
   text: string,
 ): Promise<Target> {
   const machinesById = new Map(all.map((record) => [record.id, record]))
-  const admitted = (await listRecords(slicedReader(context), admissions, 'local')).map(
+  const admitted = (await listRecords(timeSlicedReader(context), admissions, 'local')).map(
     ({ value }) => value,
   )
   const mac = parseMac(text)

@@ -25,7 +25,7 @@ import {
   readProfileOf,
 } from '../../cluster-state/machine-profile.ts'
 import { findCapacityProblem } from '../../../core/units/capacity.ts'
-import { slicedReader } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -255,7 +255,7 @@ async function findHardware(
   context: ApiContext,
   text: string,
 ): Promise<{ readonly name: string; readonly hardware: MachineHardware }> {
-  const all = (await listRecords(slicedReader(context), admissions, 'local')).map(
+  const all = (await listRecords(timeSlicedReader(context), admissions, 'local')).map(
     ({ value }) => value,
   )
   const mac = parseMac(text)

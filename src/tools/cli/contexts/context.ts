@@ -111,7 +111,7 @@ const use = defineCommand({
       JANGADA_CERT_FILE: defaults.certFile,
     }).flatMap(([variable, value]) => (value === undefined ? [] : [variable]))
     environment.stderr(
-      overriding.map((variable) => `warning: $${variable} is set, and comes before the context`),
+      overriding.map((variable) => `warning: $${variable} is set, and overrides the context`),
     )
   },
 })
@@ -137,7 +137,7 @@ const ls = defineCommand({
       .epilogue('CURRENT marks the context that commands in this shell use.'),
   handler: async (args) => {
     const { environment } = args
-    // Other commands send users here when the choice is wrong, so the list must work then too.
+    // The list must work even if the selected context is invalid, because errors about that suggest this command.
     const chosen = await chooseNode(args).catch(() => undefined)
     const contexts: ContextRow[] = []
     for (const name of await contextNames(environment.configFiles)) {

@@ -2,7 +2,7 @@
 import { isJangadaError, type JangadaError } from '../../../../base/errors.ts'
 import type { Revision } from '../../../../base/ids.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
-import { slicedReader } from '../../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../../cluster-state/cluster-records.ts'
 import type { StoreContext } from '../../context.ts'
 import type { AuthorizedRequest, HttpResponse } from '../exchange.ts'
 import { timeoutError, V2Error } from './errors.ts'
@@ -47,7 +47,7 @@ export class Keys {
     if (method !== 'GET' && method !== 'HEAD') {
       return answerOf(await this.#writer.change(request, signal), request)
     }
-    const tree = await Tree.latest(slicedReader(context), quorum ? 'linearizable' : 'local')
+    const tree = await Tree.latest(timeSlicedReader(context), quorum ? 'linearizable' : 'local')
     const { revision } = tree
     if (wait) {
       const from = await startOfWait(context, tree, request, signal)
