@@ -31,14 +31,15 @@ export function revocationOf(writer: EventWriter, { id, name }: MachineRecord): 
   ]
 }
 
-export interface EmptyMachine {
+export interface UnrevokedMachine {
   readonly machine: Stored<MachineRecord>
   readonly admission: Stored<AdmissionRecord>
+  readonly hasUnits: boolean
 }
 
-/** The machines with the status `left` whose keys are still valid, and that have no member and no units. */
-export async function findUnrevoked(store: RecordReader): Promise<readonly EmptyMachine[]> {
-  const found: EmptyMachine[] = []
+/** The machines with the status `left` whose keys are still valid, and that have no member. */
+export async function findUnrevoked(store: RecordReader): Promise<readonly UnrevokedMachine[]> {
+  const found: UnrevokedMachine[] = []
   const memberRecords = await listRecords(store, members, 'local')
   // Every leaving machine has a voting preference until its key is revoked, and few other machines have one.
   for (const { value } of await listRecords(store, votingPreferences, 'local')) {
@@ -51,7 +52,9 @@ export async function findUnrevoked(store: RecordReader): Promise<readonly Empty
     if (memberRecords.some((each) => each.value.machineId === id)) continue
     const placed = await store.range({ ...placements.under(id), limit: 1 }, 'local')
     const reported = await store.range({ ...states.under(id), limit: 1 }, 'local')
-    if (placed.items.length + reported.items.length === 0) found.push({ machine, admission })
+    // A silent machine cannot report that it has stopped its units, so its last states do not count.
+    const isStopping = reported.items.length > 0 && machine.value.silent !== true
+    found.push({ machine, admission, hasUnits: placed.items.length > 0 || isStopping })
   }
   return found
 }

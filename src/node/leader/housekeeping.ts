@@ -34,6 +34,11 @@ const historyRounds = 10
  * nonce. A new leader starts to count again.
  */
 const noncesKeptMs = 24 * 3_600_000
+/**
+ * How long a machine that has left may stop its units before it loses its key. A stolen worker could report a unit for
+ * ever. The time is measured like `noncesKeptMs`, and begins after the drain.
+ */
+const stopUnitsMsMax = 3_600_000
 /** The maximum number of delete operations for events and nonces per round. An operation can delete a range of events. */
 const deletionsPerRound = 300
 const crashesPerRound = 100
@@ -51,8 +56,9 @@ export class Housekeeping {
   #nextCrashKey = crashes.range.key
   /** The next round looks for removed directories from this key on; undefined: from the first key. */
   #nextSweepKey: string | undefined
-  /** The ids that `findUnrevoked` found in the last round. */
-  #unrevoked: ReadonlySet<string> = new Set()
+  /** The results of `findUnrevoked` in the last round, by id, with the monotonic time at which each was first found. */
+  #unrevoked: ReadonlyMap<string, { readonly sinceMs: number; readonly hasUnits: boolean }> =
+    new Map()
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
@@ -86,9 +92,17 @@ export class Housekeeping {
    */
   async #finishRemovals(): Promise<void> {
     const found = await findUnrevoked(timeSlicedReader(this.#context))
-    const due = found.filter(({ machine }) => this.#unrevoked.has(machine.value.id))
-    this.#unrevoked = new Set(found.map(({ machine }) => machine.value.id))
-    for (const { machine, admission } of due) {
+    const [before, nowMs] = [this.#unrevoked, this.#context.clock.monotonicMs()]
+    this.#unrevoked = new Map(
+      found.map(({ machine, hasUnits }) => {
+        const { id } = machine.value
+        return [id, { sinceMs: before.get(id)?.sinceMs ?? nowMs, hasUnits }]
+      }),
+    )
+    for (const { machine, admission, hasUnits } of found) {
+      const earlier = before.get(machine.value.id)
+      if (earlier === undefined) continue
+      if ((hasUnits || earlier.hasUnits) && nowMs < earlier.sinceMs + stopUnitsMsMax) continue
       await this.#context.store.transact({
         compare: [unchanged(machine.key, machine), unchanged(admission.key, admission)],
         then: revocationOf(this.#context, machine.value),

@@ -3,11 +3,20 @@ import type { Test } from 'tap'
 import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
 import { term } from '../../../src/base/ids.ts'
-import { crashes, eventKey, events, nonces, units } from '../../../src/core/records/keyspace.ts'
+import {
+  admissions,
+  crashes,
+  eventKey,
+  events,
+  nonces,
+  units,
+  votingPreferences,
+} from '../../../src/core/records/keyspace.ts'
+import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { Housekeeping } from '../../../src/node/leader/housekeeping.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
-import { ids, makeNode, type Node, silentLog } from '../api/fixture.ts'
+import { ids, machine, makeNode, type Node, silentLog, state } from '../api/fixture.ts'
 
 const hourMs = 3_600_000
 const wallMs = 10_000 * hourMs
@@ -35,7 +44,8 @@ async function startHousekeeping(t: Test): Promise<TestLeader> {
     },
     atEndOfLoopTurn: setImmediate,
   }
-  const context = { ...node.context, clock, log: silentLog } as unknown as ControllerContext
+  const store = Object.assign(node.store, { member: { store: node.store.store } })
+  const context = { ...node.context, store, clock, log: silentLog } as unknown as ControllerContext
   new Housekeeping(context, { signal: stop.signal, term: term(1), electedMs: 0 }).start()
   const runRoundAt = async (nowMs: number): Promise<void> => {
     monotonicMs = nowMs
@@ -43,7 +53,7 @@ async function startHousekeeping(t: Test): Promise<TestLeader> {
     timer.fire()
     while (timer.sleeps === sleeps) await new Promise(setImmediate)
   }
-  return { store: node.store, runRoundAt }
+  return { store, runRoundAt }
 }
 
 t.test(
@@ -98,4 +108,39 @@ t.test('an old crash record is deleted, however many recent records sort before 
     t.notOk(hasCrash(old), old)
   }
   t.ok(current.every(hasCrash))
+})
+
+/** A machine that has left, and still has the state of a unit. The result runs a round, and says if the key is valid. */
+async function withLeftMachine(t: Test, changes: { readonly silent?: true }) {
+  const { store, runRoundAt } = await startHousekeeping(t)
+  const { value: first } = (await listRecords(store, admissions, 'local'))[0]!
+  const admission = { ...first, machineId: ids.n2 }
+  store.put(
+    machine(ids.n2, 'n2', {
+      status: 'left',
+      statusSinceMs: 1,
+      keyHash: admission.keyHash,
+      ...changes,
+    }),
+    admissions.put(admission, ids.n2),
+    votingPreferences.put({ v: 1, machineId: ids.n2, preference: 'worker', setMs: 1 }, ids.n2),
+    state({ store }, 'db.service', ids.n2),
+  )
+  return async (nowMs: number): Promise<boolean> => {
+    await runRoundAt(nowMs)
+    return store.store.get(admissions.key(ids.n2)) !== undefined
+  }
+}
+
+t.test('the last states of a dead machine do not keep its key valid', async (t) => {
+  const hasKeyAt = await withLeftMachine(t, { silent: true })
+  t.same([await hasKeyAt(0), await hasKeyAt(60_000)], [true, false])
+})
+
+t.test('a machine that has left gets an hour to stop its units', async (t) => {
+  const hasKeyAt = await withLeftMachine(t, {})
+  t.same(
+    [await hasKeyAt(0), await hasKeyAt(hourMs - 1), await hasKeyAt(hourMs)],
+    [true, true, false],
+  )
 })
