@@ -28,6 +28,8 @@ import { checker } from '../replica/wire-schemas.ts'
 const file = 'data-mounts.json'
 /** Exceeds the number of units on any machine. Beyond this number, the units that started longest ago are forgotten. */
 const unitsMax = 1024
+/** Jobs are counted separately, because each scheduled run has a new name and would push out a unit that is stopped. */
+const jobsMax = 256
 /** Exceeds the number of file systems that any unit uses. */
 const mountPointsMax = 64
 const checkEveryMs = 2_000
@@ -40,7 +42,7 @@ const checkFile = checker(
         unit: Type.String({ maxLength: 256 }),
         mountPoints: Type.Array(Type.String({ maxLength: 4096 }), { maxItems: mountPointsMax }),
       }),
-      { maxItems: unitsMax },
+      { maxItems: unitsMax + jobsMax },
     ),
   }),
 )
@@ -61,7 +63,7 @@ export interface RunningUnit extends LocalUnit {
   readonly hostPaths: readonly string[]
 }
 
-/** Mount points by unit, in the order of the units' latest starts. The list of a unit may be empty. */
+/** Mount points by unit. Units and jobs are each in the order of their latest starts. The list of a unit may be empty. */
 type MountPointsByUnit = ReadonlyMap<string, readonly string[]>
 
 export interface DataMountsOptions {
@@ -200,9 +202,11 @@ export class DataMounts {
     })
     if (changed.length === 0) return
     const others = [...recorded].filter(([unit]) => !changed.some(([each]) => each === unit))
-    const units = [...others, ...changed]
-      .slice(-unitsMax)
-      .map(([unit, mountPoints]) => ({ unit, mountPoints }))
+    const all = [...others, ...changed].map(([unit, mountPoints]) => ({ unit, mountPoints }))
+    const units = [
+      ...all.filter(({ unit }) => !isShared(unit)).slice(-unitsMax),
+      ...all.filter(({ unit }) => isShared(unit)).slice(-jobsMax),
+    ]
     try {
       await replaceFile(this.#options.disk, file, utf8(JSON.stringify({ v: 1, units })))
     } catch (error) {

@@ -3,8 +3,10 @@
  * outgoing connections could take, and new name servers.
  */
 import t from 'tap'
+import { utf8 } from '../../../src/base/bytes.ts'
 import { instanceFile } from '../../../src/core/units/job-instance.ts'
 import { checkHeartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
+import { replaceFile } from '../../../src/ports/disk.ts'
 import { AgentFixture } from './fixture.ts'
 
 const run = (flags: string): string[] => [
@@ -66,6 +68,26 @@ t.test('the mounts of all units that start at the same time are recorded', async
     byName,
     units.map(({ name, path }) => ({ unit: name, mountPoints: [path] })),
   )
+})
+
+t.test('the entries of many jobs do not push out the entry of a stopped unit', async (t) => {
+  const fixture = new AgentFixture()
+  const db = { unit: 'db.service', mountPoints: ['/data'] }
+  const jobs = Array.from({ length: 1023 }, (_, at) => ({
+    unit: `run-${at}@.service`,
+    mountPoints: [],
+  }))
+  await replaceFile(
+    fixture.disk.mount(),
+    'data-mounts.json',
+    utf8(JSON.stringify({ v: 1, units: [db, ...jobs] })),
+  )
+  fixture.mountPoints = ['/', '/data']
+  await fixture.restartAgent()
+  fixture.place('web.service', run('-v /etc/web:/etc/web'))
+  await fixture.untilState('web.service', 'active/running')
+  const { units } = JSON.parse(new TextDecoder().decode(fixture.disk.contentOf('data-mounts.json')))
+  t.same([units[0], units[1].unit], [db, 'web.service'])
 })
 
 t.test('the rows of a job share one entry, which has the mounts of all of them', async (t) => {
