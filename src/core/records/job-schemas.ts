@@ -56,15 +56,17 @@ export const jobSpecSchema = Type.Object({
 })
 export type JobSpec = Type.Static<typeof jobSpecSchema>
 
+const limitsSchema = Type.Object({
+  units: Type.Optional(Type.Array(text)),
+  machines: Type.Optional(Type.Record(Type.String(), Type.Array(text))),
+})
+
 /** The rights of the user who started a job. The leader checks each instance against them. */
 export const jobRightsSchema = Type.Object({
   isPrivileged: Type.Boolean(),
-  limits: Type.Optional(
-    Type.Object({
-      units: Type.Optional(Type.Array(text)),
-      machines: Type.Optional(Type.Record(Type.String(), Type.Array(text))),
-    }),
-  ),
+  limits: Type.Optional(limitsSchema),
+  /** The limits of the user who submitted the job's file as a unit, if `limits` are those of another user. Both apply. */
+  submitterLimits: Type.Optional(limitsSchema),
   /** The secrets that the first row uses. The API has checked them. With `limits`, no row may use other secrets. */
   secrets: Type.Optional(Type.Array(text)),
 })
@@ -148,7 +150,7 @@ export type RowRanges = Type.Static<typeof rowRanges>
 export const jobPackSchema = Type.Object({
   v: version,
   digest,
-  /** The blob is encrypted with this key, in AES-256-CTR. Present with `holder`. */
+  /** The blob is encrypted with this key, in AES-256-CTR. Present if the pack was offered to a worker. */
   key: Type.Optional(Type.String({ pattern: '^[0-9a-f]{64}$' })),
   /** This machine has taken the second copy, because no second member was ready. */
   holder: Type.Optional(hexId),

@@ -3,7 +3,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import type { JobRecord, JobRights } from '../../../core/records/job-schemas.ts'
 import { coversName, noAccessProblem, staysOnMachines } from '../../../core/trust/token-limits.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
-import { requireMaySubmit, type Rights } from '../rights.ts'
+import { requireMaySubmit, requireSubmitterMay, type Rights } from '../rights.ts'
 
 /**
  * Whether the rights cover every instance that the job can have. Without `job`, only the name is checked. Machine limits
@@ -46,12 +46,18 @@ export function requireMayRerun(
 
 /**
  * The leader's check of each instance. Throws JGD_FORBIDDEN if the values of its row make it a unit that the job's owner
- * may not submit.
+ * or the submitter of its file may not submit.
  */
 export function requireInstanceAllowed(owner: JobRights, parsed: ParsedFile): void {
-  const { isPrivileged, limits, secrets } = owner
+  const { isPrivileged, limits, submitterLimits, secrets } = owner
   const { name, secrets: used } = parsed.spec
   requireMaySubmit({ isPrivileged, limits, mayUseHostUnits: false, isMonitor: false }, parsed, name)
+  const submitter = submitterLimits && {
+    isPrivileged,
+    mayUseHostUnits: false,
+    limits: submitterLimits,
+  }
+  requireSubmitterMay(submitter, parsed, name)
   const other = limits && used.find((each) => secrets?.includes(each) !== true)
   if (other === undefined) return
   throw new JangadaError(

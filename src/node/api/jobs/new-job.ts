@@ -119,7 +119,7 @@ async function readSubmitter(
   })
 }
 
-/** A job records only one set of limits. Those of the sender take precedence, because they decide who sees the job. */
+/** The limits of the sender decide who sees the job. For a sender without limits, those of the submitter do. */
 function ownerOf(
   sender: Rights,
   submitter: SenderRights | undefined,
@@ -129,6 +129,7 @@ function ownerOf(
   return {
     isPrivileged: sender.isPrivileged && submitter?.isPrivileged !== false,
     ...(limits && { limits: limits as NonNullable<JobRights['limits']> }),
+    ...(sender.limits && submitter?.limits && { submitterLimits: submitter.limits }),
     ...(secrets.length > 0 && { secrets: [...secrets] }),
   }
 }

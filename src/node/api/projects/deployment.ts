@@ -135,15 +135,17 @@ function parseService(project: string, { name, replicas, file }: ServiceRecord):
   throw badRequest(`a project has only containers, but ${describeHostUnit(spec, unit)}`)
 }
 
+/** Identifies a file of a service. Comments do not count, but the service's name does, because `%p` stands for it. */
+const versionIdOf = ({ name, file }: ServiceRecord): string =>
+  `${name}/${unitHash(parseOptions(file).options)}`
+
 /** The files of `services` that the same service does not have in `before`. */
 function newVersions(
   services: readonly ServiceRecord[],
   before: readonly ServiceRecord[],
 ): readonly ServiceRecord[] {
-  const old = before.flatMap(versionsOf)
-  return services
-    .flatMap(versionsOf)
-    .filter((each) => !old.some(({ name, file }) => name === each.name && file === each.file))
+  const old = new Set(before.flatMap(versionsOf).map(versionIdOf))
+  return services.flatMap(versionsOf).filter((each) => !old.has(versionIdOf(each)))
 }
 
 /** Checks the new files that no unit uses yet, so that their sender gets the error, not the user who scales them up. */
@@ -152,21 +154,16 @@ function requireMaySubmitUnusedFiles(
   { project, services }: Deployment,
   before: readonly ServiceRecord[],
 ): void {
-  const used = new Set(
-    unitsOf(project, services)
-      .values()
-      .map(({ file }) => file),
-  )
-  for (const service of newVersions(services, before).filter(({ file }) => !used.has(file))) {
+  const used = new Set([...new Set(unitsOf(project, services).values())].map(versionIdOf))
+  for (const service of newVersions(services, before)) {
+    if (used.has(versionIdOf(service))) continue
     const parsed = parseService(project, service)
     requireMaySubmit(rights, parsed, parsed.spec.name)
   }
 }
 
-const hashOfFile = ({ file }: ServiceRecord): string => unitHash(parseOptions(file).options)
-
 /**
- * The hashes of those files of `services` that an unprivileged sender has submitted, now or in a kept revision. Clients
+ * The ids of those files of `services` that an unprivileged sender has submitted, now or in a kept revision. Clients
  * send stored files back when they scale or roll back, so the rights of the current sender say nothing about these.
  */
 function findUnprivilegedFiles(
@@ -176,9 +173,9 @@ function findUnprivilegedFiles(
 ): readonly string[] {
   const known = new Set([
     ...(current.stored?.value.revisions.flatMap((each) => each.unprivilegedFiles ?? []) ?? []),
-    ...(isPrivileged ? [] : newVersions(services, current.services).map(hashOfFile)),
+    ...(isPrivileged ? [] : newVersions(services, current.services).map(versionIdOf)),
   ])
-  return [...new Set(services.flatMap(versionsOf).map(hashOfFile))].filter((each) =>
+  return [...new Set(services.flatMap(versionsOf).map(versionIdOf))].filter((each) =>
     known.has(each),
   )
 }
@@ -457,7 +454,7 @@ async function decideUnit(
   const desired = mustRun ? 'launched' : (found?.value.desired ?? 'launched')
   const unit = { name, service: service.name }
   if (found === undefined || !hasContent(found.value, hashOf(name, source))) {
-    const submitter = unprivilegedFiles.includes(hashOfFile(service)) ? unprivileged : undefined
+    const submitter = unprivilegedFiles.includes(versionIdOf(service)) ? unprivileged : undefined
     // A project has only containers, whatever `%i` makes of a file.
     const rights = { ...context.rights, mayUseHostUnits: false }
     const stored = { ...source, record: { submitter } }

@@ -212,6 +212,8 @@ export async function decideNew(
   const { text } = source
   const acceptedLevel = binaryFeatureLevel
   const isRestricted = !rights.mayUseHostUnits || rights.limits !== undefined
+  // A stored file keeps its submitter, for example when an administrator rolls a global service back.
+  const recorded = submitter ?? (isRestricted ? storableRights(rights) : undefined)
   const record: UnitRecord = {
     v: 1,
     name,
@@ -221,7 +223,7 @@ export async function decideNew(
     submittedMs,
     acceptedLevel,
     ...(mayRunOnHost && { mayRunOnHost }),
-    ...(kind !== 'instance' && isRestricted && { submitter: storableRights(rights) }),
+    ...(kind !== 'instance' && recorded && { submitter: recorded }),
   }
   const verb = found === undefined ? 'submitted' : 'replaced'
   const message = `${name} was ${verb}${stateAfterSubmit[desired]}`

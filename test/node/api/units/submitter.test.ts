@@ -1,6 +1,8 @@
 /** A file never gets more rights than its submitter had, even if an administrator makes units of it. */
 import t from 'tap'
 import { units } from '../../../../src/core/records/keyspace.ts'
+import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
+import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { type Answer, unitFile } from '../fixture.ts'
 import { makeJobsNode, recordOf, tokenOf } from '../jobs/fixture.ts'
@@ -86,4 +88,60 @@ t.test('a job or schedule with the file of a unit has the rights of its submitte
   t.match(await ask('/v1/schedules/daily', { cron: '0 3 * * *', job: changed }), /has changed/)
   await start('1')
   t.match(await ask('/v1/jobs/other', jobOf('web@1.service')), /is an instance/)
+})
+
+t.test('each row stays within the limits of both the sender and the submitter', async (t) => {
+  const text = unitFile('-v web-%i:/data busybox')
+  const { node } = await withTemplate({ units: ['web@*', 'web-1', 'web-i*'] }, text)
+  const sender = await tokenOf(node, { scope: 'deploy', units: ['web*'] })
+  const job = { file: text, fromUnit: 'web@.service', table: { kind: 'range', first: 1, last: 2 } }
+  t.equal(messageOf(await node.ask('PUT', '/v1/jobs/web', job, sender)), 'accepted')
+  const { rights } = (await recordOf(node, 'web'))!
+  const check = (row: number): void => {
+    const parsed = parseContainerUnit(`web@${row}.service`, text)
+    if (parsed.ok) requireInstanceAllowed(rights, parsed)
+  }
+  t.doesNotThrow(() => check(1))
+  t.throws(() => check(2), { message: /the submitter of .*the volume web-2/ })
+})
+
+async function withProject() {
+  const { node, token } = await withTemplate()
+  let basedOn = 0
+  const deploy = async (given: object[], sender = {}): Promise<string> => {
+    const services = given.map((each) => ({ name: 'web', replicas: 1, ports: [], ...each }))
+    const answer = await node.ask(
+      'PUT',
+      '/v1/projects/shop',
+      { services, start: [], basedOn },
+      sender,
+    )
+    basedOn = answer.value.number ?? basedOn
+    return messageOf(answer)
+  }
+  return { node, token, deploy }
+}
+
+t.test('the unit of a global service keeps its submitter after a rollback', async (t) => {
+  const { node, token, deploy } = await withProject()
+  const global = (image: string) => [
+    { replicas: 'global', file: unitFile(image, '[X-Fleet]\nGlobal=true\n') },
+  ]
+  t.equal(await deploy(global('busybox'), token), 'accepted')
+  await deploy(global('alpine'))
+  t.equal(await deploy(global('busybox')), 'accepted')
+  t.has((await readRecord(node.store, units, 'shop-web.service'))?.value.submitter, {
+    isPrivileged: false,
+  })
+})
+
+t.test("an unprivileged sender cannot take over an administrator's file", async (t) => {
+  const { token, deploy } = await withProject()
+  const commented = { file: `# A comment\n${file}` }
+  const copy = { ...commented, name: 'copy', replicas: 0 }
+  await deploy([{ file }])
+  t.equal(await deploy([commented], token), 'accepted')
+  t.equal(await deploy([commented, copy], token), 'accepted')
+  t.equal(await deploy([{ ...commented, replicas: 7 }, copy]), 'accepted')
+  t.match(await deploy([commented, { ...copy, replicas: 7 }]), refusal)
 })
