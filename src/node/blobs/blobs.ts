@@ -96,6 +96,8 @@ export class Blobs {
   readonly #packs = new Set<string>()
   /** By digest, the machine that `copyToOneOf` is asking now. It may read that blob even if it is a restricted worker. */
   readonly #offers = new Map<string, string>()
+  /** The machines whose `blob.listHeld` is in progress. */
+  readonly #listing = new Set<string>()
   /** The member that most recently failed to store a copy. It is asked last, because its disk may hang. */
   #lastRefusedBy: string | undefined
 
@@ -213,10 +215,7 @@ export class Blobs {
       calls: new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
         ['blob.has', (body) => this.#hasAndDelayRemoval(checkRequest(body).digest)],
         ['blob.keep', keep],
-        [
-          'blob.listHeld',
-          (_body, { peer }) => readHeldPacks(this.#options.store(), peer.machineId),
-        ],
+        ['blob.listHeld', (_body, { peer }) => this.#listHeld(peer.machineId)],
       ]),
       streamingCalls: new Map([
         [
@@ -224,6 +223,19 @@ export class Blobs {
           (body, { peer }, signal) => this.#send(checkRequest(body).digest, peer, signal),
         ],
       ]),
+    }
+  }
+
+  /** Throws JGD_OVERLOADED for a second call at a time, because each call reads the records of all packs. */
+  async #listHeld(machine: string): Promise<readonly string[]> {
+    if (this.#listing.has(machine)) {
+      throw new JangadaError('JGD_OVERLOADED', 'the packs of this machine are being listed already')
+    }
+    this.#listing.add(machine)
+    try {
+      return await readHeldPacks(this.#options.store(), machine)
+    } finally {
+      this.#listing.delete(machine)
     }
   }
 

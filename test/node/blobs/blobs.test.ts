@@ -159,6 +159,14 @@ t.test('a worker keeps a pack as long as a record names it as the holder', async
   t.same(cluster.holders, [])
 })
 
+t.test('each machine can have only one question about its packs in progress', async (t) => {
+  const listHeld = new Cluster().node('a').blobs.methods().calls.get('blob.listHeld')!
+  const ask = async (machineId: string) => listHeld({}, { peer: { machineId } } as CallContext)
+  const answers = await Promise.allSettled([ask(worker), ask(worker), ask('d')])
+  t.match(answers, [{ value: [] }, { reason: { code: 'JGD_OVERLOADED' } }, { value: [] }])
+  t.same(await ask(worker), [])
+})
+
 t.test('a blob is removed after an hour in no revision, but not without a quorum', async (t) => {
   const cluster = new Cluster()
   await cluster.upload('a')
