@@ -13,7 +13,7 @@ const directory = 'blobs'
 const incomingDirectory = `${directory}/incoming`
 
 /** Enough for a large image. */
-const blobBytesMax = 16 * 2 ** 30
+export const blobBytesMax = 16 * 2 ** 30
 /**
  * Without regular syncs, the disk would write the whole file at the end, and a sync of the member's log would wait for
  * it.

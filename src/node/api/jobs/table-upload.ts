@@ -1,5 +1,4 @@
 /** Receives the table of a job as a stream, and stores it block by block. */
-import { isJangadaError } from '../../../base/errors.ts'
 import { jobLimits } from '../../../base/jobs.ts'
 import { lineBatches } from '../../../base/text-lines.ts'
 import { blockBytesMax } from '../../../core/jobs/table.ts'
@@ -10,6 +9,7 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { blobsOf } from '../projects/blobs.ts'
 import { type Route, route, uploadOf } from '../route.ts'
+import { readUpload } from '../upload.ts'
 import { jobTableSchema } from './answers.ts'
 
 /** In JSON, a single character can take six bytes (`\u0001`). */
@@ -38,33 +38,14 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
       if (chunks === undefined) throw badRequest('the table is missing', formatHint)
       await readAndRequireFeature(context.store, 'jobs')
       const requireRoom = await quota.beginUpload()
-      const source = chunks[Symbol.asyncIterator]()
-      // The parser must not close the source, because its rest may have to be read.
-      const lines = parseLines({ [Symbol.asyncIterator]: () => ({ next: () => source.next() }) })
-      try {
+      return readUpload(chunks, jobLimits.blocks * blockBytesMax, async (upload) => {
+        const lines = parseLines(upload)
         const { value: columns } = await lines.next()
         if (!isTexts(columns)) throw badRequest('line 1 must name the columns', formatHint)
-        return await storeTable(blobsOf(context), columns, lines, requireRoom)
-      } catch (error) {
-        if (!isJangadaError(error, 'JGD_BAD_REQUEST')) await discardRest(source)
-        throw error
-      } finally {
-        await source.return?.()
-      }
+        return storeTable(blobsOf(context), columns, lines, requireRoom)
+      })
     },
   })
-
-/**
- * A client cannot foresee a full quota or disk. If the connection were closed while it still sends, it would see a broken
- * pipe in place of the error. Reads no more than the largest table has.
- */
-async function discardRest(source: AsyncIterator<Uint8Array>): Promise<void> {
-  for (let bytes = 0; bytes < jobLimits.blocks * blockBytesMax;) {
-    const next = await source.next()
-    if (next.done === true) return
-    bytes += next.value.length
-  }
-}
 
 const isTexts = (value: unknown): value is readonly string[] =>
   Array.isArray(value) && value.every((each) => typeof each === 'string')

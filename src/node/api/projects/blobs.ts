@@ -3,11 +3,13 @@ import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { isSha256 } from '../../../base/image-manifest.ts'
 import { digest as digestSchema, text } from '../../../core/records/fields.ts'
+import { blobBytesMax } from '../../blobs/blob-files.ts'
 import type { BuildRequest } from '../../blobs/builds.ts'
 import { recordResult } from '../audited.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiRequest, type Route, route, uploadOf } from '../route.ts'
+import { readUpload } from '../upload.ts'
 import { blobExistsSchema, blobStoredSchema, type BuildLine, buildLineSchema } from './answers.ts'
 import { jsonLines } from '../responses.ts'
 
@@ -61,7 +63,10 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     handler: async ({ params: { digest }, body }) => {
       const chunks = uploadOf(body)
       if (chunks === undefined) throw badRequest('send the blob as application/octet-stream')
-      return { digest: await blobsOf(context).receive(chunks, requireDigest(digest)) }
+      const [blobs, expected] = [blobsOf(context), requireDigest(digest)]
+      return readUpload(chunks, blobBytesMax, async (upload) => ({
+        digest: await blobs.receive(upload, expected),
+      }))
     },
   }),
   route({

@@ -6,6 +6,7 @@ import type { ServiceRecord } from '../../../../src/core/records/project-schemas
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
+import { memoryBlobs } from '../../jobs/memory-blobs.ts'
 import { type Answer, makeNode, type Node, unitFile } from '../fixture.ts'
 
 type Client = Pick<Node, 'ask'>
@@ -228,3 +229,22 @@ t.test('the largest project can be changed and removed, with many secrets', asyn
   t.equal((await node.ask('DELETE', '/v1/projects/shop')).value.units?.length, 200)
   t.same([await unitNames(node), await secretNames(node)], [[], []])
 })
+
+t.test(
+  'a blob that does not fit is read to its end, so that the client gets the error',
+  async (t) => {
+    const receive = async (chunks: AsyncIterable<Uint8Array>): Promise<string> => {
+      for await (const chunk of chunks) if (chunk.length > 0) break
+      throw new JangadaError('JGD_DISK_FULL', 'the disk is full')
+    }
+    const { ask } = await makeNode({
+      blobs: { ...memoryBlobs(), exists: async () => false, receive },
+    })
+    let sentChunks = 0
+    async function* upload(): AsyncGenerator<Uint8Array> {
+      for (; sentChunks < 20; sentChunks += 1) yield utf8('a')
+    }
+    const answer = await ask('PUT', `/v1/blobs/${digest}`, undefined, { upload: upload() })
+    t.same([codeOf(answer), sentChunks], ['JGD_DISK_FULL', 20])
+  },
+)

@@ -1,0 +1,32 @@
+/** Reads an upload so that its sender gets the error, even if the upload is refused in the middle. */
+import { isJangadaError } from '../../base/errors.ts'
+
+/**
+ * Passes the chunks to `use`. If it rejects, discards up to `restBytesMax` further bytes, unless the error is
+ * JGD_BAD_REQUEST. A client cannot foresee a full quota or disk. If the connection were closed while it still sends, it would
+ * see a broken pipe in place of the error.
+ */
+export async function readUpload<T>(
+  chunks: AsyncIterable<Uint8Array>,
+  restBytesMax: number,
+  use: (chunks: AsyncIterable<Uint8Array>) => Promise<T>,
+): Promise<T> {
+  const source = chunks[Symbol.asyncIterator]()
+  try {
+    // `use` must not close the source, because its rest may have to be read.
+    return await use({ [Symbol.asyncIterator]: () => ({ next: () => source.next() }) })
+  } catch (error) {
+    if (!isJangadaError(error, 'JGD_BAD_REQUEST')) await discard(source, restBytesMax)
+    throw error
+  } finally {
+    await source.return?.()
+  }
+}
+
+async function discard(source: AsyncIterator<Uint8Array>, bytesMax: number): Promise<void> {
+  for (let bytes = 0; bytes < bytesMax;) {
+    const next = await source.next()
+    if (next.done === true) return
+    bytes += next.value.length
+  }
+}
