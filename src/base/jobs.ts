@@ -87,3 +87,6 @@ export const jobExistsError = (name: string): JangadaError =>
 
 /** The message of a row whose container has not started begins with this text. */
 export const startFailurePrefix = 'cannot start the container: '
+
+/** The longest time for which an agent delays the first state of an instance. */
+export const instanceStateHoldMs = 5000

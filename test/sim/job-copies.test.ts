@@ -1,7 +1,7 @@
 /** The second copy of a job's results in clusters without a second member. */
 import { text as readText } from 'node:stream/consumers'
 import t from 'tap'
-import { waitsForLostMachineMs } from '../../src/core/jobs/second-copy.ts'
+import { waitsForSecondCopyMs } from '../../src/core/jobs/second-copy.ts'
 import { jobPacks, machines } from '../../src/core/records/keyspace.ts'
 import { listRecords } from '../../src/node/cluster-state/follow.ts'
 import { write } from './cluster-helpers.ts'
@@ -66,7 +66,7 @@ for (const [role, workers] of [
     t.equal(blobsOn(other).length, 1)
 
     await startWithoutOther('second')
-    const statusSinceMs = record().statusSinceMs - waitsForLostMachineMs
+    const statusSinceMs = record().statusSinceMs - waitsForSecondCopyMs
     await write(cluster, machines.put({ ...record(), statusSinceMs }, other.id))
     t.has(await waitForJob(cluster, 'second'), { state: 'succeeded' })
   })

@@ -63,9 +63,14 @@ const smallPacksMax = 32
 export const isSmallPack = ({ bytes }: JobPackRecord): boolean => bytes < largePackBytes
 
 /**
- * Whether the next pack should take in these small packs. Results arrive in packs of a second each. Without merging, a
- * job of a day would have 86,400 of them.
+ * The first of these small packs, if there are enough for the next pack to take them in. Results arrive in packs of a second
+ * each. Without merging, a job of a day would have 86,400 of them.
  */
-export const shouldMerge = (smallPacks: readonly JobPackRecord[]): boolean =>
-  smallPacks.length >= smallPacksMax ||
-  smallPacks.reduce((sum, { bytes }) => sum + bytes, 0) >= 2 * largePackBytes
+export function packsToMerge(smallPacks: readonly JobPackRecord[]): readonly JobPackRecord[] {
+  let bytes = 0
+  for (const [at, pack] of smallPacks.entries()) {
+    bytes += pack.bytes
+    if (at + 1 >= smallPacksMax || bytes >= 2 * largePackBytes) return smallPacks.slice(0, at + 1)
+  }
+  return []
+}

@@ -1,8 +1,8 @@
 /** Chooses the machine for the second copy of a job's results while no second member is ready. */
 import type { MachineRecord } from '../records/schemas.ts'
 
-/** Enough for a reboot. After this time, a lost machine no longer keeps a job waiting. */
-export const waitsForLostMachineMs = 300_000
+/** Enough for a reboot. After this time, a machine that is lost or takes no copy no longer keeps a job waiting. */
+export const waitsForSecondCopyMs = 300_000
 /** One attempt asks at most this many machines with a disk, and this many without. */
 const candidatesMax = 2
 
@@ -17,7 +17,7 @@ export type SecondCopy =
 type Machine = Pick<MachineRecord, 'id' | 'name' | 'status' | 'statusSinceMs' | 'durable' | 'power'>
 
 /**
- * `others` are all machines but the leader's. `nowMs` is on the wall clock. `turn` is any whole number from 0: different
+ * `others` are the machines that support jobs, except the leader's. `nowMs` is on the wall clock. `turn` is any whole number from 0: different
  * turns spread the copies, which matters because a machine without a disk keeps them in memory.
  */
 export function chooseSecondCopy(
@@ -35,7 +35,7 @@ export function chooseSecondCopy(
     ({ status, statusSinceMs, power }) =>
       status === 'lost' &&
       power === undefined &&
-      Math.abs(nowMs - statusSinceMs) < waitsForLostMachineMs,
+      Math.abs(nowMs - statusSinceMs) < waitsForSecondCopyMs,
   )
   return awaited === undefined ? { kind: 'none' } : { kind: 'wait', machineName: awaited.name }
 }

@@ -6,7 +6,7 @@
 import type { ContainerSpec } from '../../base/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
-import { jobLimits, resultsPath, startFailurePrefix } from '../../base/jobs.ts'
+import { instanceStateHoldMs, jobLimits, resultsPath, startFailurePrefix } from '../../base/jobs.ts'
 import { LastLines } from '../../base/output-lines.ts'
 import { cutText } from '../../base/text.ts'
 import type { InstanceReport } from '../../core/jobs/results.ts'
@@ -58,7 +58,7 @@ export function stateHoldMs(
   if (spec?.job === undefined || spec.waitsForAttach || spec.overlay !== undefined) return 0
   if (spec.orderScope === 'cluster' || spec.placement.fencing === 'stop') return 0
   const hasEnded = containerId !== '' && (active === 'inactive' || active === 'failed')
-  return hasEnded ? 5000 : 2000
+  return hasEnded ? instanceStateHoldMs : 2000
 }
 
 /** The agent's calls to the leader. Both reject while there is no leader. */

@@ -16,6 +16,7 @@ import { ChangeTrackingView } from '../cluster-state/record-view.ts'
 import type { JobsContext } from './context.ts'
 import { jobEvent } from './events.ts'
 import { InstancePlacements } from './instances.ts'
+import { PackCopies } from './pack-copies.ts'
 import { Round, type RoundOptions } from './round.ts'
 
 /** The results of all jobs that may wait in the leader's memory. Further ones wait on their machines. */
@@ -28,6 +29,7 @@ const clockCheckMs = 30_000
 
 export class JobController {
   readonly #context: JobsContext
+  readonly #copies: PackCopies
   readonly #jobs = new ChangeTrackingView(keyspace.jobs, () => this.#jobsChanged())
   readonly #runners = new Map<string, JobRunner>()
   /** The runners whose job runs. */
@@ -41,6 +43,7 @@ export class JobController {
 
   constructor(context: JobsContext) {
     this.#context = context
+    this.#copies = new PackCopies(context)
   }
 
   /** Runs until the leader's term ends. */
@@ -51,13 +54,13 @@ export class JobController {
 
   needsReport(key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
     const round = this.#roundOf(key.unit)
-    return round?.needsReport(key) === true && this.#hasRoomIn(round)
+    return round?.needsReport(key) === true && this.#admitsReport(round)
   }
 
   /** Takes the report into memory. Throws JGD_OVERLOADED when there is no room, or the job is not loaded yet. */
   receive(machine: string, report: InstanceReport): void {
     const round = this.#roundOf(report.unit)
-    if (round === undefined || !this.#hasRoomIn(round)) {
+    if (round === undefined || !this.#admitsReport(round)) {
       throw new JangadaError('JGD_OVERLOADED', 'the leader cannot take the result now')
     }
     round.receive(machine, report)
@@ -67,11 +70,13 @@ export class JobController {
     return this.#runners.get(jobNameOf(unit) ?? '')?.round
   }
 
-  #hasRoomIn({ hasRoomForReports }: Round): boolean {
-    return (
-      hasRoomForReports &&
-      sumOf(this.#active, ({ round }) => round?.queuedBytes ?? 0) < queuedBytesMax
-    )
+  /** Tells the round if there is no room for a report. */
+  #admitsReport(round: Round): boolean {
+    const hasRoom =
+      round.hasRoomForReports &&
+      sumOf(this.#active, (each) => each.round?.queuedBytes ?? 0) < queuedBytesMax
+    if (!hasRoom) round.reportWasRefused()
+    return hasRoom
   }
 
   #jobsChanged(): void {
@@ -99,6 +104,7 @@ export class JobController {
     const following = { range: keyspace.placements.range, copy: this.#placements, signal }
     return {
       placements: this.#placements,
+      copies: this.#copies,
       followPlacements: () =>
         (this.#placementsListed ??= startFollowing({ ...this.#context, ...following }).listed),
       storedBytes: () => sumOf(this.#runners.values(), ({ status }) => status?.resultBytes ?? 0),

@@ -4,44 +4,65 @@
  * gets the pack encrypted, and only the pack's record has the key.
  */
 import { toHex } from '../../base/bytes.ts'
-import { chooseSecondCopy, waitsForLostMachineMs } from '../../core/jobs/second-copy.ts'
+import { chooseSecondCopy, waitsForSecondCopyMs } from '../../core/jobs/second-copy.ts'
+import { features, firstFeatureLevel } from '../../core/records/features.ts'
 import type { JobPackRecord } from '../../core/records/job-schemas.ts'
 import type { JobsContext } from './context.ts'
 import { copyTimeoutMs, receiveBytes, storeBlob } from './tables.ts'
 
-type StoredPack = Pick<JobPackRecord, 'digest' | 'key' | 'holder'>
+interface StoredPack {
+  readonly fields: Pick<JobPackRecord, 'digest' | 'key' | 'holder'>
+  readonly hasSecondCopy: boolean
+}
+
+const waitHint = `wait up to ${waitsForSecondCopyMs / 60_000} minutes, after which one copy is enough`
 
 const oneCopyError = (): Error =>
   new Error('only one machine could store them. Next: check the disks in "jangada machines"')
 
 const lostMachineError = (name: string): Error =>
+  new Error(`they need a second machine, and ${name} is lost. Next: start it, or ${waitHint}`)
+
+const refusedError = (names: string): Error =>
   new Error(
-    `they need a second machine, and ${name} is lost. Next: start it, or wait ` +
-      `up to ${waitsForLostMachineMs / 60_000} minutes, after which one copy is enough`,
+    `they need a second machine, and ${names} took no copy. Next: check the free disk space there, ` +
+      `and that the leader can reach the peer port, or ${waitHint}`,
   )
 
+/** All jobs share one object, so that they do not each wait for the same workers. */
 export class PackCopies {
   readonly #context: JobsContext
   #secret: Uint8Array | undefined
+  /** Set when the workers take no copy, until a pack is stored without a refusal. `sinceMs` is on the monotonic clock. */
+  #refusal: { readonly sinceMs: number; isLogged: boolean } | undefined
 
   constructor(context: JobsContext) {
     this.#context = context
   }
 
-  /** Resolves when two machines have the pack, or one in a cluster of one. Rejects with the reason and the next step. */
+  /**
+   * Resolves when two machines have the pack. One is enough in a cluster of one, and after `waitsForSecondCopyMs` without a
+   * second member or a worker that takes a copy. Rejects with the reason and the next step.
+   */
   async store(results: Uint8Array): Promise<StoredPack> {
     const { blobs, readyMembers } = this.#context
     const second = readyMembers() >= 2 ? undefined : this.#chooseSecondCopy()
     if (second?.kind === 'copy') return this.#storeEncrypted(results, second.candidates)
     // A member whose machine is not ready may still answer.
     const { digest, copies } = await storeBlob(blobs, results)
-    if (copies >= 2 || second?.kind === 'none') return { digest }
-    throw second === undefined ? oneCopyError() : lostMachineError(second.machineName)
+    if (copies < 2 && second?.kind !== 'none') {
+      throw second === undefined ? oneCopyError() : lostMachineError(second.machineName)
+    }
+    this.#refusal = undefined
+    return { fields: { digest }, hasSecondCopy: copies >= 2 }
   }
 
   #chooseSecondCopy() {
     const { machines, machineId, clock, entropy } = this.#context
-    const others = machines().filter(({ id }) => id !== machineId)
+    const others = machines().filter(
+      ({ id, featureLevel = firstFeatureLevel }) =>
+        id !== machineId && featureLevel >= features.jobs,
+    )
     return chooseSecondCopy(others, { nowMs: clock.wallMs(), turn: entropy.integer(0, 2 ** 20) })
   }
 
@@ -51,7 +72,23 @@ export class PackCopies {
     const key = crypto.hmacSha256((this.#secret ??= entropy.bytes(32)), results)
     const digest = await receiveBytes(blobs, crypto.aes256Ctr(key, results))
     const holder = await blobs.copyToOneOf(digest, candidates, copyTimeoutMs)
-    if (holder === undefined) throw oneCopyError()
-    return { digest, key: toHex(key), holder }
+    if (holder === undefined) this.#requireWaitIsOver(candidates)
+    else this.#refusal = undefined
+    const fields = { digest, key: toHex(key), ...(holder !== undefined && { holder }) }
+    return { fields, hasSecondCopy: holder !== undefined }
+  }
+
+  #requireWaitIsOver(refusedBy: readonly string[]): void {
+    const { clock, log, machines } = this.#context
+    const names = machines()
+      .flatMap(({ id, name }) => (refusedBy.includes(id) ? name : []))
+      .join(', ')
+    const refusal = (this.#refusal ??= { sinceMs: clock.monotonicMs(), isLogged: false })
+    if (clock.monotonicMs() < refusal.sinceMs + waitsForSecondCopyMs) throw refusedError(names)
+    if (!refusal.isLogged)
+      log.warn('storing the results of jobs on one machine, because no worker takes a copy', {
+        machines: names,
+      })
+    refusal.isLogged = true
   }
 }

@@ -7,14 +7,14 @@ import { describeError } from '../../base/errors.ts'
 import type { JobRow } from '../../base/jobs.ts'
 import { sumOf } from '../../base/sum.ts'
 import type { Outcome } from '../../core/jobs/results.ts'
-import { isSmallPack, rowsIn, shouldMerge, toRanges } from '../../core/jobs/rows.ts'
+import { isSmallPack, packsToMerge, rowsIn, toRanges } from '../../core/jobs/rows.ts'
 import type { JobPackRecord } from '../../core/records/job-schemas.ts'
 import { clusterSettings } from '../../core/records/keyspace.ts'
 import { defaults } from '../../core/records/settings.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import type { Instance } from './instances.ts'
-import { PackCopies } from './pack-copies.ts'
+import type { PackCopies } from './pack-copies.ts'
 import { encodeResults, readPack } from './packs.ts'
 
 /** One transaction records a batch, so a batch must fit into it together with the units of its retries. */
@@ -46,6 +46,7 @@ export interface PackWriterOptions {
   readonly round: number
   /** The packs that the job has already. */
   readonly packs: readonly JobPackRecord[]
+  readonly copies: PackCopies
   /** The size of the packs of all jobs. */
   readonly storedBytes: () => number
   /** Called when a write has ended. */
@@ -55,18 +56,18 @@ export interface PackWriterOptions {
 export class PackWriter {
   readonly #context: JobsContext
   readonly #options: PackWriterOptions
-  readonly #copies: PackCopies
   /** In the order of arrival. An entry stays here until `take` returns it. */
   #queue: EndedInstance[] = []
   #queuedBytes = 0
   #smallPacks: readonly JobPackRecord[]
+  /** The packs that got only one copy since the last pack that got two. Undefined if the last pack got two. */
+  #singleCopies: WeakSet<JobPackRecord> | undefined
   #write: 'none' | 'running' | StoredBatch = 'none'
   #failure: { readonly reason: string; readonly retryAtMs: number } | undefined
 
   constructor(context: JobsContext, options: PackWriterOptions) {
     this.#context = context
     this.#options = options
-    this.#copies = new PackCopies(context)
     this.#smallPacks = options.packs.filter(
       (pack) => pack.round === options.round && isSmallPack(pack),
     )
@@ -157,7 +158,7 @@ export class PackWriter {
     const merged = await this.#readPacksToMerge()
     const replaced = [...merged.keys()]
     const bytes = concat([...merged.values(), ...ended.map((each) => each.bytes)])
-    const stored = await this.#copies.store(bytes)
+    const { fields, hasSecondCopy } = await this.#options.copies.store(bytes)
     const rowsWith = (status: 'done' | 'failed') =>
       toRanges([
         ...replaced.flatMap((pack) => [...rowsIn(pack[status])]),
@@ -165,7 +166,17 @@ export class PackWriter {
       ])
     const { round } = this.#options
     const rows = { done: rowsWith('done'), failed: rowsWith('failed') }
-    return { ended, replaced, pack: { v: 1, ...stored, bytes: bytes.length, round, ...rows } }
+    const pack: JobPackRecord = { v: 1, ...fields, bytes: bytes.length, round, ...rows }
+    this.#singleCopies = hasSecondCopy ? undefined : (this.#singleCopies ?? new WeakSet()).add(pack)
+    // If the second machine has just gone, the batch is written again, without the packs that have two copies.
+    return replaced.every((each) => this.#mayMerge(each))
+      ? { ended, replaced, pack }
+      : this.#store(ended)
+  }
+
+  /** A pack with one copy must not replace a pack that may have two. */
+  #mayMerge(pack: JobPackRecord): boolean {
+    return this.#singleCopies?.has(pack) ?? true
   }
 
   async #requireQuota(newBytes: number): Promise<void> {
@@ -182,7 +193,7 @@ export class PackWriter {
   async #readPacksToMerge(): Promise<ReadonlyMap<JobPackRecord, Uint8Array>> {
     const { leaderTerm, log } = this.#context
     const contents = new Map<JobPackRecord, Uint8Array>()
-    for (const pack of shouldMerge(this.#smallPacks) ? this.#smallPacks : []) {
+    for (const pack of packsToMerge(this.#smallPacks.filter((each) => this.#mayMerge(each)))) {
       try {
         contents.set(pack, await readPack(this.#context, pack, leaderTerm.signal))
       } catch (error) {

@@ -6,7 +6,13 @@
  */
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
-import { instanceName, type JobInstance, jobLimits, type JobRow } from '../../base/jobs.ts'
+import {
+  instanceName,
+  instanceStateHoldMs,
+  type JobInstance,
+  jobLimits,
+  type JobRow,
+} from '../../base/jobs.ts'
 import { sumOf } from '../../base/sum.ts'
 import { cutText } from '../../base/text.ts'
 import { freeSlots, hasRoomForUnit, StartRate } from '../../core/jobs/pace.ts'
@@ -42,6 +48,7 @@ import { eventsBetween } from './events.ts'
 import { hasEndedAt, readRemovedPlacements } from './instance-records.ts'
 import { findUnitProblem, firstAttempt, instanceRange, unitOf } from './instance-units.ts'
 import { type Instance, type InstancePlacements, Instances, type Phase } from './instances.ts'
+import type { PackCopies } from './pack-copies.ts'
 import { PackWriter, type StoredBatch } from './pack-writer.ts'
 import { TableReader } from './tables.ts'
 
@@ -57,6 +64,8 @@ const verifyEveryMs = 10_000
 const tableRetryMs = 5000
 /** Within this time, the agents repeat the reports that a previous leader had only in its memory. */
 const repeatedReportsMs = 3000
+/** Within this time after an instance has ended, its state is in the store. */
+const endedStateMs = instanceStateHoldMs + 1000
 /** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
 const resumeEveryMs = 100
 /** The results of this job that may wait in the leader's memory. Further ones wait on their machines. */
@@ -64,6 +73,7 @@ const queuedBytesMax = 16 * 2 ** 20
 
 export interface RoundOptions {
   readonly placements: Pick<InstancePlacements, 'of'>
+  readonly copies: PackCopies
   /** The size of the packs of all jobs. */
   readonly storedBytes: () => number
   /** The size of the units of all jobs. */
@@ -116,8 +126,9 @@ export class Round {
   #committedMs = -Infinity
   #sampledMs = -Infinity
   #verifiedMs: number
-  /** Before this time, an instance that seems to run may have ended long ago. */
-  #reportsCompleteMs = -Infinity
+  #reportsRepeatedMs = -Infinity
+  #reportRefusedMs = -Infinity
+  #windDownSinceMs = Infinity
   #resumeAtMs = Infinity
   #nextStepMs = Infinity
 
@@ -140,7 +151,7 @@ export class Round {
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
     if (round.#instances.size > 0)
-      round.#reportsCompleteMs = clock.monotonicMs() + repeatedReportsMs
+      round.#reportsRepeatedMs = clock.monotonicMs() + repeatedReportsMs
     await round.#recallPlacements(status.modRevision)
     return round
   }
@@ -209,6 +220,11 @@ export class Round {
 
   get hasRoomForReports(): boolean {
     return this.queuedBytes < queuedBytesMax
+  }
+
+  /** Call this when a report must wait on its machine, because the leader has no room for it. */
+  reportWasRefused(): void {
+    this.#reportRefusedMs = this.#context.clock.monotonicMs()
   }
 
   placementsChanged(unit: string): void {
@@ -523,6 +539,7 @@ export class Round {
     const keepsResults = desired !== 'removed'
     const slices = new TimeSlices(clock)
     const phases: Phase[] = ['paused', 'unplaced']
+    this.#windDownSinceMs = Math.min(this.#windDownSinceMs, clock.monotonicMs())
     const awaitsReports = keepsResults && clock.monotonicMs() < this.#reportsCompleteMs
     if (awaitsReports) this.#stepAt(this.#reportsCompleteMs)
     else if (ending.stopsInstances) phases.push('placed')
@@ -539,6 +556,15 @@ export class Round {
     if (this.#instances.size > 0 || (keepsResults && this.#writer.length > 0)) return
     const { state, message } = ending
     this.#status = { ...this.#status, state, message, endedMs: clock.wallMs() }
+  }
+
+  /**
+   * Before this time, an instance that seems to run may have ended before the wind-down began. Later refusals do not prolong
+   * the wait, because a blocked job must stop its instances too.
+   */
+  get #reportsCompleteMs(): number {
+    const refusedMs = Math.min(this.#reportRefusedMs, this.#windDownSinceMs)
+    return Math.max(this.#reportsRepeatedMs, refusedMs + endedStateMs)
   }
 
   /** A result waits on its machine while the leader has no room for it, or while the machine's node restarts. */

@@ -1,9 +1,11 @@
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
+import { features } from '../../../src/core/records/features.ts'
 import { jobPacks, systemPrefix, units } from '../../../src/core/records/keyspace.ts'
 import { prefixEnd } from '../../../src/core/records/record.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
-import { listAll } from '../../../src/node/cluster-state/follow.ts'
+import { listAll, listRecords } from '../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { decideRemove, decideRerun, decideStop, findJob } from '../../../src/node/jobs/decisions.ts'
 import { storeTable } from '../../../src/node/jobs/tables.ts'
@@ -37,6 +39,70 @@ t.test('a row is not done while only one machine has its result', async (t) => {
   farm.blobs.copies = 2
   t.has(await farm.finish(), { state: 'succeeded', message: '' })
   t.equal(farm.starts.length, 1)
+})
+
+const worker = {
+  ...{
+    id: 'a'.repeat(32),
+    name: 'w1',
+    status: 'ready',
+    durable: true,
+    featureLevel: features.jobs,
+  },
+} as MachineRecord
+
+t.test('workers that take no copy block the jobs for five minutes', async (t) => {
+  const farm = new Farm(3)
+  farm.workers = [worker]
+  farm.blobs.copies = 1
+  await farm.start(1)
+  t.match(await farm.finish(290_000), { done: 0, isBlocked: true, message: /w1 .*5 minutes/ })
+  t.has(await farm.finish(60_000), { state: 'succeeded', done: 1 })
+  t.equal(await countOwnResults(farm), 1)
+})
+
+t.test('a worker whose release has no jobs is not waited for', async (t) => {
+  const farm = new Farm(3)
+  farm.workers = [{ ...worker, featureLevel: features.jobs - 1 }]
+  farm.blobs.copies = 1
+  await farm.start(1)
+  t.has(await farm.finish(60_000), { state: 'succeeded' })
+})
+
+t.test('packs with two copies are not merged into a pack with one', async (t) => {
+  const farm = new Farm(1)
+  const readPacks = async () =>
+    (await listRecords(farm.store, jobPacks, 'local')).map(({ value }) => value)
+  farm.workers = [worker]
+  farm.runMs = () => 2000
+  await farm.start(120, { parallel: 1 })
+  while (farm.status!.done < 32 && farm.time.nowMs < 600_000) await farm.time.runFor(500)
+  const held = await readPacks()
+  farm.workers = []
+  farm.blobs.copies = 1
+  await farm.finish()
+  const packs = await readPacks()
+  t.same(
+    packs.filter(({ holder }) => holder !== undefined),
+    held,
+  )
+  t.ok(packs.length <= 64, 'the packs with one copy are merged')
+  t.equal(await countOwnResults(farm), 120)
+})
+
+t.test('a stop keeps the results of short rows for which the leader had no room', async (t) => {
+  const farm = new Farm(3)
+  const reportOf = farm.reportOf.bind(farm)
+  const files = [{ name: 'large', bytes: new Uint8Array(4 * 2 ** 20) }]
+  farm.reportOf = (unit) => ({ ...reportOf(unit), files })
+  farm.runMs = () => 1000
+  farm.blobs.copies = 1
+  await farm.start(5)
+  await farm.time.runFor(1500)
+  await decideAndCommit(farm.store, async () => decideStop(await findJob(farm.store, 'farm')))
+  await farm.time.runFor(100)
+  farm.blobs.copies = 2
+  t.has(await farm.finish(), { done: 5 })
 })
 
 async function blockedFarm(given = {}): Promise<Farm> {

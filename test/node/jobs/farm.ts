@@ -41,6 +41,8 @@ export class Farm {
   readonly machines: readonly string[]
   /** The conditions of every machine. */
   conditions: MachineRecord['conditions'] = []
+  /** If defined, the leader is the only member, and these are the other machines that may hold results. */
+  workers: readonly MachineRecord[] | undefined
   /** The simulated time of each container start. */
   readonly starts: number[] = []
   /** The most units that the store has had at a time. */
@@ -126,9 +128,9 @@ export class Farm {
         const status = this.#lost.has(id) ? 'lost' : 'ready'
         return { name: `m${Number(id)}`, status, conditions: this.conditions } as MachineRecord
       },
-      machines: () => [],
+      machines: () => this.workers ?? [],
       processors: () => 2 * this.machines.length,
-      readyMembers: () => 3,
+      readyMembers: () => (this.workers === undefined ? 3 : 1),
       requireMaySubmit: requireInstanceAllowed,
     })
     controller.start()
