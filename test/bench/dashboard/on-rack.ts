@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Page } from 'puppeteer-core'
+import { assert } from '../../../src/base/assert.ts'
 import { nodeService } from '../../../src/tools/rack/cluster.ts'
 import {
   examplesDirectory,
@@ -39,14 +40,12 @@ export const benchDashboardOnRack = (progress: (line: string) => void): Promise<
       const page = await browser.newPage()
       await page.goto(`http://${rack.host('n2').address}:7380/`)
       const goals = { median: 150, worst: 150 }
+      const commands = await timeCommands(rack, page)
+      const { fromEvent, fromKill } = await timeKills(rack, page)
       return [
-        ...medianAndWorst('command to changed pixel', 'ms', await timeCommands(rack, page), goals),
-        ...medianAndWorst(
-          'killed container to changed pixel',
-          'ms',
-          await timeKills(rack, page),
-          goals,
-        ),
+        ...medianAndWorst('command to changed pixel', 'ms', commands, goals),
+        ...medianAndWorst("the engine's event to changed pixel", 'ms', fromEvent, goals),
+        ...medianAndWorst('killed container to changed pixel', 'ms', fromKill, goals),
         ...cost,
       ]
     } finally {
@@ -120,9 +119,12 @@ async function timeCommands(rack: Rack, page: Page): Promise<number[]> {
   return samples
 }
 
-/** This time includes the engine's report of the exit, and the agent's report to the leader. */
-async function timeKills(rack: Rack, page: Page): Promise<number[]> {
-  const samples: number[] = []
+/** Measures from the kill of a container's process, and from the time of the engine's `die` event. */
+async function timeKills(
+  rack: Rack,
+  page: Page,
+): Promise<Record<'fromKill' | 'fromEvent', number[]>> {
+  const [fromKill, fromEvent]: [number[], number[]] = [[], []]
   const { units } = await waitForStatus(rack, 'n1', 'all units run', (status) =>
     status.units.every(({ active }) => active === 'active'),
   )
@@ -130,13 +132,20 @@ async function timeKills(rack: Rack, page: Page): Promise<number[]> {
     await seeText(page, 'The cluster is healthy')
     await sleep(1000)
     const script = `pid=$(docker inspect -f '{{.State.Pid}}' ${containerId}); sleep 0.3; date +%s%3N; kill -9 $pid`
-    samples.push(
-      await timeUntilPainted(
-        page,
-        `document.querySelector('h1').textContent !== 'The cluster is healthy'`,
-        async () => Number(await rack.sh(machineName ?? '', ['sh', '-c', script])),
-      ),
+    const sh = async (line: string) => Number(await rack.sh(machineName ?? '', ['sh', '-c', line]))
+    let killedMs = 0
+    const ms = await timeUntilPainted(
+      page,
+      `document.querySelector('h1').textContent !== 'The cluster is healthy'`,
+      async () => (killedMs = await sh(script)),
     )
+    const filters = `--filter container=${containerId} --filter event=die`
+    const eventNs = await sh(
+      `docker events --since 1m --until $(date +%s.%N) ${filters} --format '{{.TimeNano}}'`,
+    )
+    assert(eventNs / 1e6 > killedMs, 'the engine has reported the exit once')
+    fromKill.push(ms)
+    fromEvent.push(killedMs + ms - eventNs / 1e6)
   }
-  return samples
+  return { fromKill, fromEvent }
 }
