@@ -1,0 +1,75 @@
+/** Debian's full Chromium. Unlike the headless shell of `browser.ts`, it can present a client certificate. */
+import { mkdir, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { type Browser, defaultArgs, launch } from 'puppeteer-core'
+import { runOrThrow } from '../../src/tools/rack/processes.ts'
+import { screens } from './browser.ts'
+import { unpackPackages } from './debian-packages.ts'
+
+/** Unpacks Chromium and the tools of NSS into `directory`, with the libraries that this computer lacks. */
+export async function unpackChromium(directory: string): Promise<void> {
+  const install = ['apt-get', 'install', '--simulate', '--no-install-recommends', 'chromium']
+  const missing = (await runOrThrow(install)).match(/(?<=^Inst )\S+/gm) ?? []
+  const packages = new Set(['chromium', 'chromium-common', 'libnss3-tools', ...missing])
+  unpackPackages([...packages], directory)
+}
+
+export interface ChromiumOptions {
+  /** The directory of `unpackChromium`. */
+  readonly programs: string
+  /** An empty directory, for the browser's certificates and its policy. */
+  readonly home: string
+  /** The PEM file of an authority. The browser checks the certificates of servers. */
+  readonly authority: string
+  /** A PKCS#12 file. The browser presents its certificate to `origin` without asking. */
+  readonly identity: { readonly file: string; readonly password: string; readonly origin: string }
+  /** A command that runs the browser, for example in the network of a rack. */
+  readonly prefix: readonly string[]
+}
+
+/** Imports the certificates and starts the browser. Needs root. Changes nothing outside `home` and `/tmp`. */
+export async function launchChromium(options: ChromiumOptions): Promise<Browser> {
+  const { programs, home, identity, prefix } = options
+  await importCertificates(options)
+  const etc = path.join(home, 'etc')
+  await writeSelectionPolicy(etc, identity.origin)
+  // Chromium reads policies only from /etc, so it gets its own view of that directory.
+  const overlayEtc = 'mount -t overlay -o "lowerdir=$0:/etc" overlay /etc && exec "$@"'
+  return launch({
+    executablePath: '/usr/bin/env',
+    args: [
+      ...prefix,
+      ...['unshare', '--mount', 'sh', '-c', overlayEtc, etc],
+      path.join(programs, 'usr/lib/chromium/chromium'),
+      // Chromium's sandbox does not run as root.
+      ...(await defaultArgs({ headless: true, args: ['--no-sandbox', '--disable-gpu'] })),
+    ],
+    env: {
+      PATH: process.env['PATH'],
+      HOME: home,
+      LD_LIBRARY_PATH: path.join(programs, 'usr/lib/x86_64-linux-gnu'),
+    },
+    ignoreDefaultArgs: true,
+    pipe: true,
+    defaultViewport: screens.desktop,
+  })
+}
+
+/** On Linux, Chromium uses the certificates in the NSS database of its user. */
+async function importCertificates({ programs, home, authority, identity }: ChromiumOptions) {
+  const directory = path.join(home, '.pki/nssdb')
+  await mkdir(directory, { recursive: true })
+  const nss = (tool: string, ...args: string[]) =>
+    runOrThrow([path.join(programs, 'usr/bin', tool), '-d', `sql:${directory}`, ...args])
+  await nss('certutil', '-N', '--empty-password')
+  await nss('certutil', '-A', '-a', '-i', authority, '-n', 'authority', '-t', 'C,,')
+  await nss('pk12util', '-i', identity.file, '-W', identity.password)
+}
+
+/** The policy replaces the dialog in which a person chooses a certificate. */
+async function writeSelectionPolicy(etc: string, origin: string): Promise<void> {
+  const directory = path.join(etc, 'chromium/policies/managed')
+  await mkdir(directory, { recursive: true })
+  const policy = { AutoSelectCertificateForUrls: [JSON.stringify({ pattern: origin, filter: {} })] }
+  await writeFile(path.join(directory, 'certificate.json'), JSON.stringify(policy))
+}
