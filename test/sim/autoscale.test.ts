@@ -96,6 +96,21 @@ t.test('a template follows its CPU load, and a new leader waits a whole window',
   t.ok(await cluster.runUntil(() => running(cluster).length > 2, 50_000), 'old frames are not used')
 })
 
+t.test('a template follows its use of memory', async (t) => {
+  const cluster = await startCluster()
+  for (const { engine } of cluster.machines) {
+    engine.usageSince = () => ({ cpuMs: 0, memoryBytes: (250 * 2 ** 20) / running(cluster).length })
+  }
+  await submitUnit(cluster, 'cache@.service', unitFile(''))
+  const settings = { min: 1, max: 8, memory: { value: 100 * 2 ** 20, unit: 'absolute' } }
+  await request(cluster, 'PUT', '/v1/autoscalers/cache@.service', settings)
+  await waitForCount(cluster, 3)
+  t.match(
+    (await eventMessages(cluster, 'unit.scaled')).at(-1),
+    /from 1 to 3: memory needs 3 \(250 MiB per instance, target 100 MiB\)$/,
+  )
+})
+
 t.test('a URL scales to zero and back, and its failure removes nothing', async (t) => {
   const cluster = await startCluster()
   await submitUnit(cluster, 'worker@.service', unitFile(''))
