@@ -1,7 +1,7 @@
 /** Chooses the machine for the second copy of a job's results while no second member is ready. */
 import type { MachineRecord } from '../records/schemas.ts'
 
-/** Enough for a reboot. After this time, a machine that is lost or takes no copy no longer keeps a job waiting. */
+/** Enough for a reboot. After this time, a machine that is lost no longer keeps a job waiting. */
 export const waitsForSecondCopyMs = 300_000
 /** One attempt asks at most this many machines with a disk, and this many without. */
 const candidatesMax = 2

@@ -25,7 +25,10 @@ export interface Instance extends JobInstance {
   phase: Phase
   /** When the phase began, on the leader's monotonic clock. */
   sinceMs: number
-  /** The oldest placement. While its machine is drained, an instance may have two. */
+  /**
+   * The oldest placement. While its machine is drained, an instance may have two. An instance that has ended has the
+   * placement that has reported, or none once its unit is inactive.
+   */
   placement: InstancePlacement | undefined
   /** The machine whose report says that it had to start the container again. */
   restartedOn: string | undefined

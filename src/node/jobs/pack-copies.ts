@@ -15,34 +15,32 @@ interface StoredPack {
   readonly hasSecondCopy: boolean
 }
 
-const waitHint = `wait up to ${waitsForSecondCopyMs / 60_000} minutes, after which one copy is enough`
-
 const oneCopyError = (): Error =>
   new Error('only one machine could store them. Next: check the disks in "jangada machines"')
 
 const lostMachineError = (name: string): Error =>
-  new Error(`they need a second machine, and ${name} is lost. Next: start it, or ${waitHint}`)
+  new Error(
+    `they need a second machine, and ${name} is lost. Next: start it, or ` +
+      `wait up to ${waitsForSecondCopyMs / 60_000} minutes, after which one copy is enough`,
+  )
 
 const refusedError = (names: string): Error =>
   new Error(
     `they need a second machine, and ${names} took no copy. Next: check the free disk space there, ` +
-      `and that the leader can reach the peer port, or ${waitHint}`,
+      'and that the leader can reach the peer port',
   )
 
-/** All jobs share one object, so that they do not each wait for the same workers. */
 export class PackCopies {
   readonly #context: JobsContext
   #secret: Uint8Array | undefined
-  /** Set when the workers take no copy, until a pack is stored without a refusal. `sinceMs` is on the monotonic clock. */
-  #refusal: { readonly sinceMs: number; isLogged: boolean } | undefined
 
   constructor(context: JobsContext) {
     this.#context = context
   }
 
   /**
-   * Resolves when two machines have the pack. One is enough in a cluster of one, and after `waitsForSecondCopyMs` without a
-   * second member or a worker that takes a copy. Rejects with the reason and the next step.
+   * Resolves when two machines have the pack. One is enough if no other machine is ready, or was lost within
+   * `waitsForSecondCopyMs`. Rejects with the reason and the next step.
    */
   async store(results: Uint8Array): Promise<StoredPack> {
     const { blobs, readyMembers } = this.#context
@@ -53,7 +51,6 @@ export class PackCopies {
     if (copies < 2 && second?.kind !== 'none') {
       throw second === undefined ? oneCopyError() : lostMachineError(second.machineName)
     }
-    this.#refusal = undefined
     return { fields: { digest }, hasSecondCopy: copies >= 2 }
   }
 
@@ -67,28 +64,15 @@ export class PackCopies {
   }
 
   async #storeEncrypted(results: Uint8Array, candidates: readonly string[]): Promise<StoredPack> {
-    const { blobs, crypto, entropy } = this.#context
+    const { blobs, crypto, entropy, machines } = this.#context
     // The key depends on the content. So no key encrypts two contents, and a repeated write leaves no second file.
     const key = crypto.hmacSha256((this.#secret ??= entropy.bytes(32)), results)
     const digest = await receiveBytes(blobs, crypto.aes256Ctr(key, results))
     const holder = await blobs.copyToOneOf(digest, candidates, copyTimeoutMs)
-    if (holder === undefined) this.#requireWaitIsOver(candidates)
-    else this.#refusal = undefined
-    const fields = { digest, key: toHex(key), ...(holder !== undefined && { holder }) }
-    return { fields, hasSecondCopy: holder !== undefined }
-  }
-
-  #requireWaitIsOver(refusedBy: readonly string[]): void {
-    const { clock, log, machines } = this.#context
-    const names = machines()
-      .flatMap(({ id, name }) => (refusedBy.includes(id) ? name : []))
-      .join(', ')
-    const refusal = (this.#refusal ??= { sinceMs: clock.monotonicMs(), isLogged: false })
-    if (clock.monotonicMs() < refusal.sinceMs + waitsForSecondCopyMs) throw refusedError(names)
-    if (!refusal.isLogged)
-      log.warn('storing the results of jobs on one machine, because no worker takes a copy', {
-        machines: names,
-      })
-    refusal.isLogged = true
+    if (holder === undefined) {
+      const asked = machines().filter(({ id }) => candidates.includes(id))
+      throw refusedError(asked.map(({ name }) => name).join(', '))
+    }
+    return { fields: { digest, key: toHex(key), holder }, hasSecondCopy: true }
   }
 }

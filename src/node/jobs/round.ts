@@ -66,6 +66,8 @@ const tableRetryMs = 5000
 const repeatedReportsMs = 3000
 /** Within this time after an instance has ended, its state is in the store. */
 const endedStateMs = instanceStateHoldMs + 1000
+/** A job that is ending waits this long for a report that the leader could take. */
+const missingReportMs = 300_000
 /** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
 const resumeEveryMs = 100
 /** The results of this job that may wait in the leader's memory. Further ones wait on their machines. */
@@ -129,6 +131,7 @@ export class Round {
   #reportsRepeatedMs = -Infinity
   #reportRefusedMs = -Infinity
   #windDownSinceMs = Infinity
+  #blockedMs = -Infinity
   #resumeAtMs = Infinity
   #nextStepMs = Infinity
 
@@ -241,9 +244,11 @@ export class Round {
     const instance = this.#instances.get(report.unit)
     if (instance === undefined || !this.needsReport(report)) return
     const placements = [instance.placement, ...this.#options.placements.of(instance)]
-    if (!placements.some((each) => each?.machine === machine)) return
+    const reporting = placements.findLast((each) => each?.machine === machine)
+    if (reporting === undefined) return
     const first = instance.placement?.machine ?? machine
     if (first !== machine) this.#finishedElsewhere.set(instance, first)
+    instance.placement = reporting
     if (report.wasRestarted === true) instance.restartedOn = machine
     const origin = { machine, machineName: this.#nameOf(machine) }
     this.#instances.setPhase(instance, 'ended', this.#context.clock.monotonicMs())
@@ -279,7 +284,7 @@ export class Round {
     await this.#verifyInstances()
     const batch = this.#writer.take()
     if (batch !== undefined) this.#record(batch, transaction)
-    this.#followPlacements(transaction)
+    this.#followPlacements(job, transaction)
     const ending = endingOf(job, this.#status, clock.wallMs())
     if (ending === undefined) {
       this.#resumePaused(transaction)
@@ -385,7 +390,7 @@ export class Round {
   }
 
   /** The scheduler moves an instance like any other unit. This records the interruptions that its moves cause. */
-  #followPlacements(transaction: Transaction): void {
+  #followPlacements({ desired }: JobRecord, transaction: Transaction): void {
     const nowMs = this.#context.clock.monotonicMs()
     for (const [instance, machine] of this.#finishedElsewhere) {
       if (transaction.isFull) return
@@ -396,6 +401,8 @@ export class Round {
       if (transaction.isFull) return
       this.#changed.delete(unit)
       const instance = this.#instances.get(unit)
+      if (instance?.phase === 'ended' && desired !== 'removed')
+        this.#deactivateIfMoved(instance, transaction)
       if (instance?.phase !== 'placed' && instance?.phase !== 'unplaced') continue
       const [before, [oldest]] = [instance.placement, this.#options.placements.of(instance)]
       if (before !== undefined && before.generation !== oldest?.generation) {
@@ -404,6 +411,20 @@ export class Round {
       instance.placement = oldest
       this.#instances.setPhase(instance, oldest === undefined ? 'unplaced' : 'placed', nowMs)
     }
+  }
+
+  /**
+   * Keeps an instance that has ended from running on another machine. Until it moves, its unit stays launched, so that
+   * its machine keeps the result for the next leader. That leader takes an inactive unit for a paused one, and runs it again.
+   */
+  #deactivateIfMoved(instance: Instance, transaction: Transaction): void {
+    const newest = this.#options.placements.of(instance).at(-1)
+    if (instance.placement === undefined || instance.placement.generation === newest?.generation)
+      return
+    instance.placement = undefined
+    const state = { desired: 'inactive', submittedMs: this.#context.clock.wallMs() } as const
+    const record = unitOf(this.#job.spec, instance.unit, instance, state)
+    transaction.add(keyspace.units.put(record, record.name))
   }
 
   #recordInterruption(
@@ -531,7 +552,7 @@ export class Round {
   }
 
   /**
-   * Deletes the instances that must not continue, and ends the job when none is left. An instance that has ended stays
+   * Deletes the instances that must not continue, and ends the job when none is left. An instance that has reported stays
    * until its result is stored, however long that takes, unless the job is being removed.
    */
   async #windDown(ending: Ending, { desired }: JobRecord, transaction: Transaction): Promise<void> {
@@ -540,6 +561,8 @@ export class Round {
     const slices = new TimeSlices(clock)
     const phases: Phase[] = ['paused', 'unplaced']
     this.#windDownSinceMs = Math.min(this.#windDownSinceMs, clock.monotonicMs())
+    if (this.#writer.problem !== undefined) this.#blockedMs = clock.monotonicMs()
+    const awaitsEnded = keepsResults && clock.monotonicMs() < this.#reportsOverdueMs
     const awaitsReports = keepsResults && clock.monotonicMs() < this.#reportsCompleteMs
     if (awaitsReports) this.#stepAt(this.#reportsCompleteMs)
     else if (ending.stopsInstances) phases.push('placed')
@@ -548,7 +571,7 @@ export class Round {
       for (const instance of this.#instances.inPhase(phase)) {
         if (transaction.isFull) return
         if (slices.isSliceOver) await slices.yieldToEventLoop()
-        if (keepsResults && (await this.#hasEndedOnMachine(instance))) continue
+        if (awaitsEnded && (await this.#hasEndedOnMachine(instance))) continue
         // Its report may have arrived during the read.
         if (instance.phase === phase) this.#deleteInstance(instance, transaction)
       }
@@ -565,6 +588,11 @@ export class Round {
   get #reportsCompleteMs(): number {
     const refusedMs = Math.min(this.#reportRefusedMs, this.#windDownSinceMs)
     return Math.max(this.#reportsRepeatedMs, refusedMs + endedStateMs)
+  }
+
+  /** From this time on, the job does not wait for reports. The time counts only while the leader can take and store them. */
+  get #reportsOverdueMs(): number {
+    return Math.max(this.#windDownSinceMs, this.#blockedMs, this.#reportRefusedMs) + missingReportMs
   }
 
   /** A result waits on its machine while the leader has no room for it, or while the machine's node restarts. */

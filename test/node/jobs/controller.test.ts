@@ -1,5 +1,6 @@
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
+import { machineId } from '../../../src/base/ids.ts'
 import { features } from '../../../src/core/records/features.ts'
 import { jobPacks, systemPrefix, units } from '../../../src/core/records/keyspace.ts'
 import { prefixEnd } from '../../../src/core/records/record.ts'
@@ -9,6 +10,7 @@ import { listAll, listRecords } from '../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { decideRemove, decideRerun, decideStop, findJob } from '../../../src/node/jobs/decisions.ts'
 import { storeTable } from '../../../src/node/jobs/tables.ts'
+import { state as unitState } from '../api/fixture.ts'
 import { countOwnResults, Farm } from './farm.ts'
 
 async function keysOf({ store }: Farm, key: string): Promise<string[]> {
@@ -51,12 +53,13 @@ const worker = {
   },
 } as MachineRecord
 
-t.test('workers that take no copy block the jobs for five minutes', async (t) => {
+t.test('workers that take no copy block a job until one of them does', async (t) => {
   const farm = new Farm(3)
   farm.workers = [worker]
   farm.blobs.copies = 1
   await farm.start(1)
-  t.match(await farm.finish(290_000), { done: 0, isBlocked: true, message: /w1 .*5 minutes/ })
+  t.match(await farm.finish(900_000), { done: 0, isBlocked: true, message: /w1 took no .*Next: / })
+  farm.blobs.copies = 2
   t.has(await farm.finish(60_000), { state: 'succeeded', done: 1 })
   t.equal(await countOwnResults(farm), 1)
 })
@@ -136,6 +139,59 @@ for (const [ending, state, given] of [
     t.same([await countOwnResults(farm), farm.starts.length], [40, 40], 'no row has run twice')
   })
 }
+
+/** The only row has ended, the job is blocked, and then the row's machine is lost. */
+async function farmWithoutMachineOfResult(): Promise<Farm> {
+  const farm = new Farm(3)
+  farm.blobs.copies = 1
+  await farm.start(1)
+  await farm.time.runFor(30_000)
+  farm.loseMachine(farm.runs[0]!.machine, 3_600_000)
+  await farm.time.runFor(100)
+  return farm
+}
+
+t.test('a row whose result waits on the leader does not run on another machine', async (t) => {
+  const farm = await farmWithoutMachineOfResult()
+  t.same(farm.runs, [])
+  farm.blobs.copies = 2
+  t.has(await farm.finish(), { state: 'succeeded', done: 1, interruptions: 0 })
+  t.same(await keysOf(farm, units.prefix), [])
+})
+
+for (const [state, done] of [
+  ['succeeded', 1],
+  ['stopped', 0],
+] as const) {
+  t.test(
+    `a job whose result is lost with its machine and the leader ends as ${state}`,
+    async (t) => {
+      const farm = await farmWithoutMachineOfResult()
+      const { store } = farm
+      const starts = farm.starts.length
+      if (state === 'stopped') {
+        await decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
+      }
+      farm.changeLeader()
+      farm.blobs.copies = 2
+      t.has(await farm.finish(), { state, done })
+      t.equal(farm.starts.length, starts + done)
+    },
+  )
+}
+
+t.test('a stop waits five minutes for the report of an instance that has ended', async (t) => {
+  const farm = new Farm(1)
+  const { store } = farm
+  farm.runMs = () => 3_600_000
+  await farm.start(1)
+  await farm.time.runFor(100)
+  const { unit, machine } = farm.runs[0]!
+  store.put(unitState({ store }, unit.name, machineId(machine), { hash: unit.hash, sub: 'exited' }))
+  await decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
+  t.has(await farm.finish(290_000), { state: 'running' })
+  t.has(await farm.finish(30_000), { state: 'stopped', done: 0 })
+})
 
 t.test('a blocked job can be removed', async (t) => {
   const farm = await blockedFarm()
