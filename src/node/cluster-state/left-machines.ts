@@ -18,8 +18,16 @@ import { listRecords } from './follow.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'
 
 /** Revokes the key of a machine with the status `left`, and deletes its other records. The machine's record stays. */
-export function revocationOf(writer: EventWriter, { id, name }: MachineRecord): Operation[] {
-  const message = `${name} has left the cluster, and its key is revoked`
+export function revocationOf(
+  writer: EventWriter,
+  { id, name }: MachineRecord,
+  { hasUnits = false } = {},
+): Operation[] {
+  const revoked = `${name} has left the cluster, and its key is revoked`
+  const warning = `${revoked}, but its containers may still be running. Next: switch it off, or stop them there`
+  const [severity, message] = hasUnits
+    ? (['warning', warning] as const)
+    : (['info', revoked] as const)
   return [
     { kind: 'delete', key: admissions.key(id) },
     { kind: 'delete', key: votingPreferences.key(id) },
@@ -27,7 +35,7 @@ export function revocationOf(writer: EventWriter, { id, name }: MachineRecord): 
     { kind: 'delete', key: bootFiles.key(id) },
     { kind: 'delete', ...states.under(id) },
     { kind: 'delete', ...leavingUnits.under(id) },
-    putEvent(writer, { kind: 'machine.left', severity: 'info', message, machine: id }),
+    putEvent(writer, { kind: 'machine.left', severity, message, machine: id }),
   ]
 }
 
@@ -35,6 +43,8 @@ export interface UnrevokedMachine {
   readonly machine: Stored<MachineRecord>
   readonly admission: Stored<AdmissionRecord>
   readonly hasUnits: boolean
+  /** A unit with `Fencing=stop` may start elsewhere only after this machine's agent has reported its stop. */
+  readonly holdsFencedUnit: boolean
 }
 
 /** The machines with the status `left` whose keys are still valid, and that have no member. */
@@ -50,11 +60,12 @@ export async function findUnrevoked(store: RecordReader): Promise<readonly Unrev
     // With another key, the machine has joined again, and is about to register.
     if (admission?.value.keyHash !== machine.value.keyHash) continue
     if (memberRecords.some((each) => each.value.machineId === id)) continue
-    const placed = await store.range({ ...placements.under(id), limit: 1 }, 'local')
+    const placed = await listRecords(store, placements, 'local', { under: [id] })
     const reported = await store.range({ ...states.under(id), limit: 1 }, 'local')
-    // A silent machine cannot report that it has stopped its units, so its last states do not count.
-    const isStopping = reported.items.length > 0 && machine.value.silent !== true
-    found.push({ machine, admission, hasUnits: placed.items.length > 0 || isStopping })
+    // A silent machine may only be cut off. It needs its key to learn that it must stop its units.
+    const hasUnits = placed.length > 0 || reported.items.length > 0
+    const holdsFencedUnit = placed.some((each) => each.value.fence?.changed === true)
+    found.push({ machine, admission, hasUnits, holdsFencedUnit })
   }
   return found
 }

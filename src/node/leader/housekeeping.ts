@@ -99,13 +99,13 @@ export class Housekeeping {
         return [id, { sinceMs: before.get(id)?.sinceMs ?? nowMs, hasUnits }]
       }),
     )
-    for (const { machine, admission, hasUnits } of found) {
+    for (const { machine, admission, hasUnits, holdsFencedUnit } of found) {
       const earlier = before.get(machine.value.id)
-      if (earlier === undefined) continue
+      if (earlier === undefined || holdsFencedUnit) continue
       if ((hasUnits || earlier.hasUnits) && nowMs < earlier.sinceMs + stopUnitsMsMax) continue
       await this.#context.store.transact({
         compare: [unchanged(machine.key, machine), unchanged(admission.key, admission)],
-        then: revocationOf(this.#context, machine.value),
+        then: revocationOf(this.#context, machine.value, { hasUnits }),
         otherwise: [],
         term: this.#leaderTerm.term,
       })

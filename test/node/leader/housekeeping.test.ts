@@ -16,7 +16,7 @@ import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { Housekeeping } from '../../../src/node/leader/housekeeping.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
-import { ids, machine, makeNode, type Node, silentLog, state } from '../api/fixture.ts'
+import { ids, machine, makeNode, type Node, placement, silentLog, state } from '../api/fixture.ts'
 
 const hourMs = 3_600_000
 const wallMs = 10_000 * hourMs
@@ -110,7 +110,7 @@ t.test('an old crash record is deleted, however many recent records sort before 
   t.ok(current.every(hasCrash))
 })
 
-/** A machine that has left, and still has the state of a unit. The result runs a round, and says if the key is valid. */
+/** A machine that has left, and still has the state of a unit. `hasKeyAt` runs a round first. */
 async function withLeftMachine(t: Test, changes: { readonly silent?: true }) {
   const { store, runRoundAt } = await startHousekeeping(t)
   const { value: first } = (await listRecords(store, admissions, 'local'))[0]!
@@ -126,21 +126,32 @@ async function withLeftMachine(t: Test, changes: { readonly silent?: true }) {
     votingPreferences.put({ v: 1, machineId: ids.n2, preference: 'worker', setMs: 1 }, ids.n2),
     state({ store }, 'db.service', ids.n2),
   )
-  return async (nowMs: number): Promise<boolean> => {
+  const hasKeyAt = async (nowMs: number): Promise<boolean> => {
     await runRoundAt(nowMs)
     return store.store.get(admissions.key(ids.n2)) !== undefined
   }
+  return { store, hasKeyAt }
 }
 
-t.test('the last states of a dead machine do not keep its key valid', async (t) => {
-  const hasKeyAt = await withLeftMachine(t, { silent: true })
-  t.same([await hasKeyAt(0), await hasKeyAt(60_000)], [true, false])
-})
+for (const changes of [{}, { silent: true }] as const) {
+  const kind = 'silent' in changes ? 'a silent' : 'a'
+  t.test(`${kind} machine that has left gets an hour to stop its units`, async (t) => {
+    const { store, hasKeyAt } = await withLeftMachine(t, changes)
+    t.same(
+      [await hasKeyAt(0), await hasKeyAt(hourMs - 1), await hasKeyAt(hourMs)],
+      [true, true, false],
+    )
+    const all = (await listRecords(store, events, 'local')).map(({ value }) => value)
+    t.match(
+      all.filter(({ kind: each }) => each === 'machine.left'),
+      [{ severity: 'warning', message: /^n2 .* may still be running/ }],
+    )
+  })
+}
 
-t.test('a machine that has left gets an hour to stop its units', async (t) => {
-  const hasKeyAt = await withLeftMachine(t, {})
-  t.same(
-    [await hasKeyAt(0), await hasKeyAt(hourMs - 1), await hasKeyAt(hourMs)],
-    [true, true, false],
-  )
+t.test('a machine keeps its key while only its agent can release a fenced unit', async (t) => {
+  const { store, hasKeyAt } = await withLeftMachine(t, { silent: true })
+  const fence = { graceMs: 0, leaving: true, changed: true } as const
+  store.put(placement('db.service', ids.n2, { desired: 'loaded', fence }))
+  t.same([await hasKeyAt(0), await hasKeyAt(2 * hourMs)], [true, true])
 })
