@@ -1,6 +1,7 @@
 /** No command of the documentation escapes the tests: a story runs it, or it is a test itself. */
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
+import { documentedCommands } from '../etcd/compare.ts'
 import { completeInlineCommands, inlineStory } from './inline-story.ts'
 import { longStories } from './long-stories.ts'
 import { type Command, isTestItself, parsePage, readPage, repository, userPages } from './pages.ts'
@@ -49,6 +50,24 @@ t.test('a story runs each jangada command within a sentence', async (t) => {
   t.comment(
     `${inline.length} in the text, ${distinct} distinct: ${complete.length} in test:long, ${distinct - complete.length} are only names`,
   )
+})
+
+t.test('a test runs each command of another program within a sentence', async (t) => {
+  const inline = pages.flatMap((page) => page.otherCommands)
+  const inStories = new Set(
+    slowStories.flatMap(commandsOf).map(({ text }) => text.replace(/ +# .*/, '')),
+  )
+  const compared = new Set(['v2', 'v3'].flatMap(documentedCommands))
+  const groups = Object.groupBy(inline, (command) => {
+    if (inStories.has(command.text)) return 'in test:long'
+    if (compared.has(command.text)) return 'in test/etcd'
+    if (isTestItself(command)) return 'are tests themselves'
+    return command.isName ? 'are only names' : 'escape'
+  })
+  t.same(groups.escape?.map(describe) ?? [], [], 'add a story to test/docs/program-stories.ts')
+  const distinct = (some: readonly Command[]): number => new Set(some.map(({ text }) => text)).size
+  const counts = Object.entries(groups).map(([group, some]) => `${distinct(some)} ${group}`)
+  t.comment(`${inline.length} in the text, ${distinct(inline)} distinct: ${counts.join(', ')}`)
 })
 
 t.test('a part of the long test tells each long story', async (t) => {
@@ -137,9 +156,28 @@ t.test('the commands, files and exit codes of a page are found', async (t) => {
   t.equal(page.problems.length, 2)
 })
 
+t.test('a command of another program differs from its name, and from other code', async (t) => {
+  const names = 'See `ss`, `docker run`, `docker run --rm` and `/bin/sh -c …`.'
+  const instructions = 'See `ss -lnp` and `docker port web`. Run\n`docker ps`, and check `dmesg`.'
+  const page = parsePage('a.md', `${names} ${instructions} Use \`ExecStop=docker stop web\`.`)
+  t.same(
+    page.otherCommands.map(({ text, isName }) => (isName ? 'a name' : text)),
+    [...Array(4).fill('a name'), 'ss -lnp', 'docker port web', 'docker ps', 'dmesg'],
+  )
+})
+
 t.test('only the tests of this repository need no story', async (t) => {
-  const tests = ['npm test   # runs all tests', 'npm run test:long -- reproducible DIR']
-  const others = ['npm start', 'npm test && npm start', 'npm run test:long -- conjure']
+  const tests = [
+    'npm test   # runs all tests',
+    'npm run test:long -- reproducible DIR',
+    'npm run bench -- settled',
+  ]
+  const others = [
+    'npm start',
+    'npm test && npm start',
+    'npm run test:long -- conjure',
+    'npm run bench -- conjure',
+  ]
   const page = parsePage('a.md', ['```sh', ...tests, ...others, '```'].join('\n'))
   t.same(
     page.commands.filter(isTestItself).map(({ text }) => text),

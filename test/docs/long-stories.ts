@@ -1,7 +1,8 @@
 /** The stories that `npm run test:long -- docs` tells. `test/long/docs.ts` gives each part its rack. */
 import path from 'node:path'
 import type { Command } from './pages.ts'
-import { blankId, install, situationStories } from './situation-stories.ts'
+import { programStories } from './program-stories.ts'
+import { blankId, install, situationStories, sudoOnBlank } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
 const beginsWith =
@@ -222,17 +223,6 @@ const loadTest: readonly Story[] = [
   },
 ]
 
-/** Hosts share the computer's kernel. So `sudo` runs its command on the virtual machine, as a host unit. */
-const sudoOnBlank = `sudo() {
-  local unit=sudo-$RANDOM.service script=$(echo "cd /root; $*" | base64 -w 0)
-  printf '%s\\n' '[Service]' Type=oneshot RemainAfterExit=yes \\
-    "ExecStart=/bin/sh -c 'echo $script | base64 -d | sh -e && echo succeeded || echo failed'" \\
-    '[X-Fleet]' MachineID=${blankId} >$unit
-  jangada start --no-block ./$unit
-  eventually sh -c "jangada logs $unit >$unit.log; grep -qE '(succeeded|failed)$' $unit.log" 2>/dev/null
-  cat $unit.log; grep -q 'succeeded$' $unit.log
-}`
-
 const kernelLimits: readonly Story[] = [
   {
     page: 'docs/load-testing.md',
@@ -273,6 +263,7 @@ export const longStories = {
   autoscaling,
   kernelLimits,
   ...situationStories,
+  ...programStories,
   loadTest,
   start,
   demo,

@@ -18,11 +18,18 @@ export interface Command {
   readonly output: string[]
 }
 
+export interface OtherCommand extends Command {
+  /** Whether the text only names a program or one of its commands, as in "the flags of `docker run`". */
+  readonly isName: boolean
+}
+
 export interface Page {
   /** The commands of the `sh` and `console` blocks. */
   readonly commands: Command[]
   /** The `jangada …` commands within sentences and tables. */
   readonly inlineCommands: Command[]
+  /** The commands of other programs within sentences and tables. */
+  readonly otherCommands: OtherCommand[]
   /** The blocks that have a name, as `# NAME` in their first line or as `title=NAME` after their language. */
   readonly files: Map<string, string>
   /** The blocks that might hide a command from the tests. */
@@ -32,21 +39,47 @@ export interface Page {
 /** The pages for users, whose commands run. The other pages record decisions and measurements. */
 export const userPages = ['README.md', ...globSync('docs/*.md', { cwd: repository }).toSorted()]
 
-/** Whether the command is `npm test` or starts a file of `test/long`. It runs as that test, so no story types it. */
+/** Whether the command is `npm test`, or starts a benchmark or a file of `test/long`. No story types such a command. */
 export function isTestItself({ text }: Command): boolean {
-  const name = /^npm run test:long -- ([\w-]+)[\w -]*(#.*)?$/.exec(text)?.[1]
+  const [, script, name] =
+    /^npm run (test:long|example|bench) -- ([\w-]+)[\w -]*(#.*)?$/.exec(text) ?? []
   if (name === undefined) return /^npm test *(#.*)?$/.test(text)
-  return existsSync(path.join(repository, `test/long/${name}.ts`))
+  const inTests = (file: string): string => path.join(repository, 'test', file)
+  if (script !== 'bench') return existsSync(inTests(`long/${name}.ts`))
+  return readFileSync(inTests('bench/main.ts'), 'utf8').includes(`case '${name}':`)
 }
 
 const markdown = new MarkdownIt({ html: true })
 const jangadaCommand = /^(\$ )?(dist\/)?jangada [\w-]/m
 
+/** Most inline code is a key, a value or a message. It is a command if it begins with one of these programs. */
+const otherPrograms = new Set(
+  `apt apt-get bash blkdiscard chmod conntrack cp curl date dd df dmesg docker du e2fsck env etcdctl ethtool fleetctl
+  fsck git grep head ip iptables iptables-restore journalctl jq kubectl modprobe mount nft npm npx openssl ping podman
+  promtool psql scp sed sh sha256sum ss ssh ssh-keygen su sudo sysctl systemctl systemd-docker tar tcpdump timedatectl
+  umount wg wget wipefs`.split(/\s+/),
+)
+const programOf = (code: string): string => /^(?:(?:\/usr)?\/s?bin\/)?(\S*)/.exec(code)?.[1] ?? ''
+
+/**
+ * A name is a single word, has an ellipsis, or is a container tool's subcommand without an operand. Code that follows
+ * "run", "use" or "check" is an instruction, whatever its form.
+ */
+const isName = (code: string, textBefore: string): boolean =>
+  /^\S+$|…|^(docker|podman|kubectl) \S+( --[\w-]+)?$/.test(code) &&
+  !/\b(run|use|check)\s$/i.test(textBefore)
+
 export const readPage = (name: string): Page =>
   parsePage(name, readFileSync(path.join(repository, name), 'utf8'))
 
 export function parsePage(name: string, source: string): Page {
-  const page: Page = { commands: [], inlineCommands: [], files: new Map(), problems: [] }
+  const page: Page = {
+    commands: [],
+    inlineCommands: [],
+    otherCommands: [],
+    files: new Map(),
+    problems: [],
+  }
   const tokens = markdown.parse(source, {})
   let section = ''
   let line = 0
@@ -60,10 +93,18 @@ export function parsePage(name: string, source: string): Page {
       exitCode: Number(/ # .*exits with (\d+)/.exec(text)?.[1] ?? 0),
       output: [],
     })
+    let textBefore = ''
     for (const child of children ?? []) {
       const text = /[$<]\((jangada [^)]*)\)/.exec(child.content)?.[1] ?? child.content
-      if (child.type === 'code_inline' && jangadaCommand.test(text))
-        page.inlineCommands.push(command(text, 0))
+      if (child.type !== 'code_inline') {
+        textBefore += child.type === 'softbreak' ? ' ' : child.content
+        continue
+      }
+      if (jangadaCommand.test(text)) page.inlineCommands.push(command(text, 0))
+      else if (otherPrograms.has(programOf(text))) {
+        page.otherCommands.push({ ...command(text, 0), isName: isName(text, textBefore) })
+      }
+      textBefore = ''
     }
     if (type !== 'fence' && type !== 'code_block') continue
     const [language = ''] = info.split(' ')

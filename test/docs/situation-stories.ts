@@ -5,10 +5,12 @@
 import { type Command, readPage, userPages } from './pages.ts'
 import type { Story } from './story.ts'
 
-const inlineCommands = userPages.flatMap((name) => readPage(name).inlineCommands)
+const inlineCommands = userPages
+  .map(readPage)
+  .flatMap((each) => [...each.inlineCommands, ...each.otherCommands])
 
 /** The commands with exactly these texts, in this order. Throws if no page shows one of them any more. */
-const shown = (...texts: readonly string[]): Command[] =>
+export const shown = (...texts: readonly string[]): Command[] =>
   texts.map((text) => {
     const command = inlineCommands.find((each) => each.text === text)
     if (command === undefined) throw new Error(`no page shows "${text}": remove it from its story`)
@@ -21,6 +23,18 @@ export const install =
 /** The blank machine that the pages name. */
 export const blank = { mac: '52:54:00:12:34:56', uuid: '4c4c4544-0000-4000-8000-000000000001' }
 export const blankId = blank.uuid.replaceAll('-', '')
+
+/** Hosts share the computer's kernel. So `sudo` runs its command on the virtual machine, as a host unit. */
+export const sudoOnBlank = `sudo() {
+  local unit=sudo-$RANDOM.service script=$(echo "cd /root; $*" | base64 -w 0)
+  printf '%s\\n' '[Service]' Type=oneshot RemainAfterExit=yes \\
+    "ExecStart=/bin/sh -c 'echo $script | base64 -d | sh -e && echo succeeded || echo failed'" \\
+    '[X-Fleet]' MachineID=${blankId} >$unit
+  jangada start --no-block ./$unit
+  eventually sh -c "jangada logs $unit >$unit.log; grep -qE '(succeeded|failed)$' $unit.log" 2>/dev/null
+  cat $unit.log; grep -q 'succeeded$' $unit.log
+}`
+
 const emptyState = 'find /var/lib/jangada -mindepth 1 -delete'
 /** The node prints its log to standard error. */
 const inForeground = { fill: { ' up': ' up 2>&1' }, followsWhile: 'true' }
@@ -204,10 +218,14 @@ const power: readonly Story[] = [
 const leave: readonly Story[] = [
   {
     page,
-    commands: shown('jangada leave', 'jangada leave --force'),
+    commands: shown('jangada leave', 'systemctl disable --now jangada', 'jangada leave --force'),
     prepare: `${settled}; jangada start examples/hello@.service hello@{1..4}`,
     steps: {
       'jangada leave': { on: 'n2', prints: /n2 has left/ },
+      systemctl: {
+        on: 'n2',
+        after: '! systemctl is-active jangada && ! systemctl is-enabled jangada',
+      },
       'jangada leave --force': { on: 'n3', before: settled, prints: /n3 has left/ },
     },
   },
@@ -249,7 +267,9 @@ const emptyDisk: readonly Story[] = [
   {
     page,
     commands: shown('jangada admit ID --disk'),
-    prepare: waitsWith('empty'),
+    // The machine applies the cloud-config when it joins. `program-stories.ts` reads its output.
+    prepare: `printf '%s\\n' '#cloud-config' 'runcmd: [expr 40 + 2]' >site.yaml
+      jangada profiles set default --cloud-config site.yaml; ${waitsWith('empty')}`,
     fill: { ID: blankId },
     steps: {
       jangada: {

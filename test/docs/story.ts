@@ -22,7 +22,7 @@ import { orUndefined, timeLimit, until } from '../../src/tools/rack/until.ts'
 import { type Command, isTestItself, readPage, repository } from './pages.ts'
 
 export interface Step {
-  /** A host of the rack, or `computer`. The default is `n1`, and `computer` for `npm` and `dist/jangada`. */
+  /** A host of the rack, or `computer`. The default is the story's host, and `computer` for `npm` and `dist/jangada`. */
   readonly on?: string
   /** Runs first, in the command's shell. */
   readonly before?: string
@@ -49,7 +49,9 @@ export interface Story {
   readonly commands?: readonly Command[]
   /** The default is all of these commands. */
   readonly selects?: (command: Command) => boolean
-  /** These scripts run on `n1`, before the first and after the last command. */
+  /** The host of the commands. The default is `n1`. */
+  readonly on?: string
+  /** These scripts run on that host, before the first and after the last command. */
   readonly prepare?: string
   readonly cleanUp?: string
   /** The placeholders of all commands; see `Step`. */
@@ -175,17 +177,17 @@ function mismatchOf(command: Command, step: Step, result: Result): string | unde
 
 /** Makes an assertion for each command. Rejects if a script of the story itself fails. */
 export async function tell(t: Test, stage: Stage, story: Story): Promise<void> {
-  const { page, steps = {} } = story
+  const { page, on = 'n1', steps = {} } = story
   async function mustRun(place: string, script: string | undefined): Promise<void> {
     if (script === undefined) return
     const { code, output } = await runScript(stage, page, place, script)
     if (code !== 0) throw new Error(`${page}: ${script}\nexited with ${code}:\n${output}`)
   }
-  await mustRun('n1', story.prepare)
+  await mustRun(on, story.prepare)
   for (const command of commandsOf(story)) {
     const own = steps[keyOf(story, command) ?? '']
     const step = { ...own, fill: { ...story.fill, ...own?.fill } }
-    const place = step.on ?? (/^(npm|dist\/jangada) /.test(command.text) ? 'computer' : 'n1')
+    const place = step.on ?? (/^(npm|dist\/jangada) /.test(command.text) ? 'computer' : on)
     await mustRun(place, step.before)
     let failure: string | undefined
     const attempt = async (): Promise<true | undefined> => {
@@ -206,7 +208,7 @@ export async function tell(t: Test, stage: Stage, story: Story): Promise<void> {
     // The following commands of the page would wait for the results of this one.
     else if (story.commands === undefined) return
   }
-  await mustRun('n1', story.cleanUp)
+  await mustRun(on, story.cleanUp)
 }
 
 export const keyOf = ({ steps = {} }: Story, { text }: Command): string | undefined =>

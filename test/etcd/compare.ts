@@ -37,7 +37,8 @@ export async function compareWithEtcd(t: Test, comparison: Comparison): Promise<
   t.same(untested, [], 'every documented difference has been seen')
 }
 
-function documentedCommands(heading: string): readonly string[] {
+/** The commands in the table under this heading. `compareWithEtcd` fails unless it runs them all. */
+export function documentedCommands(heading: string): readonly string[] {
   const page = readFileSync(path.join(import.meta.dirname, '../../docs/etcd.md'), 'utf8')
   const [, differences = ''] = page.split('\n## Differences from etcd\n')
   const section = differences.split(/^#+ /m).find((each) => each.startsWith(`${heading}\n`)) ?? ''

@@ -4,7 +4,7 @@
  *
  *     npm run test:long -- docs [PART…]     (as root; the results are in docs/bench/docs.md)
  */
-import { existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
 import { systemBlockDevices } from '../../src/platform/block-devices.ts'
@@ -122,6 +122,12 @@ async function inline(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 4, cluster: {} })
   const story = inlineStory(await completeInlineCommands())
   await tellAll(t, [story], rack, shortCommandMsMax)
+
+  // A host lacks this unit, and does not reach Debian's packages.
+  const directory = prepareDirectory('docs/operations.md')
+  cpSync('/lib/systemd/system/nftables.service', path.join(directory, 'nftables.service'))
+  run('sh', '-c', 'cd "$0" && apt-get download wireguard-tools', directory)
+  await tellAll(t, longStories.onHost, rack, shortCommandMsMax)
 }
 
 async function autoscaling(t: Test): Promise<void> {
@@ -171,11 +177,13 @@ async function disks(t: Test): Promise<void> {
   rmSync(disk)
   await rack.blankUp('b1')
   await tellAll(t, [...longStories.emptyDisk, ...longStories.kernelLimits], rack)
+  await tellAll(t, longStories.onBlank, rack, 300_000)
 }
 
 const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
   demo: (t) => onDefaultRack(t, longStories.demo),
   start: (t) => onDefaultRack(t, longStories.start),
+  npm: (t) => onDefaultRack(t, longStories.npmScripts),
   release: (t) => tellAll(t, longStories.release),
   machines,
   disks,

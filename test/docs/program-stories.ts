@@ -1,0 +1,221 @@
+/** Runs the commands of other programs within sentences and tables: npm, Docker, systemd and the tools of a host. */
+import { shown, sudoOnBlank } from './situation-stories.ts'
+import type { Story } from './story.ts'
+
+const page = 'docs/operations.md'
+const image = 'busybox:jangada'
+
+/** A script that writes a unit for the host on which it runs. */
+const writeUnit = (name: string, command: string, fleetKey = ''): string =>
+  `printf '%s\\n' '[Service]' 'ExecStart=${command}' '[X-Fleet]' MachineID=$(cat /etc/machine-id) ${fleetKey} >${name}.service`
+const sleeper = (flags = ''): string => `/usr/bin/docker run --init ${flags} ${image} sleep 1d`
+const hasStatus = (unit: string, text: string): string =>
+  `eventually sh -c 'jangada status ${unit} | grep "${text}"'`
+const startOverlay = `${writeUnit('shop', sleeper(), 'OverlayNetwork=shop:web')}; jangada start ./shop.service`
+
+const inspection: Story = {
+  page,
+  commands: shown(
+    'ip addr',
+    'ss -lnp',
+    'ss -lunp',
+    'df -i',
+    'du',
+    'dmesg',
+    'systemctl status jangada',
+    'systemctl cat UNIT',
+    'nft list table ip jangada',
+    'ip route show dev jgd-overlay',
+  ),
+  steps: {
+    'ip addr': { prints: /inet 10\.77\.0\..* eth0/ },
+    'ss -lnp': { prints: /:7380 .*jangada/ },
+    'ss -lunp': { prints: /:7382 .*jangada/ },
+    'systemctl status': { prints: /active \(running\)/ },
+    'systemctl cat': {
+      before: `jangada settings host-units=on; ${writeUnit('idle', '/bin/sleep 1d')}; jangada start ./idle.service`,
+      fill: { UNIT: 'idle.service' },
+      prints: /^ExecStart=\/bin\/sleep 1d$/m,
+    },
+    nft: { before: startOverlay, prints: /chain /, isRepeated: true },
+    'ip route': { prints: /^[\d.]+\/\d+ /m, isRepeated: true },
+  },
+  cleanUp: 'jangada destroy idle shop',
+}
+
+/** The pages show these as parts of unit files. */
+const shell: Story = {
+  page,
+  commands: shown("sh -c 'echo $HOME ${USER:-nobody}'", 'date +%%F', 'env -i', 'su -'),
+  steps: {
+    // systemd replaces the specifier.
+    date: { fill: { '%%': '%' }, prints: /^\d{4}-\d\d-\d\d$/m },
+    su: { fill: { ' -': ' - <<<pwd' }, prints: /^\/root$/m },
+  },
+}
+
+const certificates: Story = {
+  page,
+  commands: shown(
+    'openssl pkcs12 -export -in alice.pem -out alice.p12',
+    'openssl x509 -in server.pem -noout -fingerprint -sha256',
+  ),
+  steps: {
+    'openssl pkcs12': {
+      before: 'jangada user add alice',
+      answers: { 'Enter Export': 'secret', Verifying: 'secret' },
+      after: "openssl pkcs12 -in alice.p12 -passin pass:secret -noenc | grep 'PRIVATE KEY'",
+    },
+    'openssl x509': {
+      before: 'jangada ca show >server.pem',
+      saves: 'fingerprint',
+      after: `jangada settings "syslog=tls://127.0.0.1?sha256=$(cut -d = -f 2 fingerprint)"
+        jangada settings syslog=off`,
+    },
+  },
+}
+
+const confirmed = { answers: { '[y/N]': 'y' }, prints: /Total reclaimed space/ }
+
+const docker: Story = {
+  page,
+  commands: shown(
+    'docker run --pull never busybox:jangada …',
+    'docker run -p 8080:80',
+    'docker port web',
+    'docker inspect IMAGE || docker pull IMAGE',
+    'docker system df',
+    'docker container prune',
+    'docker image prune --all',
+    'docker rm -f web',
+    'docker rm OTHER',
+    'docker network create',
+    'docker volume rm',
+  ),
+  steps: {
+    'docker run --pull': { fill: { '…': 'expr 40 + 2' }, prints: /42/ },
+    // This container keeps the image from being pruned.
+    'docker run -p': { fill: { ':80': `:80 -d --name web ${image} sleep 1d` } },
+    'docker port': { prints: /:8080$/m },
+    'docker inspect': { fill: { 'IMAGE ': `${image} `, IMAGE: image } },
+    'docker container prune': confirmed,
+    'docker image prune': confirmed,
+    'docker rm OTHER': { before: `docker create --name OTHER ${image} true` },
+    'docker network': { fill: { create: 'create backend' } },
+    'docker volume': { before: 'docker volume create old', fill: { ' rm': ' rm old' } },
+  },
+}
+
+const loseDisk = `jangada stop database; umount /data; jangada start --no-block database
+  ${hasStatus('database', 'waits until /data is mounted')}`
+const databaseRuns = hasStatus('database', 'active (running)')
+
+const missingDisk: Story = {
+  page,
+  commands: shown(
+    'mount /data',
+    `sed -i 's#"/data"#"/"#g' /var/lib/jangada/data-mounts.json`,
+    'fsck',
+  ),
+  prepare: `mkfs.ext4 -q /run/data.img 16M; echo '/run/data.img /data ext4 loop,nofail' >/etc/fstab
+    mkdir -p /data; mount /data
+    ${writeUnit('database', sleeper('-v /data/db:/db'))}; jangada start ./database.service`,
+  steps: {
+    mount: { before: loseDisk, after: databaseRuns },
+    sed: { before: loseDisk, after: databaseRuns },
+    fsck: { fill: { fsck: 'fsck -n /run/data.img' }, prints: /clean/ },
+  },
+  cleanUp: 'jangada destroy database',
+}
+
+const hasDockerRules = "iptables -S | grep -e '-j DOCKER'"
+const setLiveRestore = (value: boolean): string =>
+  `sed -i -E 's/("live-restore":)\\w+/\\1${value}/' /etc/docker/daemon.json`
+const hasLiveRestore = (value: boolean): string =>
+  `eventually sh -c 'docker info | grep "Live Restore Enabled: ${value}"'`
+
+const services: Story = {
+  page,
+  commands: shown(
+    'iptables -F',
+    'systemctl restart docker',
+    'systemctl restart nftables',
+    'systemctl start docker',
+    'systemctl reload docker',
+    'systemctl restart jangada',
+    'systemctl stop jangada',
+    'apt-get install wireguard-tools',
+    'systemctl poweroff',
+  ),
+  steps: {
+    iptables: { before: hasDockerRules, after: `! ${hasDockerRules}` },
+    'systemctl restart docker': { after: hasDockerRules },
+    'systemctl restart nftables': {
+      before: 'cp nftables.service /lib/systemd/system; systemctl daemon-reload',
+      after: `! ${hasDockerRules}`,
+    },
+    'systemctl start': { before: 'systemctl stop docker.socket docker', after: hasDockerRules },
+    'systemctl reload': {
+      before: `${setLiveRestore(false)}; systemctl reload docker; ${hasLiveRestore(false)}; ${setLiveRestore(true)}`,
+      after: hasLiveRestore(true),
+    },
+    'systemctl restart jangada': { after: 'eventually jangada quorum' },
+    'systemctl stop': { after: '! systemctl is-active jangada' },
+    'apt-get': {
+      // The package recommends a kernel.
+      before: `cp wireguard-tools_*.deb /var/cache/apt/archives
+        echo 'APT::Install-Recommends false;' >/etc/apt/apt.conf.d/no-recommends`,
+      after: 'wg --version',
+    },
+  },
+}
+
+/** For a cluster with a host n4, which is off afterwards. */
+const onHost = [inspection, shell, certificates, docker, missingDisk, services].map(
+  (story): Story => ({ ...story, on: 'n4' }),
+)
+
+/** For a blank machine that has joined with a cloud-config. A host has no system image, and no clock or kernel of its own. */
+const onBlank: readonly Story[] = [
+  {
+    page,
+    commands: shown('journalctl -u jangada-cloud-config', 'timedatectl set-ntp true', 'wg show'),
+    prepare: `jangada settings host-units=on; ${sudoOnBlank}; ${startOverlay}
+      journalctl() { sudo journalctl "$@"; }; timedatectl() { sudo timedatectl "$@"; }; wg() { sudo wg "$@"; }`,
+    steps: {
+      journalctl: { prints: /: 42$/m, isRepeated: true },
+      timedatectl: {
+        before: 'timedatectl set-ntp false',
+        after: 'timedatectl show | grep -w NTP=yes',
+      },
+      wg: { prints: /interface: jgd-wireguard/, isRepeated: true },
+    },
+  },
+]
+
+/** These start the rack themselves. */
+const npmScripts: readonly Story[] = [
+  {
+    page,
+    commands: shown(
+      'npm run setup',
+      'npm run generate',
+      'npm run build:image',
+      'npm start -- --help',
+      'npm start -- --keep',
+      'npm start -- --no-blank',
+    ),
+    steps: {
+      'npm run setup': { prints: /set-up: complete/ },
+      'npm run build:image': { after: 'test -s dist/jangada-image.tar.zst' },
+      'npm start -- --help': { prints: /--keep[^]*--no-blank/ },
+      'npm start -- --keep': {
+        prints: /To remove them: dist\/jangada rack down/,
+        after: 'dist/jangada rack exec n1 -- jangada units',
+      },
+      'npm start -- --no-blank': { prints: /^(?![^]*Booted b1)[^]*Nothing keeps running/ },
+    },
+  },
+]
+
+export const programStories = { onHost, onBlank, npmScripts }
