@@ -23,6 +23,7 @@ import { engineConfiguresLogging, outputLimit } from './container-output.ts'
 import { readEngineSettings, setsNameServers } from './engine-settings.ts'
 import type { TerminalSize } from '../ports/terminal.ts'
 import { dockerAttach, dockerExec } from './docker-exec.ts'
+import { AnnouncedExits, type EngineEvent } from './docker-exits.ts'
 import { DockerImages } from './docker-images.ts'
 import { DockerLogs } from './docker-logs.ts'
 import { jsonLines } from './docker-streams.ts'
@@ -115,6 +116,7 @@ class DockerEngine implements Containers {
   readonly #inspected = new Map<string, ContainerFacts>()
   /** By container: a token for the latest inspection in flight. An event that makes the inspection stale removes it. */
   readonly #pendingInspections = new Map<string, symbol>()
+  readonly #announcedExits = new AnnouncedExits()
 
   constructor(
     connection: DockerConnection,
@@ -184,6 +186,7 @@ class DockerEngine implements Containers {
     )
     const ids = new Set(rows.map(({ Id }) => Id))
     for (const id of this.#inspected.keys()) if (!ids.has(id)) this.#inspected.delete(id)
+    this.#announcedExits.keepOnly(ids)
     // A copy, because an event may remove facts from `#inspected` during the inspections below. The caller
     // lists the containers again after each event, and then the removed facts are read again.
     const known = new Map(this.#inspected)
@@ -191,8 +194,9 @@ class DockerEngine implements Containers {
     for (let at = 0; at < unknown.length; at += parallelRequestsMax) {
       const batch = unknown.slice(at, at + parallelRequestsMax)
       await Promise.all(
-        batch.map(async ({ Id }) => {
-          const facts = await this.#inspect(Id)
+        batch.map(async ({ Id, State }) => {
+          const exit = State === 'running' ? this.#announcedExits.get(Id) : undefined
+          const facts = await (exit === undefined ? this.#inspect(Id) : this.#addReportedBy(exit))
           if (facts === undefined) known.delete(Id)
           else known.set(Id, facts)
         }),
@@ -213,12 +217,15 @@ class DockerEngine implements Containers {
         if (id === undefined || action === undefined) continue
         // Every run of a health check is an exec, with three events that change nothing.
         if (action.startsWith('exec_')) continue
+        this.#announcedExits.noteEvent(id, item as EngineEvent, this.#inspected.get(id))
         this.#inspected.delete(id)
         this.#pendingInspections.delete(id)
         yield { id, kind: eventKind(action) }
       }
     } catch {
       // The connection broke or `signal` aborted: either way this stream is over.
+    } finally {
+      this.#announcedExits.forgetExits()
     }
   }
 
@@ -413,6 +420,7 @@ class DockerEngine implements Containers {
         docker.getContainer(id).inspect({ abortSignal }),
       )
       this.#logs.rememberSettings(inspection)
+      this.#announcedExits.noteInspection(inspection)
       const facts = await this.#addReportedBy(toFacts(inspection))
       // The result is not cached if an event has arrived since the request.
       if (this.#pendingInspections.get(id) === token) this.#inspected.set(id, facts)
@@ -510,12 +518,6 @@ class DockerEngine implements Containers {
       abort.removeEventListener('abort', end)
     }
   }
-}
-
-/** An event of the engine. Docker 29 and later no longer send the older fields `id` and `status`. */
-interface EngineEvent {
-  readonly Actor?: { readonly ID?: string }
-  readonly Action?: string
 }
 
 function eventKind(action: string): ContainerEvent['kind'] {

@@ -13,6 +13,8 @@ import { pullOptions } from '../support/pull-options.ts'
 
 const ids = ['a'.repeat(64), 'b'.repeat(64)] as const
 const dayMs = 86_400_000
+const startedAt = '2026-01-01T00:00:00Z'
+const eventMs = Date.parse(startedAt) + 5000
 
 type PullReports = readonly (object | 'pause')[]
 
@@ -27,6 +29,7 @@ class ScriptedEngine {
   /** The result of the health checks of all containers. Undefined: they have no check. */
   health: 'starting' | 'healthy' | 'unhealthy' | undefined
   failedChecks = 1
+  hostConfig: object = {}
   /** The time until the engine confirms a signal. */
   signalMs = 0
   /** The time from the kill request until the container exits. */
@@ -53,10 +56,14 @@ class ScriptedEngine {
   }
 
   /** API 1.52 and later omit `id` and `status`. */
-  sendEvent(id: string, action: string): void {
+  sendEvent(id: string, action: string, Attributes = {}, atMs = eventMs): void {
     const older = this.#eventsVersion < 1.52 ? { id, status: action } : {}
-    const event = { ...older, Type: 'container', Action: action, Actor: { ID: id } }
-    this.#events?.write(`${JSON.stringify(event)}\n`)
+    const event = { ...older, Type: 'container', Action: action, Actor: { ID: id, Attributes } }
+    this.#events?.write(`${JSON.stringify({ ...event, timeNano: atMs * 1e6 })}\n`)
+  }
+
+  endEvents(): void {
+    this.#events?.end()
   }
 
   /** Resolves when no client is connected. */
@@ -104,7 +111,8 @@ class ScriptedEngine {
       const Status = `Up 2 seconds${health === undefined ? '' : ` (${health})`}`
       json(ids.map((each) => ({ Id: each, State: 'running', Status })))
     } else if (what === 'json') {
-      if (!this.delayed.has(id)) return json(running(id, this.health, this.failedChecks))
+      const inspection = running(id, this.health, this.failedChecks)
+      if (!this.delayed.has(id)) return json({ ...inspection, HostConfig: this.hostConfig })
       this.#delayedAnswers.push(() => json(running(id)))
       this.#onDelayed()
     } else if (pathname.endsWith('/images/create')) {
@@ -127,7 +135,7 @@ const running = (id: string, health?: string, failedChecks?: number) => ({
   Image: 'sha256:0',
   State: {
     Status: 'running',
-    StartedAt: '2026-01-01T00:00:00Z',
+    StartedAt: startedAt,
     ...(health && { Health: { Status: health, FailingStreak: failedChecks } }),
   },
   Config: { Image: 'app', Labels: {} },
@@ -176,6 +184,50 @@ t.test(
     stop.abort()
   },
 )
+
+/** The scripted engine lists and inspects every container as running, so an exit can come only from an event. */
+async function followEvents(t: Test, hostConfig = {}) {
+  const { scriptedEngine, engine } = await startEngine(t)
+  scriptedEngine.hostConfig = hostConfig
+  const stream = engine.events('label', 'x', new AbortController().signal)
+  const events = stream[Symbol.asyncIterator]()
+  await events.next()
+  const listFirst = async () => (await engine.list('label', 'x'))[0]
+  await listFirst()
+  return {
+    after: async (action: string, atMs?: number) => {
+      scriptedEngine.sendEvent(ids[0], action, { exitCode: '137' }, atMs)
+      await events.next()
+      return listFirst()
+    },
+    afterEndOfEvents: async () => {
+      scriptedEngine.endEvents()
+      await events.next()
+      return listFirst()
+    },
+  }
+}
+
+t.test('an exit is known from its event, while the engine still cleans up', async (t) => {
+  const { after, afterEndOfEvents } = await followEvents(t)
+  const exited = { state: 'exited', exitCode: 137, finishedAtMs: eventMs }
+  t.has(await after('die'), exited)
+  t.has(await after('start'), { state: 'running' }, 'a person has started the container again')
+  t.has(await after('die'), exited)
+  t.has(await afterEndOfEvents(), { state: 'running' }, 'the event of a start may be lost')
+})
+
+t.test('a container is inspected if the event of its exit does not tell its state', async (t) => {
+  for (const hostConfig of [{ RestartPolicy: { Name: 'always' } }, { AutoRemove: true }]) {
+    const { after } = await followEvents(t, hostConfig)
+    t.has(await after('die'), { state: 'running' }, JSON.stringify(hostConfig))
+  }
+  const { after } = await followEvents(t)
+  const beforeStartMs = Date.parse(startedAt) - 5000
+  t.has(await after('die', beforeStartMs), { state: 'running' }, 'an earlier run has ended')
+  await after('oom')
+  t.has(await after('die'), { state: 'running' }, 'it has run out of memory')
+})
 
 t.test('a change of health is seen although its event was lost', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
