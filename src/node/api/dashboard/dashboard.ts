@@ -28,7 +28,10 @@ const tickMs = 1000
 const keepFollowingMs = 600_000
 /** A first response waits this long for the records that its page needs. After that it says that they are loading. */
 const recordsWaitMs = 3000
-/** It then waits this long for the rest, such as the answers of other machines. Later parts reach the browser as changes. */
+/**
+ * Until this long after the request, it also waits for the rest, such as the answers of other machines. Later parts reach
+ * the browser as changes.
+ */
 const answersWaitMs = 250
 
 /** The public port shows what the API gives to this scope, without the fields that the pages leave out. */
@@ -92,9 +95,10 @@ export class Dashboard {
     const { queue } = this.#laneOf(request)
     if (await this.#isHidden(request)) return queue.run(() => render(hiddenView))
     const { live } = this.#follow()
-    await this.#waitUntil(recordsWaitMs, async () => canBuild(live, request.name))
+    const startMs = this.#context.clock.monotonicMs()
+    await this.#waitUntil(startMs + recordsWaitMs, async () => canBuild(live, request.name))
     let view: View | undefined
-    await this.#waitUntil(answersWaitMs, async () => {
+    await this.#waitUntil(startMs + answersWaitMs, async () => {
       const built = await queue.run(() => this.#build(request))
       view = built.view
       return built.isComplete
@@ -125,10 +129,12 @@ export class Dashboard {
     return 'rights' in caller ? this.#lanes.signedIn : this.#lanes.public
   }
 
-  /** Checks `isDone` now and after each change, for `timeoutMs` at most. */
-  async #waitUntil(timeoutMs: number, isDone: () => Promise<boolean>): Promise<void> {
+  /** Checks `isDone` now and after each change, until `deadlineMs` on the monotonic clock. */
+  async #waitUntil(deadlineMs: number, isDone: () => Promise<boolean>): Promise<void> {
+    const { clock } = this.#context
     const done = new AbortController()
-    const timeout = sleep(this.#context.clock, timeoutMs, done.signal).then(() => done.abort())
+    const leftMs = Math.max(0, deadlineMs - clock.monotonicMs())
+    const timeout = sleep(clock, leftMs, done.signal).then(() => done.abort())
     while (!done.signal.aborted) {
       const { promise: changed } = this.#change
       if (await isDone()) done.abort()

@@ -9,6 +9,7 @@ import { utf8 } from '../../../base/bytes.ts'
 import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { deltaOf } from '../../../base/json-delta.ts'
+import { TokenBucket } from '../../../base/token-bucket.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { View } from './views.ts'
 import type { WorkQueue } from './work-queue.ts'
@@ -17,8 +18,12 @@ import type { WorkQueue } from './work-queue.ts'
 const feedsMax = 128
 /** The part of these that one address or one token may open. */
 const feedsPerClientMax = 32
-/** The pause after a refresh that has sent something, and after any other. Changes that arrive meanwhile are sent together. */
-const pauseMs = { sent: 100, quiet: 20 }
+/**
+ * The pause after a refresh. Changes that arrive meanwhile are sent together. The pause is long if the refresh has sent
+ * something, except for a few refreshes each second. So a failure is not delayed by the load figures just before it.
+ */
+const pauseMs = { long: 100, short: 20 }
+const shortPauses = { perSecond: 2, burst: 3 }
 /** A browser that gets no event for much longer than this knows that its connection is dead. */
 const pingEveryMs = 10_000
 
@@ -73,6 +78,7 @@ class Feed {
 export class Feeds {
   readonly #clock: Clock
   readonly #queue: WorkQueue
+  readonly #shortPauses: TokenBucket
   /** Invariant: each feed has a stream. */
   readonly #feeds = new Map<string, Feed>()
   readonly #refresh = new CoalescedTask(() => this.#refreshAll())
@@ -80,6 +86,8 @@ export class Feeds {
   constructor(clock: Clock, queue: WorkQueue) {
     this.#clock = clock
     this.#queue = queue
+    const { perSecond, burst } = shortPauses
+    this.#shortPauses = new TokenBucket(perSecond, burst, clock.monotonicMs())
   }
 
   get isEmpty(): boolean {
@@ -140,6 +148,7 @@ export class Feeds {
       await this.#queue.run(() => feed.refresh(this.#clock.monotonicMs())).catch(() => undefined)
       hasSent ||= feed.count > count
     }
-    await sleep(this.#clock, hasSent ? pauseMs.sent : pauseMs.quiet)
+    const isShort = !hasSent || this.#shortPauses.take(this.#clock.monotonicMs())
+    await sleep(this.#clock, isShort ? pauseMs.short : pauseMs.long)
   }
 }
