@@ -117,8 +117,9 @@ export class Reads {
   }
 
   #startRound(): void {
+    if (this.#round !== undefined) return
     this.#queue = this.#queue.filter(({ done }) => !done)
-    if (this.#round !== undefined || this.#queue.length === 0) return
+    if (this.#queue.length === 0) return
     const id = this.#nextId as ReadId
     this.#nextId += 1
     this.#round = { id, waiting: this.#queue }
