@@ -15,7 +15,7 @@ import { startSwarm, swarmImage } from './failover-swarm.ts'
 import type { Figure } from './figures.ts'
 import { withRack } from './rack.ts'
 
-/** GNU parallel and Swarm try each of these values on a few rows, and then run all rows with the fastest value. */
+/** Each system tries these values on a few rows, and then runs all rows with its fastest value. */
 const parallelisms = [3, 6, 12, 24]
 const trialRows = 48
 const timeoutMs = 1_800_000
@@ -39,8 +39,7 @@ export function benchJobRows(rows: number, progress: (line: string) => void): Pr
       for (const parallel of parallelisms) times.push((await at(trialRows, parallel)).value)
       return at(rows, parallelisms[times.indexOf(Math.min(...times))] ?? 1)
     }
-    await withJangada(rack, 'warm-up', trialRows)
-    const own = await measure('jangada job start', rows, () => withJangada(rack, 'bench', rows))
+    const own = await atFastest('jangada job start', jangadaJobs(rack))
     for (const host of hostNames(rack)) await rack.stopService(host, 'jangada')
     const direct = await atFastest('GNU parallel', await gnuParallel(rack))
     const swarm = await atFastest("Swarm's replicated-job", await swarmJobs(rack))
@@ -52,12 +51,15 @@ export function benchJobRows(rows: number, progress: (line: string) => void): Pr
   })
 }
 
-/** Uses the default of `--parallel`. The command ends when every result is on two machines. */
-async function withJangada(rack: Rack, name: string, rows: number): Promise<void> {
+/** The command ends when every result is on two machines. */
+function jangadaJobs(rack: Rack): Runner {
   const input = `[Container]\nImage=${busyboxImage}\nExec=true\n`
-  await rack.sh('n1', ['sh', '-c', `cat > /run/${name}.service`], { input })
-  const words = ['job', 'start', `/run/${name}.service`, '--range', `1..${rows}`]
-  await rack.sh('n1', [jangadaPath, ...words], { timeoutMs })
+  return async (rows, parallel) => {
+    const file = `/run/rows${rows}by${parallel}.service`
+    await rack.sh('n1', ['sh', '-c', `cat > ${file}`], { input })
+    const options = ['--range', `1..${rows}`, '--parallel', `${parallel}`]
+    await rack.sh('n1', [jangadaPath, 'job', 'start', file, ...options], { timeoutMs })
+  }
 }
 
 /** Each slot of GNU parallel has its engine, so that all engines have the same number of containers. */
