@@ -492,6 +492,7 @@ export class RunningNode {
     const closed = Promise.all(this.#listeners.map((listener) => listener.close()))
     await shutDown({
       ...{ core: this.#core, agent: () => this.#agent, upgrade: this.#upgrade, clock: this.#clock },
+      logs: this.#logs,
       isMachineShuttingDown: isShuttingDown,
       stopLoops: () => this.#stopController.abort(),
       onStep: (step) => (this.#stopping = step),
@@ -562,7 +563,7 @@ export class RunningNode {
     this.#agent = agent
     agent.start()
     const [{ metrics }, { signal }] = [metricsRegistry, this.#stopController]
-    this.#logs.start({ runs: agent.runs, machineName: this.#name, metrics, signal })
+    this.#logs.start({ runs: agent.runs, machineName: this.#name, disk, metrics, signal })
   }
 
   /** Copies the system images from other nodes, and stores the running image in this machine's boot slots. */

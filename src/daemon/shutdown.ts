@@ -1,6 +1,7 @@
 /** The order in which a node leaves its work to the cluster. The daemon and the simulation both use it. */
 import type { Agent } from '../node/agent/agent.ts'
 import type { ClusterCore } from '../node/cluster-core.ts'
+import type { NodeLogs } from '../node/logs/node-logs.ts'
 import type { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
 import { upgradeSilenceMs } from '../node/upgrade/trial.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -19,6 +20,7 @@ export interface Shutdown {
   readonly core: ClusterCore | undefined
   readonly agent: () => Agent | undefined
   readonly upgrade: MachineUpgrade | undefined
+  readonly logs: NodeLogs
   readonly clock: Clock
   /** Resolves with false if only the node stops. */
   readonly isMachineShuttingDown: () => Promise<boolean>
@@ -29,7 +31,7 @@ export interface Shutdown {
 
 /** Stops the agent and the cluster core. Containers keep running. */
 export async function shutDown(shutdown: Shutdown): Promise<void> {
-  const { core, agent, upgrade, clock, stopLoops, onStep } = shutdown
+  const { core, agent, upgrade, logs, clock, stopLoops, onStep } = shutdown
   const startedMs = clock.monotonicMs()
   core?.jobs.stopReports()
   const isMachineShuttingDown = shutdown.isMachineShuttingDown()
@@ -44,5 +46,5 @@ export async function shutDown(shutdown: Shutdown): Promise<void> {
   await agent()?.stop({ silentForMs, announceTimeoutMs })
   stopLoops?.()
   onStep?.('closing the log of the member')
-  await core?.stop()
+  await Promise.all([core?.stop(), logs.flush()])
 }

@@ -10,7 +10,7 @@ import { linesOf } from '../support/fixed-logs.ts'
 import { startCluster, timeoutMs, votersOf } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
-import { jobFile, range, startJob, waitForJob } from './job-helpers.ts'
+import { interruptionsOf, jobFile, range, startJob, waitForJob } from './job-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
 import {
   destroyUnit,
@@ -125,6 +125,22 @@ const labelOf = (unit: string): string => unit.replace('.service', '')
 
 const allow = (cluster: SimulatedCluster, machine: SimulatedMachine, unit: string, value = 'yes') =>
   setMetadata(cluster, machine, { [labelOf(unit)]: value })
+
+/** The machines that have a copy of the unit's output. */
+function holdersOf(cluster: SimulatedCluster, unit: string): Promise<SimulatedMachine[]> {
+  const ask = async (machine: SimulatedMachine): Promise<SimulatedMachine[]> =>
+    (await machine.process?.logs.listCopies(machine.id, [unit]))?.length ? [machine] : []
+  return Promise.all(cluster.machines.map(ask)).then((found) => found.flat())
+}
+
+async function restartNode(cluster: SimulatedCluster, machine: SimulatedMachine): Promise<void> {
+  await cluster.time.runUntilSettled(machine.stop(), timeoutMs)
+  machine.startIfStopped()
+  await cluster.runFor(4000)
+}
+
+const filesIn = (cluster: SimulatedCluster, { process }: SimulatedMachine, directory: string) =>
+  cluster.time.runUntilSettled(process!.disk.list(directory), timeoutMs)
 
 const [web, db] = ['web.service', 'db.service']
 
@@ -486,7 +502,7 @@ t.test(
   },
 )
 
-t.test('a pattern follows job instances, and their output is not copied', async (t) => {
+t.test('a pattern follows job instances, and short rows are not copied', async (t) => {
   const cluster = await startCluster(3)
   const reader = await follow(cluster, cluster.machines[0]!, 'unit=load@*')
   const file = jobFile('echo line ${N};sleep 1')
@@ -498,4 +514,131 @@ t.test('a pattern follows job instances, and their output is not copied', async 
   for (const { counters } of cluster.machines) {
     t.equal(counters.countsOf('jangada_engine_calls_total').get('watchLogs'), undefined)
   }
+})
+
+t.test('the lines of a row survive its machine, and a finished row leaves no copy', async (t) => {
+  const cluster = await startCluster(3)
+  const [victim, viewer] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
+  const row = 'load@1.service'
+  await allow(cluster, victim, 'load')
+  const file = jobFile('echo begins;sleep 8', '', 'MachineMetadata=load=yes')
+  await startJob(cluster, 'load', { file, table: range(1) })
+  await cluster.runUntil(() => containerOf(victim, row) !== '', timeoutMs)
+  print(victim, row, 'out of memory')
+  await cluster.runFor(1900)
+  t.equal(engineReads(victim), undefined, 'a short row costs nothing')
+  await cluster.runFor(600)
+  victim.losePower()
+  await allow(cluster, viewer, 'load')
+  await cluster.runUntil(() => containerOf(viewer, row) !== '', timeoutMs)
+  await cluster.runFor(3000)
+  const lost = ['begins', 'out of memory']
+  const during = await read(cluster, viewer, `unit=${row}`)
+  t.same(during.texts.toSorted(), ['begins', ...lost], 'while the row runs again')
+
+  await waitForJob(cluster, 'load')
+  await cluster.runFor(6000)
+  t.match(await interruptionsOf(cluster, 'load'), [{ unit: row, cause: 'lost' }])
+  for (const word of [row, 'load@*']) {
+    const after = await read(cluster, viewer, `unit=${word}`)
+    t.same(after.texts.toSorted(), lost, `${word} after the job`)
+    t.match(after.notices, [/jangada job results load --logs/, /is lost: only a copy/])
+  }
+  for (const { id, process } of [viewer, cluster.leader!.machine]) {
+    const copies = await process!.logs.listCopies(id, [row])
+    t.same(
+      copies.map(({ machine }) => machine),
+      [victim.id],
+    )
+  }
+})
+
+t.test('a running row keeps its copy while its engine is down', async (t) => {
+  const cluster = await startCluster(3)
+  const row = 'load@1.service'
+  await startJob(cluster, 'load', { file: jobFile('echo begins;sleep 60'), table: range(1) })
+  await cluster.runFor(4000)
+  runnerOf(cluster, row).engine.crash()
+  await cluster.runFor(6000)
+  t.equal((await holdersOf(cluster, row)).length, 2)
+})
+
+t.test('a copy is kept in another failure domain, whichever member is there', async (t) => {
+  const cluster = await startCluster(5, 5)
+  const [runner, ...others] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
+  await startOn(cluster, runner, web)
+  const holders = await holdersOf(cluster, web)
+  t.equal(holders.length, 2)
+  const rack = [runner, ...holders]
+  for (const machine of rack) await setMetadata(cluster, machine, { 'failure-domain': 'a' })
+  print(runner, web, 'the rack is hot')
+  await cluster.runFor(5000)
+  for (const machine of rack) machine.losePower()
+  const viewer = others.find((machine) => !rack.includes(machine))!
+  t.same((await read(cluster, viewer, 'unit=web.service')).texts, ['the rack is hot'])
+})
+
+t.test('the copies of a lost machine survive restarts of all members, for a week', async (t) => {
+  const cluster = await startCluster(3)
+  const [runner, ...holders] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
+  const saved = () => Promise.all(holders.map((each) => filesIn(cluster, each, 'log-copies')))
+  await startOn(cluster, runner, web)
+  print(runner, web, 'last words')
+  await cluster.runFor(5000)
+  t.same(await saved(), [[], []], 'nothing is written while the machine is up')
+  runner.losePower()
+  await cluster.runFor(10_000)
+  for (const holder of holders) await restartNode(cluster, holder)
+  t.same((await read(cluster, holders[0]!, 'unit=web.service')).texts, ['last words'])
+
+  holders[0]!.stepWall(8 * 86_400_000)
+  await cluster.runFor(6000)
+  t.same(await saved(), [[], [runner.id]], 'the file expires')
+  holders[0]!.stepWall(-8 * 86_400_000)
+  runner.restorePower()
+  await cluster.runFor(10_000)
+  t.same(await saved(), [[], []], 'the file is removed when the machine is back')
+})
+
+t.test('syslog gets the lines that were printed or queued while the node restarted', async (t) => {
+  const cluster = await startCluster(3)
+  const runner = nonLeaders(cluster)[0]!
+  const { syslog } = runner
+  const set = async (value: string): Promise<void> => {
+    await request(cluster, 'PATCH', '/v1/settings', { settings: { syslog: value } })
+    await cluster.runFor(500)
+  }
+  const printWhileDown = async (text: string): Promise<void> => {
+    print(runner, web, text)
+    await cluster.runFor(2000)
+    runner.startIfStopped()
+    await cluster.runFor(3000)
+  }
+  const stop = () => cluster.time.runUntilSettled(runner.stop(), timeoutMs)
+  await startOn(cluster, runner, web)
+  print(runner, web, 'too early')
+  await cluster.runFor(2000)
+  await set('tcp://logs')
+  runner.crash()
+  await printWhileDown('first')
+
+  syslog.isUp = false
+  print(runner, web, 'queued')
+  await cluster.runFor(500)
+  await stop()
+  syslog.isUp = true
+  await printWhileDown('after a stop')
+  t.same(syslog.texts, ['first', 'queued', 'after a stop'])
+
+  await cluster.runFor(10_000)
+  runner.crash()
+  await printWhileDown('after a crash')
+  t.same(syslog.texts.slice(3), ['after a crash'])
+
+  await stop()
+  await set('off')
+  await printWhileDown('while it is off')
+  await set('tcp://logs')
+  await restartNode(cluster, runner)
+  t.same(syslog.texts.slice(4), [])
 })

@@ -41,6 +41,7 @@ import type { SimulatedProgram } from './program.ts'
 import type { SimulatedSystem } from './running-system.ts'
 import { Counters, type LogSink } from './logs-and-metrics.ts'
 import { SimulatedOverlay } from './overlay.ts'
+import { SimulatedSyslog } from './syslog.ts'
 import { SimulatedSocketServer } from './socket-server.ts'
 import { SimulatedSecretFiles } from './secret-files.ts'
 import type { SimulatedEndpoints } from './streams.ts'
@@ -94,6 +95,8 @@ export class SimulatedMachine {
   readonly overlay = new SimulatedOverlay()
   readonly socketServer = new SimulatedSocketServer()
   readonly secretFiles = new SimulatedSecretFiles()
+  /** The server in the setting `syslog`, as this machine reaches it. */
+  readonly syslog = new SimulatedSyslog()
   /** The counters of all agents that have run on this machine. */
   readonly counters = new Counters()
   /** The value of `--address`. */
@@ -241,6 +244,7 @@ export class SimulatedMachine {
         () => newProcess.isAlive,
       ),
       overlay: this.overlay,
+      syslog: this.syslog,
       socketServer: this.socketServer,
       secretFiles: this.secretFiles,
       resultDirectories: this.engine.resultDirectories,

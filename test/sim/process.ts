@@ -43,6 +43,7 @@ import type { Power } from '../../src/ports/power.ts'
 import type { Program } from '../../src/ports/program.ts'
 import type { ResultDirectories } from '../../src/ports/result-directories.ts'
 import type { SecretFiles } from '../../src/ports/secret-files.ts'
+import type { Syslog } from '../../src/ports/syslog.ts'
 import type { SimulatedClock } from './clock.ts'
 import type { MachineSpec } from './machine.ts'
 import type { SimulatedSystem } from './running-system.ts'
@@ -103,6 +104,7 @@ export interface ProcessOptions {
   readonly agentMetrics: Metrics
   readonly recordsMetrics: boolean
   readonly notifier: Notifier
+  readonly syslog: Syslog
   readonly urlReader: UrlReader
   readonly foreignDhcpServer: () => ForeignServer | undefined
   readonly log: LogSink
@@ -119,12 +121,12 @@ export class SimulatedProcess {
   readonly entropy: Entropy
   /** No loop copies or removes blobs, unless a test calls `run`. */
   readonly blobs: Blobs
+  readonly logs: NodeLogs
   readonly #options: ProcessOptions
   readonly #log: Log
   readonly #audit: AuditLog
   readonly #metrics: NodeMetrics
   readonly #peerImages: PeerImages
-  readonly #logs: NodeLogs
   #isAlive = true
   /** This machine's certificate, followed by those of its issuers. */
   #certificatePem = ''
@@ -154,12 +156,12 @@ export class SimulatedProcess {
       images: options.containers,
       log: this.#log,
     })
-    this.#logs = new NodeLogs({
+    this.logs = new NodeLogs({
       machineId: options.machine.id,
       core: () => this.#core!,
       clock: this.clock,
       log: this.#log,
-      syslog: { connect: () => Promise.reject(new Error('the simulation has no syslog server')) },
+      syslog: options.syslog,
     })
     this.#metrics = new NodeMetrics({
       ...options,
@@ -215,6 +217,10 @@ export class SimulatedProcess {
     })
   }
 
+  get disk(): Disk {
+    return this.#options.disk
+  }
+
   get isAlive(): boolean {
     return this.#isAlive
   }
@@ -241,6 +247,7 @@ export class SimulatedProcess {
   stop({ isShuttingDown = false }: { isShuttingDown?: boolean | Promise<boolean> } = {}) {
     return shutDown({
       ...{ core: this.#core, agent: () => this.#agent, upgrade: this.#upgrade, clock: this.clock },
+      logs: this.logs,
       isMachineShuttingDown: async () => isShuttingDown,
     })
   }
@@ -288,9 +295,10 @@ export class SimulatedProcess {
     this.#updateLoopDelay(core)
     this.#agent = this.#makeAgent(core, files, key)
     this.#agent.start()
-    this.#logs.start({
+    this.logs.start({
       runs: this.#agent.runs,
       machineName: this.#options.machine.name,
+      disk,
       metrics: noMetrics,
       signal: new AbortController().signal,
     })
@@ -403,7 +411,7 @@ export class SimulatedProcess {
       this.#apiForwarder.methods(),
       this.blobs.methods(),
       this.#peerImages.methods(),
-      this.#logs.methods(),
+      this.logs.methods(),
       this.#metrics.methods(),
       this.#power.methods(),
       bootFileMethods(() => this.#images),
@@ -527,7 +535,7 @@ export class SimulatedProcess {
       connect: (host) => core.connect(host),
       transferLeader: (to) => nodeForwarder.transferLeader(to),
       quorum: () => core.quorum(),
-      logs: this.#logs,
+      logs: this.logs,
       blobs: this.blobs,
       unitExec: () => {
         throw new Error('the simulation runs no commands')

@@ -4,6 +4,7 @@
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { SenderRights } from '../../core/records/autoscale-schemas.ts'
+import type { JobRecord } from '../../core/records/job-schemas.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
 import {
@@ -93,6 +94,20 @@ export const hasAccess = ({ limits }: Rights, name: string, record?: UnitRecord)
 
 export const hasMachineAccess = ({ limits }: Rights, { metadata }: MachineRecord): boolean =>
   limits === undefined || coversMachine(limits, metadata)
+
+/**
+ * Whether the rights cover every instance that the job can have. Without `job`, only the name is checked. Machine limits
+ * are compared with those of the job's owner, not with the unit file, because an instance's placement rules may depend on
+ * its row.
+ */
+export const hasJobAccess = (
+  { limits }: Rights,
+  name: string,
+  job?: Pick<JobRecord, 'rights'>,
+): boolean =>
+  limits === undefined ||
+  (coversName(limits, `${name}@*.service`) &&
+    (job === undefined || staysOnMachines(limits, { metadata: job.rights.limits?.machines ?? {} })))
 
 /**
  * A unit whose file this node cannot read might run on any machine, so a limit to some machines excludes it.

@@ -3,14 +3,15 @@
  * loss of this machine. Each round reads the runs that have printed since the last one. So an idle container causes
  * no work, and a container that prints without pause causes one short read in each round.
  *
- * The output of job instances is not copied. Their results contain it, and it would push out the lines of all other
- * units.
+ * A job may have a million rows. So an instance is copied only when it has run for a while, and its copy is deleted
+ * together with its container.
  */
 import { inBatches } from '../../base/batches.ts'
 import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { ConcurrencyLimit } from '../../base/concurrency-limit.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import { lastItems, type OutputLine } from '../../base/output-lines.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { CallStream } from '../wire/calls.ts'
 import { encodeCopy, sizeOfCopy } from './copy-store.ts'
@@ -19,9 +20,10 @@ import type { LocalRuns, Run } from './runs.ts'
 
 /** A line must have left the machine after 5 s. Half of this is left for reading and sending it. */
 const roundMs = 2500
+/** A job instance that ends within this time causes no read and no call. Its result contains its output. */
+const instanceDelayMs = 2000
 /** A full holder deletes its oldest copies. Those of idle containers are sent again, so that they outlast old runs. */
 const refreshMs = 30 * 60_000
-const holdersWanted = 2
 const parallelReadsMax = 4
 const readTimeoutMs = 5000
 const sendTimeoutMs = 2000
@@ -38,6 +40,9 @@ export interface CopySenderOptions {
   readonly log: Log
   /** The members on other machines that are not lost, the preferred ones first. */
   readonly candidates: () => readonly string[]
+  readonly isInOwnDomain: (machine: string) => boolean
+  /** Called at the beginning of each round. */
+  readonly onRound: () => void
   readonly connect: (machine: string) => Promise<HolderConnection>
 }
 
@@ -66,8 +71,16 @@ const keyOf = ({ unit, id }: Run): string => `${unit}/${id}`
 export class CopySender {
   readonly #options: CopySenderOptions
   readonly #tracked = new Map<string, TrackedRun>()
-  /** Each task serves one holder, so that a holder that hangs does not delay the other one. */
-  readonly #sendTasks = Array.from({ length: holdersWanted }, () => this.#createSendTask())
+  /** By run: the job instances that wait for `instanceDelayMs`. */
+  readonly #newInstances = new Map<string, Timer>()
+  readonly #reads = new ConcurrencyLimit(parallelReadsMax)
+  /**
+   * Each task serves one holder, so that a holder that hangs does not delay the other one. Only one task tries other
+   * failure domains first, because they may be out of reach.
+   */
+  readonly #sendTasks = [true, false].map((prefersOtherDomain) =>
+    this.#createSendTask(prefersOtherDomain),
+  )
   /** The machines that a task uses or tries. */
   readonly #chosen = new Set<string>()
 
@@ -77,17 +90,19 @@ export class CopySender {
 
   /** Runs until `signal` aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    const { runs, clock, candidates } = this.#options
+    const { runs, clock, candidates, onRound } = this.#options
     // A container may start and be removed between two rounds.
     runs.watch(() => this.#trackNewRuns(), signal)
     this.#trackNewRuns()
     while (!signal.aborted) {
       const nextRound = sleep(clock, roundMs, signal)
-      if (this.#tracked.size > 0 && candidates().length > 0) await this.#copyNewLines()
+      onRound()
       this.#forgetRemovedRuns()
+      if (this.#tracked.size > 0 && candidates().length > 0) await this.#copyNewLines()
       await nextRound
     }
     for (const { watch } of this.#tracked.values()) watch?.abort()
+    for (const timer of this.#newInstances.values()) timer.cancel()
   }
 
   /**
@@ -95,14 +110,34 @@ export class CopySender {
    * only while the unit is placed here.
    */
   #trackNewRuns(): void {
-    const newRuns = this.#options.runs
-      .list()
-      .filter((run) => run.isJobInstance !== true && !this.#tracked.has(keyOf(run)))
-    for (const run of newRuns) {
-      const state = { isStale: true, watch: undefined, roundsAfterRemoval: 0 }
-      this.#tracked.set(keyOf(run), { ...state, run, copy: copyOf(run, []) })
+    const { runs, clock } = this.#options
+    const sizeBefore = this.#tracked.size
+    for (const run of runs.list()) {
+      if (this.#newInstances.has(run.id) || this.#tracked.has(keyOf(run))) continue
+      if (run.isJobInstance !== true) this.#track(run)
+      else if (run.isRunning()) {
+        const timer = clock.after(instanceDelayMs, () => void this.#trackInstance(run))
+        this.#newInstances.set(run.id, timer)
+      }
     }
-    if (newRuns.length > 0) this.#send()
+    if (this.#tracked.size > sizeBefore) this.#send()
+  }
+
+  #track(run: Run): TrackedRun {
+    const state = { isStale: true, watch: undefined, roundsAfterRemoval: 0 }
+    const tracked = { ...state, run, copy: copyOf(run, []) }
+    this.#tracked.set(keyOf(run), tracked)
+    return tracked
+  }
+
+  /** The first lines cannot wait for the next round, because they are old already. */
+  async #trackInstance(run: Run): Promise<void> {
+    this.#newInstances.delete(run.id)
+    if (!run.isRunning()) return
+    const tracked = this.#track(run)
+    if (this.#options.candidates().length === 0) return
+    await this.#reads.run(() => this.#read(tracked))
+    this.#send()
   }
 
   readonly #send = (): void => this.#sendTasks.forEach((task) => task.request())
@@ -111,20 +146,28 @@ export class CopySender {
     const listed = new Set(this.#options.runs.list().map(keyOf))
     for (const [key, tracked] of this.#tracked) {
       tracked.roundsAfterRemoval = listed.has(key) ? 0 : tracked.roundsAfterRemoval + 1
-      if (tracked.roundsAfterRemoval <= roundsAfterRemovalMax) continue
-      tracked.watch?.abort()
-      this.#tracked.delete(key)
+      if (tracked.roundsAfterRemoval > roundsAfterRemovalMax) {
+        tracked.watch?.abort()
+        this.#tracked.delete(key)
+      } else if (!listed.has(key) && this.#isFinishedInstance(tracked)) {
+        tracked.watch?.abort()
+        // A read that is under way still changes the old object.
+        const copy = { ...copyOf(tracked.run, []), isDeleted: true } as const
+        this.#tracked.set(key, { ...tracked, isStale: false, copy })
+      }
     }
   }
 
+  /** While the engine is down, its containers are not listed, although they may still run. */
+  #isFinishedInstance({ run, copy }: TrackedRun): boolean {
+    return run.isJobInstance === true && !run.isRunning() && copy.isDeleted !== true
+  }
+
   async #copyNewLines(): Promise<void> {
-    const stale = [...this.#tracked.values()].filter(({ isStale }) => isStale).values()
-    const readNext = async (): Promise<void> => {
-      for (const tracked of stale) await this.#read(tracked)
-    }
+    const stale = [...this.#tracked.values()].filter(({ isStale }) => isStale)
     // A read that hangs must not hold back the lines of the other runs.
     const timer = this.#options.clock.after(roundMs / 2, this.#send)
-    await Promise.all(Array.from({ length: parallelReadsMax }, readNext))
+    await Promise.all(stale.map((tracked) => this.#reads.run(() => this.#read(tracked))))
     timer.cancel()
     this.#send()
   }
@@ -132,6 +175,8 @@ export class CopySender {
   async #read(tracked: TrackedRun): Promise<void> {
     const { clock, log } = this.#options
     const { run } = tracked
+    // Another read may have come first, or the run may be forgotten by now.
+    if (!tracked.isStale || this.#tracked.get(keyOf(run)) !== tracked) return
     const timeout = new AbortController()
     const timer = clock.after(readTimeoutMs, () => timeout.abort())
     try {
@@ -158,16 +203,18 @@ export class CopySender {
     }
   }
 
-  #createSendTask(): CoalescedTask {
+  #createSendTask(prefersOtherDomain: boolean): CoalescedTask {
     let holder: Holder | undefined
     return new CoalescedTask(async () => {
-      const { candidates, connect, log } = this.#options
+      const { candidates, isInOwnDomain, connect, log } = this.#options
       const current = holder
       const machines = candidates()
       if (current !== undefined) this.#chosen.delete(current.machine)
       holder = undefined
       const isUsable = current?.connection.closed === false && machines.includes(current.machine)
-      for (const machine of new Set(isUsable ? [current.machine, ...machines] : machines)) {
+      const inOrder = isUsable ? [current.machine, ...machines] : machines
+      const preferred = prefersOtherDomain ? inOrder.filter((each) => !isInOwnDomain(each)) : []
+      for (const machine of new Set([...preferred, ...inOrder])) {
         if (this.#chosen.has(machine)) continue
         this.#chosen.add(machine)
         try {

@@ -1,5 +1,5 @@
 /**
- * The copies of the last lines of other machines' containers, on a member. They stay in memory and compressed, and
+ * The copies of the last lines of other machines' containers, on a member. They stay compressed, and
  * never enter the Raft log: `docs/decisions/last-lines-are-copied-to-members.md`.
  */
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
@@ -76,6 +76,22 @@ export class CopyStore {
     return this.#bytes
   }
 
+  /** The machines that have copies. */
+  get machines(): readonly string[] {
+    return [...this.#byMachine.keys()]
+  }
+
+  /** All copies of the machine. The runs of each unit are in their order. */
+  of(machine: string): readonly RunCopy[] {
+    const units = new Set(
+      this.#byMachine
+        .get(machine)
+        ?.copies.values()
+        .map(({ unit }) => unit),
+    )
+    return [...units].flatMap((unit) => this.#runsOf(machine, unit))
+  }
+
   /**
    * Like `put`, for a unit that is not placed on the machine any more. Its container may still print while it stops.
    * Returns false for a run that is not known, and when it is too late.
@@ -118,6 +134,11 @@ export class CopyStore {
       this.#removeOldest(this.#byMachine.values().reduce((a, b) => (b.bytes > a.bytes ? b : a)))
     }
     return true
+  }
+
+  delete({ machine, unit, run }: CopyKey): void {
+    const copy = this.#runsOf(machine, unit).find((each) => each.run === run)
+    if (copy !== undefined) this.#remove(copy)
   }
 
   list(units: readonly string[]): CopyEntry[] {

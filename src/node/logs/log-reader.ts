@@ -3,11 +3,11 @@
  * merges their lines by time. A machine that fails becomes a notice, and never an error of the request.
  */
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { jobNameOf } from '../../base/jobs.ts'
 import { sizeOfLine } from '../../base/output-lines.ts'
 import { mergeByTime } from '../../core/logs/merge.ts'
 import { crashes, machines } from '../../core/records/keyspace.ts'
-import type { Stored } from '../../core/records/record.ts'
-import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
@@ -20,7 +20,12 @@ import { compileFilter } from './line-filter.ts'
 import { type LogLine, type LogNotice, type LogRecord, notice } from './log-records.ts'
 import { type Emit, LogSource, type LogsContext, type SourceContext } from './log-source.ts'
 import { backlogSizeMax, type LineFilter, sourcesMax } from './messages.ts'
-import { isPattern, type SelectionOptions, UnitSelection } from './unit-selection.ts'
+import {
+  isPattern,
+  type SelectedUnit,
+  type SelectionOptions,
+  UnitSelection,
+} from './unit-selection.ts'
 
 /** New lines wait this long for earlier lines from other machines. */
 const mergeWindowMs = 50
@@ -63,7 +68,7 @@ export async function openLogs(
   const select = await compileFilter(filter, context.clock)
   const selection = new UnitSelection(context, query)
   const units = await selection.list()
-  const unmatched = selection.unmatched(units.map(({ value }) => value.name))
+  const unmatched = selection.unmatched(units.map(({ name }) => name))
   const unknown = unmatched.find((word) => !follow || !isPattern(word))
   if (unknown !== undefined) {
     const message = isPattern(unknown)
@@ -75,7 +80,18 @@ export async function openLogs(
   }
   const shared = { ...context, filter, select, tail, previous, startedMs, signal }
   const waiting = unmatched.map((word) => notice('waiting', `no unit matches ${word} yet`))
-  return new LogReader(shared, query, selection).records(units, waiting)
+  return new LogReader(shared, query, selection).records(units, [
+    ...waiting,
+    ...endedRowNotices(units),
+  ])
+}
+
+function endedRowNotices(units: readonly SelectedUnit[]): LogNotice[] {
+  const jobs = new Set(units.flatMap(({ name, record }) => (record ? [] : (jobNameOf(name) ?? []))))
+  return [...jobs].map((job) => {
+    const hint = `for their last runs, see "jangada job results ${job} --logs"`
+    return notice('missing', `rows that have ended show only their interrupted runs; ${hint}`)
+  })
 }
 
 class LogReader {
@@ -104,7 +120,7 @@ class LogReader {
   }
 
   async *records(
-    units: readonly Stored<UnitRecord>[],
+    units: readonly SelectedUnit[],
     notices: readonly LogNotice[],
   ): AsyncGenerator<readonly LogRecord[]> {
     const { clock, signal } = this.#context
@@ -159,19 +175,17 @@ class LogReader {
     })
   }
 
-  #unplacedNotices(
-    units: readonly Stored<UnitRecord>[],
-    placed: readonly LogSource[],
-  ): LogNotice[] {
-    return units.flatMap(({ value: { name } }) => {
+  #unplacedNotices(units: readonly SelectedUnit[], placed: readonly LogSource[]): LogNotice[] {
+    return units.flatMap(({ name, record }) => {
+      if (record === undefined) return []
       if (!this.#selection.names.has(name) || placed.some(({ unit }) => unit === name)) return []
       const where = this.#query.machine === undefined ? 'on no machine' : 'not on that machine'
       return notice('waiting', `${name} is ${where} now; see "jangada why ${name}"`, name)
     })
   }
 
-  async #addPlacedSources(units: readonly Stored<UnitRecord>[]): Promise<readonly LogSource[]> {
-    const byName = new Map(units.map((unit) => [unit.value.name, unit]))
+  async #addPlacedSources(units: readonly SelectedUnit[]): Promise<readonly LogSource[]> {
+    const byName = new Map(units.map((unit) => [unit.name, unit]))
     for (const { unit, machine } of this.#selection.placements) {
       const source = await this.#addSource(byName.get(unit), machine)
       if (source !== undefined) source.isExpected = true
@@ -180,20 +194,17 @@ class LogReader {
   }
 
   /** Returns a new, active source. Undefined if it exists already, or the client may not read it. */
-  async #addSource(
-    unit: Stored<UnitRecord> | undefined,
-    id: string,
-  ): Promise<LogSource | undefined> {
+  async #addSource(unit: SelectedUnit | undefined, id: string): Promise<LogSource | undefined> {
     const { machine: only = id, mayReadMachine } = this.#query
     if (unit === undefined || id !== only) return undefined
     const machine = (await readLocalRecord(this.#context.store, machines, id))?.value
-    const key = `${id}/${unit.value.name}`
+    const key = `${id}/${unit.name}`
     if (machine === undefined || !mayReadMachine(machine) || this.#sources.has(key))
       return undefined
-    const source = new LogSource(this.#context, unit.value.name, machine, unit.createRevision)
+    const source = new LogSource(this.#context, unit.name, machine, unit.generationMin)
     // Starts of job instances are announced only if the query names them, because a pattern may match a million.
-    source.announcesRuns =
-      this.#selection.names.has(source.unit) || unitFileOf(unit.value).job === undefined
+    const isInstance = unit.record === undefined || unitFileOf(unit.record).job !== undefined
+    source.announcesRuns = this.#selection.names.has(source.unit) || !isInstance
     if (!this.#activate(source)) return undefined
     this.#sources.set(key, source)
     if (this.#sources.size <= 2 * sourcesMax) return source
@@ -211,11 +222,8 @@ class LogReader {
   }
 
   /** Resolves when the request has all its lines. */
-  async #readAll(
-    units: readonly Stored<UnitRecord>[],
-    placed: readonly LogSource[],
-  ): Promise<void> {
-    const byName = new Map(units.map((unit) => [unit.value.name, unit]))
+  async #readAll(units: readonly SelectedUnit[], placed: readonly LogSource[]): Promise<void> {
+    const byName = new Map(units.map((unit) => [unit.name, unit]))
     const readings: Promise<void>[] = []
     const read = (reading: Promise<void>): void => {
       readings.push(reading)
@@ -229,12 +237,11 @@ class LogReader {
       for (const { unit, machine } of entries) read(readEarlier(unit, machine))
     })
     for (const source of placed) read(this.#readBacklog(source, finder))
-    for (const { value } of units) {
-      const earlier = await this.#earlierMachines(value)
-      for (const machine of earlier) read(readEarlier(value.name, machine))
+    for (const unit of units) {
+      const earlier = await this.#earlierMachines(unit)
+      for (const machine of earlier) read(readEarlier(unit.name, machine))
       const named = this.#query.machine
-      if (named !== undefined && !earlier.includes(named))
-        read(readEarlier(value.name, named, true))
+      if (named !== undefined && !earlier.includes(named)) read(readEarlier(unit.name, named, true))
     }
     const allRead = finder.done.then(() => Promise.all(readings))
     this.#inBackground(allRead.then(() => this.#collector.release()))
@@ -243,11 +250,17 @@ class LogReader {
     await this.#followPlacements()
   }
 
-  /** The machines where the unit has ended or last failed. No member may have a copy of its output there. */
-  async #earlierMachines({ name, ended }: UnitRecord): Promise<readonly string[]> {
+  /** The machines where the unit has ended, last failed or was interrupted. No member may have a copy of its output there. */
+  async #earlierMachines({
+    name,
+    record,
+    interruptedOn,
+  }: SelectedUnit): Promise<readonly string[]> {
     const crash = await readLocalRecord(this.#context.store, crashes, name)
     const failed = crash?.value.failures.at(-1)?.machine
-    return [ended?.machine, failed].filter((machine) => machine !== undefined)
+    return [record?.ended?.machine, failed, ...interruptedOn].filter(
+      (machine) => machine !== undefined,
+    )
   }
 
   /**

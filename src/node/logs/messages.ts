@@ -125,13 +125,15 @@ const copyFields = {
   lastUs: natural,
 }
 
+export const runCopySchema = Type.Object({
+  ...copyFields,
+  bytes: Type.Unsafe<Uint8Array>(Type.Object({})),
+  /** The holder must delete its copy of this run. */
+  isDeleted: Type.Optional(Type.Literal(true)),
+})
+export type RunCopy = Readonly<Type.Static<typeof runCopySchema>>
 /** The call `logs.keep` stores copies of the caller's own runs, and returns the units that were refused. */
-const keepSchema = Type.Array(
-  Type.Object({ ...copyFields, bytes: Type.Unsafe<Uint8Array>(Type.Object({})) }),
-  { maxItems: 1000 },
-)
-export type RunCopy = Readonly<Type.Static<typeof keepSchema>[number]>
-export const checkCopies = checker(keepSchema)
+export const checkCopies = checker(Type.Array(runCopySchema, { maxItems: 1000 }))
 
 /** The call `logs.list-copies` takes names of units. */
 export const checkNames = checker(Type.Array(name, { maxItems: sourcesMax }))

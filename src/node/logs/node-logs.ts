@@ -2,18 +2,22 @@
  * Connects the parts of this folder on one node: it answers the calls of other machines, makes such calls for the
  * API, copies the last lines to members, and forwards output to syslog.
  */
+import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { ConcurrencyLimit } from '../../base/concurrency-limit.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/output-lines.ts'
 import { parseSyslogServer } from '../../base/syslog.ts'
 import { clusterSettings, placements } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
+import { failureDomain } from '../../core/voters/domain.ts'
 import type { Clock } from '../../ports/clock.ts'
+import type { Disk } from '../../ports/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import type { Syslog } from '../../ports/syslog.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { follow } from '../cluster-state/follow.ts'
+import { readRecord } from '../cluster-state/record-access.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
@@ -40,7 +44,9 @@ import {
   unpackBatch,
 } from './messages.ts'
 import type { LocalRuns } from './runs.ts'
+import { SavedCopies } from './saved-copies.ts'
 import { SyslogForwarder } from './syslog-forwarder.ts'
+import { SyslogProgress } from './syslog-progress.ts'
 
 /** The batches that a machine may send ahead of the reader. A request may read a thousand such streams. */
 const batchesAheadMax = 2
@@ -72,6 +78,8 @@ export interface NodeLogsOptions {
 export interface StartedNode {
   readonly runs: LocalRuns
   readonly machineName: string
+  /** The state directory. */
+  readonly disk: Disk
   readonly metrics: Metrics
   /** Aborts when the node stops. */
   readonly signal: AbortSignal
@@ -96,6 +104,7 @@ export class NodeLogs implements LogAccess {
   #readers = 0
   /** Undefined until `start`. */
   #node: StartedNode | undefined
+  #syslogProgress: SyslogProgress | undefined
 
   constructor(options: NodeLogsOptions) {
     this.#options = options
@@ -104,16 +113,27 @@ export class NodeLogs implements LogAccess {
   /** Begins to copy and to forward the output of this machine. */
   start(node: StartedNode): void {
     this.#node = node
-    const { runs, signal } = node
-    const { connections } = this.#options.core()
+    const { runs, disk, signal } = node
+    const core = this.#options.core()
+    const statusOf = (machine: string) => core.machine(machine)?.status
+    const saved = new SavedCopies({ ...this.#options, copies: this.#copies, disk, statusOf })
+    const updateSaved = new CoalescedTask(() => saved.update())
     const sender = new CopySender({
       ...this.#options,
       runs,
       candidates: () => this.#candidates(),
-      connect: (machine) => connections.callStreamTo(machine),
+      isInOwnDomain: (machine) =>
+        this.#domainOf(machine) === this.#domainOf(this.#options.machineId),
+      onRound: () => updateSaved.request(),
+      connect: (machine) => core.connections.callStreamTo(machine),
     })
     void sender.run(signal)
-    this.#forwardToSyslog(node)
+    void this.#forwardToSyslog(node)
+  }
+
+  /** Saves how far syslog has got. The node calls it when it stops. Never rejects. */
+  async flush(): Promise<void> {
+    await this.#syslogProgress?.flush()
   }
 
   /** A restricted worker may call only `logs.keep` (`core/records/worker-access.ts`). */
@@ -242,6 +262,10 @@ export class NodeLogs implements LogAccess {
     return [...new Set([...connected, ...rotated])]
   }
 
+  #domainOf(id: string): string {
+    return failureDomain(this.#options.core().machine(id) ?? { id, metadata: {} })
+  }
+
   /**
    * The connection proves which machine has sent the copies, and they are stored under that machine. A unit must be
    * placed there, except for the last lines of a known run. Resolves with the units that were refused.
@@ -250,7 +274,11 @@ export class NodeLogs implements LogAccess {
     const { core, clock } = this.#options
     const refused: string[] = []
     for (const copy of checkCopies(body)) {
-      const { unit, bytes } = copy
+      const { unit, run, bytes } = copy
+      if (copy.isDeleted === true) {
+        this.#copies.delete({ machine, unit, run })
+        continue
+      }
       const key = `${placements.prefix}${machine}/${unit}`
       const isValid = bytes instanceof Uint8Array && bytes.length <= copyBytesMax
       const [placement] = (await core().store.range({ key, keysOnly: true }, 'local')).items
@@ -265,19 +293,26 @@ export class NodeLogs implements LogAccess {
     return refused
   }
 
-  #forwardToSyslog({ signal, ...node }: StartedNode): void {
+  async #forwardToSyslog({ signal, ...node }: StartedNode): Promise<void> {
+    const progress = new SyslogProgress({ ...this.#options, ...node })
+    this.#syslogProgress = progress
+    const { store } = this.#options.core()
+    // The setting may have changed while this node was down. Without a quorum, the last known setting applies.
+    if (await progress.load())
+      await readRecord(store, clusterSettings, 'cluster').catch(() => undefined)
     let current = { url: '', stop: new AbortController() }
     const settings = new RecordView(clusterSettings, () => {
-      const url = settings.get('cluster')?.value.syslog ?? ''
+      const stored = settings.get('cluster')
+      const url = stored?.value.syslog ?? ''
+      progress.setServer(url, stored?.modRevision ?? 0)
       if (url === current.url) return
       current.stop.abort()
       current = { url, stop: new AbortController() }
       const server = parseSyslogServer(url)
       if (server === undefined) return
       const options = { ...node, server, signal: AbortSignal.any([signal, current.stop.signal]) }
-      void new SyslogForwarder({ ...this.#options, ...options }).run()
+      void new SyslogForwarder({ ...this.#options, ...options, progress }).run()
     })
-    const { store } = this.#options.core()
     void follow({ ...this.#options, store, range: clusterSettings.range, copy: settings, signal })
   }
 }

@@ -22,6 +22,7 @@ import { BoundedQueue } from './bounded-queue.ts'
 import { followLocalLogs } from './local-logs.ts'
 import { positionsMax } from './messages.ts'
 import { journalId, type LocalRuns } from './runs.ts'
+import type { SentLine, SyslogProgress } from './syslog-progress.ts'
 
 /** As `sizeOfLines` counts: about 25,000 ordinary lines. As many again may be on their way to the server. */
 const queueSizeMax = 4 * 1024 * 1024
@@ -39,6 +40,7 @@ export interface SyslogForwarderOptions {
   readonly server: SyslogServer
   readonly syslog: Syslog
   readonly runs: LocalRuns
+  readonly progress: SyslogProgress
   readonly machineName: string
   readonly clock: Clock
   readonly log: Log
@@ -47,7 +49,13 @@ export interface SyslogForwarderOptions {
   readonly signal: AbortSignal
 }
 
-type Message = Omit<SyslogMessage, 'hostname'>
+/** The lines of one batch share this object. */
+type Origin = Omit<SentLine, keyof LinePosition>
+
+interface Message extends Omit<SyslogMessage, 'hostname'>, LinePosition {
+  /** Absent for a message from Jangada itself. */
+  readonly origin?: Origin
+}
 
 export class SyslogForwarder {
   readonly #options: SyslogForwarderOptions
@@ -67,12 +75,18 @@ export class SyslogForwarder {
 
   constructor(options: SyslogForwarderOptions) {
     this.#options = options
-    this.#startedMs = options.clock.monotonicMs()
+    const nowMs = options.clock.monotonicMs()
+    this.#startedMs = nowMs - options.progress.startedAgoMs
+    for (const { unit, run, timeUs, serial } of options.progress.positions) {
+      const positions = this.#positions.get(unit) ?? new Map<string, LinePosition>()
+      setNewest(positions, run, { timeUs, serial }, positionsMax)
+      this.#positions.set(unit, positions)
+    }
     this.#queue = new BoundedQueue(queueSizeMax, options.signal)
-    this.#warnings = new TokenBucket(1 / 60, 1, this.#startedMs)
+    this.#warnings = new TokenBucket(1 / 60, 1, nowMs)
   }
 
-  /** Forwards the lines that are printed from now on. Never rejects. */
+  /** Forwards the lines that `progress` does not cover yet. Never rejects. */
   async run(): Promise<void> {
     const { runs, signal } = this.#options
     runs.watch(() => this.#followNewUnits(), signal)
@@ -103,7 +117,7 @@ export class SyslogForwarder {
   async #follow(unit: string): Promise<void> {
     const { clock, log, signal } = this.#options
     const positions = this.#positions.get(unit) ?? new Map<string, LinePosition>()
-    const isInstance = this.#options.runs
+    const isJobInstance = this.#options.runs
       .list()
       .some((run) => run.unit === unit && run.isJobInstance)
     let isComplete = false
@@ -118,7 +132,7 @@ export class SyslogForwarder {
       }
       for await (const { run, lines, last } of followLocalLogs(this.#options, request, signal)) {
         if (last !== undefined) setNewest(positions, run, last, positionsMax)
-        this.#add(unit, run, lines)
+        this.#add({ unit, run, isJobInstance }, lines)
       }
       isComplete = true
     } catch (error) {
@@ -130,22 +144,24 @@ export class SyslogForwarder {
     }
     // The position of a finished job instance is dropped. It would push out the positions of other units, and an
     // instance has no previous run that could be sent twice.
-    if (isInstance && isComplete) this.#positions.delete(unit)
+    if (isJobInstance && isComplete) this.#positions.delete(unit)
     else setNewest(this.#positions, unit, positions, stoppedUnitsMax)
     this.#followedUnits.delete(unit)
     this.#followNewUnits()
   }
 
-  #add(appName: string, run: string, lines: readonly OutputLine[]): void {
+  #add(origin: Origin, lines: readonly OutputLine[]): void {
     if (lines.length === 0) return
     if (this.#queue.isFull) {
       this.#dropped += lines.length
       this.#options.metrics.count('jangada_syslog_dropped_lines_total', {}, lines.length)
       return
     }
+    const { unit: appName, run } = origin
     const processId = run === journalId ? '' : run.slice(0, shortIdLength)
-    const messages = lines.map(({ timeUs, stream, text }): Message => {
-      return { severity: stream === 'stderr' ? 'error' : 'info', timeUs, appName, processId, text }
+    const messages = lines.map(({ timeUs, serial, stream, text }): Message => {
+      const severity = stream === 'stderr' ? 'error' : 'info'
+      return { severity, timeUs, serial, appName, processId, text, origin }
     })
     void this.#queue.put(messages, sizeOfLines(lines))
   }
@@ -156,7 +172,7 @@ export class SyslogForwarder {
     const text = `${this.#dropped} lines were dropped, because this server was down or too slow`
     const timeUs = Math.floor(this.#options.clock.wallMs()) * 1000
     this.#dropped = 0
-    return [{ severity: 'warning', timeUs, appName: 'jangada', processId: '', text }]
+    return [{ severity: 'warning', timeUs, serial: 0, appName: 'jangada', processId: '', text }]
   }
 
   /** A connection may break after it has delivered some of the messages. The server then gets these twice. */
@@ -171,7 +187,7 @@ export class SyslogForwarder {
         )
         await this.#connection.send(texts)
         metrics.count('jangada_syslog_sent_lines_total', {}, texts.length)
-        return
+        return this.#recordSent(messages)
       } catch (error) {
         this.#close.abort()
         this.#close = new AbortController()
@@ -181,6 +197,15 @@ export class SyslogForwarder {
         }
         await sleep(clock, retryMs, signal)
       }
+    }
+  }
+
+  #recordSent(messages: readonly Message[]): void {
+    const { progress, signal } = this.#options
+    if (signal.aborted) return
+    for (const [at, { origin, timeUs, serial }] of messages.entries()) {
+      const isLastOfBatch = origin !== undefined && origin !== messages[at + 1]?.origin
+      if (isLastOfBatch) progress.advance({ ...origin, timeUs, serial })
     }
   }
 }

@@ -2,15 +2,16 @@
 import { JangadaError } from '../../base/errors.ts'
 import { globMatcher } from '../../base/glob.ts'
 import type { Revision } from '../../base/ids.ts'
+import { lastItems } from '../../base/output-lines.ts'
 import { filterInParts } from '../../base/parts.ts'
-import { placements, units } from '../../core/records/keyspace.ts'
-import type { Stored } from '../../core/records/record.ts'
+import type { JobRecord } from '../../core/records/job-schemas.ts'
+import { jobInterruptions, jobs, placements, units } from '../../core/records/keyspace.ts'
 import type { PlacementRecord, UnitRecord } from '../../core/records/schemas.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { Log } from '../../ports/log.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
-import { follow, listAll } from '../cluster-state/follow.ts'
+import { follow, listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { LogsContext } from './log-source.ts'
@@ -30,6 +31,18 @@ export interface SelectionOptions {
   readonly machine: string | undefined
   /** Whether the client may read the unit. Without the record, only the name is checked. */
   readonly mayRead: (name: string, record?: UnitRecord) => boolean
+  /** Whether the client may read all instances of the job. */
+  readonly mayReadJob: (job: JobRecord) => boolean
+}
+
+export interface SelectedUnit {
+  readonly name: string
+  /** See `ReadRequest`. */
+  readonly generationMin: number
+  /** Undefined for a job instance that has ended. */
+  readonly record: UnitRecord | undefined
+  /** For a job instance that has ended: the machines that failed while it ran there. */
+  readonly interruptedOn: readonly string[]
 }
 
 export const tooManySourcesError = (): JangadaError =>
@@ -75,8 +88,8 @@ export class UnitSelection {
     return this.#placements.values
   }
 
-  /** Reads the placements, and resolves with the units that exist now. Rejects with JGD_TOO_LARGE. */
-  async list(): Promise<readonly Stored<UnitRecord>[]> {
+  /** Reads the placements, and resolves with the units that may have output. Rejects with JGD_TOO_LARGE. */
+  async list(): Promise<readonly SelectedUnit[]> {
     const store = timeSlicedReader(this.#context)
     const slices = new TimeSlices(this.#context.clock)
     const { items, revision } = await listAll(store, placements.range, 'local')
@@ -93,13 +106,40 @@ export class UnitSelection {
     const all = await listAll(store, units.range, 'local', { keysOnly: true })
     const wanted = await slices.runToEnd(filterInParts(all.items, isWanted))
     if (Math.max(wanted.length, this.placements.length) > sourcesMax) throw tooManySourcesError()
-    const found: Stored<UnitRecord>[] = []
+    const found: SelectedUnit[] = []
     for (const { key } of wanted) {
       const unit = await this.readUnit(units.partsOf(key)[0])
       if (unit !== undefined) found.push(unit)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
+    const jobNames = new Set(
+      this.#options.words.flatMap((word) => /^[\w.-]+(?=@)/.exec(word) ?? []),
+    )
+    for (const job of jobNames) {
+      for (const unit of lastItems(await this.#listInterrupted(job), sourcesMax - found.length)) {
+        const hasEnded = (await readLocalRecord(store, units, unit.name)) === undefined
+        if (hasEnded) found.push(unit)
+      }
+    }
     return found
+  }
+
+  /** The unit of an instance is deleted when it ends, but members keep the copy of a run that died with its machine. */
+  async #listInterrupted(name: string): Promise<readonly SelectedUnit[]> {
+    const store = timeSlicedReader(this.#context)
+    const job = await readLocalRecord(store, jobs, name)
+    if (job === undefined || !this.#options.mayReadJob(job.value)) return []
+    const all = await listRecords(store, jobInterruptions, 'local', { under: [name] })
+    const wanted = all
+      .map(({ value }) => value)
+      .filter(
+        ({ unit, cause }) => (cause === 'lost' || cause === 'restarted') && this.#matches(unit),
+      )
+      .filter(({ machine }) => machine === (this.#options.machine ?? machine))
+    return [...Map.groupBy(wanted, ({ unit }) => unit)].map(([unit, interruptions]) => ({
+      ...{ name: unit, generationMin: job.createRevision, record: undefined },
+      interruptedOn: interruptions.map(({ machine }) => machine),
+    }))
   }
 
   /** The words that match none of these units. */
@@ -110,9 +150,10 @@ export class UnitSelection {
   }
 
   /** Undefined for a unit that does not exist, or that the client may not read. */
-  async readUnit(name: string): Promise<Stored<UnitRecord> | undefined> {
+  async readUnit(name: string): Promise<SelectedUnit | undefined> {
     const unit = await readLocalRecord(this.#context.store, units, name)
-    return unit !== undefined && this.#options.mayRead(name, unit.value) ? unit : undefined
+    if (unit === undefined || !this.#options.mayRead(name, unit.value)) return undefined
+    return { name, generationMin: unit.createRevision, record: unit.value, interruptedOn: [] }
   }
 
   /** Keeps `placements` up to date until `signal` aborts. */
@@ -123,7 +164,7 @@ export class UnitSelection {
 
   /** Says why a unit will not run again by itself. Undefined if it may. It must be called regularly. */
   async readEnd(name: string): Promise<string | undefined> {
-    const unit = (await this.readUnit(name))?.value
+    const unit = (await this.readUnit(name))?.record
     if (unit === undefined) return `${name} was destroyed`
     // A global unit ends on each machine separately.
     const own = this.placements.filter((placement) => placement.unit === name)

@@ -1,40 +1,20 @@
 /** Forwarding to a syslog server that fails. `test/platform/syslog.test.ts` sends to a real server. */
 import t from 'tap'
-import { parseSyslogServer, type SyslogServer } from '../../../src/base/syslog.ts'
+import { parseSyslogServer } from '../../../src/base/syslog.ts'
 import { clusterSettings } from '../../../src/core/records/keyspace.ts'
 import { NodeLogs } from '../../../src/node/logs/node-logs.ts'
 import type { Metrics } from '../../../src/ports/metrics.ts'
-import type { Syslog, SyslogConnection } from '../../../src/ports/syslog.ts'
 import { SimulatedClock } from '../../sim/clock.ts'
+import { SimulatedDisk } from '../../sim/disk.ts'
 import { noMetrics } from '../../sim/logs-and-metrics.ts'
+import { SimulatedSyslog } from '../../sim/syslog.ts'
 import { AgentFixture, cluster, ownId } from '../agent/fixture.ts'
 import { silentLog } from '../api/fixture.ts'
-
-class Server implements Syslog {
-  isUp = true
-  readonly hosts: string[] = []
-  readonly messages: string[] = []
-
-  async connect({ host }: SyslogServer): Promise<SyslogConnection> {
-    this.#requireUp()
-    this.hosts.push(host)
-    return {
-      send: async (messages) => {
-        this.#requireUp()
-        this.messages.push(...messages)
-      },
-    }
-  }
-
-  #requireUp(): void {
-    if (!this.isUp) throw new Error('connection refused')
-  }
-}
 
 async function startMachine() {
   const fixture = new AgentFixture()
   const { store, time, engine } = fixture
-  const server = new Server()
+  const server = new SimulatedSyslog()
   const logs = new NodeLogs({
     machineId: ownId,
     core: () => ({
@@ -57,6 +37,7 @@ async function startMachine() {
   logs.start({
     runs: fixture.agent.runs,
     machineName: 'n1',
+    disk: new SimulatedDisk(fixture.random.fork()).mount(),
     metrics,
     signal: new AbortController().signal,
   })
@@ -67,7 +48,7 @@ async function startMachine() {
     server,
     counts,
     containerId,
-    texts: () => server.messages.map((message) => message.replace(/^(\S+ ){7}/, '')),
+    texts: () => server.texts,
     print: async (...texts: readonly string[]): Promise<void> => {
       for (const text of texts)
         engine.print(containerId(), text, text === 'failed' ? 'stderr' : 'stdout')

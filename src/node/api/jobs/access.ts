@@ -1,23 +1,9 @@
 /** Decides which jobs a limited token may see and change. */
 import { JangadaError } from '../../../base/errors.ts'
 import type { JobRecord, JobRights } from '../../../core/records/job-schemas.ts'
-import { coversName, noAccessProblem, staysOnMachines } from '../../../core/trust/token-limits.ts'
+import { noAccessProblem } from '../../../core/trust/token-limits.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
-import { requireMaySubmit, requireSubmitterMay, type Rights } from '../rights.ts'
-
-/**
- * Whether the rights cover every instance that the job can have. Without `job`, only the name is checked. Machine limits
- * are compared with those of the job's owner, not with the unit file, because an instance's placement rules may depend on
- * its row.
- */
-export const hasJobAccess = (
-  { limits }: Rights,
-  name: string,
-  job?: Pick<JobRecord, 'rights'>,
-): boolean =>
-  limits === undefined ||
-  (coversName(limits, `${name}@*.service`) &&
-    (job === undefined || staysOnMachines(limits, { metadata: job.rights.limits?.machines ?? {} })))
+import { hasJobAccess, requireMaySubmit, requireSubmitterMay, type Rights } from '../rights.ts'
 
 /** Throws JGD_FORBIDDEN unless `hasJobAccess`. */
 export function requireJobAccess(

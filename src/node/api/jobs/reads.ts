@@ -9,10 +9,10 @@ import { readLocalRecord, type RecordReader } from '../../cluster-state/record-a
 import { findJob, type FoundJob, type JobAndStatus } from '../../jobs/decisions.ts'
 import type { Listing } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
-import type { Rights } from '../rights.ts'
+import { hasJobAccess, type Rights } from '../rights.ts'
 import { stalenessOf } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
-import { hasJobAccess, requireJobAccess } from './access.ts'
+import { requireJobAccess } from './access.ts'
 import type { JobAnswer, JobsAnswer, JobSummary } from './answers.ts'
 import { requireJobName, settingsOf } from './new-job.ts'
 

@@ -22,9 +22,9 @@ import {
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Rights, rightsOf } from '../rights.ts'
+import { hasJobAccess, type Rights, rightsOf } from '../rights.ts'
 import { type Route, route } from '../route.ts'
-import { hasJobAccess, requireJobAccess, requireMayRerun } from './access.ts'
+import { requireJobAccess, requireMayRerun } from './access.ts'
 import { checkNewJob } from './new-job.ts'
 import { readListing } from './reads.ts'
 import {

@@ -19,7 +19,14 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { jsonLines } from '../responses.ts'
-import { hasAccess, hasMachineAccess, requireAccess, type Rights, rightsOf } from '../rights.ts'
+import {
+  hasAccess,
+  hasJobAccess,
+  hasMachineAccess,
+  requireAccess,
+  type Rights,
+  rightsOf,
+} from '../rights.ts'
 import { type Route, route } from '../route.ts'
 
 export type { LogLine, LogRecord, SentLogRecord } from '../../logs/log-records.ts'
@@ -170,6 +177,7 @@ export async function toLogQuery(
     follow,
     previous,
     mayRead: (name, record) => hasAccess(rights, name, record),
+    mayReadJob: (job) => hasJobAccess(rights, job.name, job),
     mayReadMachine,
   }
 }

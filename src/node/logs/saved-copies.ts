@@ -1,0 +1,110 @@
+/**
+ * Keeps the copies of lost machines in the state directory. A machine that is up sends its copies again when this member
+ * has restarted, but a lost machine cannot. Each machine has one file, which is written once.
+ */
+import { pack, unpack } from 'msgpackr'
+import * as Type from 'typebox'
+import { describeError } from '../../base/errors.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { type Disk, replaceFile } from '../../ports/disk.ts'
+import type { Log } from '../../ports/log.ts'
+import { checker } from '../replica/wire-schemas.ts'
+import { type CopyStore, sizeOfCopy } from './copy-store.ts'
+import { runCopySchema } from './messages.ts'
+
+const directory = 'log-copies'
+/** Lines may be sensitive, and a machine may never return. */
+const keptMs = 7 * 86_400_000
+/** The size of all files, as `sizeOfCopy` counts it. They share their disk with the Raft log. */
+const savedBytesMax = 64 * 1024 * 1024
+
+const checkFile = checker(
+  Type.Object({ v: Type.Literal(1), savedMs: Type.Number(), copies: Type.Array(runCopySchema) }),
+)
+
+export interface SavedCopiesOptions {
+  readonly copies: CopyStore
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly log: Log
+  /** Undefined while the record of the machine is not known. */
+  readonly statusOf: (machine: string) => MachineRecord['status'] | undefined
+}
+
+export class SavedCopies {
+  readonly #options: SavedCopiesOptions
+  /** By machine. `savedMs` is on the wall clock. */
+  readonly #files = new Map<string, { readonly savedMs: number; readonly bytes: number }>()
+  /** The machines that get no further file until they have been ready again. */
+  readonly #handled = new Set<string>()
+  #isLoaded = false
+
+  constructor(options: SavedCopiesOptions) {
+    this.#options = options
+  }
+
+  /** The first call loads the files, and later calls write and remove them. Calls must not overlap. Never rejects. */
+  async update(): Promise<void> {
+    const { copies, clock, log, statusOf } = this.#options
+    try {
+      if (!this.#isLoaded) return await this.#load()
+      for (const [machine, { savedMs }] of this.#files) {
+        const isExpired = clock.wallMs() - savedMs > keptMs
+        if (isExpired || statusOf(machine) === 'ready') await this.#remove(machine)
+      }
+      for (const machine of this.#handled) {
+        if (statusOf(machine) === 'ready') this.#handled.delete(machine)
+      }
+      for (const machine of copies.machines) {
+        const isDown = (statusOf(machine) ?? 'ready') !== 'ready'
+        if (isDown && !this.#handled.has(machine)) await this.#save(machine)
+      }
+    } catch (error) {
+      log.debug('cannot keep the copies of lost machines on disk', { cause: describeError(error) })
+    }
+  }
+
+  async #load(): Promise<void> {
+    const { copies, disk, log } = this.#options
+    for (const machine of await disk.list(directory)) {
+      try {
+        const file = checkFile(unpack(await disk.readFile(`${directory}/${machine}`)))
+        // A machine that is back has sent newer copies.
+        if (copies.of(machine).length === 0)
+          for (const copy of file.copies) copies.put(machine, copy)
+        this.#files.set(machine, { savedMs: file.savedMs, bytes: sum(file.copies.map(sizeOfCopy)) })
+        this.#handled.add(machine)
+      } catch (error) {
+        log.warn('cannot read the copies of a lost machine', {
+          machine,
+          cause: describeError(error),
+        })
+        await this.#remove(machine)
+      }
+    }
+    this.#isLoaded = true
+  }
+
+  async #save(machine: string): Promise<void> {
+    const { disk, clock } = this.#options
+    const copies = this.#options.copies.of(machine)
+    const [savedMs, bytes] = [clock.wallMs(), sum(copies.map(sizeOfCopy))]
+    this.#handled.add(machine)
+    if (bytes + sum([...this.#files.values()].map((file) => file.bytes)) > savedBytesMax) return
+    // The entry comes first, so that the remains of a failed write are removed too.
+    this.#files.set(machine, { savedMs, bytes })
+    await disk.makeDirectory(directory)
+    await disk.syncDirectory('')
+    await replaceFile(disk, `${directory}/${machine}`, pack({ v: 1, savedMs, copies }))
+  }
+
+  async #remove(machine: string): Promise<void> {
+    for (const name of [machine, `${machine}.new`]) {
+      await this.#options.disk.remove(`${directory}/${name}`)
+    }
+    this.#files.delete(machine)
+  }
+}
+
+const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0)

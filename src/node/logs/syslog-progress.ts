@@ -1,0 +1,141 @@
+/**
+ * Remembers the last line of each run that the syslog server has got, so that forwarding continues there after a restart
+ * of the node. The file contains no output.
+ */
+import * as Type from 'typebox'
+import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { describeError } from '../../base/errors.ts'
+import { setNewest } from '../../base/set-newest.ts'
+import type { Clock, Timer } from '../../ports/clock.ts'
+import { type Disk, replaceFile } from '../../ports/disk.ts'
+import type { Log } from '../../ports/log.ts'
+import { checker } from '../replica/wire-schemas.ts'
+import type { LocalRuns } from './runs.ts'
+
+const path = 'syslog-progress.json'
+/** After a crash, the server gets the lines of at most this time again. */
+const saveDelayMs = 10_000
+/** Lines that are older than this when the node starts are not forwarded. */
+const lookBackMs = 60 * 60_000
+/** A run without a position is read from slightly before the look-back, so positions must last a little longer. */
+const positionKeptMs = lookBackMs + 60_000
+/** The runs that have printed within `positionKeptMs`. Further runs repeat their lines after a restart. */
+const runsMax = 4096
+
+const sentLineSchema = Type.Object({
+  unit: Type.String(),
+  run: Type.String(),
+  isJobInstance: Type.Boolean(),
+  timeUs: Type.Integer(),
+  serial: Type.Integer(),
+})
+export type SentLine = Readonly<Type.Static<typeof sentLineSchema>>
+
+const settingSchema = Type.Object({
+  url: Type.String(),
+  /** The revision of the settings, and the wall clock, when forwarding to `url` began. */
+  revision: Type.Integer(),
+  sinceMs: Type.Number(),
+})
+const checkFile = checker(
+  Type.Object({ v: Type.Literal(1), setting: settingSchema, sent: Type.Array(sentLineSchema) }),
+)
+
+export interface SyslogProgressOptions {
+  readonly runs: LocalRuns
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export class SyslogProgress {
+  readonly #options: SyslogProgressOptions
+  /** Undefined while forwarding is off. */
+  #setting: Type.Static<typeof settingSchema> | undefined
+  /** By `unit/run`, the least recent first. */
+  readonly #sent = new Map<string, SentLine>()
+  /** Defined while the file lacks a change. */
+  #saveTimer: Timer | undefined
+  #saving = Promise.resolve()
+
+  constructor(options: SyslogProgressOptions) {
+    this.#options = options
+  }
+
+  /** How long ago the first line that is due may have been printed, in a run without a position. */
+  get startedAgoMs(): number {
+    const agoMs = this.#options.clock.wallMs() - (this.#setting?.sinceMs ?? Infinity)
+    return Math.max(0, Math.min(agoMs, lookBackMs))
+  }
+
+  /** The last line that was sent of each run that has printed lately. */
+  get positions(): readonly SentLine[] {
+    const oldestUs = (this.#options.clock.wallMs() - positionKeptMs) * 1000
+    return [...this.#sent.values()].filter(({ timeUs }) => timeUs >= oldestUs)
+  }
+
+  /** Must be called first. Resolves with whether forwarding was on. Never rejects. */
+  async load(): Promise<boolean> {
+    const { disk, log } = this.#options
+    try {
+      if (!(await disk.exists(path))) return false
+      const { setting, sent } = checkFile(JSON.parse(fromUtf8(await disk.readFile(path))))
+      this.#setting = setting
+      for (const line of sent) this.#remember(line)
+      return true
+    } catch (error) {
+      log.warn('cannot read how far syslog has got', { cause: describeError(error) })
+      return false
+    }
+  }
+
+  /** Takes the setting `syslog`, which is empty if it is off. Another server gets only the lines from now on. */
+  setServer(url: string, revision: number): void {
+    const before = this.#setting
+    if (url === (before?.url ?? '')) return
+    // A member that starts may see earlier settings while it applies its log.
+    if (url === '' && revision < (before?.revision ?? 0)) return
+    this.#setting =
+      url === '' ? undefined : { url, revision, sinceMs: this.#options.clock.wallMs() }
+    this.#sent.clear()
+    this.#save()
+  }
+
+  advance(line: SentLine): void {
+    this.#remember(line)
+    this.#saveTimer ??= this.#options.clock.after(saveDelayMs, () => this.#save())
+  }
+
+  /** Resolves when the file is up to date. Never rejects. */
+  flush(): Promise<void> {
+    if (this.#saveTimer !== undefined) this.#save()
+    return this.#saving
+  }
+
+  #remember(line: SentLine): void {
+    setNewest(this.#sent, `${line.unit}/${line.run}`, line, runsMax)
+  }
+
+  #save(): void {
+    this.#saveTimer?.cancel()
+    this.#saving = this.#saving.then(() => this.#write())
+  }
+
+  async #write(): Promise<void> {
+    const { runs, disk, log } = this.#options
+    this.#saveTimer?.cancel()
+    this.#saveTimer = undefined
+    // The positions of finished job instances would push out those of other units.
+    const listed = new Set(runs.list().map(({ id }) => id))
+    for (const [key, { run, isJobInstance }] of this.#sent) {
+      if (isJobInstance && !listed.has(run)) this.#sent.delete(key)
+    }
+    const file = { v: 1, setting: this.#setting, sent: this.positions }
+    try {
+      if (file.setting === undefined) await disk.remove(path)
+      else await replaceFile(disk, path, utf8(JSON.stringify(file)))
+    } catch (error) {
+      log.debug('cannot save how far syslog has got', { cause: describeError(error) })
+    }
+  }
+}
