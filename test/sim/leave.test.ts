@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { features } from '../../src/core/records/features.ts'
-import { admissions, states } from '../../src/core/records/keyspace.ts'
+import { admissions, events, states } from '../../src/core/records/keyspace.ts'
 import type { MachinesAnswer } from '../../src/node/api/answers.ts'
 import type { LeaveAnswer } from '../../src/node/api/operation-answers.ts'
 import {
@@ -16,6 +16,7 @@ import {
   writeThrough,
 } from './cluster-helpers.ts'
 import {
+  explainPlacement,
   requestFrom,
   nonLeaders,
   setMetadata,
@@ -128,19 +129,124 @@ for (const [role, choose] of Object.entries(leavingMachines)) {
   })
 }
 
-t.test('the leader revokes the key if the command was interrupted', async (t) => {
+const minuteMs = 60_000
+
+/** Starts one voter and one restricted worker. */
+async function startWithWorker() {
   const shape = { machines: 2, voters: 3, workers: 1, memberSizes: {} } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
-  t.ok(await cluster.start())
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
   await cluster.runUntil(
     () => (settingsOf(cluster)?.featureLevel ?? 0) >= features.leave,
     timeoutMs,
   )
-  const key = admissions.key(cluster.machines[1]!.id)
-  await request(cluster, 'POST', `/v1/machines/${cluster.machines[1]!.id}/leave`)
-  t.ok(cluster.records.get(key))
-  t.ok(await cluster.runUntil(() => cluster.records.get(key) === undefined, 130_000))
+  const [voter, worker] = cluster.machines as [SimulatedMachine, SimulatedMachine]
+  const leave = (body = {}): Promise<LeaveAnswer> =>
+    request(cluster, 'POST', `/v1/machines/${worker.id}/leave`, body)
+  const hasKey = (): boolean => cluster.records.get(admissions.key(worker.id)) !== undefined
+  return { cluster, voter, worker, leave, hasKey }
+}
+
+/** Each pause ends with a round of housekeeping. The machines are paused, because an hour of heartbeats is slow to simulate. */
+async function skipMinutes(cluster: SimulatedCluster, ...pauses: readonly number[]): Promise<void> {
+  for (const minutes of pauses) {
+    for (const machine of cluster.machines) machine.pause()
+    await cluster.runFor(minutes * minuteMs)
+    for (const machine of cluster.machines) machine.resume()
+    await cluster.runFor(2000)
+  }
+}
+
+const leftEvents = ({ records }: SimulatedCluster) =>
+  [...records.items.values()]
+    .filter(({ key }) => key.startsWith(events.prefix))
+    .flatMap((item) => events.read(item)?.value ?? [])
+    .filter(({ kind }) => kind === 'machine.left')
+
+t.test('the leader revokes the key if the command was interrupted', async (t) => {
+  const { cluster, leave, hasKey } = await startWithWorker()
+  await leave()
+  t.ok(hasKey())
+  await skipMinutes(cluster, 1, 1)
+  t.notOk(hasKey())
 })
+
+/** The worker runs a global unit, and is cut off just before its status becomes `left`. */
+async function cutOffWhileLeaving() {
+  const started = await startWithWorker()
+  const { cluster, voter, worker, leave } = started
+  await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
+  await cluster.runUntil(() => unitsOn(worker).length === 1, timeoutMs)
+  cluster.network.partition([worker.host], [voter.host])
+  await leave()
+  await cluster.runFor(500)
+  return started
+}
+
+t.test('a machine that is cut off keeps its key, comes back and stops its units', async (t) => {
+  const { cluster, worker, hasKey } = await cutOffWhileLeaving()
+  await skipMinutes(cluster, 1, 1, 50)
+  t.ok(hasKey())
+  cluster.network.healAll()
+  t.ok(await cluster.runUntil(() => unitsOn(worker).length === 0, timeoutMs))
+  await skipMinutes(cluster, 1, 1, 1)
+  t.notOk(hasKey())
+  t.match(leftEvents(cluster), [{ severity: 'info' }])
+})
+
+t.test('the command needs --force to revoke the key of a machine that is cut off', async (t) => {
+  const { cluster, leave, hasKey } = await cutOffWhileLeaving()
+  t.match(await leave(), { units: 1, isDone: false })
+  await cluster.runFor(12_000)
+  await t.rejects(leave(), /switched off/)
+  t.ok(hasKey())
+  t.match(await leave({ force: true }), { isDone: true })
+  t.notOk(hasKey())
+})
+
+/** A unit gets `Fencing=stop` on the worker and is told to stop. The worker stays ready, and never reports the stop. */
+async function withUnreportedStop() {
+  const started = await startWithWorker()
+  const { cluster, worker } = started
+  await setMetadata(cluster, worker, { chosen: 'yes' })
+  await startUnit(cluster, 'db.service', unitFile('MachineMetadata=chosen=yes'))
+  await waitUntilEachRunsOnce(cluster, 'db.service')
+  worker.engine.hang('changes')
+  const file = unitFile('Fencing=stop')
+  await request(cluster, 'PUT', '/v1/units/db.service', {
+    file,
+    desired: 'launched',
+    replace: true,
+  })
+  const fence = () => cluster.records.placements.values[0]?.fence
+  await cluster.runUntil(() => fence()?.changed === true, timeoutMs)
+  await request(cluster, 'POST', `/v1/machines/${worker.id}/drain`, {})
+  await cluster.runUntil(() => fence()?.leaving === true, timeoutMs)
+  return started
+}
+
+for (const revoker of ['the leader', 'leave --force'] as const) {
+  t.test(`${revoker} revokes the key of a worker that withholds a fenced unit`, async (t) => {
+    const { cluster, voter, worker, leave, hasKey } = await withUnreportedStop()
+    await leave({ force: true })
+    if (revoker === 'the leader') await skipMinutes(cluster, 1, 61)
+    else t.match(await leave({ force: true }), { units: 1, isDone: true })
+    t.notOk(hasKey())
+
+    await cluster.runFor(12_000)
+    await leave({ force: true })
+    await cluster.runFor(1000)
+    t.same(machinesRunning(cluster, 'db.service'), [worker.name], 'the unit does not run twice')
+    const command = `jangada leave ${worker.id} --force --confirm-off`
+    t.match(leftEvents(cluster), [{ severity: 'warning', message: command }])
+    t.match(await explainPlacement(cluster, 'db.service'), { machines: [{ reason: command }] })
+
+    worker.losePower()
+    await leave({ force: true, isOff: true })
+    await waitUntilEachRunsOnce(cluster, 'db.service')
+    t.same(machinesRunning(cluster, 'db.service'), [voter.name])
+  })
+}
 
 t.test('a machine without power can be removed, and its units run elsewhere', async (t) => {
   const cluster = await startWithUnits()

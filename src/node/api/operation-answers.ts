@@ -112,7 +112,9 @@ export const drainAnswerSchema = component('DrainAnswer', 'A machine, and its dr
 export const leaveAnswerSchema = component('LeaveAnswer', 'The progress of a leaving machine.', {
   ...machine,
   status: machineStatusSchema,
-  units: integer('The number of units that are still placed there or known to its engine.'),
+  units: integer(
+    'The number of units that are still placed there or known to its engine. With isDone, they are units with Fencing=stop that wait for a request with isOff.',
+  ),
   isMember: boolean('The machine is still a member of the Raft group.'),
   isDone: boolean('The machine has left, and its key is revoked.'),
 })

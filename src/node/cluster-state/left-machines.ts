@@ -11,23 +11,51 @@ import {
   votingPreferences,
 } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { AdmissionRecord, MachineRecord } from '../../core/records/schemas.ts'
+import type { AdmissionRecord, MachineRecord, PlacementRecord } from '../../core/records/schemas.ts'
+import { confirmOffCommand } from '../../base/machine-argument.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { type EventWriter, putEvent } from './events.ts'
 import { listRecords } from './follow.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'
 
-/** Revokes the key of a machine with the status `left`, and deletes its other records. The machine's record stays. */
+/** The units that may still run on a machine that has left. */
+export type RemainingUnits =
+  | 'none'
+  | 'unfenced'
+  /** At least one unit with `Fencing=stop` cannot start elsewhere, because the agent has not reported its stop. */
+  | 'fenced'
+
+/**
+ * Whether the unit stays on its machine until the agent reports, however long that takes. The fence was added or made
+ * stricter after the unit was placed. An agent that was told to stop the unit, or that has not reported this content, may
+ * not know the new fence.
+ */
+export const needsAgentReport = (
+  { fence }: PlacementRecord,
+  isContentConfirmed: boolean,
+): boolean => fence?.changed === true && (fence.leaving === true || !isContentConfirmed)
+
+/** Deletes the records of the units on a machine that is certainly off. Units with `Fencing=stop` then start elsewhere. */
+export const forgetUnitsOn = (machine: string): Operation[] =>
+  [placements, states, leavingUnits].map((kind) => ({ kind: 'delete', ...kind.under(machine) }))
+
+/**
+ * Revokes the key of a machine with the status `left`, and deletes its other records. The machine's record stays, and so do
+ * its placements.
+ */
 export function revocationOf(
   writer: EventWriter,
   { id, name }: MachineRecord,
-  { hasUnits = false } = {},
+  remaining: RemainingUnits,
 ): Operation[] {
-  const revoked = `${name} has left the cluster, and its key is revoked`
-  const warning = `${revoked}, but its containers may still be running. Next: switch it off, or stop them there`
-  const [severity, message] = hasUnits
-    ? (['warning', warning] as const)
-    : (['info', revoked] as const)
+  const warning = ', but its containers may still be running. Next: switch it off'
+  const ending = {
+    none: '',
+    unfenced: `${warning}, or stop them there`,
+    fenced: `${warning}. Its units with Fencing=stop wait until you then run "${confirmOffCommand(id)}"`,
+  }[remaining]
+  const message = `${name} has left the cluster, and its key is revoked${ending}`
+  const severity = remaining === 'none' ? 'info' : 'warning'
   return [
     { kind: 'delete', key: admissions.key(id) },
     { kind: 'delete', key: votingPreferences.key(id) },
@@ -42,9 +70,7 @@ export function revocationOf(
 export interface UnrevokedMachine {
   readonly machine: Stored<MachineRecord>
   readonly admission: Stored<AdmissionRecord>
-  readonly hasUnits: boolean
-  /** A unit with `Fencing=stop` may start elsewhere only after this machine's agent has reported its stop. */
-  readonly holdsFencedUnit: boolean
+  readonly remaining: RemainingUnits
 }
 
 /** The machines with the status `left` whose keys are still valid, and that have no member. */
@@ -60,12 +86,20 @@ export async function findUnrevoked(store: RecordReader): Promise<readonly Unrev
     // With another key, the machine has joined again, and is about to register.
     if (admission?.value.keyHash !== machine.value.keyHash) continue
     if (memberRecords.some((each) => each.value.machineId === id)) continue
-    const placed = await listRecords(store, placements, 'local', { under: [id] })
-    const reported = await store.range({ ...states.under(id), limit: 1 }, 'local')
-    // A silent machine may only be cut off. It needs its key to learn that it must stop its units.
-    const hasUnits = placed.length > 0 || reported.items.length > 0
-    const holdsFencedUnit = placed.some((each) => each.value.fence?.changed === true)
-    found.push({ machine, admission, hasUnits, holdsFencedUnit })
+    found.push({ machine, admission, remaining: await remainingUnitsOn(store, id) })
   }
   return found
+}
+
+async function remainingUnitsOn(store: RecordReader, id: string): Promise<RemainingUnits> {
+  const placed = await listRecords(store, placements, 'local', { under: [id] })
+  // The revocation deletes the unit states, so no content is confirmed afterwards.
+  if (placed.some(({ value }) => needsAgentReport(value, false))) return 'fenced'
+  // The scheduler deletes a placement together with its state. The leaving record stays until the agent reports that the
+  // container is gone, so a machine that is cut off keeps its key, and can still learn that it must stop its units.
+  for (const kind of [states, leavingUnits]) {
+    const { items } = await store.range({ ...kind.under(id), limit: 1 }, 'local')
+    if (items.length > 0) return 'unfenced'
+  }
+  return placed.length > 0 ? 'unfenced' : 'none'
 }

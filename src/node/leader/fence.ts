@@ -5,6 +5,7 @@ import type { Stored } from '../../core/records/record.ts'
 import type { MachineRecord, PlacementRecord } from '../../core/records/schemas.ts'
 import type { PlacementRules } from '../../base/placement-rules.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
+import { needsAgentReport } from '../cluster-state/left-machines.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
 import type { RecordView } from '../cluster-state/record-view.ts'
 
@@ -78,9 +79,7 @@ export class Fences {
   hasStopped(placement: PlacementRecord, isContentConfirmed: boolean): boolean {
     const { fence, machine } = placement
     if (fence === undefined || this.#isReady(machine)) return false
-    // The fence was added or made stricter after the unit was placed. An agent that was told to stop the
-    // unit, or that has not reported this content, may not know the new fence.
-    if (fence.changed === true && (fence.leaving === true || !isContentConfirmed)) return false
+    if (needsAgentReport(placement, isContentConfirmed)) return false
     return this.msUntilStopped(placement) === undefined
   }
 

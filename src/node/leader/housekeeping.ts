@@ -94,18 +94,20 @@ export class Housekeeping {
     const found = await findUnrevoked(timeSlicedReader(this.#context))
     const [before, nowMs] = [this.#unrevoked, this.#context.clock.monotonicMs()]
     this.#unrevoked = new Map(
-      found.map(({ machine, hasUnits }) => {
+      found.map(({ machine, remaining }) => {
         const { id } = machine.value
+        const hasUnits = remaining !== 'none'
         return [id, { sinceMs: before.get(id)?.sinceMs ?? nowMs, hasUnits }]
       }),
     )
-    for (const { machine, admission, hasUnits, holdsFencedUnit } of found) {
+    for (const { machine, admission, remaining } of found) {
       const earlier = before.get(machine.value.id)
-      if (earlier === undefined || holdsFencedUnit) continue
-      if ((hasUnits || earlier.hasUnits) && nowMs < earlier.sinceMs + stopUnitsMsMax) continue
+      if (earlier === undefined) continue
+      const hasUnits = remaining !== 'none' || earlier.hasUnits
+      if (hasUnits && nowMs < earlier.sinceMs + stopUnitsMsMax) continue
       await this.#context.store.transact({
         compare: [unchanged(machine.key, machine), unchanged(admission.key, admission)],
-        then: revocationOf(this.#context, machine.value, { hasUnits }),
+        then: revocationOf(this.#context, machine.value, remaining),
         otherwise: [],
         term: this.#leaderTerm.term,
       })

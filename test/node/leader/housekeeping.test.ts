@@ -16,7 +16,7 @@ import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { Housekeeping } from '../../../src/node/leader/housekeeping.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
-import { ids, machine, makeNode, type Node, placement, silentLog, state } from '../api/fixture.ts'
+import { ids, machine, makeNode, type Node, silentLog, state } from '../api/fixture.ts'
 
 const hourMs = 3_600_000
 const wallMs = 10_000 * hourMs
@@ -148,10 +148,3 @@ for (const changes of [{}, { silent: true }] as const) {
     )
   })
 }
-
-t.test('a machine keeps its key while only its agent can release a fenced unit', async (t) => {
-  const { store, hasKeyAt } = await withLeftMachine(t, { silent: true })
-  const fence = { graceMs: 0, leaving: true, changed: true } as const
-  store.put(placement('db.service', ids.n2, { desired: 'loaded', fence }))
-  t.same([await hasKeyAt(0), await hasKeyAt(2 * hourMs)], [true, true])
-})

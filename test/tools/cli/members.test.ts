@@ -5,7 +5,7 @@
 import type { Test } from 'tap'
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
-import { memberId } from '../../../src/base/ids.ts'
+import { machineId, memberId } from '../../../src/base/ids.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import {
   clusterSettings,
@@ -248,6 +248,46 @@ t.test('promote, demote and pin are remembered, and can be reverted', async (t) 
     out: 'n4 stays a worker\n',
   })
   t.match((await cluster.jangada('events')).out, /n2: it should not vote/)
+})
+
+/** Adds the worker n4 with one placement. */
+async function withFourthMachine(
+  t: Test,
+  changes: Parameters<typeof machine>[2],
+  placed: Parameters<typeof placement>[2] = {},
+) {
+  const cluster = await threeVoters(t)
+  const id = machineId('4'.repeat(32))
+  cluster.node.store.put(
+    settingsAt(cluster, { featureLevel: binaryFeatureLevel }),
+    machine(id, 'n4', changes),
+    placement('db.service', id, placed),
+  )
+  const isPlaced = (): boolean =>
+    cluster.node.store.store.get(placements.key(id, 'db.service')) !== undefined
+  return { ...cluster, isPlaced }
+}
+
+t.test('a machine that the cluster has switched off need not report its units', async (t) => {
+  const power = { state: 'off', cause: 'idle', sinceMs: 1, bootId: 'boot' } as const
+  const { node, isPlaced } = await withFourthMachine(
+    t,
+    { status: 'lost', power },
+    { desired: 'loaded' },
+  )
+  await node.ask('POST', '/v1/machines/n4/leave', { force: true })
+  t.notOk(isPlaced())
+  t.match(await node.ask('POST', '/v1/machines/n4/leave'), { value: { isDone: true } })
+})
+
+t.test('only --confirm-off releases a fenced unit whose stop was not reported', async (t) => {
+  const fence = { graceMs: 0, leaving: true, changed: true } as const
+  const { jangada, isPlaced } = await withFourthMachine(t, { status: 'left' }, { fence })
+  const { out } = await jangada('leave n4 --force')
+  t.ok(isPlaced())
+  const command = /elsewhere: jangada (.*)/.exec(out)![1]!
+  t.match(await jangada(command), { code: 0, out: /^n4 has left the cluster\nnext, on n4/ })
+  t.notOk(isPlaced())
 })
 
 t.test('a demotion that leaves fewer voters needs --force', async (t) => {

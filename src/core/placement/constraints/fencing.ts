@@ -6,6 +6,7 @@
  *   (`core/liveness/deadlines.ts`).
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
+import { confirmOffCommand } from '../../../base/machine-argument.ts'
 import type { MachineState } from '../scheduler-view.ts'
 import type { SchedulerPlacement, SchedulerUnit, Snapshot } from '../types.ts'
 import type { Constraint } from './constraint.ts'
@@ -20,10 +21,15 @@ export const fencing: Constraint<FencingObstacle> = {
   labels: { noFencer: 'Fencing', oldCopy: 'earlier container not stopped' },
   obstacle: noFencer,
   obstacleAfterChange: noFencer,
-  describe: (obstacle, { nameOf }) =>
-    obstacle.kind === 'noFencer'
-      ? 'Fencing=stop: the Jangada release on that machine does not support it'
-      : `it waits until its earlier container on ${nameOf(obstacle.where)} has certainly stopped`,
+  describe: (obstacle, { nameOf, refused }) => {
+    if (obstacle.kind === 'noFencer')
+      return 'Fencing=stop: the Jangada release on that machine does not support it'
+    const { where } = obstacle
+    const text = `it waits until its earlier container on ${nameOf(where)} has certainly stopped`
+    return refused?.cluster.machines.has(where) === false
+      ? `${text}. That machine has left. If the wait does not end, switch it off, and run "${confirmOffCommand(where)}"`
+      : text
+  },
   remedy: ({ kind }) => (kind === 'noFencer' ? 'jangada upgrade' : undefined),
   isTemporary: ({ kind }) => kind === 'oldCopy',
   violation: ({ rules }, { machine }) =>

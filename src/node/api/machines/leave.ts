@@ -8,7 +8,12 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
 import { binaryFeatureLevel, features, firstFeatureLevel } from '../../../core/records/features.ts'
-import { admissions, machines, votingPreferences } from '../../../core/records/keyspace.ts'
+import {
+  admissions,
+  generationOf,
+  machines,
+  votingPreferences,
+} from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import {
   type ClusterRecords,
@@ -16,7 +21,7 @@ import {
   readClusterWithFiles,
 } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import { revocationOf } from '../../cluster-state/left-machines.ts'
+import { forgetUnitsOn, needsAgentReport, revocationOf } from '../../cluster-state/left-machines.ts'
 import {
   commitAndAwaitLocal,
   decideAndCommit,
@@ -40,7 +45,14 @@ const leaveSchema = Type.Object({
         'Leave even if some units have not moved yet, the machine is lost, or the cluster would tolerate fewer failures afterwards.',
     }),
   ),
+  isOff: Type.Optional(
+    Type.Boolean({
+      description:
+        'The machine is certainly switched off. Its units with Fencing=stop start elsewhere, even if it has not reported their stop.',
+    }),
+  ),
 })
+type LeaveRequest = Type.Static<typeof leaveSchema>
 
 export const leaveRoutes = (context: ApiContext): Route[] => [
   route({
@@ -53,10 +65,10 @@ export const leaveRoutes = (context: ApiContext): Route[] => [
       body: leaveSchema,
       responses: { 200: leaveAnswerSchema },
     },
-    handler: ({ params: { id }, body: { force = false } }) => {
+    handler: ({ params: { id }, body }) => {
       // A machine cannot read from the cluster after the write that revokes its own key.
       const commit = id === context.machineId ? decideAndCommit : commitAndAwaitLocal
-      return commit(context.store, () => decideLeave(context, id, force))
+      return commit(context.store, () => decideLeave(context, id, body))
     },
   }),
 ]
@@ -64,12 +76,13 @@ export const leaveRoutes = (context: ApiContext): Route[] => [
 async function decideLeave(
   context: ApiContext,
   machineText: string,
-  force: boolean,
+  request: LeaveRequest,
 ): Promise<Decision<LeaveAnswer>> {
   const records = await readClusterWithFiles(context, 'linearizable')
   const rows = memberRows(records, await context.store.view())
-  const machine = records.machines.get(machineText) ?? findMachine(records, machineText)
-  if (machine.status === 'left') return finish(context, records, machine, rows, force)
+  const machine = findLeavingMachine(records, machineText)
+  if (machine.status === 'left') return finish(context, records, machine, rows, request)
+  const { force = false } = request
   await requireMayLeave(context, records, machine, rows, { force })
   if (!force) requireDrained(records, machine)
   const stored = await readRecord(context.store, machines, machine.id)
@@ -84,7 +97,7 @@ async function decideLeave(
   const event = { kind: 'machine.leaving', severity: 'info', message, machine: machine.id } as const
   return {
     // The key is still valid, even if the machine has no units and no member. The next request revokes it.
-    value: { ...answerOf(records, record, rows), isDone: false },
+    value: answerOf(record, unitsOn(records, record), rows),
     compare: [unchanged(machines.key(machine.id), stored)],
     then: [
       machines.put(record, machine.id),
@@ -92,10 +105,22 @@ async function decideLeave(
         { v: 1, machineId: machine.id, preference: 'worker', setMs: record.statusSinceMs },
         machine.id,
       ),
+      ...(wasSwitchedOff(machine) ? forgetUnitsOn(machine.id) : []),
       putEvent(context, event),
     ],
   }
 }
+
+/** Also finds a machine that has the status `left`: by its id, or by its name if no other machine has that name. */
+function findLeavingMachine(records: ClusterRecords, text: string): MachineRecord {
+  const [named, other] = [...records.machines.values()].filter(({ name }) => name === text)
+  const hasLeft = named?.status === 'left' && other === undefined
+  return records.machines.get(text) ?? (hasLeft ? named : findMachine(records, text))
+}
+
+/** A machine that the cluster has switched off has stopped its units. */
+const wasSwitchedOff = ({ status, power }: MachineRecord): boolean =>
+  status === 'lost' && power?.bootId !== undefined
 
 /**
  * Called before the drain that precedes a leave. Throws the errors that the request to leave would get
@@ -137,8 +162,7 @@ async function requireMayLeave(
     )
   }
   if (force) return
-  // A machine that the cluster has switched off has stopped its units.
-  if (status === 'lost' && machine.power?.bootId === undefined) throw mayStillRunError(name)
+  if (status === 'lost' && !wasSwitchedOff(machine)) throw mayStillRunError(name)
   if (isVoter)
     requireReplacement(records, machine, voters.length, await readPreferences(context.store))
 }
@@ -163,46 +187,68 @@ const mayStillRunError = (name: string): JangadaError =>
 /**
  * Writes nothing until the machine's containers and its member are gone. If the machine is lost, it cannot
  * report its containers, and an operator must confirm with `force` that they are gone: throws JGD_CONFLICT
- * until then.
+ * until then. `force` does not wait for `heldUnitsOn`, because a stolen machine never reports on them. They keep their
+ * placements until a request has `isOff`.
  */
 async function finish(
   context: ApiContext,
   records: ClusterRecords,
   machine: MachineRecord,
   rows: readonly MemberRow[],
-  force: boolean,
+  { force = false, isOff = false }: LeaveRequest,
 ): Promise<Decision<LeaveAnswer>> {
-  const { id, name } = machine
-  if (machine.silent === true && !force && unitsOn(records, id).size > 0)
-    throw mayStillRunError(name)
-  const value = answerOf(records, machine, rows)
+  const { id, name, silent } = machine
+  const units = unitsOn(records, machine, force)
+  if (silent === true && !force && units.size > 0) throw mayStillRunError(name)
+  const value = answerOf(machine, units, rows)
+  const held = force ? heldUnitsOn(records, id) : []
+  if (value.isMember || units.size > held.length) return { value, compare: [], then: [] }
+  const heldCount = isOff ? 0 : held.length
+  const stored = await readRecord(context.store, machines, id)
   const admission = await readRecord(context.store, admissions, id)
-  if (!value.isDone || admission === undefined) return { value, compare: [], then: [] }
+  // The machine has just joined again, and may have new placements.
+  if (stored?.value.status !== 'left') return { value, compare: [], then: [] }
   return {
-    value,
-    compare: [unchanged(admission.key, admission)],
-    then: revocationOf(context, machine),
+    value: { ...value, units: heldCount, isDone: true },
+    compare: [unchanged(stored.key, stored), unchanged(admissions.key(id), admission)],
+    then: [
+      ...(admission ? revocationOf(context, machine, heldCount > 0 ? 'fenced' : 'none') : []),
+      ...(isOff ? forgetUnitsOn(id) : []),
+    ],
   }
 }
 
-function unitsOn(records: ClusterRecords, machine: string, silent = false): Set<string> {
-  const names = new Set<string>()
-  for (const { value } of records.placements) if (value.machine === machine) names.add(value.unit)
-  // A lost machine cannot report that it has stopped its units, so its last reported states do not count.
-  if (silent) return names
-  for (const state of records.states.values()) {
-    if (state.machine === machine) names.add(state.unit)
-  }
-  return names
+/** The units that may still run on the machine. */
+function unitsOn(
+  records: ClusterRecords,
+  { id, silent }: MachineRecord,
+  force = false,
+): Set<string> {
+  const placed = records.placements.map(({ value }) => value)
+  // A silent machine cannot report that it has stopped its units, so `force` does not wait for that.
+  const unconfirmed = force && silent ? [] : [...records.states.values(), ...records.leaving]
+  const here = [...placed, ...unconfirmed].filter(({ machine }) => machine === id)
+  return new Set(here.map(({ unit }) => unit))
+}
+
+/** The placements of units with `Fencing=stop` that only a report of the machine's agent can release. */
+function heldUnitsOn(records: ClusterRecords, id: string): ClusterRecords['placements'] {
+  return records.placements.filter((placement) => {
+    const { machine, unit, hash } = placement.value
+    const state = records.states.get(`${machine}/${unit}`)
+    const current = state?.generation === generationOf(placement) ? state : undefined
+    const isReleased = current?.released === true && placement.value.fence?.leaving === true
+    return (
+      machine === id && !isReleased && needsAgentReport(placement.value, current?.hash === hash)
+    )
+  })
 }
 
 function answerOf(
-  records: ClusterRecords,
-  { id, name, status, silent }: MachineRecord,
+  { id, name, status }: MachineRecord,
+  units: ReadonlySet<string>,
   rows: readonly MemberRow[],
 ): LeaveAnswer {
-  const names = unitsOn(records, id, silent)
   const isMember = rows.some(({ machineId }) => machineId === id)
-  const isDone = status === 'left' && names.size === 0 && !isMember
-  return { id, name, status, units: names.size, isMember, isDone }
+  return { id, name, status, units: units.size, isMember, isDone: false }
 }

@@ -1413,7 +1413,7 @@ export interface LeaveAnswer {
   name: string
   /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
   status: MachineStatus
-  /** The number of units that are still placed there or known to its engine. */
+  /** The number of units that are still placed there or known to its engine. With isDone, they are units with Fencing=stop that wait for a request with isOff. */
   units: number
   /** The machine is still a member of the Raft group. */
   isMember: boolean
@@ -2526,6 +2526,8 @@ export interface Release {
 export interface RemoveMachineRequest {
   /** Leave even if some units have not moved yet, the machine is lost, or the cluster would tolerate fewer failures afterwards. */
   force?: boolean
+  /** The machine is certainly switched off. Its units with Fencing=stop start elsewhere, even if it has not reported their stop. */
+  isOff?: boolean
 }
 
 /** The resource was removed. */

@@ -1,5 +1,5 @@
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { machineArgument } from '../../../base/machine-argument.ts'
+import { confirmOffCommand, machineArgument } from '../../../base/machine-argument.ts'
 import type { VolumeRow } from '../../../node/api/answers.ts'
 import type { LeaveAnswer } from '../../../node/api/operation-answers.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
@@ -36,6 +36,11 @@ export const leave = defineCommand({
           type: 'boolean',
           describe: 'Stop the units without a drain, also if the machine is lost',
         },
+        'confirm-off': {
+          type: 'boolean',
+          implies: 'force',
+          describe: 'The machine is off: start its units with Fencing=stop elsewhere',
+        },
       })
       .example([
         ['$0 leave n2', ''],
@@ -64,12 +69,16 @@ export const leave = defineCommand({
     }
     // Read the volumes before the machine leaves: it may be the node that answers these requests.
     const { volumes } = await node.listVolumes()
-    const answer = await removeMachine(args, node, machine, force)
+    const answer = await removeMachine(args, node, machine, {
+      force,
+      ...(args['confirm-off'] === true && { isOff: true }),
+    })
     if (json) printJson(environment, answer)
     else if (answer.isDone) {
       environment.printLines([
         `${answer.name} has left the cluster`,
         ...volumesLines(volumes, answer),
+        ...heldUnitsLines(answer),
         `next, on ${answer.name}: systemctl disable --now jangada`,
       ])
     }
@@ -86,6 +95,14 @@ function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveAnswer):
   return [
     `units wait for volumes that are on ${name}: ${listed}${more}`,
     'next, to start such a unit elsewhere with an empty volume: jangada volumes forget VOLUME',
+  ]
+}
+
+function heldUnitsLines({ id, name, units }: LeaveAnswer): string[] {
+  if (units === 0) return []
+  return [
+    `${name} has not reported the stop of ${countText(units, 'unit')} with Fencing=stop`,
+    `next, when ${name} is off, to start such units elsewhere: ${confirmOffCommand(id)}`,
   ]
 }
 
@@ -116,9 +133,9 @@ async function removeMachine(
   { environment, json }: GlobalArguments,
   node: NodeClient,
   machine: string,
-  force: boolean,
+  request: { readonly force: boolean; readonly isOff?: boolean },
 ): Promise<LeaveAnswer> {
-  let answer = await node.removeMachine(machine, { force })
+  let answer = await node.removeMachine(machine, request)
   let failures = 0
   for (let lastProgress = ''; !answer.isDone;) {
     const progress = progressText(answer)
@@ -133,7 +150,7 @@ async function removeMachine(
     }
     await environment.sleep(pollMs)
     try {
-      answer = await node.removeMachine(answer.id, { force })
+      answer = await node.removeMachine(answer.id, request)
       failures = 0
     } catch (error) {
       failures += 1
