@@ -42,7 +42,7 @@ t.test('no port opens before the records have been read', async (t) => {
     },
     clock: systemClock(),
     log: quietLog,
-    knownServers: { get: () => undefined, set: () => {} },
+    knownServers: { get: () => ({}), update: () => {} },
     templates: { grub: { network: '' } },
     loaders: new Map(),
     recordsListed: listed,

@@ -10,7 +10,7 @@ import {
 } from '../../core/netboot/dhcp/probe.ts'
 import { clientPort, serverPort } from '../../core/netboot/dhcp/reply.ts'
 import { type Mac, parseMac } from '../../core/netboot/hardware.ts'
-import { parseIpv4 } from '../../base/ipv4.ts'
+import { formatIpv4, parseIpv4 } from '../../base/ipv4.ts'
 import type { Ipv4, Subnet } from '../../base/ipv4.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Datagrams, Endpoint } from '../../ports/datagrams.ts'
@@ -73,12 +73,14 @@ export class DhcpModeWatch {
   #reported: { readonly server: Ipv4; readonly mac: Mac } | undefined
   #endPause: () => void = () => undefined
   #hasProbeFailed = false
-  /** A probe has found no other server, so this node has given addresses since it started. */
-  #hasServedAlone = false
+  /** A probe has found no other server, so this node has given addresses, maybe before it restarted. */
+  #hasServedAlone: boolean
 
   constructor(options: DhcpModeOptions) {
     this.#options = options
-    this.#otherServer = initialOtherServer(options.knownServers.get(options.link))
+    const { server = '', hasServedAlone = false } = options.knownServers.get(options.link)
+    this.#otherServer = initialOtherServer(parseIpv4(server))
+    this.#hasServedAlone = hasServedAlone
   }
 
   get mode(): DhcpMode {
@@ -142,7 +144,10 @@ export class DhcpModeWatch {
     const after = updateAfterProbe(before, answer)
     this.#otherServer = after
     this.#hasServedAlone ||= after.mode === 'full'
-    knownServers.set(link, after.server)
+    knownServers.update(link, {
+      server: after.server === undefined ? undefined : formatIpv4(after.server),
+      hasServedAlone: this.#hasServedAlone,
+    })
     const reported = this.#reported
     this.#reported = undefined
     const { name } = link.link

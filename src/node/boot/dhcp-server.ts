@@ -118,9 +118,8 @@ class Server implements DhcpServer {
    */
   readonly #leftToOthers = new Set<Mac>()
   readonly #mode: DhcpModeWatch
-  /** The foreign server that a client has chosen last. `atMs` is monotonic. */
-  #chosenServer:
-    { readonly server: Ipv4; readonly subnet: ServedSubnet; readonly atMs: number } | undefined
+  /** When a client last chose a foreign server, or else when this server opened. Monotonic. */
+  #chosenMs: number
   /** The sockets by port: `serverPort` and `bootServerPort`. */
   readonly #sockets = new Map<number, DatagramSocket>()
   #closed = false
@@ -128,6 +127,7 @@ class Server implements DhcpServer {
   constructor(options: DhcpServerOptions) {
     this.#options = options
     const nowMs = options.clock.monotonicMs()
+    this.#chosenMs = nowMs
     this.#declines = new TokenBucket(declinesPerSecondMax, declinesPerSecondMax, nowMs)
     this.#errors = new TokenBucket(errorsPerSecondMax, errorsBurstMax, nowMs)
     this.#alarms = new TokenBucket(alarmsPerSecondMax, alarmsBurstMax, nowMs)
@@ -155,15 +155,18 @@ class Server implements DhcpServer {
   }
 
   get foreignServer(): ForeignServer | undefined {
-    const { clock, link } = this.#options
+    const { clock, link, knownServers, relayedSubnets } = this.#options
     const { newServer } = this.#mode
     if (newServer !== undefined)
       return { server: formatIpv4(newServer), subnet: formatSubnet(link) }
-    if (this.#chosenServer === undefined) return undefined
-    const { server, subnet, atMs } = this.#chosenServer
-    const isAccepted = subnet.settings().dhcp === 'proxy'
-    if (isAccepted || clock.monotonicMs() - atMs > foreignServerKeptMs) return undefined
-    return { server: formatIpv4(server), subnet: formatSubnet(subnet) }
+    const { chosen } = knownServers.get(link)
+    if (chosen === undefined) return undefined
+    const subnet = [link, ...relayedSubnets()].find((each) => formatSubnet(each) === chosen.subnet)
+    const isAccepted = subnet?.settings().dhcp === 'proxy'
+    if (!isAccepted && clock.monotonicMs() - this.#chosenMs <= foreignServerKeptMs) return chosen
+    // Otherwise the next restart would bring the server back.
+    knownServers.update(link, { chosen: undefined })
+    return undefined
   }
 
   close(): void {
@@ -347,9 +350,13 @@ class Server implements DhcpServer {
   }
 
   #reportForeignServer(foreign: Parameters<OnForeignServer>[0], subnet: ServedSubnet): void {
-    const { clock, onForeignServer } = this.#options
-    this.#chosenServer = { server: foreign.server, subnet, atMs: clock.monotonicMs() }
-    if (this.#alarms.take(clock.monotonicMs())) onForeignServer(foreign)
+    const { clock, link, knownServers, onForeignServer } = this.#options
+    this.#chosenMs = clock.monotonicMs()
+    // The limit also bounds the writes to the disk, because any host can forge these packets.
+    if (!this.#alarms.take(this.#chosenMs)) return
+    const chosen = { server: formatIpv4(foreign.server), subnet: formatSubnet(subnet) }
+    knownServers.update(link, { chosen })
+    onForeignServer(foreign)
   }
 
   #reportRelay({ giaddr }: DhcpPacket, address: Ipv4): void {

@@ -1,31 +1,57 @@
 /**
- * The other DHCP servers that this node has found, by subnet. They are saved to a file because, after a power cut,
- * this node often starts before the office router, and must not assign addresses in its place.
+ * The other DHCP servers that this node has found, by the subnet of a link. They are saved to a file for two reasons.
+ * After a power cut, this node often starts before the office router, and must not assign addresses in its place. And
+ * a restart must not resolve the alert about a foreign server.
  */
+import * as Type from 'typebox'
 import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
-import { formatIpv4, formatSubnet, parseIpv4 } from '../../base/ipv4.ts'
-import type { Ipv4, Subnet } from '../../base/ipv4.ts'
+import { formatSubnet, type Subnet } from '../../base/ipv4.ts'
+import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
 import { type Disk, replaceFile } from '../../ports/disk.ts'
 import type { Log } from '../../ports/log.ts'
+import { checker } from '../replica/wire-schemas.ts'
+
+interface KnownLink {
+  /** The address of the server that answers probes. */
+  readonly server?: string | undefined
+  /** A probe has once found no other server, so this node has given addresses. */
+  readonly hasServedAlone?: boolean
+  /** The foreign server that a client has chosen lately, on the link or behind a relay. */
+  readonly chosen?: ForeignServer | undefined
+}
 
 export interface KnownServers {
-  get(subnet: Subnet): Ipv4 | undefined
-  /** Undefined: no other server answers any more. Never throws. A failed write is repeated at the next call. */
-  set(subnet: Subnet, server: Ipv4 | undefined): void
+  get(link: Subnet): KnownLink
+  /** Keeps the fields that `change` does not have. Never throws. A failed write is repeated at the next call. */
+  update(link: Subnet, change: KnownLink): void
 }
 
 const file = 'dhcp-servers'
 /** Exceeds the number of boot links on any machine. The subnet that was added first is forgotten first. */
 const subnetsMax = 32
 
+const checkFile = checker(
+  Type.Object({
+    v: Type.Literal(1),
+    links: Type.Record(
+      Type.String(),
+      Type.Object({
+        server: Type.Optional(Type.String()),
+        hasServedAlone: Type.Optional(Type.Boolean()),
+        chosen: Type.Optional(Type.Object({ server: Type.String(), subnet: Type.String() })),
+      }),
+    ),
+  }),
+)
+
 export async function openKnownServers(disk: Disk, log: Log): Promise<KnownServers> {
-  let storedText = await readText(disk, log)
-  const servers = new Map(storedText.split('\n').flatMap(parseLine))
-  const store = async (): Promise<void> => {
-    const text = [...servers]
-      .map(([subnet, server]) => `${subnet} ${formatIpv4(server)}\n`)
-      .join('')
+  const links = await readLinks(disk, log)
+  const encode = (): string => JSON.stringify({ v: 1, links: Object.fromEntries(links) })
+  let storedText = encode()
+  const store = new CoalescedTask(async () => {
+    const text = encode()
     if (text === storedText) return
     try {
       await replaceFile(disk, file, utf8(text))
@@ -33,32 +59,26 @@ export async function openKnownServers(disk: Disk, log: Log): Promise<KnownServe
     } catch (error) {
       log.warn('cannot store the other DHCP servers', { cause: describeError(error) })
     }
-  }
-  let lastWrite = Promise.resolve()
+  })
   return {
-    get: (subnet) => servers.get(formatSubnet(subnet)),
-    set: (subnet, server) => {
-      if (server === undefined) servers.delete(formatSubnet(subnet))
-      else servers.set(formatSubnet(subnet), server)
-      const [oldest] = servers.keys()
-      if (servers.size > subnetsMax && oldest !== undefined) servers.delete(oldest)
-      lastWrite = lastWrite.then(store)
+    get: (link) => links.get(formatSubnet(link)) ?? {},
+    update: (link, change) => {
+      const subnet = formatSubnet(link)
+      links.set(subnet, { ...links.get(subnet), ...change })
+      const [oldest] = links.keys()
+      if (links.size > subnetsMax && oldest !== undefined) links.delete(oldest)
+      store.request()
     },
   }
 }
 
-async function readText(disk: Disk, log: Log): Promise<string> {
+async function readLinks(disk: Disk, log: Log): Promise<Map<string, KnownLink>> {
   try {
-    return (await disk.exists(file)) ? fromUtf8(await disk.readFile(file)) : ''
+    if (!(await disk.exists(file))) return new Map()
+    const { links } = checkFile(JSON.parse(fromUtf8(await disk.readFile(file))))
+    return new Map(Object.entries(links))
   } catch (error) {
     log.warn('cannot read the other DHCP servers', { cause: describeError(error) })
-    return ''
+    return new Map()
   }
-}
-
-/** A line such as `192.168.1.0/24 192.168.1.1`. */
-function parseLine(line: string): [[subnet: string, server: Ipv4]] | [] {
-  const [subnet = '', address = ''] = line.split(' ')
-  const server = parseIpv4(address)
-  return server === undefined ? [] : [[subnet, server]]
 }

@@ -134,7 +134,7 @@ const bootd = createBootd({
   bindings,
   relayedSubnets: () => relayedSubnets,
   recordsListed: bindings.listed,
-  knownServers: { get: () => undefined, set: () => {} },
+  knownServers: { get: () => ({}), update: () => {} },
   boots: new BootsInProgress({ store: access, clock, log, signal: stop.signal }),
   isUnusedNonce: async (nonce) => verifyNonce(verifier, [nonceKey], nonce).kind === 'genuine',
   createNonce: async (machine) => makeNonce(crypto, nonceKey, machine, clock.wallMs() / 1000),

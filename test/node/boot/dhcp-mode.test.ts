@@ -16,7 +16,7 @@ import { quietLog } from './simulated-link.ts'
 
 const minuteMs = 60_000
 
-const noKnownServers: KnownServers = { get: () => undefined, set: () => {} }
+const noKnownServers: KnownServers = { get: () => ({}), update: () => {} }
 
 function watchLink(
   t: Test,
@@ -183,4 +183,20 @@ t.test('only a server that appears after this node gave addresses is new', async
   router.other.address = '10.77.0.1'
   await router.time.runFor(70_000)
   t.same([router.watch.mode, router.watch.newServer], ['proxy', undefined])
+})
+
+t.test('a new server is still new after a restart of the node', async (t) => {
+  const disk = new SimulatedDisk(new SeededRandom(1))
+  const start = async () => watchLink(t, 'auto', await openKnownServers(disk.mount(), quietLog))
+  const alone = await start()
+  await alone.time.runFor(10_000)
+  alone.watch.close()
+  for (const when of ['it has appeared while the node was down', 'it was known before']) {
+    disk.losePower()
+    const { watch, time, other } = await start()
+    other.address = '10.77.0.2'
+    await time.runFor(10_000)
+    t.equal(watch.newServer, ip('10.77.0.2'), when)
+    watch.close()
+  }
 })

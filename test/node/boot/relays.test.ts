@@ -2,19 +2,25 @@
 import t from 'tap'
 import type { Test } from 'tap'
 import { formatIpv4, formatSubnet } from '../../../src/base/ipv4.ts'
+import { SeededRandom } from '../../../src/base/random.ts'
 import type { SubnetRecord } from '../../../src/core/records/schemas.ts'
+import { openKnownServers } from '../../../src/node/boot/known-servers.ts'
 import { ip, ipxe, mac, requested, server } from '../../core/netboot/clients.ts'
+import { SimulatedDisk } from '../../sim/disk.ts'
 import { makeRelayedSubnet } from './boot-link.ts'
-import { bootLink, simulatedLink } from './simulated-link.ts'
+import { bootLink, quietLog, runLoopTurns, simulatedLink } from './simulated-link.ts'
 
 const relay = { address: '10.5.0.1', port: 67 }
 const giaddr = ip(relay.address)
 
-async function makeLink(t: Test, dhcp: SubnetRecord['dhcp'] = 'full') {
+const newDisk = (): SimulatedDisk => new SimulatedDisk(new SeededRandom(1))
+
+async function makeLink(t: Test, dhcp: SubnetRecord['dhcp'] = 'full', disk = newDisk()) {
   const events: string[] = []
   const subnet = makeRelayedSubnet({ subnet: '10.5.0.0/24', relays: [relay.address], dhcp })
   const link = await simulatedLink(t, bootLink, {
     relayedSubnets: () => [subnet],
+    knownServers: await openKnownServers(disk.mount(), quietLog),
     onForeignServer: ({ link: name, server: other }) =>
       events.push(`${formatIpv4(other)} serves ${name}`),
     onUnknownRelay: ({ address, clientAddress, subnet: known }) => {
@@ -90,4 +96,20 @@ t.test('another DHCP server behind the relay raises an alarm', async (t) => {
   t.same(foreignServer(), { server: '10.5.0.2', subnet: '10.5.0.0/24' })
   wait(31 * 60_000)
   t.equal(foreignServer(), undefined, 'no client has chosen it for half an hour')
+})
+
+t.test('a restart neither forgets a chosen server nor brings back an old one', async (t) => {
+  const disk = newDisk()
+  const restart = async () => {
+    await runLoopTurns()
+    disk.losePower()
+    return makeLink(t, 'full', disk)
+  }
+  const more = [requested('10.5.0.40'), server('10.5.0.2')]
+  await (await restart()).send({ type: 'request', giaddr, more }, relay)
+  const { foreignServer, wait } = await restart()
+  t.same(foreignServer(), { server: '10.5.0.2', subnet: '10.5.0.0/24' })
+  wait(31 * 60_000)
+  t.equal(foreignServer(), undefined)
+  t.equal((await restart()).foreignServer(), undefined)
 })

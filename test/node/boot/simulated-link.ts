@@ -91,7 +91,7 @@ const fixedOptions = {
   httpPort: 7380,
   onBootStep: () => {},
   relayedSubnets: () => [],
-  knownServers: { get: () => undefined, set: () => {} },
+  knownServers: { get: () => ({}), update: () => {} },
   onModeChange: () => {},
   onForeignServer: () => {},
   onProbeFailure: () => {},
@@ -99,7 +99,10 @@ const fixedOptions = {
 }
 
 type SimulatedLinkChanges = Partial<
-  Pick<DhcpServerOptions, 'cluster' | 'relayedSubnets' | 'onForeignServer' | 'onUnknownRelay'>
+  Pick<
+    DhcpServerOptions,
+    'cluster' | 'relayedSubnets' | 'knownServers' | 'onForeignServer' | 'onUnknownRelay'
+  >
 >
 
 /** `replies` returns what the server has sent since the last `receive`. */
