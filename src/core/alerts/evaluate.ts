@@ -1,6 +1,6 @@
 /**
  * Decides when the alerts of a rule fire and are resolved. The alerts that fire are in the store. The timers are in the
- * leader's memory, so a new leader starts them again: that delays a change, but never repeats one.
+ * leader's memory, and `timers.ts` passes them on to the next leader.
  *
  * The alerts of a rule change in groups, and each group is one notification. The terms are those of Prometheus and
  * Alertmanager.
@@ -29,8 +29,6 @@ export interface RuleTimers {
   /** By subject: since when the problem is gone. Has only alerts that fire. */
   readonly absentSinceMs: ReadonlyMap<string, number>
 }
-
-export const initialTimers: RuleTimers = { presentSinceMs: new Map(), absentSinceMs: new Map() }
 
 export interface EvaluationInput {
   readonly rule: Rule
@@ -110,7 +108,7 @@ function admit(
 ): { readonly admitted: readonly Problem[]; readonly overflow?: Problem } {
   const isOverflowing = firing.has(overflowSubject)
   const free = alertsMax - 1 - (firing.size - (isOverflowing ? 1 : 0))
-  // A new leader has no problem that is due yet, and must not conclude that the overflow has ended.
+  // A new leader may have no problem that is due yet, and must not conclude that the overflow has ended.
   const candidates = isOverflowing ? waiting : due.length
   if (candidates <= free) return { admitted: due }
   const admitted = isOverflowing ? [] : due.slice(0, free)

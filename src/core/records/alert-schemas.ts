@@ -30,6 +30,23 @@ export const alertSchema = Type.Object({
 })
 export type AlertRecord = Type.Static<typeof alertSchema>
 
+const timers = Type.Array(Type.Object({ subject: text, elapsedMs: count }), {
+  maxItems: alertsPerRuleMax,
+})
+
+/**
+ * `/jangada/alert-timers/RULE`: the running timers of a rule, which the next leader continues. They are durations, so
+ * wall clocks do not matter. The record is absent while no timer runs.
+ */
+export const alertTimersSchema = Type.Object({
+  v: version,
+  /** The problems that have no alert yet. */
+  present: timers,
+  /** The alerts whose problem is gone. */
+  absent: timers,
+})
+export type AlertTimersRecord = Type.Static<typeof alertTimersSchema>
+
 /**
  * `/jangada/notifications/ID`: alerts of one rule have fired, or were resolved. The transaction that changes the
  * alerts writes this record. It never changes, and is deleted when no receiver waits for it. Receivers get the

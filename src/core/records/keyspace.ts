@@ -1,7 +1,13 @@
 /** All kinds of records that the system stores, with their prefixes. All other keys belong to users. */
 import { generation, type Generation } from '../../base/ids.ts'
 import { recordKind, type Stored } from './record.ts'
-import { alertSchema, deliverySchema, notificationSchema, receiverSchema } from './alert-schemas.ts'
+import {
+  alertSchema,
+  alertTimersSchema,
+  deliverySchema,
+  notificationSchema,
+  receiverSchema,
+} from './alert-schemas.ts'
 import { autoscalerSchema } from './autoscale-schemas.ts'
 import { etcdV2NodeSchema } from './etcd-v2-schemas.ts'
 import * as jobSchemas from './job-schemas.ts'
@@ -205,6 +211,10 @@ export const events = defineRecords<typeof schemas.eventSchema, [timeAndRandom: 
 export const alerts = defineRecords<typeof alertSchema, [rule: string, subject: string]>(
   'alerts',
   alertSchema,
+)
+export const alertTimers = defineRecords<typeof alertTimersSchema, [rule: string]>(
+  'alert-timers',
+  alertTimersSchema,
 )
 export const notifications = defineRecords<typeof notificationSchema, [id: string]>(
   'notifications',

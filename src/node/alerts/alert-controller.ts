@@ -4,20 +4,22 @@
  * notification, or neither. `deliveries.ts` sends the notifications.
  */
 import { describeError } from '../../base/errors.ts'
-import { evaluate, initialTimers, type RuleTimers, titleOf } from '../../core/alerts/evaluate.ts'
+import { evaluate, type RuleTimers, titleOf } from '../../core/alerts/evaluate.ts'
 import type { ClusterFacts, Rule } from '../../core/alerts/rule.ts'
 import { rules } from '../../core/alerts/rules.ts'
+import { restoreTimers, saveTimers } from '../../core/alerts/timers.ts'
 import {
   type AlertRecord,
   alertsPerRuleMax,
   type NotificationRecord,
 } from '../../core/records/alert-schemas.ts'
-import { alerts, notifications } from '../../core/records/keyspace.ts'
-import type { Operation } from '../../core/store/types.ts'
+import { alerts, alertTimers, notifications } from '../../core/records/keyspace.ts'
+import type { Compare, Operation } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
+import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
 import type { FactSource } from './facts.ts'
 import { newNotification } from './send.ts'
@@ -28,7 +30,8 @@ type Status = NotificationRecord['status']
 
 interface RuleState {
   readonly rule: Rule
-  timers: RuleTimers
+  /** Undefined before the first evaluation of the term. */
+  timers: RuleTimers | undefined
   readonly lastGroupMs: Record<Status, number>
 }
 
@@ -38,7 +41,7 @@ export class AlertController {
   readonly #facts: Pick<FactSource, 'read'>
   readonly #states: readonly RuleState[] = rules.map((rule) => ({
     rule,
-    timers: initialTimers,
+    timers: undefined,
     lastGroupMs: { firing: -Infinity, resolved: -Infinity },
   }))
 
@@ -72,6 +75,9 @@ export class AlertController {
     const { rule } = state
     const stored = await listRecords(store, alerts, 'local', { under: [rule.name] })
     metrics.gauge('jangada_alerts_firing', stored.length, { rule: rule.name })
+    const firing = new Map(stored.map(({ value }) => [value.subject, value]))
+    const saved = await readLocalRecord(store, alertTimers, rule.name)
+    const nowMs = clock.monotonicMs()
     const { timers, fired, firedProblems, resolved, updated } = await new TimeSlices(
       clock,
       this.#leaderTerm.signal,
@@ -79,9 +85,10 @@ export class AlertController {
       evaluate({
         ...state,
         problems: rule.problems(facts),
-        firing: new Map(stored.map(({ value }) => [value.subject, value])),
+        firing,
+        timers: state.timers ?? restoreTimers(saved?.value, nowMs),
         alertsMax: alertsPerRuleMax,
-        nowMs: clock.monotonicMs(),
+        nowMs,
         wallMs: facts.wallMs,
       }),
     )
@@ -89,6 +96,9 @@ export class AlertController {
     await this.#commitGroup(state, 'firing', fired, firedProblems)
     await this.#commitGroup(state, 'resolved', resolved, resolved.length)
     if (updated.length > 0) await this.#commit(updated, 'firing', updated.map(put))
+    const running = saveTimers(timers, firing, alertsPerRuleMax, nowMs)
+    if (running !== undefined) await this.#transact([], [alertTimers.put(running, rule.name)])
+    else if (saved !== undefined) await this.#transact([], [{ kind: 'delete', key: saved.key }])
   }
 
   async #commitGroup(
@@ -118,7 +128,7 @@ export class AlertController {
    * Commits `then` if all alerts of `group` are still as `expected`. They are not if an earlier transaction with an
    * unknown outcome was committed after all.
    */
-  async #commit(
+  #commit(
     group: readonly AlertRecord[],
     expected: 'absent' | 'firing',
     then: readonly Operation[],
@@ -127,6 +137,10 @@ export class AlertController {
     const compare = group.map(
       (alert) => ({ target: 'modRevision', key: keyOf(alert), is, to: 0 }) as const,
     )
+    return this.#transact(compare, then)
+  }
+
+  async #transact(compare: readonly Compare[], then: readonly Operation[]): Promise<boolean> {
     const { term } = this.#leaderTerm
     return (await this.#context.store.transact({ compare, then, otherwise: [], term })).succeeded
   }

@@ -1,11 +1,7 @@
 import t from 'tap'
 import { runWithoutPause } from '../../../src/base/parts.ts'
-import {
-  evaluate,
-  initialTimers,
-  overflowSubject,
-  titleOf,
-} from '../../../src/core/alerts/evaluate.ts'
+import { evaluate, overflowSubject, titleOf } from '../../../src/core/alerts/evaluate.ts'
+import { restoreTimers, saveTimers } from '../../../src/core/alerts/timers.ts'
 import { unitNotPlaced as rule } from '../../../src/core/alerts/unit-rules.ts'
 import { type AlertRecord, alertsPerRuleMax } from '../../../src/core/records/alert-schemas.ts'
 
@@ -15,13 +11,18 @@ const stepMs = 5000
 class Leader {
   readonly firing = new Map<string, AlertRecord>()
   readonly notifications: string[] = []
-  #timers = initialTimers
+  #timers = restoreTimers(undefined, 0)
   #lastGroupMs = { firing: -Infinity, resolved: -Infinity }
   #nowMs = 0
 
-  /** A new leader has the alerts of the store, and no timers. */
+  /** The record of the timers after the last evaluation. */
+  get saved() {
+    return saveTimers(this.#timers, this.firing, alertsPerRuleMax, this.#nowMs - stepMs)
+  }
+
+  /** A new leader has only the records of the store. */
   replace(): void {
-    this.#timers = initialTimers
+    this.#timers = restoreTimers(this.saved, this.#nowMs)
     this.#lastGroupMs = { firing: -Infinity, resolved: -Infinity }
   }
 
@@ -133,4 +134,18 @@ t.test('a problem on a lost machine keeps its alert, but fires none', async (t) 
   leader.run(80, ['a'])
   t.same(leader.run(600, ['a', 'b'], '', true), [])
   t.same([...leader.firing.keys()], ['a'])
+})
+
+t.test('short terms add up, even for more problems than the record has room for', async (t) => {
+  const leader = new Leader()
+  const runTerms = (subjects: readonly string[]): string[] =>
+    names(10).flatMap((_, term) => {
+      leader.replace()
+      // Each leader may list the problems in another order.
+      return leader.run(15, term % 2 === 0 ? subjects : subjects.toReversed())
+    })
+  t.same(runTerms(names(1000)), ['firing: more than 255 units are not placed'])
+  t.equal(leader.saved, undefined, 'problems beyond the overflow cause no writes')
+  t.same(runTerms([]), ['resolved: more than 255 units are not placed'])
+  t.equal(leader.saved, undefined)
 })

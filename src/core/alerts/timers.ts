@@ -1,0 +1,39 @@
+/**
+ * Converts the timers of a rule to and from their record, so that a new leader continues them. The record has only
+ * the time during which a leader has watched. So a change of the leader delays an alert, and never hastens it.
+ */
+import type { AlertRecord, AlertTimersRecord } from '../records/alert-schemas.ts'
+import { overflowSubject, type RuleTimers } from './evaluate.ts'
+
+type SavedTimers = AlertTimersRecord['present']
+
+/**
+ * Has only timers that end in a notification, so the record stops changing. Undefined if there are none. Of more than
+ * `timersMax` problems it has the oldest, which are enough to fire the alert for the overflow. `nowMs` is monotonic.
+ */
+export function saveTimers(
+  { presentSinceMs, absentSinceMs }: RuleTimers,
+  firing: ReadonlyMap<string, AlertRecord>,
+  timersMax: number,
+  nowMs: number,
+): AlertTimersRecord | undefined {
+  const save = (timers: Iterable<[string, number]>): SavedTimers =>
+    [...timers]
+      .filter(([, sinceMs]) => sinceMs < nowMs)
+      .toSorted(([, a], [, b]) => a - b)
+      .slice(0, timersMax)
+      .map(([subject, sinceMs]) => ({ subject, elapsedMs: Math.floor(nowMs - sinceMs) }))
+  const isOverflowing = firing.has(overflowSubject) && !absentSinceMs.has(overflowSubject)
+  const present = isOverflowing
+    ? []
+    : save(presentSinceMs.entries().filter(([subject]) => !firing.has(subject)))
+  const absent = save(absentSinceMs)
+  return present.length + absent.length === 0 ? undefined : { v: 1, present, absent }
+}
+
+/** `nowMs` is on the monotonic clock of the new leader. */
+export function restoreTimers(record: AlertTimersRecord | undefined, nowMs: number): RuleTimers {
+  const restore = (timers: SavedTimers = []): Map<string, number> =>
+    new Map(timers.map(({ subject, elapsedMs }) => [subject, nowMs - elapsedMs]))
+  return { presentSinceMs: restore(record?.present), absentSinceMs: restore(record?.absent) }
+}
