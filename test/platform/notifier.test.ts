@@ -82,7 +82,8 @@ t.test('a password is sent only over TLS, to a server with a valid certificate',
   tls.setDefaultCACertificates([files.caCertificatePem])
   for (const { url, messages } of [startTls, implicitTls]) {
     t.same(await notifier.mail({ url, login }, mail), { kind: 'accepted' })
-    t.match(messages.at(-1), { to: mail.to, isSecure: true })
+    const text = /^Message-ID: <1@jangada\.invalid>/m
+    t.match(messages.at(-1), { to: mail.to, isSecure: true, text })
   }
   const wrong = { url: startTls.url, login: { ...login, password: 'other' } }
   t.same(await notifier.mail(wrong, mail), { kind: 'refused', reason: 'SMTP 535 (EAUTH)' })

@@ -2,11 +2,11 @@
 import t from 'tap'
 import type { alertmanagerPayload } from '../../src/core/alerts/formats.ts'
 import { rules } from '../../src/core/alerts/rules.ts'
-import { notifications, users } from '../../src/core/records/keyspace.ts'
+import { alertTimers, notifications, users } from '../../src/core/records/keyspace.ts'
 import type { AlertsAnswer, ReceiversAnswer } from '../../src/node/api/alerts/answers.ts'
 import { decideRemove } from '../../src/node/jobs/decisions.ts'
 import { calendarOf } from '../../src/node/schedules/calendar.ts'
-import { eventMessages, startCluster, write } from './cluster-helpers.ts'
+import { eventMessages, putKey, startCluster, write } from './cluster-helpers.ts'
 import type { SimulatedCluster } from './cluster.ts'
 import { changeJob, jobFile, range, startJob } from './job-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
@@ -25,6 +25,8 @@ t.setTimeout(240_000)
 // The import of the library takes real time, for which the simulation does not wait.
 await calendarOf({ cron: '@daily', timeZone: 'UTC' })
 
+type Payload = ReturnType<typeof alertmanagerPayload>
+
 const dayMs = 86_400_000
 const limitMs = 600_000
 const unavailable = { kind: 'unavailable', reason: 'HTTP 503' } as const
@@ -34,7 +36,7 @@ const addWebhook = (cluster: SimulatedCluster, name: string): Promise<unknown> =
 
 /** For example `firing JangadaMachineLost: n2 is lost`. */
 function headline({ body }: Pick<Attempt, 'body'>): string {
-  const { status, groupLabels, commonAnnotations } = body as ReturnType<typeof alertmanagerPayload>
+  const { status, groupLabels, commonAnnotations } = body as Payload
   return `${status} ${groupLabels.alertname}: ${commonAnnotations.summary}`
 }
 
@@ -144,14 +146,16 @@ t.test('every rule fires once and is resolved once', async (t) => {
   lost.restorePower()
   await cluster.runFor(10_000)
   await replaceLeader(cluster)
-  await cluster.runFor(90_000)
+  sick.crash()
+  sick.startIfStopped()
+  await cluster.runFor(100_000)
   const ofOtherRules = acceptedBy(cluster, 'ops').filter(
     (each) => !/MachineLost|QuorumAtRisk/.test(each),
   )
   t.equal(
     ofOtherRules.length,
     rules.length - 2,
-    'the new leader neither repeats nor resolves the other alerts',
+    'neither a new leader nor a restarted node repeats or resolves the other alerts',
   )
 
   await solveProblems(cluster, sick)
@@ -216,20 +220,58 @@ t.test('a new leader continues the retries, after a rotation of the CA too', asy
   t.same(await eventMessages(cluster, 'receiver.failed'), [])
 })
 
-t.test(
-  'a notification is repeated with the same id if the leader dies before the answer',
-  async (t) => {
-    const cluster = await startCluster(3)
-    await addWebhook(cluster, 'ops')
-    await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
-    await cluster.runUntil(() => attemptsAt(cluster, 'ops').length === 1, limitMs)
-    await replaceLeader(cluster)
-    await cluster.runFor(20_000)
-    const [first, second, third] = attemptsAt(cluster, 'ops')
-    t.equal(second?.id, first?.id)
-    t.equal(third, undefined)
-  },
-)
+t.test('alerts fire and are resolved although the leader changes every minute', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  const changeLeadersUntil = async (count: number): Promise<void> => {
+    const isSent = (): boolean => acceptedBy(cluster, 'ops').length >= count
+    for (let terms = 0; terms < 3 && !isSent(); terms += 1) {
+      await replaceLeader(cluster)
+      const endMs = cluster.time.nowMs + 58_000
+      await cluster.runUntil(() => isSent() || cluster.time.nowMs >= endMs, limitMs)
+    }
+  }
+  // The clocks are hours apart, and no two agree.
+  for (const [at, machine] of cluster.machines.entries()) machine.stepWall(at * 3_600_000)
+  const problem = 'JangadaUnitNotPlaced: homeless.service is not placed'
+  await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+  const beganMs = cluster.time.nowMs
+  await changeLeadersUntil(1)
+  t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`])
+  t.ok(cluster.time.nowMs - beganMs > 70_000, 'no clock has shortened the hold time')
+  await destroyUnit(cluster, 'homeless.service')
+  await changeLeadersUntil(2)
+  t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`, `resolved ${problem}`])
+
+  await cluster.runFor(10_000)
+  const { store } = cluster.leader!
+  const { items, revision } = await store.range(alertTimers.range, 'local')
+  t.same(items, [], 'no timer is left')
+  await cluster.runFor(6000)
+  t.equal((await store.view()).revision, revision, 'a healthy cluster writes nothing')
+})
+
+t.test('a notification keeps its identity if the leader dies before the answer', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  const mail = { url: 'smtp://mail:25', from: 'jangada@example.com', to: ['ops@example.com'] }
+  await request(cluster, 'PUT', '/v1/receivers/mail', { kind: 'email', ...mail })
+  await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+  const { attempts } = cluster.receivers
+  await cluster.runUntil(() => attempts.length === 2, limitMs)
+  await replaceLeader(cluster)
+  await cluster.runFor(20_000)
+  const [first, repeated] = [attempts.slice(0, 2), attempts.slice(2)].map((some) =>
+    some
+      .map(({ id, body }) => {
+        const { fingerprint, startsAt } = (body as Partial<Payload>).alerts?.[0] ?? {}
+        return `${id} ${fingerprint} ${startsAt}`
+      })
+      .toSorted(),
+  )
+  t.same(repeated, first)
+  t.not(attempts[0]?.from, attempts[2]?.from, 'another machine has sent the copy')
+})
 
 t.test('the last voter reports the loss of the quorum by itself', async (t) => {
   const cluster = await startCluster(3)
@@ -247,4 +289,59 @@ t.test('the last voter reports the loss of the quorum by itself', async (t) => {
   await cluster.runFor(90_000)
   t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`, `resolved ${problem}`])
   t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1)
+})
+
+t.test('a voter that restarts neither repeats nor forgets the loss of the quorum', async (t) => {
+  const cluster = await startCluster(3)
+  for (const name of ['up', 'late']) await addWebhook(cluster, name)
+  // A member that restarts without a quorum does not know that the last entry of its log is committed.
+  await write(cluster, putKey('/later', ''))
+  await cluster.runFor(1000)
+  const survivor = nonLeaders(cluster)[0]!
+  const others = cluster.machines.filter((each) => each !== survivor)
+  /** The receiver `late` fails until the restart. */
+  const restartAfterNotification = async (count: number): Promise<void> => {
+    cluster.receivers.answer = ({ url }) =>
+      url.includes('late') ? unavailable : { kind: 'accepted' }
+    await cluster.runUntil(() => acceptedBy(cluster, 'up').length === count, 120_000)
+    await cluster.runFor(1000)
+    survivor.losePower()
+    cluster.receivers.answer = () => ({ kind: 'accepted' })
+    survivor.restorePower()
+    await cluster.runFor(50_000)
+  }
+  const problem = `JangadaQuorumLost: ${survivor.name} has no contact with a quorum`
+  for (const machine of others) machine.losePower()
+  await restartAfterNotification(1)
+  for (const name of ['up', 'late']) t.same(acceptedBy(cluster, name), [`firing ${problem}`], name)
+
+  // As with `jangada recover`, the quorum returns while the voter is stopped.
+  survivor.crash()
+  for (const machine of others) machine.restorePower()
+  survivor.startIfStopped()
+  await restartAfterNotification(2)
+  for (const name of ['up', 'late']) {
+    t.same(acceptedBy(cluster, name), [`firing ${problem}`, `resolved ${problem}`], name)
+    t.equal(new Set(attemptsAt(cluster, name).map(({ id }) => id)).size, 2, 'attempts share ids')
+  }
+  t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1)
+})
+
+t.test('a late resolution does not end the next loss of the quorum', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  await cluster.runFor(1000)
+  const others = cluster.machines.filter((each) => each !== nonLeaders(cluster)[0])
+  const statuses = (): string[] => acceptedBy(cluster, 'ops').map((each) => each.split(' ')[0]!)
+  for (const machine of others) machine.losePower()
+  await cluster.runUntil(() => statuses().length === 1, limitMs)
+  cluster.receivers.answer = (attempt) =>
+    headline(attempt).startsWith('resolved') ? unavailable : { kind: 'accepted' }
+  for (const machine of others) machine.restorePower()
+  await cluster.runUntil(() => attemptsAt(cluster, 'ops').length === 2, limitMs)
+  for (const machine of others) machine.losePower()
+  await cluster.runUntil(() => statuses().length === 2, limitMs)
+  cluster.receivers.answer = () => ({ kind: 'accepted' })
+  await cluster.runFor(70_000)
+  t.same(statuses(), ['firing', 'firing'])
 })

@@ -1,63 +1,84 @@
 /**
  * Reports the loss of the quorum, which no leader can do. Each voter watches its own contact with a quorum, and sends
- * the notifications itself, to the receivers in its own copy of the store. Nothing can be recorded without a quorum.
- * So every voter that survives sends an alert of its own, and a voter that restarts forgets its alert.
+ * the notifications itself, to the receivers in its own copy of the store. The store accepts no writes without a
+ * quorum. So every voter that survives sends an alert of its own, and keeps it in its state directory.
  */
+import { toHex } from '../../base/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import { quorumLost, quorumLostOn } from '../../core/alerts/cluster-rules.ts'
 import { alertOf, keepFiringMs } from '../../core/alerts/evaluate.ts'
 import { pauseAfter } from '../../core/alerts/retry.ts'
-import type {
-  AlertRecord,
-  NotificationRecord,
-  ReceiverRecord,
-} from '../../core/records/alert-schemas.ts'
+import type { AlertRecord, NotificationRecord } from '../../core/records/alert-schemas.ts'
 import { receivers } from '../../core/records/keyspace.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { sleep } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
-import type { Log } from '../../ports/log.ts'
+import type { SendResult } from '../../ports/notifier.ts'
 import { reportAction } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
+import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
-import { newNotification, type Send } from './send.ts'
+import { type Incident, IncidentFile, type IncidentFileOptions } from './quorum-incident.ts'
+import type { Send } from './send.ts'
 
 const checkEveryMs = 5000
 
-export interface QuorumWatchOptions {
+export interface QuorumWatchOptions extends IncidentFileOptions {
   /** The store of this machine's member; undefined while it has none. */
   readonly memberStore: () => Pick<StoreAccess, 'range' | 'view'> | undefined
   /** Also works after this machine's member was removed. */
   readonly store: Pick<StoreAccess, 'range' | 'view' | 'transact'>
   readonly machine: () => { readonly id: string; readonly name: string }
   readonly send: Send
-  readonly clock: Clock
   readonly entropy: Entropy
-  readonly log: Log
   readonly signal: AbortSignal
+}
+
+interface Watch extends QuorumWatchOptions {
+  readonly file: IncidentFile
 }
 
 /** Runs until `signal` aborts. Never rejects. */
 export async function watchQuorum(options: QuorumWatchOptions): Promise<void> {
-  const { clock, log, signal } = options
+  const { log, signal } = options
+  const watch = { ...options, file: new IncidentFile(options) }
+  let incident = await watch.file.read()
   while (!signal.aborted) {
     try {
-      await waitUntil(options, isCutOffVoter, quorumLost.forMs)
-      const store = options.memberStore()
-      if (signal.aborted || store === undefined) continue
-      const all = await listRecords(store, receivers, 'local')
-      const alert = alertOf(
-        quorumLost,
-        quorumLostOn(options.machine()),
-        clock.wallMs() - quorumLost.forMs,
-      )
-      log.error(alert.description)
-      const isOver = waitUntil(options, hasQuorum, keepFiringMs)
-      await Promise.all([isOver, ...all.map(({ value }) => report(options, value, alert, isOver))])
-      if (!signal.aborted) await writeEvent(options, alert)
+      if (incident !== undefined && incident.resolvedMs === undefined) await fire(watch, incident)
+      const isLost = waitUntil(watch, isCutOffVoter, quorumLost.forMs)
+      // The next alert has the same fingerprint, so a resolution that came after it would end it.
+      if (incident !== undefined) await deliverUntil(watch, incident, 'resolved', isLost)
+      await isLost
+      if (!signal.aborted) incident = await beginIncident(watch)
     } catch (error) {
       log.warn('cannot watch the quorum', { cause: describeError(error) })
     }
   }
+}
+
+/**
+ * Every receiver gets the resolution: it may have got the alert without answering, or it was out of reach and has not
+ * heard of the incident at all.
+ */
+async function beginIncident(watch: Watch): Promise<Incident> {
+  const { store, clusterId, clock, entropy, log, file } = watch
+  const names = (await listRecords(store, receivers, 'local')).map(({ value }) => value.name)
+  const sinceMs = Math.max(0, clock.wallMs() - quorumLost.forMs)
+  const alert = alertOf(quorumLost, quorumLostOn(watch.machine()), sinceMs)
+  log.error(alert.description)
+  const waiting = { firing: names, resolved: names }
+  const incident = { v: 1, clusterId, id: toHex(entropy.bytes(16)), alert, waiting } as const
+  await file.write(incident)
+  return incident
+}
+
+/** Sends the alert until the quorum is back, and then marks the incident as resolved. */
+async function fire(watch: Watch, incident: Incident): Promise<void> {
+  await deliverUntil(watch, incident, 'firing', waitUntil(watch, hasQuorum, keepFiringMs))
+  if (watch.signal.aborted) return
+  incident.resolvedMs = watch.clock.wallMs()
+  await writeEvent(watch, incident.alert)
+  await watch.file.write(incident)
 }
 
 /** Resolves when `isTrue` has held for `forMs`, or when `signal` aborts. Never rejects. */
@@ -100,46 +121,53 @@ function writeEvent(
   })
 }
 
-/**
- * Sends the alert while it is true, and then its resolution. Every receiver gets the resolution: it may have got the
- * alert without answering, or it was out of reach and has not heard of the incident at all.
- */
-async function report(
-  options: QuorumWatchOptions,
-  receiver: ReceiverRecord,
-  alert: AlertRecord,
-  isOver: Promise<void>,
+/** Sends one notification to the receivers that wait for it. Resolves after `end`, when no attempt is under way. */
+async function deliverUntil(
+  watch: Watch,
+  incident: Incident,
+  status: NotificationRecord['status'],
+  end: Promise<void>,
 ): Promise<void> {
-  const over = new AbortController()
-  void isOver.then(() => over.abort())
-  const notification = (status: NotificationRecord['status']): NotificationRecord =>
-    newNotification(options, { rule: alert.rule, status, title: alert.summary, alerts: [alert] })
-  const isStillTrue = async (): Promise<boolean> => isCutOffVoter(options)
-  await deliver(options, receiver, notification('firing'), over.signal, isStillTrue)
-  await isOver
-  // The next loss of the quorum must not wait for these attempts.
-  void deliver(options, receiver, notification('resolved'), options.signal, async () => true)
+  const { id, alert, resolvedMs: atMs = alert.sinceMs, waiting } = incident
+  const content = { rule: alert.rule, status, title: alert.summary, alerts: [alert] }
+  const notification = { v: 1, id: `${id}-${status}`, atMs, ...content } as const
+  const ended = new AbortController()
+  const signal = AbortSignal.any([ended.signal, watch.signal])
+  const deliveries = waiting[status].map(async (name) => {
+    if (!(await deliver(watch, name, notification, signal))) return
+    waiting[status] = waiting[status].filter((each) => each !== name)
+    await watch.file.write(incident)
+  })
+  await Promise.all([end.then(() => ended.abort()), ...deliveries])
 }
 
-/** Sends the notification with retries, but only while `isStillTrue`. */
+/** Sends the notification with retries. Resolves with false if `signal` aborts before it is accepted or given up. */
 async function deliver(
-  { send, clock, log }: QuorumWatchOptions,
-  receiver: ReceiverRecord,
+  watch: Watch,
+  name: string,
   notification: NotificationRecord,
   signal: AbortSignal,
-  isStillTrue: () => Promise<boolean>,
-): Promise<void> {
+): Promise<boolean> {
+  const { clock, log } = watch
   for (let attempts = 1; !signal.aborted; attempts += 1) {
-    const result = (await isStillTrue()) ? await send(receiver, notification) : undefined
-    if (result?.kind === 'accepted') return
+    const result = await attempt(watch, name, notification).catch(() => undefined)
+    if (result?.kind === 'accepted') return true
     if (result)
-      log.warn('cannot send a notification', {
-        receiver: receiver.name,
-        reason: result.reason,
-        attempts,
-      })
+      log.warn('cannot send a notification', { receiver: name, reason: result.reason, attempts })
     const pauseMs = pauseAfter(attempts, result?.kind === 'refused')
-    if (pauseMs === undefined) break
+    if (pauseMs === undefined) return true
     await sleep(clock, pauseMs, signal)
   }
+  return false
+}
+
+/** Sends nothing while the alert is not true, or the receiver is missing: a member that restarts may not have it yet. */
+async function attempt(
+  watch: Watch,
+  name: string,
+  notification: NotificationRecord,
+): Promise<SendResult | undefined> {
+  if (notification.status === 'firing' && !(await isCutOffVoter(watch))) return undefined
+  const receiver = await readLocalRecord(watch.store, receivers, name)
+  return receiver && watch.send(receiver.value, notification)
 }

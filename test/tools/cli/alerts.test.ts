@@ -10,6 +10,7 @@ import { Deliveries } from '../../../src/node/alerts/deliveries.ts'
 import { createSender, newNotification } from '../../../src/node/alerts/send.ts'
 import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
+import { directoryDisk } from '../../../src/platform/disk.ts'
 import { networkNotifier } from '../../../src/platform/notifier.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import { clock, crypto, ids } from '../../node/api/fixture.ts'
@@ -44,6 +45,7 @@ async function startLeader(t: Test) {
   const options: AlertingOptions = {
     ...context,
     clusterKeys: new ClusterKeys({ ...context, key }),
+    disk: directoryDisk(t.testdir()),
     notifier: networkNotifier(),
     metrics: noMetrics,
     url: () => 'http://10.77.0.1:7380/',

@@ -1,0 +1,70 @@
+/** Reads and writes `quorum-alert.json` in the state directory: the last loss of the quorum that this voter has seen. */
+import * as Type from 'typebox'
+import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { describeError } from '../../base/errors.ts'
+import type { ClusterId } from '../../base/ids.ts'
+import { alertSchema } from '../../core/records/alert-schemas.ts'
+import { text, timeMs, version } from '../../core/records/fields.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import { type Disk, replaceFile } from '../../ports/disk.ts'
+import type { Log } from '../../ports/log.ts'
+import { checker } from '../replica/wire-schemas.ts'
+
+const path = 'quorum-alert.json'
+/** A disk that hangs may be the cause of the incident, and must not hold up the alert for longer than this. */
+const writeWaitMs = 5000
+
+const incidentSchema = Type.Object({
+  v: version,
+  clusterId: text,
+  /** Random. The ids of both notifications derive from it, so they are the same after a restart. */
+  id: text,
+  alert: alertSchema,
+  /** Absent while the alert fires. */
+  resolvedMs: Type.Optional(timeMs),
+  /** By notification: the names of the receivers that have yet to get it. */
+  waiting: Type.Object({ firing: Type.Array(text), resolved: Type.Array(text) }),
+})
+export type Incident = Type.Static<typeof incidentSchema>
+const checkIncident = checker(incidentSchema)
+
+export interface IncidentFileOptions {
+  readonly clusterId: ClusterId
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export class IncidentFile {
+  readonly #options: IncidentFileOptions
+  #lastWrite = Promise.resolve()
+
+  constructor(options: IncidentFileOptions) {
+    this.#options = options
+  }
+
+  /** Undefined if there is none of this cluster, or if it cannot be read. Never rejects. */
+  async read(): Promise<Incident | undefined> {
+    const { disk, log, clusterId } = this.#options
+    try {
+      if (!(await disk.exists(path))) return undefined
+      const incident = checkIncident(JSON.parse(fromUtf8(await disk.readFile(path))))
+      return incident.clusterId === clusterId ? incident : undefined
+    } catch (error) {
+      log.warn(`cannot read ${path}`, { cause: describeError(error) })
+      return undefined
+    }
+  }
+
+  /** Never rejects. */
+  async write(incident: Incident): Promise<void> {
+    const { disk, clock, log } = this.#options
+    const bytes = utf8(JSON.stringify(incident))
+    const done = new AbortController()
+    this.#lastWrite = this.#lastWrite
+      .then(() => replaceFile(disk, path, bytes))
+      .catch((error: unknown) => log.warn(`cannot write ${path}`, { cause: describeError(error) }))
+      .then(() => done.abort())
+    await sleep(clock, writeWaitMs, done.signal)
+  }
+}
