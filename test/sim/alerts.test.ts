@@ -227,8 +227,9 @@ t.test('alerts fire and are resolved although the leader changes every minute', 
     const isSent = (): boolean => acceptedBy(cluster, 'ops').length >= count
     for (let terms = 0; terms < 3 && !isSent(); terms += 1) {
       await replaceLeader(cluster)
-      const endMs = cluster.time.nowMs + 58_000
-      await cluster.runUntil(() => isSent() || cluster.time.nowMs >= endMs, limitMs)
+      await cluster.runUntil(isSent, 58_000)
+      // The leader records the answer.
+      await cluster.runFor(1000)
     }
   }
   // The clocks are hours apart, and no two agree.
