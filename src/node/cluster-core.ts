@@ -691,6 +691,7 @@ export class ClusterCore {
       startAutoscalers: (...args) => this.autoscaling.lead(...args),
       startAlerts: (...args) => void this.alerting.lead(...args),
       startJobs: (...args) => this.#startJobs(...args),
+      mayMoveInstance: (...args) => this.jobs.mayMove(...args),
       createPowerController: (context, leaderTerm, placement) =>
         new PowerController({ ...this.#options.power, context, leaderTerm, placement }).afterPlan,
       startSchedules: (...args) => new ScheduleController(...args),

@@ -1,14 +1,23 @@
 /** The second copy of a job's results in clusters without a second member. */
 import { text as readText } from 'node:stream/consumers'
 import t from 'tap'
-import { waitsForSecondCopyMs } from '../../src/core/jobs/second-copy.ts'
+import { features } from '../../src/core/records/features.ts'
 import { jobPacks, machines } from '../../src/core/records/keyspace.ts'
 import { listRecords } from '../../src/node/cluster-state/follow.ts'
-import { write } from './cluster-helpers.ts'
+import { eventMessages, settingsOf, timeoutMs, write } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
-import { filesOf, jobFile, onLeader, resultsOf, startJob, waitForJob } from './job-helpers.ts'
+import {
+  filesOf,
+  jobFile,
+  onLeader,
+  range,
+  resultsOf,
+  startJob,
+  waitForJob,
+} from './job-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
+import { request, requestFrom } from './unit-helpers.ts'
 
 const file = jobFile('echo confidential > /results/text')
 
@@ -50,7 +59,7 @@ for (const [role, workers] of [
   ['worker', 1],
   ['standby', 0],
 ] as const) {
-  t.test(`a job waits for the only ${role} when it is lost, but not for long`, async (t) => {
+  t.test(`a job waits for the only ${role} until it is back or has left`, async (t) => {
     const { cluster, other } = await startTwoMachines({ workers })
     const record = () => cluster.records.machines.values.find(({ id }) => id === other.id)!
     const startWithoutOther = async (name: string): Promise<void> => {
@@ -58,7 +67,10 @@ for (const [role, workers] of [
       await cluster.runUntil(() => record().status === 'lost', 20_000)
       await startJob(cluster, name, { file })
       const status = await waitForJob(cluster, name, (each) => each.isBlocked ?? each.done > 0)
-      t.match(status, { done: 0, message: /they need a second machine, and m2 is lost/ })
+      t.match(status, {
+        done: 0,
+        message: /they need a second machine, and m2 is lost.*leave m2 --force/,
+      })
     }
     await startWithoutOther('first')
     other.restorePower()
@@ -66,8 +78,34 @@ for (const [role, workers] of [
     t.equal(blobsOn(other).length, 1)
 
     await startWithoutOther('second')
-    const statusSinceMs = record().statusSinceMs - waitsForSecondCopyMs
+    const statusSinceMs = record().statusSinceMs - 86_400_000
     await write(cluster, machines.put({ ...record(), statusSinceMs }, other.id))
+    await cluster.runFor(5000)
+    t.has(await waitForJob(cluster, 'second', () => true), { done: 0 }, 'a day changes nothing')
+    await request(cluster, 'POST', '/v1/machines/m2/leave', { force: true })
     t.has(await waitForJob(cluster, 'second'), { state: 'succeeded' })
   })
 }
+
+t.test('a job wakes a machine for its second copy, and keeps it on', async (t) => {
+  const { cluster, leader, other } = await startTwoMachines({ workers: 1 })
+  await cluster.runUntil(
+    () => (settingsOf(cluster)?.featureLevel ?? 0) >= features.power,
+    timeoutMs,
+  )
+  await request(cluster, 'PATCH', '/v1/settings', { settings: { 'power-off-idle-seconds': '1' } })
+  const isOff = () =>
+    !other.hasPower && cluster.records.machines.values.some(({ status }) => status === 'lost')
+  t.ok(await cluster.runUntil(isOff, timeoutMs))
+  const pinned = jobFile('sleep 5', '', `MachineID=${leader.id}`)
+  await startJob(cluster, 'load', { file: pinned, table: range(2), parallel: 1 })
+  await waitForJob(cluster, 'load', ({ done }) => done === 1)
+  t.equal(blobsOn(other).length, 1)
+  t.match(await requestFrom(cluster, leader, 'POST', '/v1/machines/m2/power-off', {}), {
+    value: { error: { message: /the job load needs it/ } },
+  })
+  t.has(await waitForJob(cluster, 'load'), { state: 'succeeded' })
+  t.same([other.power.shutdowns, blobsOn(other).length], [1, 2])
+  t.match(await eventMessages(cluster, 'machine.waking'), [/the job load needs a second machine/])
+  t.ok(await cluster.runUntil(isOff, timeoutMs), 'it is switched off after the job')
+})

@@ -1,41 +1,45 @@
 /** Chooses the machine for the second copy of a job's results while no second member is ready. */
+import { machineArgument } from '../../base/machine-argument.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 
-/** Enough for a reboot. After this time, a machine that is lost no longer keeps a job waiting. */
-export const waitsForSecondCopyMs = 300_000
 /** One attempt asks at most this many machines with a disk, and this many without. */
 const candidatesMax = 2
 
 export type SecondCopy =
   /** The machines to ask, in this order. The list is not empty. */
   | { readonly kind: 'copy'; readonly candidates: readonly string[] }
-  /** No machine is ready, but this one may come back soon. */
-  | { readonly kind: 'wait'; readonly machineName: string }
+  /** No machine can take the copy now. `reason` names one of them, and the next step. */
+  | { readonly kind: 'wait'; readonly reason: string }
   /** The leader's machine is a cluster of one. */
   | { readonly kind: 'none' }
 
-type Machine = Pick<MachineRecord, 'id' | 'name' | 'status' | 'statusSinceMs' | 'durable' | 'power'>
+type Machine = Pick<MachineRecord, 'id' | 'name' | 'status' | 'durable' | 'power'> & {
+  readonly supportsJobs: boolean
+}
 
 /**
- * `others` are the machines that support jobs, except the leader's. `nowMs` is on the wall clock. `turn` is any whole number from 0: different
- * turns spread the copies, which matters because a machine without a disk keeps them in memory.
+ * `others` are all machines except the leader's. `turn` is any whole number from 0: different turns spread the copies,
+ * which matters because a machine without a disk keeps them in memory.
  */
-export function chooseSecondCopy(
-  others: readonly Machine[],
-  { nowMs, turn }: { readonly nowMs: number; readonly turn: number },
-): SecondCopy {
+export function chooseSecondCopy(others: readonly Machine[], turn: number): SecondCopy {
+  const able = others.filter(({ status, supportsJobs }) => status === 'ready' && supportsJobs)
   const candidates = [true, false].flatMap((hasDisk) => {
-    const ready = others.filter(({ status, durable }) => status === 'ready' && durable === hasDisk)
+    const ready = able.filter(({ durable }) => durable === hasDisk)
     const first = turn % ready.length
     return [...ready.slice(first), ...ready.slice(0, first)].slice(0, candidatesMax)
   })
   if (candidates.length > 0) return { kind: 'copy', candidates: candidates.map(({ id }) => id) }
-  // The distance counts in both directions, so that a clock that was set back cannot prolong the wait without bound.
-  const awaited = others.find(
-    ({ status, statusSinceMs, power }) =>
-      status === 'lost' &&
-      power === undefined &&
-      Math.abs(nowMs - statusSinceMs) < waitsForSecondCopyMs,
-  )
-  return awaited === undefined ? { kind: 'none' } : { kind: 'wait', machineName: awaited.name }
+  const remaining = others.filter(({ status }) => status !== 'left')
+  const awaited = remaining.find(({ power }) => power?.state === 'waking') ?? remaining[0]
+  return awaited === undefined ? { kind: 'none' } : { kind: 'wait', reason: whyUnable(awaited) }
+}
+
+function whyUnable(machine: Machine): string {
+  const { name, status, power } = machine
+  const argument = machineArgument(machine)
+  if (status === 'ready')
+    return `${name} runs a release without jobs. Next: upgrade it, or run "jangada leave ${argument}"`
+  if (power?.state === 'waking') return `${name} is being woken. Next: wait until it is ready`
+  if (power !== undefined) return `${name} is off. Next: run "jangada power on ${argument}"`
+  return `${name} is lost. Next: start it or, if it is off for good, run "jangada leave ${argument} --force"`
 }

@@ -5,7 +5,7 @@
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { machineArgument } from '../../base/machine-argument.ts'
-import { staysToFinishText } from '../../base/reasons-text.ts'
+import { staysForResultText, staysToFinishText } from '../../base/reasons-text.ts'
 import { rankingFor, describeRanking } from './ranking.ts'
 import { schedulerStateInParts, type SchedulerState } from './scheduler-state.ts'
 import { drainFor } from './constraints/drain.ts'
@@ -122,6 +122,10 @@ function reasonsFor(
     const obstacle =
       explainedObstacle(unit, each, cluster) ??
       (isHere ? engineReady.obstacle(unit, each, cluster) : oldCopy)
+    if (unit.isJobInstance === true && unit.endedOn !== undefined) {
+      const verdict = isHere ? 'placed' : 'refused'
+      return { machine, verdict, obstacle, text: staysForResultText, units }
+    }
     if (isHere) {
       const mayFinish = drainFor(unit, each.machine) !== each.machine.drain
       const problem = obstacle ?? (mayFinish ? ({ kind: 'draining' } as const) : undefined)

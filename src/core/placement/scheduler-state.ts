@@ -100,10 +100,11 @@ export class SchedulerState implements SchedulerView {
 
   /**
    * Whether the unit has ended for good and no other unit needs it on its machine: no wanted unit follows it
-   * (`MachineOf=`), and its whole group has ended.
+   * (`MachineOf=`), and its whole group has ended. A job instance never moves with other units, because its machine has its result.
    */
-  isFinished({ name, endedOn, rules }: SchedulerUnit): boolean {
+  isFinished({ name, endedOn, rules, isJobInstance }: SchedulerUnit): boolean {
     if (endedOn === undefined) return false
+    if (isJobInstance === true) return true
     if (rules.group !== undefined && this.groups.isActive(rules.group)) return false
     return ![...this.followers.followersOf(name)].some(
       (follower) => this.unit(follower)?.wanted === true,

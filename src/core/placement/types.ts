@@ -63,7 +63,7 @@ export interface SchedulerUnit {
   readonly crashes?: Crashes
   /**
    * The machine where the unit ended for good. The unit stays there and is not placed again, unless other
-   * units follow it (`MachineOf=`): then its placement moves with them. No agent starts it.
+   * units follow it (`MachineOf=`): then its placement moves with them, unless it is a job instance. No agent starts it.
    */
   readonly endedOn?: MachineId
 }

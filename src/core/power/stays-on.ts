@@ -12,12 +12,17 @@ export interface PowerFacts {
   readonly machine: MachineRecord
   /** The machine runs a voter or a standby. */
   readonly isMember: boolean
+  /** A running job, if the machine is the last one besides the leader's that can hold its results. */
+  readonly job?: string | undefined
   readonly upgrade: Pick<UpgradeRecord, 'state' | 'absent'> | undefined
   /** The machine has the binary of `upgrade`. */
   readonly isUpgraded: boolean
   /** After a boot, the machine would wait until an operator admits it. */
   readonly needsApproval: boolean
-  /** A unit that keeps the machine on: a placed unit that is neither global nor ended, or a leaving unit. */
+  /**
+   * A unit that keeps the machine on: a placed unit that is neither global nor ended, a job instance whose result is not
+   * stored yet, or a leaving unit.
+   */
   readonly unit: string | undefined
   /** A volume on the machine: its name, or `for UNIT`. Absent if the volumes were not read. */
   readonly volume?: string | undefined
@@ -41,10 +46,14 @@ export interface Reason {
 
 /** Why the cluster needs the machine. No option overrides these reasons. */
 export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
-  const { machine, isMember, upgrade, isUpgraded } = facts
+  const { machine, isMember, job, upgrade, isUpgraded } = facts
   if (isMember) {
     const hint = `run "jangada members demote ${machineArgument(machine)}" first`
     return { text: 'it runs a member of the Raft group', hint }
+  }
+  if (job !== undefined) {
+    const hint = `switch another machine on, or wait until the job ends: jangada job wait ${job}`
+    return { text: `the job ${job} needs it for the second copy of its results`, hint }
   }
   // A completed upgrade continues for the machines that were absent, as soon as they are back.
   const wasAbsent = upgrade?.state === 'done' && upgrade.absent.includes(machine.id)

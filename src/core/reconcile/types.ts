@@ -51,7 +51,7 @@ export interface UnitRules {
   readonly remainsAfterExit?: boolean
   /** A container that has been healthy is replaced when it becomes unhealthy. */
   readonly restartsUnhealthy?: boolean
-  /** A job instance is not marked as ended. Its job records the result instead, and until then the unit can move. */
+  /** The agent does not report a job instance as ended for good. Its job decides that, because it knows where the result is. */
   readonly isJobInstance?: boolean
 }
 

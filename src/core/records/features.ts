@@ -102,3 +102,7 @@ export const levelOfMembers = (levels: readonly (number | undefined)[]): number 
   levels.length === 0
     ? firstFeatureLevel
     : Math.min(...levels.map((level) => level ?? firstFeatureLevel))
+
+/** Whether the machine's release can run the instances of jobs, and hold their results. */
+export const supportsJobs = (machine: { readonly featureLevel?: number }): boolean =>
+  (machine.featureLevel ?? firstFeatureLevel) >= features.jobs

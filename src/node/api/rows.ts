@@ -25,7 +25,7 @@ import type { EncryptionRecord } from '../../core/records/service-schemas.ts'
 import { capacityOf } from '../../core/units/capacity.ts'
 import { parseUnitName } from '../../core/units/names.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
-import { unitFileOf } from '../cluster-state/unit-files.ts'
+import { isOver, unitFileOf } from '../cluster-state/unit-files.ts'
 import type { MemberView } from '../replica/store-access.ts'
 import type {
   MachineConditionRow,
@@ -141,8 +141,8 @@ type RemainingUnits = Pick<MachineDetails, 'unitsToMove' | 'jobInstances'>
 const noRemainingUnits: RemainingUnits = { unitsToMove: 0, jobInstances: 0 }
 
 /**
- * For each machine, the number of units that a drain must move away, and of units that the machine has not
- * finished stopping.
+ * For each machine, the number of units that a drain must move away, of job instances whose results are not stored yet,
+ * and of units that the machine has not finished stopping.
  */
 function remainingUnits(records: ClusterRecords): ReadonlyMap<string, RemainingUnits> {
   const counts = new Map<string, RemainingUnits>()
@@ -156,7 +156,9 @@ function remainingUnits(records: ClusterRecords): ReadonlyMap<string, RemainingU
   )
   for (const { unit: name, machine } of unitsOnMachines.values()) {
     const unit = records.units.get(name)
-    if (unit !== undefined && (unitFileOf(unit).isGlobal || unit.ended !== undefined)) continue
+    if (unit !== undefined && (unitFileOf(unit).isGlobal || isOver(unit))) continue
+    // A lost machine cannot send the result of an instance any more.
+    if (unit?.ended !== undefined && !isReady(records, machine)) continue
     const isInstance = unit !== undefined && unitFileOf(unit).job !== undefined
     const before = counts.get(machine) ?? noRemainingUnits
     counts.set(machine, {

@@ -9,6 +9,7 @@ import type {
   UnitRecord,
 } from '../../core/records/schemas.ts'
 import { crashesOf } from '../../core/placement/constraints/crash-loop.ts'
+import { defaultPlacementRules } from '../../base/placement-rules.ts'
 import { needsOfEndedUnit, noNeeds } from '../../base/resources.ts'
 import type {
   SchedulerMachine,
@@ -66,8 +67,20 @@ export function withHistory(
     ...unit,
     ...(crashes && { crashes }),
     ...(ended && { endedOn: machineId(ended.machine), needs: needsOfEndedUnit(unit.needs) }),
+    ...(ended && unit.isJobInstance && { rules: rulesOfEndedInstance(unit, ended.machine) }),
   }
 }
+
+/** No rule of its file takes a job instance off the machine that has its result, and its other placements are removed. */
+const rulesOfEndedInstance = (
+  { rules: { fencing, fencingGraceMs } }: SchedulerUnit,
+  machine: string,
+): SchedulerUnit['rules'] => ({
+  ...defaultPlacementRules,
+  fencing,
+  fencingGraceMs,
+  machineId: machine,
+})
 
 /** The fields of a drain that limit its time. */
 export type DrainDeadline = 'deadlineMs' | 'jobsDeadlineMs'

@@ -90,6 +90,13 @@ function parseFile(name: string, text: string): UnitFile {
   }
 }
 
+/**
+ * Whether the unit has ended, and no longer needs its machine. A job instance that has ended still does: its result is
+ * there until the job has stored it and deletes the unit.
+ */
+export const isOver = (unit: UnitRecord): boolean =>
+  unit.ended !== undefined && unitFileOf(unit).job === undefined
+
 export function forgetUnitFile(name: string): void {
   parsedFiles.delete(name)
 }

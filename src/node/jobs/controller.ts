@@ -52,18 +52,23 @@ export class JobController {
     void follow({ ...this.#context, range: keyspace.jobs.range, copy: this.#jobs, signal })
   }
 
-  needsReport(key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
+  needsReport(machine: string, key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
     const round = this.#roundOf(key.unit)
-    return round?.needsReport(key) === true && this.#admitsReport(round)
+    return round?.needsReport(key) === true && this.#admitsReport(round, machine, key)
   }
 
   /** Takes the report into memory. Throws JGD_OVERLOADED when there is no room, or the job is not loaded yet. */
   receive(machine: string, report: InstanceReport): void {
     const round = this.#roundOf(report.unit)
-    if (round === undefined || !this.#admitsReport(round)) {
+    if (round === undefined || !this.#admitsReport(round, machine, report)) {
       throw new JangadaError('JGD_OVERLOADED', 'the leader cannot take the result now')
     }
     round.receive(machine, report)
+  }
+
+  /** See `MayMoveInstance`. A job that is not loaded yet has no reports, but ready machines may have them. */
+  mayMove(unit: string, isOnReadyMachine: boolean): boolean {
+    return this.#roundOf(unit)?.mayMove(unit, isOnReadyMachine) ?? !isOnReadyMachine
   }
 
   #roundOf(unit: string): Round | undefined {
@@ -71,11 +76,15 @@ export class JobController {
   }
 
   /** Tells the round if there is no room for a report. */
-  #admitsReport(round: Round): boolean {
+  #admitsReport(
+    round: Round,
+    machine: string,
+    key: Pick<InstanceReport, 'unit' | 'hash'>,
+  ): boolean {
     const hasRoom =
       round.hasRoomForReports &&
       sumOf(this.#active, (each) => each.round?.queuedBytes ?? 0) < queuedBytesMax
-    if (!hasRoom) round.reportWasRefused()
+    if (!hasRoom) round.reportWasRefused(machine, key)
     return hasRoom
   }
 

@@ -27,7 +27,7 @@ export interface Instance extends JobInstance {
   sinceMs: number
   /**
    * The oldest placement. While its machine is drained, an instance may have two. An instance that has ended has the
-   * placement that has reported, or none once its unit is inactive.
+   * placement that has reported.
    */
   placement: InstancePlacement | undefined
   /** The machine whose report says that it had to start the container again. */

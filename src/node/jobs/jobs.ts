@@ -46,6 +46,11 @@ export class Jobs implements JobReports {
     controller.start()
   }
 
+  /** See `MayMoveInstance`. */
+  mayMove(unit: string, isOnReadyMachine: boolean): boolean {
+    return this.#controller?.mayMove(unit, isOnReadyMachine) ?? true
+  }
+
   /**
    * Call this as soon as the node begins to stop. The machine may be shutting down. A container that then gets SIGTERM
    * may exit with 0, although its work is not done. If only the node restarts, its next process sends the reports.
@@ -74,7 +79,7 @@ export class Jobs implements JobReports {
   async isNeeded(key: Pick<InstanceReport, 'unit' | 'hash'>): Promise<boolean> {
     const { machineId, leaderMachine, connections } = this.#options
     const leader = await leaderMachine()
-    if (leader === machineId) return this.#requireController().needsReport(key)
+    if (leader === machineId) return this.#requireController().needsReport(machineId, key)
     const calls = await connections().callStreamTo(leader)
     return (await calls.call('job.needsReport', key, askTimeoutMs)) === true
   }
@@ -89,7 +94,11 @@ export class Jobs implements JobReports {
             return {}
           },
         ],
-        ['job.needsReport', async (body) => this.#requireController().needsReport(checkKey(body))],
+        [
+          'job.needsReport',
+          async (body, { peer }) =>
+            this.#requireController().needsReport(peer.machineId, checkKey(body)),
+        ],
       ]),
       streamingCalls: new Map(),
     }

@@ -60,8 +60,6 @@ export class PackWriter {
   #queue: EndedInstance[] = []
   #queuedBytes = 0
   #smallPacks: readonly JobPackRecord[]
-  /** The packs that got only one copy since the last pack that got two. Undefined if the last pack got two. */
-  #singleCopies: WeakSet<JobPackRecord> | undefined
   #write: 'none' | 'running' | StoredBatch = 'none'
   #failure: { readonly reason: string; readonly retryAtMs: number } | undefined
 
@@ -158,7 +156,7 @@ export class PackWriter {
     const merged = await this.#readPacksToMerge()
     const replaced = [...merged.keys()]
     const bytes = concat([...merged.values(), ...ended.map((each) => each.bytes)])
-    const { fields, hasSecondCopy } = await this.#options.copies.store(bytes)
+    const fields = await this.#options.copies.store(bytes)
     const rowsWith = (status: 'done' | 'failed') =>
       toRanges([
         ...replaced.flatMap((pack) => [...rowsIn(pack[status])]),
@@ -167,16 +165,7 @@ export class PackWriter {
     const { round } = this.#options
     const rows = { done: rowsWith('done'), failed: rowsWith('failed') }
     const pack: JobPackRecord = { v: 1, ...fields, bytes: bytes.length, round, ...rows }
-    this.#singleCopies = hasSecondCopy ? undefined : (this.#singleCopies ?? new WeakSet()).add(pack)
-    // If the second machine has just gone, the batch is written again, without the packs that have two copies.
-    return replaced.every((each) => this.#mayMerge(each))
-      ? { ended, replaced, pack }
-      : this.#store(ended)
-  }
-
-  /** A pack with one copy must not replace a pack that may have two. */
-  #mayMerge(pack: JobPackRecord): boolean {
-    return this.#singleCopies?.has(pack) ?? true
+    return { ended, replaced, pack }
   }
 
   async #requireQuota(newBytes: number): Promise<void> {
@@ -193,7 +182,7 @@ export class PackWriter {
   async #readPacksToMerge(): Promise<ReadonlyMap<JobPackRecord, Uint8Array>> {
     const { leaderTerm, log } = this.#context
     const contents = new Map<JobPackRecord, Uint8Array>()
-    for (const pack of packsToMerge(this.#smallPacks.filter((each) => this.#mayMerge(each)))) {
+    for (const pack of packsToMerge(this.#smallPacks)) {
       try {
         contents.set(pack, await readPack(this.#context, pack, leaderTerm.signal))
       } catch (error) {

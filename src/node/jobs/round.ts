@@ -45,6 +45,7 @@ import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import { eventsBetween } from './events.ts'
+import { InstanceEnds } from './instance-ends.ts'
 import { hasEndedAt, readRemovedPlacements } from './instance-records.ts'
 import { findUnitProblem, firstAttempt, instanceRange, unitOf } from './instance-units.ts'
 import { type Instance, type InstancePlacements, Instances, type Phase } from './instances.ts'
@@ -66,8 +67,10 @@ const tableRetryMs = 5000
 const repeatedReportsMs = 3000
 /** Within this time after an instance has ended, its state is in the store. */
 const endedStateMs = instanceStateHoldMs + 1000
-/** A job that is ending waits this long for a report that the leader could take. */
+/** A job waits this long for a report that a ready machine should have, and that the leader could take. */
 const missingReportMs = 300_000
+/** How often the job checks that the results that only machines have still exist. */
+const checkUnreportedEveryMs = 1000
 /** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
 const resumeEveryMs = 100
 /** The results of this job that may wait in the leader's memory. Further ones wait on their machines. */
@@ -109,9 +112,10 @@ export class Round {
   /** See `JobInstance.id`. */
   readonly #id: string
   readonly #instances = new Instances()
+  readonly #ends = new InstanceEnds()
   /** Units whose names begin with `JOB@`, but which do not belong to this round. */
   readonly #foreignUnits = new Set<string>()
-  /** The instances that are new, or whose placements have changed, since the last step. */
+  /** The instances that are new, have ended, or whose placements have changed, since the last step. */
   readonly #changed = new Set<string>()
   /** Instances that finished on a second machine before their first placement was removed, with the first machine. */
   readonly #finishedElsewhere = new Map<Instance, string>()
@@ -128,6 +132,7 @@ export class Round {
   #committedMs = -Infinity
   #sampledMs = -Infinity
   #verifiedMs: number
+  #checkUnreportedAtMs = -Infinity
   #reportsRepeatedMs = -Infinity
   #reportRefusedMs = -Infinity
   #windDownSinceMs = Infinity
@@ -226,8 +231,34 @@ export class Round {
   }
 
   /** Call this when a report must wait on its machine, because the leader has no room for it. */
-  reportWasRefused(): void {
+  reportWasRefused(machine: string, key: Pick<InstanceReport, 'unit' | 'hash'>): void {
     this.#reportRefusedMs = this.#context.clock.monotonicMs()
+    const instance = this.#instances.get(key.unit)
+    if (instance === undefined || !this.needsReport(key)) return
+    if (!this.#isPlacedOn(instance, machine)) return
+    this.#ends.add(instance, machine, { isReported: false })
+    this.#recordEndSoon(instance)
+  }
+
+  /** See `MayMoveInstance`. */
+  mayMove(unit: string, isOnReadyMachine: boolean): boolean {
+    if (this.#ends.isCommitting(unit)) return false
+    const instance = this.#instances.get(unit)
+    if (instance === undefined) return true
+    if (this.#ends.machineOf(instance) !== undefined) return !this.#recordEndSoon(instance)
+    return !isOnReadyMachine || this.#context.clock.monotonicMs() >= this.#reportsRepeatedMs
+  }
+
+  /** Returns false if a transaction has recorded the end already. */
+  #recordEndSoon(instance: Instance): boolean {
+    if (!this.#ends.isUnrecorded(instance)) return false
+    this.#ends.recordSoon()
+    this.#options.onChange()
+    return true
+  }
+
+  #isPlacedOn(instance: Instance, machine: string): boolean {
+    return this.#options.placements.of(instance).some((each) => each.machine === machine)
   }
 
   placementsChanged(unit: string): void {
@@ -252,6 +283,8 @@ export class Round {
     if (report.wasRestarted === true) instance.restartedOn = machine
     const origin = { machine, machineName: this.#nameOf(machine) }
     this.#instances.setPhase(instance, 'ended', this.#context.clock.monotonicMs())
+    this.#ends.add(instance, machine, { isReported: true })
+    this.#changed.add(instance.unit)
     this.#writer.add(instance, this.#outcomeOf(instance, report, origin))
     this.#options.onChange()
   }
@@ -284,15 +317,18 @@ export class Round {
     await this.#verifyInstances()
     const batch = this.#writer.take()
     if (batch !== undefined) this.#record(batch, transaction)
-    this.#followPlacements(job, transaction)
+    this.#followPlacements(transaction)
     const ending = endingOf(job, this.#status, clock.wallMs())
     if (ending === undefined) {
       this.#resumePaused(transaction)
       await this.#startRows(transaction)
     } else if (batch === undefined) await this.#windDown(ending, job, transaction)
     else this.#stepAt(0)
+    if (ending?.stopsInstances !== true) this.#restartLostResults(transaction)
+    this.#recordEnds(transaction)
     if (transaction.isFull) this.#stepAt(0)
     await this.#commit(transaction)
+    this.#ends.committed()
     if (this.#status.state === 'running') this.#stepAt(this.#writer.writeIfDue(this.#packDelayMs))
     const { deadlineMs = Infinity } = job.spec
     const leftMs = this.#status.startedMs + deadlineMs - clock.wallMs()
@@ -359,6 +395,7 @@ export class Round {
       const state = { desired: 'inactive', submittedMs: this.#context.clock.wallMs() } as const
       const record = unitOf(spec, instance.unit, next, state)
       this.#instances.delete(instance)
+      this.#ends.delete(instance)
       this.#addInstance(next, record)
       transaction.add(keyspace.units.put(record, record.name))
     }
@@ -378,7 +415,10 @@ export class Round {
     const phase = desired === 'launched' ? 'unplaced' : 'paused'
     const sinceMs = this.#context.clock.monotonicMs()
     const facts = { unit, hash, bytes, phase, sinceMs } as const
-    this.#instances.add({ ...instance, ...facts, placement: undefined, restartedOn: undefined })
+    const added = { ...instance, ...facts, placement: undefined, restartedOn: undefined }
+    this.#instances.add(added)
+    if (record.ended !== undefined)
+      this.#ends.add(added, record.ended.machine, { isRecorded: true })
     this.#changed.add(unit)
     if (phase === 'paused')
       this.#resumeAtMs = Math.min(this.#resumeAtMs, resumeMsOf({ ...instance, sinceMs }))
@@ -386,11 +426,12 @@ export class Round {
 
   #deleteInstance(instance: Instance, transaction: Transaction): void {
     this.#instances.delete(instance)
+    this.#ends.delete(instance)
     transaction.add({ kind: 'delete', key: keyspace.units.key(instance.unit) })
   }
 
-  /** The scheduler moves an instance like any other unit. This records the interruptions that its moves cause. */
-  #followPlacements({ desired }: JobRecord, transaction: Transaction): void {
+  /** The scheduler moves a running instance like any other unit. This records the interruptions that its moves cause. */
+  #followPlacements(transaction: Transaction): void {
     const nowMs = this.#context.clock.monotonicMs()
     for (const [instance, machine] of this.#finishedElsewhere) {
       if (transaction.isFull) return
@@ -401,8 +442,7 @@ export class Round {
       if (transaction.isFull) return
       this.#changed.delete(unit)
       const instance = this.#instances.get(unit)
-      if (instance?.phase === 'ended' && desired !== 'removed')
-        this.#deactivateIfMoved(instance, transaction)
+      if (instance?.phase === 'ended' && this.#isPlacedElsewhere(instance)) this.#ends.recordSoon()
       if (instance?.phase !== 'placed' && instance?.phase !== 'unplaced') continue
       const [before, [oldest]] = [instance.placement, this.#options.placements.of(instance)]
       if (before !== undefined && before.generation !== oldest?.generation) {
@@ -413,18 +453,52 @@ export class Round {
     }
   }
 
-  /**
-   * Keeps an instance that has ended from running on another machine. Until it moves, its unit stays launched, so that
-   * its machine keeps the result for the next leader. That leader takes an inactive unit for a paused one, and runs it again.
-   */
-  #deactivateIfMoved(instance: Instance, transaction: Transaction): void {
-    const newest = this.#options.placements.of(instance).at(-1)
-    if (instance.placement === undefined || instance.placement.generation === newest?.generation)
-      return
-    instance.placement = undefined
-    const state = { desired: 'inactive', submittedMs: this.#context.clock.wallMs() } as const
-    const record = unitOf(this.#job.spec, instance.unit, instance, state)
-    transaction.add(keyspace.units.put(record, record.name))
+  /** Whether the scheduler has moved the instance, or has begun to, before the leader knew of its end. */
+  #isPlacedElsewhere(instance: Instance): boolean {
+    const [first, ...others] = this.#options.placements.of(instance)
+    return others.length > 0 || first?.generation !== instance.placement?.generation
+  }
+
+  /** Records the ends in the units, if that is necessary. The scheduler then keeps each on the machine that has its result. */
+  #recordEnds(transaction: Transaction): void {
+    if (this.#writer.problem !== undefined) this.#ends.recordSoon()
+    if (transaction.isFull) return
+    const atMs = this.#context.clock.wallMs()
+    for (const [instance, machine] of this.#ends.takeToRecord()) {
+      const message = 'it has ended, and its result is not stored yet'
+      const ended = { active: 'inactive', message, atMs, machine } as const
+      transaction.add(keyspace.units.put({ ...this.#launchedUnit(instance), ended }, instance.unit))
+      if (transaction.isFull) return
+    }
+  }
+
+  /** Runs the instances again whose results neither the leader nor their machines have. */
+  #restartLostResults(transaction: Transaction): void {
+    const nowMs = this.#context.clock.monotonicMs()
+    if (this.#ends.unreported.size === 0) return
+    if (nowMs >= Math.max(this.#checkUnreportedAtMs, this.#reportsRepeatedMs)) {
+      const waitsSinceMs = Math.max(this.#reportsRepeatedMs, this.#reportRefusedMs)
+      const isOverdue = nowMs >= waitsSinceMs + missingReportMs
+      for (const instance of this.#ends.unreported) {
+        if (transaction.isFull) return
+        if (!isOverdue && this.#isResultOnReadyMachine(instance)) continue
+        this.#ends.delete(instance)
+        transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
+      }
+      this.#checkUnreportedAtMs = nowMs + checkUnreportedEveryMs
+    }
+    this.#stepAt(Math.max(this.#checkUnreportedAtMs, this.#reportsRepeatedMs))
+  }
+
+  #isResultOnReadyMachine(instance: Instance): boolean {
+    const machine = this.#ends.machineOf(instance)
+    if (machine === undefined || this.#context.machine(machine)?.status !== 'ready') return false
+    return this.#isPlacedOn(instance, machine)
+  }
+
+  #launchedUnit(instance: Instance): UnitRecord {
+    const state = { desired: 'launched', submittedMs: this.#context.clock.wallMs() } as const
+    return unitOf(this.#job.spec, instance.unit, instance, state)
   }
 
   #recordInterruption(
@@ -457,8 +531,7 @@ export class Round {
 
   /** Starts the attempts whose pause is over. */
   #resumePaused(transaction: Transaction): void {
-    const { clock } = this.#context
-    const nowMs = clock.monotonicMs()
+    const nowMs = this.#context.clock.monotonicMs()
     if (this.#writer.problem !== undefined) return
     if (nowMs < this.#resumeAtMs) return this.#stepAt(this.#resumeAtMs)
     let nextMs = Infinity
@@ -469,9 +542,7 @@ export class Round {
         continue
       }
       if (!this.#rate.take(nowMs)) return this.#stepAt(this.#rate.nextMs)
-      const state = { desired: 'launched', submittedMs: clock.wallMs() } as const
-      const record = unitOf(this.#job.spec, instance.unit, instance, state)
-      transaction.add(keyspace.units.put(record, record.name))
+      transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
       this.#instances.setPhase(instance, 'unplaced', nowMs)
       this.#changed.add(instance.unit)
     }
@@ -597,6 +668,7 @@ export class Round {
 
   /** A result waits on its machine while the leader has no room for it, or while the machine's node restarts. */
   async #hasEndedOnMachine(instance: Instance): Promise<boolean> {
+    if (this.#isResultOnReadyMachine(instance)) return true
     for (const placement of this.#options.placements.of(instance)) {
       if (await hasEndedAt(this.#context, instance, placement)) return true
     }

@@ -18,7 +18,7 @@ import { LeaseController } from './leases.ts'
 import { LivenessController, type LivenessOptions } from './liveness.ts'
 import { MachineConditions } from './machine-conditions.ts'
 import { MemberClocks } from './member-clocks.ts'
-import { PlacementController } from './placement.ts'
+import { type MayMoveInstance, PlacementController } from './placement.ts'
 import type { QuorumReport } from './quorum-report.ts'
 import { Reachability } from './reachability.ts'
 import { QuotaAlarm } from './quota.ts'
@@ -62,6 +62,7 @@ export interface LeaderControllersOptions {
   ) => void
   /** Starts the controller of `node/jobs`, which imports this folder. */
   readonly startJobs: (context: ControllerContext, leaderTerm: LeaderTerm) => void
+  readonly mayMoveInstance: MayMoveInstance
   /** Creates the controller of `node/power`, which imports this folder. Returns the function to call after each plan. */
   readonly createPowerController: (
     context: ControllerContext,
@@ -178,7 +179,8 @@ export class LeaderControllers {
       liveness.msUntilFenced(machine, graceMs)
     const placement = new PlacementController(context, leaderTerm, msUntilFenced)
     this.#placement = placement
-    placement.start(this.#options.createPowerController(context, leaderTerm, placement))
+    const afterPlan = this.#options.createPowerController(context, leaderTerm, placement)
+    placement.start(afterPlan, this.#options.mayMoveInstance)
     const voters = new VotersController({
       ...this.#options,
       leaderTerm,

@@ -58,6 +58,8 @@ const replacementCheckMs = 250
 const capacityCheckMs = 2_000
 /** Caps the wait for the next plan, because timers have a maximum delay and the wall clock may be changed. */
 const nextPlanMsMax = 60_000
+/** A plan waits at most this long for `MayMoveInstance`, so that a job that cannot be loaded does not stop placement. */
+const instanceWaitMsMax = 5000
 const eventTextMax = 1024
 /**
  * A plan ends after about this many decisions, and the next one begins with all changes that have arrived. So
@@ -72,6 +74,12 @@ type Machines = ChangeTrackingView<MachineRecord, [string]>
 type Units = ChangeTrackingView<UnitRecord, [string]>
 type Placements = ChangeTrackingView<PlacementRecord, [string, string]>
 type Crashes = ChangeTrackingView<CrashRecord, [string]>
+
+/**
+ * False while a job instance may have ended although its record does not say so. Its job then records the end soon, which
+ * makes the guards of the plan fail.
+ */
+export type MayMoveInstance = (unit: string, isOnReadyMachine: boolean) => boolean
 
 /** A checked plan, with the data needed for its transactions. */
 interface GuardedPlan {
@@ -110,6 +118,7 @@ export class PlacementController {
   /** Undefined before the first plan. */
   #unplaced: Plan['unplaced'] | undefined
   #afterPlan: (() => void) | undefined
+  #mayMoveInstance: MayMoveInstance = () => true
   #retryTimer: Timer | undefined
   #nextPlanTimer: Timer | undefined
   readonly #rateLimiter: ReplacementRateLimiter
@@ -165,8 +174,9 @@ export class PlacementController {
   }
 
   /** `afterPlan` is called after each plan, and so after each change of the records. */
-  start(afterPlan?: () => void): void {
+  start(afterPlan?: () => void, mayMoveInstance?: MayMoveInstance): void {
     this.#afterPlan = afterPlan
+    this.#mayMoveInstance = mayMoveInstance ?? this.#mayMoveInstance
     // Prometheus sees the first failure as an increase only if the counter existed before.
     this.#context.metrics.count('jangada_placement_failures_total', {}, 0)
     this.#planTask.request()
@@ -291,6 +301,7 @@ export class PlacementController {
     }
     const slices = new TimeSlices(clock, signal)
     for (const chunk of decisionChunks(decisions, (unit) => this.#planWrites.needsOf(unit))) {
+      if (this.#waitsForJobs(chunk)) await this.#waitForJobs(chunk)
       const writes = await slices.runToEnd(this.#writesOf(chunk, guards))
       if (writes === undefined) {
         this.#dropRestOfPlan()
@@ -316,6 +327,26 @@ export class PlacementController {
     }
     this.#decisionsMax = Math.min(decisionsMax, 2 * this.#decisionsMax)
     if (!isComplete) this.#planTask.request()
+  }
+
+  #waitsForJobs(decisions: readonly Decision[]): boolean {
+    const isReady = (id: string): boolean => this.#machines.get(id)?.value.status === 'ready'
+    return decisions.some(({ kind, unit, machine }) => {
+      const record = this.#units.get(unit)?.value
+      if (record?.desired !== 'launched' || unitFileOf(record).job === undefined) return false
+      const isOnReadyMachine =
+        ((kind === 'unplace' || kind === 'stopFirst') && isReady(machine)) ||
+        this.#updater.placementsElsewhere(unit, machine).some(({ value }) => isReady(value.machine))
+      return !this.#mayMoveInstance(unit, isOnReadyMachine)
+    })
+  }
+
+  async #waitForJobs(decisions: readonly Decision[]): Promise<void> {
+    const { clock } = this.#context
+    const { signal } = this.#leaderTerm
+    const untilMs = clock.monotonicMs() + instanceWaitMsMax
+    do await sleep(clock, guardFailedMs, signal)
+    while (!signal.aborted && clock.monotonicMs() < untilMs && this.#waitsForJobs(decisions))
   }
 
   #countCommitted(decisions: readonly Decision[]): void {

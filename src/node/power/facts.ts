@@ -5,8 +5,9 @@ import type { MachineRecord, UnitRecord, VolumeRecord } from '../../core/records
 import { needsApprovalAfterReboot } from '../../core/trust/admission.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
-import { unitFileOf } from '../cluster-state/unit-files.ts'
+import { isOver, unitFileOf } from '../cluster-state/unit-files.ts'
 import { findUnitVolume } from '../leader/upgrade-machines.ts'
+import { findJobThatNeeds } from './job-copies.ts'
 
 /** See `PowerFacts.unit`. It reads few records, so it is a cheap first check for many machines. */
 export async function findUnitOn(store: RecordReader, id: string): Promise<string | undefined> {
@@ -18,8 +19,7 @@ export async function findUnitOn(store: RecordReader, id: string): Promise<strin
   return leaving?.value.unit
 }
 
-const keepsMachineOn = (unit: UnitRecord): boolean =>
-  unit.ended === undefined && !unitFileOf(unit).isGlobal
+const keepsMachineOn = (unit: UnitRecord): boolean => !isOver(unit) && !unitFileOf(unit).isGlobal
 
 /** Create a reader for each request or pass of the controller. It caches the lists of all volumes and all units. */
 export class PowerFactsReader {
@@ -36,6 +36,7 @@ export class PowerFactsReader {
     const store = this.#store
     const { id } = machine
     const members = await listRecords(store, keyspace.members, 'local')
+    const memberMachines = members.map(({ value }) => value.machineId)
     const admission = await readLocalRecord(store, keyspace.admissions, id)
     const settings = await readLocalRecord(store, keyspace.clusterSettings, 'cluster')
     const policy = settings?.value.admission ?? 'sticky'
@@ -43,7 +44,8 @@ export class PowerFactsReader {
     const upgraded = (await readLocalRecord(store, keyspace.upgradedMachines, id))?.value
     return {
       machine,
-      isMember: members.some(({ value }) => value.machineId === id),
+      isMember: memberMachines.includes(id),
+      job: await findJobThatNeeds(store, machine, memberMachines),
       upgrade,
       isUpgraded: upgraded !== undefined && upgraded.sha256 === upgrade?.to.sha256,
       needsApproval: needsApprovalAfterReboot(admission?.value, machine, policy),

@@ -1,6 +1,7 @@
 /**
- * The leader's power controller: wakes machines for waiting units and missing voters, and switches machines off. `core/power` and
- * `core/placement/wake-plan.ts` decide. Everything that the next leader needs is in the field `power` of the machines.
+ * The leader's power controller: wakes machines for waiting units, missing voters and the results of jobs, and switches
+ * machines off. `core/power` and `core/placement/wake-plan.ts` decide. Everything that the next leader needs is
+ * in the field `power` of the machines.
  */
 import { describeError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
@@ -129,6 +130,7 @@ export class PowerController {
     const all = this.#machines.map(({ value }) => value)
     const settings = this.#settings
     if (settings !== undefined) await this.#wakes.beginForVoters(all, settings)
+    await this.#wakes.beginForJobs(all)
     const idleSeconds = settings?.powerOffIdleSeconds
     const candidates = this.#shutdowns.idleCandidates(all, 1000 * (idleSeconds ?? Infinity))
     const canSwitchAny = candidates.length > 0 || all.some(({ power }) => power?.state === 'off')

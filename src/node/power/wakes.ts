@@ -17,6 +17,7 @@ import {
 import { putEvent } from '../cluster-state/events.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
+import { findMachineToWakeForJob } from './job-copies.ts'
 import { findVotersToWake } from './missing-voters.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
 import { readWakeTarget, sendWake, type WakeFrom } from './send-wake.ts'
@@ -87,16 +88,26 @@ export class Wakes {
     settings: ClusterSettingsRecord,
   ): Promise<void> {
     const { context } = this.#options
-    const unreachable = unexpired(this.#unreachableUntilMs, context.clock.monotonicMs())
-    const isWakeable = (id: string): boolean => !unreachable.has(machineId(id))
-    const found = await findVotersToWake(timeSlicedReader(context), all, settings, isWakeable)
+    const found = await findVotersToWake(timeSlicedReader(context), all, settings, this.#isWakeable)
     const why = `fewer than ${settings.voters} running machines may vote`
-    const waking = all.filter(({ power }) => power?.state === 'waking').length
     await this.#begin(
       found.map(({ id }) => ({ machine: id, why })),
-      waking,
+      countWaking(all),
     )
   }
+
+  /** Marks a machine as `waking` if a job runs, and no second machine can hold its results. */
+  async beginForJobs(all: readonly MachineRecord[]): Promise<void> {
+    const store = timeSlicedReader(this.#options.context)
+    const found = await findMachineToWakeForJob(store, all, this.#isWakeable)
+    if (found === undefined) return
+    const why = `the job ${found.job} needs a second machine for its results`
+    await this.#begin([{ machine: found.machine, why }], countWaking(all))
+  }
+
+  readonly #isWakeable = (id: string): boolean =>
+    (this.#unreachableUntilMs.get(machineId(id)) ?? -Infinity) <=
+    this.#options.context.clock.monotonicMs()
 
   /** `waking` is the number of machines that are being woken already. */
   async #begin(
@@ -194,6 +205,9 @@ export class Wakes {
     await this.#records.write(stored, { state: 'off', cause }, event)
   }
 }
+
+const countWaking = (all: readonly MachineRecord[]): number =>
+  all.filter(({ power }) => power?.state === 'waking').length
 
 /** Deletes the expired entries, and returns the other machines. */
 function unexpired(untilMs: Map<MachineId, number>, nowMs: number): ReadonlySet<MachineId> {

@@ -2,11 +2,11 @@ import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import { features } from '../../../src/core/records/features.ts'
-import { jobPacks, systemPrefix, units } from '../../../src/core/records/keyspace.ts'
+import { jobPacks, placements, systemPrefix, units } from '../../../src/core/records/keyspace.ts'
 import { prefixEnd } from '../../../src/core/records/record.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
-import { listAll, listRecords } from '../../../src/node/cluster-state/follow.ts'
+import { listAll } from '../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { decideRemove, decideRerun, decideStop, findJob } from '../../../src/node/jobs/decisions.ts'
 import { storeTable } from '../../../src/node/jobs/tables.ts'
@@ -64,33 +64,64 @@ t.test('workers that take no copy block a job until one of them does', async (t)
   t.equal(await countOwnResults(farm), 1)
 })
 
-t.test('a worker whose release has no jobs is not waited for', async (t) => {
+t.test('a worker whose release has no jobs blocks a job until it has left', async (t) => {
   const farm = new Farm(3)
   farm.workers = [{ ...worker, featureLevel: features.jobs - 1 }]
   farm.blobs.copies = 1
   await farm.start(1)
+  t.match(await farm.finish(900_000), { done: 0, message: /w1 runs a release without jobs/ })
+  farm.workers = [{ ...worker, status: 'left' }]
   t.has(await farm.finish(60_000), { state: 'succeeded' })
 })
 
-t.test('packs with two copies are not merged into a pack with one', async (t) => {
-  const farm = new Farm(1)
-  const readPacks = async () =>
-    (await listRecords(farm.store, jobPacks, 'local')).map(({ value }) => value)
-  farm.workers = [worker]
-  farm.runMs = () => 2000
-  await farm.start(120, { parallel: 1 })
-  while (farm.status!.done < 32 && farm.time.nowMs < 600_000) await farm.time.runFor(500)
-  const held = await readPacks()
-  farm.workers = []
+const endedOn = ({ store }: Farm, unit: string): string | undefined =>
+  units.read(store.store.get(units.key(unit))!)?.value.ended?.machine
+
+t.test('a row that has a second placement is recorded as ended with its report', async (t) => {
+  const farm = new Farm(2)
+  farm.runMs = () => 3_600_000
+  await farm.start(2)
+  await farm.time.runFor(100)
+  const { unit, machine } = farm.runs[0]!
+  const other = farm.machines.find((each) => each !== machine)!
+  const second = { unit: unit.name, machine: other, hash: unit.hash, placedMs: 0 }
+  farm.store.put(placements.put({ v: 1, ...second, desired: 'launched' }, other, unit.name))
+  await farm.time.runFor(100)
+  farm.controller.receive(machine, farm.reportOf(unit))
+  await farm.time.runFor(100)
+  t.equal(endedOn(farm, unit.name), machine)
+})
+
+t.test('a row whose report the leader has no room for is recorded as ended', async (t) => {
+  const farm = new Farm(3)
+  const reportOf = farm.reportOf.bind(farm)
+  const files = [{ name: 'large', bytes: new Uint8Array(4 * 2 ** 20) }]
+  farm.reportOf = (unit) => ({ ...reportOf(unit), files })
+  farm.runMs = () => 1000
   farm.blobs.copies = 1
-  await farm.finish()
-  const packs = await readPacks()
+  await farm.start(5)
+  await farm.time.runFor(1500)
   t.same(
-    packs.filter(({ holder }) => holder !== undefined),
-    held,
+    farm.runs.map(({ unit }) => endedOn(farm, unit.name)),
+    farm.runs.map(({ machine }) => machine),
   )
-  t.ok(packs.length <= 64, 'the packs with one copy are merged')
-  t.equal(await countOwnResults(farm), 120)
+})
+
+t.test('a row runs again if its ready machine does not repeat the report', async (t) => {
+  const farm = new Farm(1)
+  farm.runMs = () => 3_600_000
+  farm.blobs.copies = 1
+  await farm.start(1)
+  await farm.time.runFor(100)
+  const { unit, machine } = farm.runs[0]!
+  farm.controller.receive(machine, farm.reportOf(unit))
+  await farm.time.runFor(1000)
+  farm.changeLeader()
+  farm.blobs.copies = 2
+  farm.runMs = () => 1000
+  t.has(await farm.finish(290_000), { state: 'running' })
+  t.has(await farm.finish(30_000), { state: 'succeeded' })
+  t.equal(farm.starts.length, 2)
 })
 
 t.test('a stop keeps the results of short rows for which the leader had no room', async (t) => {
@@ -153,7 +184,7 @@ async function farmWithoutMachineOfResult(): Promise<Farm> {
 
 t.test('a row whose result waits on the leader does not run on another machine', async (t) => {
   const farm = await farmWithoutMachineOfResult()
-  t.same(farm.runs, [])
+  t.equal(farm.starts.length, 1)
   farm.blobs.copies = 2
   t.has(await farm.finish(), { state: 'succeeded', done: 1, interruptions: 0 })
   t.same(await keysOf(farm, units.prefix), [])

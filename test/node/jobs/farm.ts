@@ -50,6 +50,8 @@ export class Farm {
   runMs = (): number => this.random.integer(1000, 20_000)
   exitCodeOf = (_row: number): number => 0
   readonly #lost = new Set<string>()
+  /** The units that are recorded as ended. */
+  readonly #ended = new Set<string>()
   /** By unit. */
   readonly #runs = new Map<string, Run>()
   #leader: { readonly controller: JobController; readonly abort: AbortController }
@@ -114,7 +116,9 @@ export class Farm {
   /** Moves the machine's units, and takes the machine back after `forMs`. */
   loseMachine(machine: string, forMs: number): void {
     this.#lost.add(machine)
-    for (const run of this.runs) if (run.machine === machine) this.#place(run.unit)
+    for (const { unit } of this.runs.filter((run) => run.machine === machine)) {
+      if (!this.#ended.has(unit.name)) this.#place(unit)
+    }
     this.time.after(forMs, () => this.#lost.delete(machine))
   }
 
@@ -143,11 +147,18 @@ export class Farm {
       for (const event of events) {
         const unit = event.kind === 'put' ? units.read(event.item)?.value : undefined
         const [unitName] = units.partsOf(event.kind === 'put' ? event.item.key : event.key)
-        if (unit?.desired === 'launched') this.#place(unit)
+        this.#ended.delete(unitName)
+        if (unit?.ended !== undefined) this.#keepEnded(unitName, unit.ended.machine)
+        else if (unit?.desired === 'launched') this.#place(unit)
         else this.store.put(...this.#unplace(unitName))
       }
       this.mostUnits = Math.max(this.mostUnits, this.#runs.size)
     }
+  }
+
+  #keepEnded(unit: string, machine: string): void {
+    this.#ended.add(unit)
+    if (this.#runs.get(unit)?.machine !== machine) this.store.put(...this.#unplace(unit))
   }
 
   #unplace(unit: string): Operation[] {
@@ -162,7 +173,8 @@ export class Farm {
     const [run, { hash }] = [{ unit, machine }, unit]
     const placement = { unit: unit.name, machine, hash, desired: 'launched', placedMs: 0 } as const
     const put = placements.put({ v: 1, ...placement }, machine, unit.name)
-    this.store.put(...this.#unplace(unit.name), put)
+    const stays = this.#runs.get(unit.name)?.machine === machine
+    this.store.put(...(stays ? [] : this.#unplace(unit.name)), put)
     this.#runs.set(unit.name, run)
     this.starts.push(this.time.nowMs)
     this.time.after(this.runMs(), () => this.#report(run))
@@ -171,7 +183,8 @@ export class Farm {
   #report(run: Run): void {
     if (this.#runs.get(run.unit.name) !== run) return
     const report = this.reportOf(run.unit)
-    if (this.controller.needsReport(report)) this.controller.receive(run.machine, report)
+    if (!this.#lost.has(run.machine) && this.controller.needsReport(run.machine, report))
+      this.controller.receive(run.machine, report)
     this.time.after(askEveryMs, () => this.#report(run))
   }
 

@@ -24,8 +24,14 @@ export function onePlacement({ records }: SimulatedCluster): Invariant {
       for (const unit of units) {
         if (unit.rules.global) continue
         const all = placed.filter((placement) => placement.unit === unit.name)
+        // The snapshot drops the mark as soon as the unit has ended, but only the next plan removes a placement.
+        const wasMoving = (machine: string): boolean =>
+          unit.endedOn !== undefined &&
+          records.placements.items.get(placements.key(machine, unit.name))?.value.moving !==
+            undefined
         const places = all.filter(
-          ({ machine, isMoving }) => !machinesToLeave.has(machine) && isMoving !== true,
+          ({ machine, isMoving }) =>
+            !machinesToLeave.has(machine) && isMoving !== true && !wasMoving(machine),
         )
         const machineIds = places.map(({ machine }) => machine.slice(-2)).join(' and ')
         assertHolds(

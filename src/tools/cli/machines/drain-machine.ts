@@ -1,7 +1,11 @@
 /** Shared by `drain` and `leave`: requests a drain and waits until it ends. */
 import { isJangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
-import { reasonsByMachine, staysToFinishText } from '../../../base/reasons-text.ts'
+import {
+  reasonsByMachine,
+  staysForResultText,
+  staysToFinishText,
+} from '../../../base/reasons-text.ts'
 import type { MachineDetails, UnitRow, WhyAnswer } from '../../../node/api/answers.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import { countText, durationText } from '../format.ts'
@@ -136,6 +140,7 @@ async function reasonUnitStays(
     const { machines } = await node.explainUnit(name)
     const drainedMachine = machines.find((machine) => machine.id === id)
     if (active === 'deactivating' || drainedMachine?.verdict !== 'placed') return 'it is stopping'
+    if (drainedMachine.reason === staysForResultText) return staysForResultText
     if (drainedMachine.reason.startsWith(staysToFinishText)) return staysToFinishText
     return otherMachinesText(machines.filter((machine) => machine.id !== id))
   } catch (error) {

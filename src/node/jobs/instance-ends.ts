@@ -1,0 +1,76 @@
+/**
+ * The instances of a job that have ended, and whose results are not stored yet. The scheduler must not move them: their
+ * machines would delete the results, and the rows would run again. The field `ended` of a unit prevents that, but costs
+ * two writes. So a job records an end only when the result has to wait, or the scheduler wants to move the instance.
+ */
+import { assertPresent } from '../../base/assert.ts'
+import type { Instance } from './instances.ts'
+
+export class InstanceEnds {
+  /** The machine on which each instance has ended. */
+  readonly #machines = new Map<Instance, string>()
+  /** The instances whose end no transaction records yet. */
+  readonly #unrecorded = new Set<Instance>()
+  /** The units whose end the current transaction records, or that it deletes or replaces. */
+  readonly #committing = new Set<string>()
+  /** The instances whose report the leader lacks. Only their machines have the results. */
+  readonly #unreported = new Set<Instance>()
+  #mustRecord = false
+
+  machineOf(instance: Instance): string | undefined {
+    return this.#machines.get(instance)
+  }
+
+  get unreported(): ReadonlySet<Instance> {
+    return this.#unreported
+  }
+
+  /** The first machine counts, if an instance ends on two. */
+  add(
+    instance: Instance,
+    machine: string,
+    { isRecorded = false, isReported = false }: { isRecorded?: boolean; isReported?: boolean },
+  ): void {
+    if (isReported) this.#unreported.delete(instance)
+    if (this.#machines.has(instance)) return
+    this.#machines.set(instance, machine)
+    if (!isRecorded) this.#unrecorded.add(instance)
+    if (!isReported) this.#unreported.add(instance)
+  }
+
+  /** Call this when the current transaction deletes or replaces the instance's unit. */
+  delete(instance: Instance): void {
+    if (this.#machines.delete(instance)) this.#committing.add(instance.unit)
+    this.#unrecorded.delete(instance)
+    this.#unreported.delete(instance)
+  }
+
+  /** Makes `takeToRecord` yield the ends that are not recorded yet. */
+  recordSoon(): void {
+    this.#mustRecord = true
+  }
+
+  /** The current transaction must record each end that it takes. It may take only some of them. */
+  *takeToRecord(): Generator<readonly [Instance, string]> {
+    if (!this.#mustRecord) return
+    for (const instance of this.#unrecorded) {
+      this.#unrecorded.delete(instance)
+      this.#committing.add(instance.unit)
+      yield [instance, assertPresent(this.#machines.get(instance), 'the machine of an end')]
+    }
+    this.#mustRecord = false
+  }
+
+  isUnrecorded(instance: Instance): boolean {
+    return this.#unrecorded.has(instance)
+  }
+
+  isCommitting(unit: string): boolean {
+    return this.#committing.has(unit)
+  }
+
+  /** Call this after each step. */
+  committed(): void {
+    this.#committing.clear()
+  }
+}

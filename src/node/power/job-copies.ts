@@ -1,0 +1,54 @@
+/** Keeps two machines on while a job runs, because a row is done only when two machines hold its result. */
+import { supportsJobs } from '../../core/records/features.ts'
+import { jobStatuses, machines } from '../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../core/records/schemas.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
+
+const staysForCopies = (machine: MachineRecord | undefined): boolean =>
+  machine?.status === 'ready' && machine.power === undefined && supportsJobs(machine)
+
+async function findRunningJob(store: RecordReader): Promise<string | undefined> {
+  const statuses = await listRecords(store, jobStatuses, 'local')
+  return statuses.find(({ value }) => value.state === 'running')?.value.name
+}
+
+/** See `PowerFacts.job`. `memberMachines` only saves the list of all machines, because two members are enough. */
+export async function findJobThatNeeds(
+  store: RecordReader,
+  machine: MachineRecord,
+  memberMachines: readonly string[],
+): Promise<string | undefined> {
+  if (machine.status !== 'ready' || !supportsJobs(machine)) return undefined
+  const areEnough = (stored: readonly ({ readonly value: MachineRecord } | undefined)[]): boolean =>
+    stored.filter((each) => each?.value.id !== machine.id && staysForCopies(each?.value)).length >=
+    2
+  const members = memberMachines.map((id) => readLocalRecord(store, machines, id))
+  if (areEnough(await Promise.all(members))) return undefined
+  return areEnough(await listRecords(store, machines, 'local')) ? undefined : findRunningJob(store)
+}
+
+/**
+ * Returns a running job and a machine to wake for it, preferably with a disk. Undefined while two machines are ready or
+ * waking. `isWakeable` excludes machines that no packet can reach.
+ */
+export async function findMachineToWakeForJob(
+  store: RecordReader,
+  all: readonly MachineRecord[],
+  isWakeable: (id: string) => boolean,
+): Promise<{ readonly job: string; readonly machine: string } | undefined> {
+  const able = all.filter(supportsJobs)
+  const running = able.filter(
+    ({ status, power }) => status === 'ready' || power?.state === 'waking',
+  )
+  if (running.length >= 2) return undefined
+  // An operator who has drained a machine is probably working on it.
+  const off = able.filter(
+    ({ id, status, power, drain }) =>
+      status === 'lost' && power?.state === 'off' && drain === undefined && isWakeable(id),
+  )
+  const chosen = off.find(({ durable }) => durable) ?? off[0]
+  if (chosen === undefined) return undefined
+  const job = await findRunningJob(store)
+  return job === undefined ? undefined : { job, machine: chosen.id }
+}
