@@ -62,7 +62,7 @@ const certificates: Story = {
   ),
   steps: {
     'openssl pkcs12': {
-      before: 'jangada user add alice',
+      before: 'jangada user add carol --out alice.pem',
       answers: { 'Enter Export': 'secret', Verifying: 'secret' },
       after: "openssl pkcs12 -in alice.p12 -passin pass:secret -noenc | grep 'PRIVATE KEY'",
     },
