@@ -12,5 +12,5 @@ export const machineArgument = ({
   readonly name: string
 }): string => (/^[0-9A-Za-z][0-9A-Za-z._-]*$/.test(name) ? name : id.slice(0, 8))
 
-/** The command that releases the units of a machine that has left. It has the id, because a new machine may have the name. */
+/** The command that releases the units of a machine that has left. It uses the id, because a new machine may reuse the name. */
 export const confirmOffCommand = (id: string): string => `jangada leave ${id} --force --confirm-off`

@@ -204,7 +204,7 @@ t.test('the command needs --force to revoke the key of a machine that is cut off
   t.notOk(hasKey())
 })
 
-/** A unit gets `Fencing=stop` on the worker and is told to stop. The worker stays ready, and never reports the stop. */
+/** A unit gets `Fencing=stop` on the worker and is told to stop. The worker stays ready, but its engine hangs. */
 async function withUnreportedStop() {
   const started = await startWithWorker()
   const { cluster, worker } = started
@@ -225,12 +225,34 @@ async function withUnreportedStop() {
   return started
 }
 
+for (const body of [{ force: true }, { force: true, isOff: true }]) {
+  t.test(
+    `${JSON.stringify(body)} lets a live worker finish the stop of a fenced unit`,
+    async (t) => {
+      const { cluster, voter, worker, leave, hasKey } = await withUnreportedStop()
+      await leave(body)
+      t.match(await leave(body), { units: 1, isDone: false })
+      await cluster.runFor(1000)
+      t.same(machinesRunning(cluster, 'db.service'), [worker.name], 'the unit does not run twice')
+      t.ok(hasKey())
+
+      worker.engine.resume()
+      t.ok(await cluster.runUntil(() => unitsOn(voter).length === 1, timeoutMs))
+      t.match(await leave(body), { units: 0, isDone: true })
+    },
+  )
+}
+
 for (const revoker of ['the leader', 'leave --force'] as const) {
-  t.test(`${revoker} revokes the key of a worker that withholds a fenced unit`, async (t) => {
+  t.test(`${revoker} revokes the key of a worker that never reports a fenced stop`, async (t) => {
     const { cluster, voter, worker, leave, hasKey } = await withUnreportedStop()
     await leave({ force: true })
     if (revoker === 'the leader') await skipMinutes(cluster, 1, 61)
-    else t.match(await leave({ force: true }), { units: 1, isDone: true })
+    else {
+      cluster.network.partition([worker.host], [voter.host])
+      await cluster.runFor(12_000)
+      t.match(await leave({ force: true }), { units: 1, isDone: true })
+    }
     t.notOk(hasKey())
 
     await cluster.runFor(12_000)

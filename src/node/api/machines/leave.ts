@@ -105,7 +105,8 @@ async function decideLeave(
         { v: 1, machineId: machine.id, preference: 'worker', setMs: record.statusSinceMs },
         machine.id,
       ),
-      ...(wasSwitchedOff(machine) ? forgetUnitsOn(machine.id) : []),
+      // The machine may have woken since `records` was read.
+      ...(stored && wasSwitchedOff(stored.value) ? forgetUnitsOn(machine.id) : []),
       putEvent(context, event),
     ],
   }
@@ -113,8 +114,8 @@ async function decideLeave(
 
 /** Also finds a machine that has the status `left`: by its id, or by its name if no other machine has that name. */
 function findLeavingMachine(records: ClusterRecords, text: string): MachineRecord {
-  const [named, other] = [...records.machines.values()].filter(({ name }) => name === text)
-  const hasLeft = named?.status === 'left' && other === undefined
+  const [named, namesake] = [...records.machines.values()].filter(({ name }) => name === text)
+  const hasLeft = named?.status === 'left' && namesake === undefined
   return records.machines.get(text) ?? (hasLeft ? named : findMachine(records, text))
 }
 
@@ -187,8 +188,8 @@ const mayStillRunError = (name: string): JangadaError =>
 /**
  * Writes nothing until the machine's containers and its member are gone. If the machine is lost, it cannot
  * report its containers, and an operator must confirm with `force` that they are gone: throws JGD_CONFLICT
- * until then. `force` does not wait for `heldUnitsOn`, because a stolen machine never reports on them. They keep their
- * placements until a request has `isOff`.
+ * until then. `force` does not wait for a report that cannot come, because the machine is silent or has no key. Its
+ * units with `Fencing=stop` then keep their placements until a request has `isOff`.
  */
 async function finish(
   context: ApiContext,
@@ -201,18 +202,20 @@ async function finish(
   const units = unitsOn(records, machine, force)
   if (silent === true && !force && units.size > 0) throw mayStillRunError(name)
   const value = answerOf(machine, units, rows)
-  const held = force ? heldUnitsOn(records, id) : []
-  if (value.isMember || units.size > held.length) return { value, compare: [], then: [] }
-  const heldCount = isOff ? 0 : held.length
-  const stored = await readRecord(context.store, machines, id)
   const admission = await readRecord(context.store, admissions, id)
+  // A machine that still sends heartbeats is not off, whatever the request says, and needs its key to report the stops.
+  const canReport = silent !== true && admission !== undefined
+  const unreported = force && !canReport ? countAwaitingReport(records, id) : 0
+  if (value.isMember || units.size > unreported) return { value, compare: [], then: [] }
+  const remaining = isOff ? 0 : unreported
+  const stored = await readRecord(context.store, machines, id)
   // The machine has just joined again, and may have new placements.
   if (stored?.value.status !== 'left') return { value, compare: [], then: [] }
   return {
-    value: { ...value, units: heldCount, isDone: true },
+    value: { ...value, units: remaining, isDone: true },
     compare: [unchanged(stored.key, stored), unchanged(admissions.key(id), admission)],
     then: [
-      ...(admission ? revocationOf(context, machine, heldCount > 0 ? 'fenced' : 'none') : []),
+      ...(admission ? revocationOf(context, machine, remaining > 0 ? 'fenced' : 'none') : []),
       ...(isOff ? forgetUnitsOn(id) : []),
     ],
   }
@@ -231,8 +234,8 @@ function unitsOn(
   return new Set(here.map(({ unit }) => unit))
 }
 
-/** The placements of units with `Fencing=stop` that only a report of the machine's agent can release. */
-function heldUnitsOn(records: ClusterRecords, id: string): ClusterRecords['placements'] {
+/** Counts the units with `Fencing=stop` that cannot start elsewhere until the machine's agent reports their stop. */
+function countAwaitingReport(records: ClusterRecords, id: string): number {
   return records.placements.filter((placement) => {
     const { machine, unit, hash } = placement.value
     const state = records.states.get(`${machine}/${unit}`)
@@ -241,7 +244,7 @@ function heldUnitsOn(records: ClusterRecords, id: string): ClusterRecords['place
     return (
       machine === id && !isReleased && needsAgentReport(placement.value, current?.hash === hash)
     )
-  })
+  }).length
 }
 
 function answerOf(

@@ -78,7 +78,7 @@ export const leave = defineCommand({
       environment.printLines([
         `${answer.name} has left the cluster`,
         ...volumesLines(volumes, answer),
-        ...heldUnitsLines(answer),
+        ...unreportedStopsLines(answer),
         `next, on ${answer.name}: systemctl disable --now jangada`,
       ])
     }
@@ -98,7 +98,7 @@ function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveAnswer):
   ]
 }
 
-function heldUnitsLines({ id, name, units }: LeaveAnswer): string[] {
+function unreportedStopsLines({ id, name, units }: LeaveAnswer): string[] {
   if (units === 0) return []
   return [
     `${name} has not reported the stop of ${countText(units, 'unit')} with Fencing=stop`,
