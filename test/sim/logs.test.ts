@@ -5,6 +5,7 @@ import { isJangadaError } from '../../src/base/errors.ts'
 import { readLabels } from '../../src/core/reconcile/labels.ts'
 import { encodeCopy } from '../../src/node/logs/copy-store.ts'
 import type { LogRecord } from '../../src/node/logs/log-records.ts'
+import { replaceFile } from '../../src/ports/disk.ts'
 import { callApi } from '../support/call-api.ts'
 import { linesOf } from '../support/fixed-logs.ts'
 import { startCluster, timeoutMs, votersOf } from './cluster-helpers.ts'
@@ -553,6 +554,38 @@ t.test('the lines of a row survive its machine, and a finished row leaves no cop
   }
 })
 
+t.test('a limited token reads ended rows only of jobs that it may know', async (t) => {
+  const cluster = await startCluster(3)
+  const [victim, viewer] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
+  const row = 'load@1.service'
+  await allow(cluster, victim, 'load')
+  const file = jobFile('echo begins;sleep 4', '', 'MachineMetadata=load=yes')
+  await startJob(cluster, 'load', { file, table: range(1) })
+  await cluster.runUntil(() => containerOf(victim, row) !== '', timeoutMs)
+  await cluster.runFor(2500)
+  victim.losePower()
+  await allow(cluster, viewer, 'load')
+  await waitForJob(cluster, 'load')
+  await cluster.runFor(6000)
+
+  const statusesWith = async (limits: object): Promise<number[]> => {
+    const body = { role: 'read', ...limits }
+    const { token } = await request<{ token: string }>(cluster, 'POST', '/v1/tokens', body)
+    const client = { listener: 'tls', bearer: token } as const
+    const answers = [row, 'load@*'].map(async (word) => {
+      const url = `/v1/logs?unit=${word}`
+      const { api } = cluster.leader!.machine.process!.server!
+      return (await callApi(api, { method: 'GET', url, client })).status
+    })
+    return cluster.time.runUntilSettled(Promise.all(answers), timeoutMs)
+  }
+  t.same(await statusesWith({ units: ['load@*'] }), [200, 200])
+  t.same(await statusesWith({ units: ['web*'] }), [403, 404], 'other names')
+  t.same(await statusesWith({ units: ['load@1*'] }), [404, 404], 'only some rows of the job')
+  const machines = { load: ['yes'] }
+  t.same(await statusesWith({ machines }), [404, 404], "fewer machines than the job's owner")
+})
+
 t.test('a running row keeps its copy while its engine is down', async (t) => {
   const cluster = await startCluster(3)
   const row = 'load@1.service'
@@ -588,7 +621,12 @@ t.test('the copies of a lost machine survive restarts of all members, for a week
   t.same(await saved(), [[], []], 'nothing is written while the machine is up')
   runner.losePower()
   await cluster.runFor(10_000)
+  const { disk } = holders[0]!.process!
+  const path = `log-copies/${runner.id}`
+  const leaveTemporaryFile = async () => replaceFile(disk, `${path}.new`, await disk.readFile(path))
+  await cluster.time.runUntilSettled(leaveTemporaryFile(), timeoutMs)
   for (const holder of holders) await restartNode(cluster, holder)
+  t.same(await saved(), [[runner.id], [runner.id]], 'the remains of a write are removed')
   t.same((await read(cluster, holders[0]!, 'unit=web.service')).texts, ['last words'])
 
   holders[0]!.stepWall(8 * 86_400_000)

@@ -130,7 +130,7 @@ export class CopySender {
     return tracked
   }
 
-  /** The first lines cannot wait for the next round, because they are old already. */
+  /** Reads the instance immediately. With a wait for the next round, its first lines would leave the machine too late. */
   async #trackInstance(run: Run): Promise<void> {
     this.#newInstances.delete(run.id)
     if (!run.isRunning()) return
@@ -151,7 +151,7 @@ export class CopySender {
         this.#tracked.delete(key)
       } else if (!listed.has(key) && this.#isFinishedInstance(tracked)) {
         tracked.watch?.abort()
-        // A read that is under way still changes the old object.
+        // The entry is replaced, so that a read that is under way cannot overwrite the deletion.
         const copy = { ...copyOf(tracked.run, []), isDeleted: true } as const
         this.#tracked.set(key, { ...tracked, isStale: false, copy })
       }

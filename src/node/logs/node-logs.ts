@@ -131,7 +131,7 @@ export class NodeLogs implements LogAccess {
     void this.#forwardToSyslog(node)
   }
 
-  /** Saves how far syslog has got. The node calls it when it stops. Never rejects. */
+  /** Saves the syslog positions. The node calls it when it stops. Never rejects. */
   async flush(): Promise<void> {
     await this.#syslogProgress?.flush()
   }
@@ -297,7 +297,8 @@ export class NodeLogs implements LogAccess {
     const progress = new SyslogProgress({ ...this.#options, ...node })
     this.#syslogProgress = progress
     const { store } = this.#options.core()
-    // The setting may have changed while this node was down. Without a quorum, the last known setting applies.
+    // The setting may have changed while this node was down, so a linearizable read lets the local store catch up.
+    // Without a quorum, the last known setting applies.
     if (await progress.load())
       await readRecord(store, clusterSettings, 'cluster').catch(() => undefined)
     let current = { url: '', stop: new AbortController() }

@@ -36,8 +36,8 @@ export class SavedCopies {
   readonly #options: SavedCopiesOptions
   /** By machine. `savedMs` is on the wall clock. */
   readonly #files = new Map<string, { readonly savedMs: number; readonly bytes: number }>()
-  /** The machines that get no further file until they have been ready again. */
-  readonly #handled = new Set<string>()
+  /** The machines whose copies were saved, or did not fit. They get no further file until they have been ready again. */
+  readonly #savedOrSkipped = new Set<string>()
   #isLoaded = false
 
   constructor(options: SavedCopiesOptions) {
@@ -53,12 +53,12 @@ export class SavedCopies {
         const isExpired = clock.wallMs() - savedMs > keptMs
         if (isExpired || statusOf(machine) === 'ready') await this.#remove(machine)
       }
-      for (const machine of this.#handled) {
-        if (statusOf(machine) === 'ready') this.#handled.delete(machine)
+      for (const machine of this.#savedOrSkipped) {
+        if (statusOf(machine) === 'ready') this.#savedOrSkipped.delete(machine)
       }
       for (const machine of copies.machines) {
         const isDown = (statusOf(machine) ?? 'ready') !== 'ready'
-        if (isDown && !this.#handled.has(machine)) await this.#save(machine)
+        if (isDown && !this.#savedOrSkipped.has(machine)) await this.#save(machine)
       }
     } catch (error) {
       log.debug('cannot keep the copies of lost machines on disk', { cause: describeError(error) })
@@ -68,13 +68,18 @@ export class SavedCopies {
   async #load(): Promise<void> {
     const { copies, disk, log } = this.#options
     for (const machine of await disk.list(directory)) {
+      // A crash has interrupted `replaceFile`. The name of its temporary file must not become the id of a machine.
+      if (machine.endsWith('.new')) {
+        await disk.remove(`${directory}/${machine}`)
+        continue
+      }
       try {
         const file = checkFile(unpack(await disk.readFile(`${directory}/${machine}`)))
         // A machine that is back has sent newer copies.
         if (copies.of(machine).length === 0)
           for (const copy of file.copies) copies.put(machine, copy)
         this.#files.set(machine, { savedMs: file.savedMs, bytes: sum(file.copies.map(sizeOfCopy)) })
-        this.#handled.add(machine)
+        this.#savedOrSkipped.add(machine)
       } catch (error) {
         log.warn('cannot read the copies of a lost machine', {
           machine,
@@ -90,7 +95,7 @@ export class SavedCopies {
     const { disk, clock } = this.#options
     const copies = this.#options.copies.of(machine)
     const [savedMs, bytes] = [clock.wallMs(), sum(copies.map(sizeOfCopy))]
-    this.#handled.add(machine)
+    this.#savedOrSkipped.add(machine)
     if (bytes + sum([...this.#files.values()].map((file) => file.bytes)) > savedBytesMax) return
     // The entry comes first, so that the remains of a failed write are removed too.
     this.#files.set(machine, { savedMs, bytes })

@@ -1,5 +1,5 @@
 /**
- * Remembers the last line of each run that the syslog server has got, so that forwarding continues there after a restart
+ * Remembers the last line of each run that was sent to the syslog server, so that forwarding continues there after a restart
  * of the node. The file contains no output.
  */
 import * as Type from 'typebox'
@@ -13,7 +13,7 @@ import { checker } from '../replica/wire-schemas.ts'
 import type { LocalRuns } from './runs.ts'
 
 const path = 'syslog-progress.json'
-/** After a crash, the server gets the lines of at most this time again. */
+/** The positions are saved this long after a change. After a crash, the lines of this period are sent again. */
 const saveDelayMs = 10_000
 /** Lines that are older than this when the node starts are not forwarded. */
 const lookBackMs = 60 * 60_000
@@ -62,7 +62,7 @@ export class SyslogProgress {
     this.#options = options
   }
 
-  /** How long ago the first line that is due may have been printed, in a run without a position. */
+  /** A run without a position is forwarded from this long ago: since forwarding began, or `lookBackMs` at most. */
   get startedAgoMs(): number {
     const agoMs = this.#options.clock.wallMs() - (this.#setting?.sinceMs ?? Infinity)
     return Math.max(0, Math.min(agoMs, lookBackMs))
@@ -84,7 +84,7 @@ export class SyslogProgress {
       for (const line of sent) this.#remember(line)
       return true
     } catch (error) {
-      log.warn('cannot read how far syslog has got', { cause: describeError(error) })
+      log.warn('cannot read the syslog positions', { cause: describeError(error) })
       return false
     }
   }
@@ -135,7 +135,7 @@ export class SyslogProgress {
       if (file.setting === undefined) await disk.remove(path)
       else await replaceFile(disk, path, utf8(JSON.stringify(file)))
     } catch (error) {
-      log.debug('cannot save how far syslog has got', { cause: describeError(error) })
+      log.debug('cannot save the syslog positions', { cause: describeError(error) })
     }
   }
 }

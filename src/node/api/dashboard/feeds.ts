@@ -20,7 +20,8 @@ const feedsMax = 128
 const feedsPerClientMax = 32
 /**
  * The pause after a refresh. Changes that arrive meanwhile are sent together. The pause is long if the refresh has sent
- * something, except for a few refreshes each second. So a failure is not delayed by the load figures just before it.
+ * something, except for a few refreshes each second. So a refresh of the load figures does not delay a failure
+ * that follows it.
  */
 const pauseMs = { long: 100, short: 20 }
 const shortPauses = { perSecond: 2, burst: 3 }

@@ -4,7 +4,7 @@ import type { JobRecord } from '../../../core/records/job-schemas.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { PublicEvent } from '../answers.ts'
-import { hasJobAccess, hasAccess, type Rights, visibleTo } from '../rights.ts'
+import { hasAccess, hasJobAccess, type Rights, visibleTo } from '../rights.ts'
 import type { LiveCluster } from './live-cluster.ts'
 import { type ListedUnit, UnitGroups } from './unit-groups.ts'
 
