@@ -22,7 +22,7 @@ const incidentSchema = Type.Object({
   alert: alertSchema,
   /** Absent while the alert fires. */
   resolvedMs: Type.Optional(timeMs),
-  /** By notification: the names of the receivers that have yet to get it. */
+  /** The names of the receivers that have yet to get the alert, and its resolution. */
   waiting: Type.Object({ firing: Type.Array(text), resolved: Type.Array(text) }),
 })
 export type Incident = Type.Static<typeof incidentSchema>
@@ -43,7 +43,7 @@ export class IncidentFile {
     this.#options = options
   }
 
-  /** Undefined if there is none of this cluster, or if it cannot be read. Never rejects. */
+  /** Undefined if the file is missing, unreadable or from another cluster. Never rejects. */
   async read(): Promise<Incident | undefined> {
     const { disk, log, clusterId } = this.#options
     try {
@@ -56,15 +56,21 @@ export class IncidentFile {
     }
   }
 
-  /** Never rejects. */
+  /** Resolves when the write has ended, or after `writeWaitMs`. Never rejects. */
   async write(incident: Incident): Promise<void> {
-    const { disk, clock, log } = this.#options
-    const bytes = utf8(JSON.stringify(incident))
     const done = new AbortController()
-    this.#lastWrite = this.#lastWrite
-      .then(() => replaceFile(disk, path, bytes))
-      .catch((error: unknown) => log.warn(`cannot write ${path}`, { cause: describeError(error) }))
-      .then(() => done.abort())
-    await sleep(clock, writeWaitMs, done.signal)
+    this.#lastWrite = this.#lastWrite.then(() => this.#replace(incident)).then(() => done.abort())
+    await sleep(this.#options.clock, writeWaitMs, done.signal)
+  }
+
+  async #replace(incident: Incident): Promise<void> {
+    const { disk, log } = this.#options
+    try {
+      await replaceFile(disk, path, utf8(JSON.stringify(incident)))
+    } catch (error) {
+      log.warn(`cannot write ${path}`, { cause: describeError(error) })
+      // The old file may say that the alert still fires. After a restart, it would suppress the next alert.
+      if (incident.resolvedMs !== undefined) await disk.remove(path).catch(() => undefined)
+    }
   }
 }

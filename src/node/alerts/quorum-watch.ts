@@ -44,11 +44,12 @@ export async function watchQuorum(options: QuorumWatchOptions): Promise<void> {
   let incident = await watch.file.read()
   while (!signal.aborted) {
     try {
-      if (incident !== undefined && incident.resolvedMs === undefined) await fire(watch, incident)
-      const isLost = waitUntil(watch, isCutOffVoter, quorumLost.forMs)
-      // The next alert has the same fingerprint, so a resolution that came after it would end it.
-      if (incident !== undefined) await deliverUntil(watch, incident, 'resolved', isLost)
-      await isLost
+      if (incident !== undefined && incident.resolvedMs === undefined)
+        await fireUntilResolved(watch, incident)
+      const nextLoss = waitUntil(watch, isCutOffVoter, quorumLost.forMs)
+      // The attempts end at the next loss: its alert has the same fingerprint, so a late resolution would end it.
+      if (incident !== undefined) await deliverUntil(watch, incident, 'resolved', nextLoss)
+      await nextLoss
       if (!signal.aborted) incident = await beginIncident(watch)
     } catch (error) {
       log.warn('cannot watch the quorum', { cause: describeError(error) })
@@ -57,8 +58,8 @@ export async function watchQuorum(options: QuorumWatchOptions): Promise<void> {
 }
 
 /**
- * Every receiver gets the resolution: it may have got the alert without answering, or it was out of reach and has not
- * heard of the incident at all.
+ * Creates an incident and stores it. Every receiver waits for the resolution too: it may get the alert without
+ * answering, or be out of reach until the incident is over.
  */
 async function beginIncident(watch: Watch): Promise<Incident> {
   const { store, clusterId, clock, entropy, log, file } = watch
@@ -73,7 +74,7 @@ async function beginIncident(watch: Watch): Promise<Incident> {
 }
 
 /** Sends the alert until the quorum is back, and then marks the incident as resolved. */
-async function fire(watch: Watch, incident: Incident): Promise<void> {
+async function fireUntilResolved(watch: Watch, incident: Incident): Promise<void> {
   await deliverUntil(watch, incident, 'firing', waitUntil(watch, hasQuorum, keepFiringMs))
   if (watch.signal.aborted) return
   incident.resolvedMs = watch.clock.wallMs()
@@ -150,7 +151,10 @@ async function deliver(
 ): Promise<boolean> {
   const { clock, log } = watch
   for (let attempts = 1; !signal.aborted; attempts += 1) {
-    const result = await attempt(watch, name, notification).catch(() => undefined)
+    const result = await attempt(watch, name, notification).catch((error: unknown): SendResult => ({
+      kind: 'unavailable',
+      reason: describeError(error),
+    }))
     if (result?.kind === 'accepted') return true
     if (result)
       log.warn('cannot send a notification', { receiver: name, reason: result.reason, attempts })
@@ -161,7 +165,10 @@ async function deliver(
   return false
 }
 
-/** Sends nothing while the alert is not true, or the receiver is missing: a member that restarts may not have it yet. */
+/**
+ * Sends the notification once. Undefined if it sends nothing: the voter has contact with a quorum for the moment, or
+ * its store lacks the receiver, as it may just after a restart.
+ */
 async function attempt(
   watch: Watch,
   name: string,

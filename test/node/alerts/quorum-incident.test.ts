@@ -1,0 +1,41 @@
+/** The file with the last loss of the quorum, on a disk that fills up. */
+import t from 'tap'
+import { clusterId } from '../../../src/base/ids.ts'
+import { SeededRandom } from '../../../src/base/random.ts'
+import { quorumLost, quorumLostOn } from '../../../src/core/alerts/cluster-rules.ts'
+import { alertOf } from '../../../src/core/alerts/evaluate.ts'
+import { type Incident, IncidentFile } from '../../../src/node/alerts/quorum-incident.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedDisk } from '../../sim/disk.ts'
+import { quietLog } from '../boot/simulated-link.ts'
+
+const cluster = clusterId('a'.repeat(32))
+const firing: Incident = {
+  v: 1,
+  clusterId: cluster,
+  id: 'first',
+  alert: alertOf(quorumLost, quorumLostOn({ id: 'm1', name: 'n1' }), 0),
+  waiting: { firing: [], resolved: ['ops'] },
+}
+
+function openFile(disk: SimulatedDisk, id = cluster): IncidentFile {
+  const random = new SeededRandom(1)
+  const clock = new SimulatedClock(new SimulatedTime(random), random)
+  return new IncidentFile({ clusterId: id, disk: disk.mount(), clock, log: quietLog })
+}
+
+t.test('a full disk keeps an alert that fires, but not one that is resolved', async (t) => {
+  const disk = new SimulatedDisk(new SeededRandom(1))
+  await openFile(disk).write(firing)
+  disk.capacityBytes = 0
+  await openFile(disk).write(firing)
+  t.same(await openFile(disk).read(), firing)
+  await openFile(disk).write({ ...firing, resolvedMs: 1 })
+  t.equal(await openFile(disk).read(), undefined, 'the next loss of the quorum is reported')
+})
+
+t.test('a machine that has joined another cluster ignores the file', async (t) => {
+  const disk = new SimulatedDisk(new SeededRandom(1))
+  await openFile(disk).write(firing)
+  t.equal(await openFile(disk, clusterId('b'.repeat(32))).read(), undefined)
+})
