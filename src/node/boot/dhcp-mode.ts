@@ -73,7 +73,7 @@ export class DhcpModeWatch {
   #reported: { readonly server: Ipv4; readonly mac: Mac } | undefined
   #endPause: () => void = () => undefined
   #hasProbeFailed = false
-  /** A probe has found no other server, so this node has given addresses, maybe before it restarted. */
+  /** This node has been the only server on the link, and no operator has accepted another one since. Survives restarts. */
   #hasServedAlone: boolean
 
   constructor(options: DhcpModeOptions) {
@@ -118,9 +118,14 @@ export class DhcpModeWatch {
 
   /** Probes the link periodically until `close`. Never rejects. */
   async run(): Promise<void> {
-    const { clock, link } = this.#options
+    const { clock, link, knownServers } = this.#options
     while (!this.#closed.signal.aborted) {
-      if (link.settings().dhcp === 'auto') {
+      const { dhcp } = link.settings()
+      if (dhcp === 'proxy' && this.#hasServedAlone) {
+        // The operator has accepted the other server. It stays accepted if the setting returns to `auto`.
+        this.#hasServedAlone = false
+        knownServers.update(link, { hasServedAlone: false })
+      } else if (dhcp === 'auto') {
         await this.#probe().then(
           (server) => this.#onProbeEnd(server),
           (error: unknown) => this.#onProbeFailure(error),

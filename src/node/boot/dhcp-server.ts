@@ -155,18 +155,22 @@ class Server implements DhcpServer {
   }
 
   get foreignServer(): ForeignServer | undefined {
-    const { clock, link, knownServers, relayedSubnets } = this.#options
+    const { link, knownServers } = this.#options
+    this.#expireChosenServer()
     const { newServer } = this.#mode
-    if (newServer !== undefined)
-      return { server: formatIpv4(newServer), subnet: formatSubnet(link) }
+    if (newServer === undefined) return knownServers.get(link).chosen
+    return { server: formatIpv4(newServer), subnet: formatSubnet(link) }
+  }
+
+  /** Forgets the server that a client has chosen, once an operator has accepted it or `foreignServerKeptMs` has passed. */
+  #expireChosenServer(): void {
+    const { clock, link, knownServers, relayedSubnets } = this.#options
     const { chosen } = knownServers.get(link)
-    if (chosen === undefined) return undefined
+    if (chosen === undefined) return
     const subnet = [link, ...relayedSubnets()].find((each) => formatSubnet(each) === chosen.subnet)
     const isAccepted = subnet?.settings().dhcp === 'proxy'
-    if (!isAccepted && clock.monotonicMs() - this.#chosenMs <= foreignServerKeptMs) return chosen
-    // Otherwise the next restart would bring the server back.
-    knownServers.update(link, { chosen: undefined })
-    return undefined
+    if (isAccepted || clock.monotonicMs() - this.#chosenMs > foreignServerKeptMs)
+      knownServers.update(link, { chosen: undefined })
   }
 
   close(): void {

@@ -16,7 +16,7 @@ import { checker } from '../replica/wire-schemas.ts'
 interface KnownLink {
   /** The address of the server that answers probes. */
   readonly server?: string | undefined
-  /** A probe has once found no other server, so this node has given addresses. */
+  /** This node has been the only server on the link, and no operator has accepted another one since. */
   readonly hasServedAlone?: boolean
   /** The foreign server that a client has chosen lately, on the link or behind a relay. */
   readonly chosen?: ForeignServer | undefined
@@ -24,11 +24,11 @@ interface KnownLink {
 
 export interface KnownServers {
   get(link: Subnet): KnownLink
-  /** Keeps the fields that `change` does not have. Never throws. A failed write is repeated at the next call. */
+  /** Changes only the fields in `change`. Never throws. A failed write is repeated at the next call. */
   update(link: Subnet, change: KnownLink): void
 }
 
-const file = 'dhcp-servers'
+const file = 'dhcp-servers.json'
 /** Exceeds the number of boot links on any machine. The subnet that was added first is forgotten first. */
 const subnetsMax = 32
 

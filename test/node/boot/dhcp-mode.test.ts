@@ -34,8 +34,9 @@ function watchLink(
   }
   let open = 0
   const bootLink = makeBootLink('10.77.0.10', 24, { dhcp })
+  const settings = { ...bootLink.settings() }
   const watch = new DhcpModeWatch({
-    link: { ...bootLink, link: { ...bootLink.link, mac } },
+    link: { ...bootLink, link: { ...bootLink.link, mac }, settings: () => settings },
     knownServers,
     clock: new SimulatedClock(time, random),
     servers: () => [ip('10.77.0.10'), ip('10.77.0.11')],
@@ -65,7 +66,7 @@ function watchLink(
   })
   void watch.run()
   t.teardown(() => watch.close())
-  return { watch, time, events, other, openSockets: () => open }
+  return { watch, time, events, other, settings, openSockets: () => open }
 }
 
 t.test('a node assigns addresses only while no other DHCP server answers', async (t) => {
@@ -198,5 +199,18 @@ t.test('a new server is still new after a restart of the node', async (t) => {
     await time.runFor(10_000)
     t.equal(watch.newServer, ip('10.77.0.2'), when)
     watch.close()
+  }
+})
+
+t.test('an accepted server is not new again when the setting returns to auto', async (t) => {
+  const { watch, time, other, settings } = watchLink(t)
+  await time.runFor(10_000)
+  other.address = '10.77.0.2'
+  await time.runFor(70_000)
+  t.equal(watch.newServer, ip('10.77.0.2'))
+  for (const dhcp of ['proxy', 'auto'] as const) {
+    settings.dhcp = dhcp
+    await time.runFor(70_000)
+    t.equal(watch.newServer, undefined, dhcp)
   }
 })
