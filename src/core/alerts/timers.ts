@@ -1,6 +1,6 @@
 /**
- * Converts the timers of a rule to and from their record, so that a new leader continues them. The record has only
- * the time during which a leader has watched. So a change of the leader delays an alert, and never hastens it.
+ * Converts the timers of a rule to and from their record, so that a new leader continues them. The timers pause
+ * from the last evaluation of the old leader until the first one of the new leader.
  */
 import type { AlertRecord, AlertTimersRecord } from '../records/alert-schemas.ts'
 import { overflowSubject, type RuleTimers } from './evaluate.ts'
@@ -8,8 +8,9 @@ import { overflowSubject, type RuleTimers } from './evaluate.ts'
 type SavedTimers = AlertTimersRecord['present']
 
 /**
- * Has only timers that end in a notification, so the record stops changing. Undefined if there are none. Of more than
- * `timersMax` problems it has the oldest, which are enough to fire the alert for the overflow. `nowMs` is monotonic.
+ * Returns the record of the timers that can still cause a notification; undefined if there are none. So an alert that
+ * keeps firing causes no writes. Each list has the `timersMax` oldest timers, which are enough to fire the alert for
+ * the overflow. A timer that has only just started is left out. `nowMs` is monotonic.
  */
 export function saveTimers(
   { presentSinceMs, absentSinceMs }: RuleTimers,

@@ -78,7 +78,7 @@ export const features = {
   autoscalers: 5,
   /** Units that the systemd of a machine runs, and `RunAs=`. */
   hostUnits: 5,
-  /** `/jangada/alerts/RULE/SUBJECT` and the receivers. A leader of an earlier release would never resolve an alert. */
+  /** `/jangada/alerts/RULE/SUBJECT`, their timers and the receivers. A leader of an earlier release would never resolve an alert. */
   alerts: 5,
   /** `/jangada/jobs/NAME`, and the section `[X-JobInstance]` in unit files. */
   jobs: 5,
