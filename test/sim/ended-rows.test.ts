@@ -1,12 +1,30 @@
 /** A row that has ended runs again only if its machine and the leader have both lost its result. */
 import t from 'tap'
+import { features } from '../../src/core/records/features.ts'
 import { clusterSettings, machines, placements } from '../../src/core/records/keyspace.ts'
 import type { MachinesAnswer } from '../../src/node/api/answers.ts'
-import { settingsOf, startCluster, timeoutMs, write } from './cluster-helpers.ts'
+import { putVotingRecord, settingsOf, startCluster, timeoutMs, write } from './cluster-helpers.ts'
 import type { SimulatedCluster } from './cluster.ts'
-import { jobFile, onLeader, startCount, startJob, uploadTable, waitForJob } from './job-helpers.ts'
+import {
+  jobFile,
+  onLeader,
+  range,
+  startCount,
+  startJob,
+  uploadTable,
+  waitForJob,
+} from './job-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
-import { explainPlacement, request, setMetadata, unitsOn } from './unit-helpers.ts'
+import {
+  explainPlacement,
+  machinesRunning,
+  request,
+  requestFrom,
+  setMetadata,
+  startUnit,
+  unitFile,
+  unitsOn,
+} from './unit-helpers.ts'
 
 const unit = 'load@1.service'
 
@@ -123,3 +141,44 @@ for (const leader of ['the leader', 'the previous leader']) {
     t.has(await outcome(), { state: 'succeeded', machines: 1 })
   })
 }
+
+t.test('a new leader places other units while the move of a row waits for reports', async (t) => {
+  const cluster = await startCluster(4)
+  const machine = cluster.machines[3]!
+  await startJob(cluster, 'load', { file: jobFile('sleep 1000'), table: range(4) })
+  await cluster.runUntil(() => unitsOn(machine).length === 1, timeoutMs)
+  const [instance] = unitsOn(machine)
+  await transferLeadership(cluster)
+  await drainAtOnce(cluster, machine)
+  await startUnit(cluster, 'web.service', unitFile(''))
+  await cluster.runUntil(() => machinesRunning(cluster, 'web.service').length === 1, timeoutMs)
+  t.ok(cluster.records.placements.items.has(placements.key(machine.id, instance!)), 'the row waits')
+  t.ok(await cluster.runUntil(() => unitsOn(machine).length === 0, timeoutMs), 'it moves later')
+})
+
+t.test('"leave" and a power-off wait until the result on the machine is stored', async (t) => {
+  const { cluster, machine, finish } = await startBlockedJob()
+  const post = (action: string, body: object) =>
+    requestFrom(
+      cluster,
+      cluster.leader!.machine,
+      'POST',
+      `/v1/machines/${machine.id}/${action}`,
+      body,
+    )
+  await write(cluster, putVotingRecord(machine, 'worker'))
+  await post('drain', { leaves: true, deadlineMs: 0 })
+  await cluster.runUntil(
+    () =>
+      machine.process!.core!.memberId === undefined &&
+      (settingsOf(cluster)?.featureLevel ?? 0) >= features.power,
+    timeoutMs,
+  )
+  await cluster.runFor(500)
+  t.match(await post('leave', {}), { status: 409, value: { error: { message: /not moved yet/ } } })
+  t.has(await post('power-off', { force: true }), { status: 200 })
+  await cluster.runFor(2000)
+  t.equal(machine.power.shutdowns, 0)
+  t.same(await finish(), { state: 'succeeded', machines: 1, starts: 1 })
+  t.ok(await cluster.runUntil(() => !machine.hasPower, timeoutMs))
+})

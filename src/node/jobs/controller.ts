@@ -67,8 +67,8 @@ export class JobController {
   }
 
   /** See `MayMoveInstance`. A job that is not loaded yet has no reports, but ready machines may have them. */
-  mayMove(unit: string, isOnReadyMachine: boolean): boolean {
-    return this.#roundOf(unit)?.mayMove(unit, isOnReadyMachine) ?? !isOnReadyMachine
+  mayMove(unit: string, options: { readonly awaitsReport: boolean }): boolean {
+    return this.#roundOf(unit)?.mayMove(unit, options) ?? !options.awaitsReport
   }
 
   #roundOf(unit: string): Round | undefined {

@@ -11,7 +11,7 @@ export class InstanceEnds {
   readonly #machines = new Map<Instance, string>()
   /** The instances whose end no transaction records yet. */
   readonly #unrecorded = new Set<Instance>()
-  /** The units whose end the current transaction records, or that it deletes or replaces. */
+  /** The units of ended instances that the current transaction marks as ended, deletes or replaces. */
   readonly #committing = new Set<string>()
   /** The instances whose report the leader lacks. Only their machines have the results. */
   readonly #unreported = new Set<Instance>()
@@ -25,7 +25,7 @@ export class InstanceEnds {
     return this.#unreported
   }
 
-  /** The first machine counts, if an instance ends on two. */
+  /** If an instance ends on two machines, the first one counts. */
   add(
     instance: Instance,
     machine: string,

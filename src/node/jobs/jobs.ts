@@ -47,8 +47,8 @@ export class Jobs implements JobReports {
   }
 
   /** See `MayMoveInstance`. */
-  mayMove(unit: string, isOnReadyMachine: boolean): boolean {
-    return this.#controller?.mayMove(unit, isOnReadyMachine) ?? true
+  mayMove(unit: string, options: { readonly awaitsReport: boolean }): boolean {
+    return this.#controller?.mayMove(unit, options) ?? true
   }
 
   /**

@@ -69,7 +69,7 @@ const repeatedReportsMs = 3000
 const endedStateMs = instanceStateHoldMs + 1000
 /** A job waits this long for a report that a ready machine should have, and that the leader could take. */
 const missingReportMs = 300_000
-/** How often the job checks that the results that only machines have still exist. */
+/** How often the job checks that a machine is still ready, while only that machine has a result. */
 const checkUnreportedEveryMs = 1000
 /** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
 const resumeEveryMs = 100
@@ -241,15 +241,15 @@ export class Round {
   }
 
   /** See `MayMoveInstance`. */
-  mayMove(unit: string, isOnReadyMachine: boolean): boolean {
+  mayMove(unit: string, { awaitsReport }: { readonly awaitsReport: boolean }): boolean {
     if (this.#ends.isCommitting(unit)) return false
     const instance = this.#instances.get(unit)
     if (instance === undefined) return true
     if (this.#ends.machineOf(instance) !== undefined) return !this.#recordEndSoon(instance)
-    return !isOnReadyMachine || this.#context.clock.monotonicMs() >= this.#reportsRepeatedMs
+    return !awaitsReport || this.#context.clock.monotonicMs() >= this.#reportsRepeatedMs
   }
 
-  /** Returns false if a transaction has recorded the end already. */
+  /** Asks for a step that records the instance's end. Returns false if a transaction has recorded it already. */
   #recordEndSoon(instance: Instance): boolean {
     if (!this.#ends.isUnrecorded(instance)) return false
     this.#ends.recordSoon()

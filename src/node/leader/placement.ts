@@ -23,6 +23,7 @@ import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from './context.ts'
 import { DrainDeadlines } from './drain-deadlines.ts'
 import { type MsUntilFenced, Fences } from './fence.ts'
+import { InstanceMoves, type MayMoveInstance } from './instance-moves.ts'
 import { decisionChunks, writeChunks } from './plan-chunks.ts'
 import { PlacementEvents } from './placement-events.ts'
 import { PlanWrites } from './plan-writes.ts'
@@ -58,8 +59,8 @@ const replacementCheckMs = 250
 const capacityCheckMs = 2_000
 /** Caps the wait for the next plan, because timers have a maximum delay and the wall clock may be changed. */
 const nextPlanMsMax = 60_000
-/** A plan waits at most this long for `MayMoveInstance`, so that a job that cannot be loaded does not stop placement. */
-const instanceWaitMsMax = 5000
+/** How often to plan again while the move of a job instance is postponed. */
+const postponedCheckMs = 100
 const eventTextMax = 1024
 /**
  * A plan ends after about this many decisions, and the next one begins with all changes that have arrived. So
@@ -74,12 +75,6 @@ type Machines = ChangeTrackingView<MachineRecord, [string]>
 type Units = ChangeTrackingView<UnitRecord, [string]>
 type Placements = ChangeTrackingView<PlacementRecord, [string, string]>
 type Crashes = ChangeTrackingView<CrashRecord, [string]>
-
-/**
- * False while a job instance may have ended although its record does not say so. Its job then records the end soon, which
- * makes the guards of the plan fail.
- */
-export type MayMoveInstance = (unit: string, isOnReadyMachine: boolean) => boolean
 
 /** A checked plan, with the data needed for its transactions. */
 interface GuardedPlan {
@@ -125,6 +120,7 @@ export class PlacementController {
   readonly #fences: Fences
   readonly #drains: DrainDeadlines
   readonly #planWrites: PlanWrites
+  readonly #instanceMoves: InstanceMoves
   readonly #events: PlacementEvents
   readonly #violations: typeof violationsInParts
   /**
@@ -158,6 +154,12 @@ export class PlacementController {
     this.#drains = new DrainDeadlines(context.clock)
     this.#fences = new Fences(this.#machines, this.#placements, msUntilFenced)
     this.#planWrites = new PlanWrites(context, this.records, this.#fences, () => this.#updater)
+    this.#instanceMoves = new InstanceMoves({
+      clock: context.clock,
+      records: this.records,
+      updater: () => this.#updater,
+      mayMove: (...args) => this.#mayMoveInstance(...args),
+    })
     this.#events = new PlacementEvents(context, leaderTerm, this.records, () => this.#updater)
     this.#updater = this.#newUpdater()
   }
@@ -301,7 +303,6 @@ export class PlacementController {
     }
     const slices = new TimeSlices(clock, signal)
     for (const chunk of decisionChunks(decisions, (unit) => this.#planWrites.needsOf(unit))) {
-      if (this.#waitsForJobs(chunk)) await this.#waitForJobs(chunk)
       const writes = await slices.runToEnd(this.#writesOf(chunk, guards))
       if (writes === undefined) {
         this.#dropRestOfPlan()
@@ -329,26 +330,6 @@ export class PlacementController {
     if (!isComplete) this.#planTask.request()
   }
 
-  #waitsForJobs(decisions: readonly Decision[]): boolean {
-    const isReady = (id: string): boolean => this.#machines.get(id)?.value.status === 'ready'
-    return decisions.some(({ kind, unit, machine }) => {
-      const record = this.#units.get(unit)?.value
-      if (record?.desired !== 'launched' || unitFileOf(record).job === undefined) return false
-      const isOnReadyMachine =
-        ((kind === 'unplace' || kind === 'stopFirst') && isReady(machine)) ||
-        this.#updater.placementsElsewhere(unit, machine).some(({ value }) => isReady(value.machine))
-      return !this.#mayMoveInstance(unit, isOnReadyMachine)
-    })
-  }
-
-  async #waitForJobs(decisions: readonly Decision[]): Promise<void> {
-    const { clock } = this.#context
-    const { signal } = this.#leaderTerm
-    const untilMs = clock.monotonicMs() + instanceWaitMsMax
-    do await sleep(clock, guardFailedMs, signal)
-    while (!signal.aborted && clock.monotonicMs() < untilMs && this.#waitsForJobs(decisions))
-  }
-
   #countCommitted(decisions: readonly Decision[]): void {
     const byKind = Map.groupBy(decisions, ({ kind }) => kind)
     this.#rateLimiter.countStarted(byKind.get('move')?.length ?? 0)
@@ -359,7 +340,7 @@ export class PlacementController {
 
   /**
    * The writes for `decisions`. Undefined if a record that they depend on changed during planning or during the
-   * preceding commits.
+   * preceding commits, or if a job instance has ended meanwhile.
    */
   *#writesOf(
     decisions: readonly Decision[],
@@ -368,7 +349,7 @@ export class PlacementController {
     const writes: GuardedWrites[] = []
     yield* inParts(decisions, (decision) => {
       const ownGuards = guards.get(decision) ?? []
-      if (this.#planWrites.isOutdated(ownGuards)) return
+      if (this.#planWrites.isOutdated(ownGuards) || this.#instanceMoves.mustWait(decision)) return
       writes.push(this.#planWrites.writesOf(decision, ownGuards))
     })
     return writes.length === decisions.length ? writes : undefined
@@ -430,11 +411,13 @@ export class PlacementController {
       downPlacements: new Set(downPlacements),
       ...limits,
     })
-    const { decisions, unplaced, waitsForCapacity, isComplete } = plan
+    const { unplaced, waitsForCapacity } = plan
     this.#unplaced = unplaced
     metrics.observe('jangada_placement_plan_duration_seconds', clock.monotonicMs() - startedMs)
-    yield* updater.recordDecisions(decisions)
-    yield* this.#verify(decisions, wallMs)
+    yield* updater.recordDecisions(plan.decisions)
+    yield* this.#verify(plan.decisions, wallMs)
+    const decisions = yield* this.#instanceMoves.withoutPostponed(plan.decisions)
+    const postponedMs = decisions.length < plan.decisions.length ? postponedCheckMs : Infinity
     const isRateLimited = [...unplaced.values()].some(
       ({ rateLimited }) => rateLimited !== undefined,
     )
@@ -442,12 +425,14 @@ export class PlacementController {
     const rateLimitMs = isRateLimited ? this.#rateLimiter.waitMs : Infinity
     this.#scheduleNextPlan(
       decisions,
-      Math.min(rateLimitMs, waitsForCapacity ? capacityCheckMs : Infinity),
+      Math.min(rateLimitMs, postponedMs, waitsForCapacity ? capacityCheckMs : Infinity),
     )
     const guards = new Map<Decision, readonly Compare[]>()
     yield* inParts(decisions, (each) => guards.set(each, this.#planWrites.guardsOf(each)))
     const firstWrites = yield* this.#planWrites.writesToMoveStuckUnits(decisions)
-    return { decisions, guards, firstWrites, isComplete }
+    // If all decisions are postponed, the next plan would be the same.
+    const isAllPostponed = postponedMs < Infinity && decisions.length === 0
+    return { decisions, guards, firstWrites, isComplete: plan.isComplete || isAllPostponed }
   }
 
   *#verify(decisions: readonly Decision[], wallMs: number): Generator<undefined> {

@@ -1,11 +1,12 @@
 /** Keeps two machines on while a job runs, because a row is done only when two machines hold its result. */
 import { supportsJobs } from '../../core/records/features.ts'
 import { jobStatuses, machines } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 
-const staysForCopies = (machine: MachineRecord | undefined): boolean =>
+const canHoldResults = (machine: MachineRecord | undefined): boolean =>
   machine?.status === 'ready' && machine.power === undefined && supportsJobs(machine)
 
 async function findRunningJob(store: RecordReader): Promise<string | undefined> {
@@ -13,19 +14,22 @@ async function findRunningJob(store: RecordReader): Promise<string | undefined> 
   return statuses.find(({ value }) => value.state === 'running')?.value.name
 }
 
-/** See `PowerFacts.job`. `memberMachines` only saves the list of all machines, because two members are enough. */
+/** See `PowerFacts.job`. Reads the machines of the members first, because they usually make a list of all machines unnecessary. */
 export async function findJobThatNeeds(
   store: RecordReader,
   machine: MachineRecord,
   memberMachines: readonly string[],
 ): Promise<string | undefined> {
   if (machine.status !== 'ready' || !supportsJobs(machine)) return undefined
-  const areEnough = (stored: readonly ({ readonly value: MachineRecord } | undefined)[]): boolean =>
-    stored.filter((each) => each?.value.id !== machine.id && staysForCopies(each?.value)).length >=
-    2
+  const hasTwoOthers = (stored: readonly (Stored<MachineRecord> | undefined)[]): boolean => {
+    const others = stored.filter((each) => each?.value.id !== machine.id)
+    return others.filter((each) => canHoldResults(each?.value)).length >= 2
+  }
   const members = memberMachines.map((id) => readLocalRecord(store, machines, id))
-  if (areEnough(await Promise.all(members))) return undefined
-  return areEnough(await listRecords(store, machines, 'local')) ? undefined : findRunningJob(store)
+  if (hasTwoOthers(await Promise.all(members))) return undefined
+  return hasTwoOthers(await listRecords(store, machines, 'local'))
+    ? undefined
+    : findRunningJob(store)
 }
 
 /**

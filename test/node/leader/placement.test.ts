@@ -9,7 +9,9 @@ import type { UnitRecord } from '../../../src/core/records/schemas.ts'
 import { isEvent } from '../../../src/core/records/worker-access.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
 import { readEvents } from '../../../src/node/cluster-state/events.ts'
+import { unitOf } from '../../../src/node/jobs/instance-units.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
+import type { MayMoveInstance } from '../../../src/node/leader/instance-moves.ts'
 import { eventBudget } from '../../../src/node/leader/placement-events.ts'
 import { PlacementController } from '../../../src/node/leader/placement.ts'
 import type { MemberStore } from '../../../src/node/replica/member-store.ts'
@@ -32,11 +34,11 @@ interface Leader {
   onCommit: (then: readonly Operation[]) => void
 }
 
-/** Starts the controller. With `tinySlices`, each time slice ends after a few steps. */
+/** Starts the controller. With `tinySlices`, each time slice ends after a few steps. With `mayMove`, no time limit passes. */
 function startController(
   t: Test,
   store: LocalStore,
-  { tinySlices }: { readonly tinySlices: boolean },
+  { tinySlices, mayMove }: { readonly tinySlices: boolean; readonly mayMove?: MayMoveInstance },
 ): Leader {
   const leader: Leader = {
     leaderTerm: new AbortController(),
@@ -50,6 +52,7 @@ function startController(
     // The summary of a large plan need not wait for seconds.
     after: (delayMs: number, fire: () => void) => clock.after(Math.min(delayMs, 250), fire),
     ...(tinySlices && { monotonicMs: () => (nowMs += 1) }),
+    ...(mayMove && { monotonicMs: () => 0 }),
     atEndOfLoopTurn: (fire: () => void) => {
       leader.onTurn()
       clock.atEndOfLoopTurn(fire)
@@ -69,7 +72,7 @@ function startController(
   const { signal } = leader.leaderTerm
   t.teardown(() => leader.leaderTerm.abort())
   const leaderTerm = { term: term(1), electedMs: 0, signal }
-  new PlacementController(context, leaderTerm, () => 0).start()
+  new PlacementController(context, leaderTerm, () => 0).start(undefined, mayMove)
   return leader
 }
 
@@ -221,4 +224,51 @@ t.test('a large plan lists some decisions as events, and counts the others', asy
   t.equal(listed + (await counted()), 2000)
   t.ok(listed < 2 * eventBudget.burst, `${listed} are listed`)
   t.same(await messages('unit.moved'), ['old.service moves from n2, which is lost, to n1'])
+})
+
+const withRules = (name: string, rules: string): Operation =>
+  unit(name, { file: unitFile('busybox true', `[X-Fleet]\n${rules}`), hash: name })
+
+/** A job instance runs on n2, and `web.service` needs its place. */
+function storeWithInstance(): LocalStore {
+  const store = new LocalStore()
+  const rows = [{ row: 1, values: {} }]
+  const instance = {
+    job: 'load',
+    id: '1.1',
+    attempt: 1,
+    rows,
+    isBatch: false,
+    timeoutMs: undefined,
+  }
+  const state = { desired: 'launched', submittedMs: 0 } as const
+  const record = unitOf({ file, attempts: 1, retentionMs: 0 }, 'load@1.service', instance, state)
+  store.put(machine(ids.n1, 'n1', { status: 'lost' }), machine(ids.n3, 'n3'))
+  store.put(machine(ids.n2, 'n2', { metadata: { web: 'yes' } }))
+  store.put(units.put(record, record.name), placement(record.name, ids.n2, { hash: record.hash }))
+  store.put(withRules('web.service', 'MachineMetadata=web=yes\nReplaces=load@1.service'))
+  return store
+}
+
+t.test('only the units that depend on a postponed move wait for it', async (t) => {
+  const store = storeWithInstance()
+  store.put(withRules('sidecar.service', 'MachineOf=web.service'))
+  store.put(withRules('zone.service', `MachineID=${ids.n3}`))
+  let isAllowed = false
+  startController(t, store, { tinySlices: false, mayMove: () => isAllowed })
+  await until(async () => (await keysOf(store)).length > 1)
+  t.same(await keysOf(store), [
+    placements.key(ids.n2, 'load@1.service'),
+    placements.key(ids.n3, 'zone.service'),
+  ])
+  isAllowed = true
+  await until(async () => (await keysOf(store)).includes(placements.key(ids.n2, 'sidecar.service')))
+})
+
+t.test('a failover does not wait for the report of an instance whose place it needs', async (t) => {
+  const store = storeWithInstance()
+  store.put(placement('web.service', ids.n1, { hash: 'web.service' }))
+  startController(t, store, { tinySlices: false, mayMove: (_, { awaitsReport }) => !awaitsReport })
+  await until(async () => (await keysOf(store)).includes(placements.key(ids.n2, 'web.service')))
+  t.notOk((await keysOf(store)).includes(placements.key(ids.n2, 'load@1.service')))
 })

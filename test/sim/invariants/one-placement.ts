@@ -24,8 +24,9 @@ export function onePlacement({ records }: SimulatedCluster): Invariant {
       for (const unit of units) {
         if (unit.rules.global) continue
         const all = placed.filter((placement) => placement.unit === unit.name)
-        // The snapshot drops the mark as soon as the unit has ended, but only the next plan removes a placement.
+        // A job instance may end while it moves. The snapshot then clears `isMoving`, before the next plan removes a placement.
         const wasMoving = (machine: string): boolean =>
+          unit.isJobInstance === true &&
           unit.endedOn !== undefined &&
           records.placements.items.get(placements.key(machine, unit.name))?.value.moving !==
             undefined
