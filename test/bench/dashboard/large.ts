@@ -47,17 +47,27 @@ async function largeCluster(stopSignal: AbortSignal): Promise<Node> {
   return node
 }
 
+/**
+ * The page records the time itself, because puppeteer's requests would add to it. `DOMContentLoaded` comes after the
+ * page's script has run.
+ */
+const recordFirstView = `window.firstViewMs = new Promise((resolve) => {
+  const check = () => requestAnimationFrame(() => {
+    if (document.querySelectorAll('a.tile').length !== ${machines}) check()
+    else setTimeout(() => resolve(performance.now()))
+  })
+  addEventListener('DOMContentLoaded', check)
+})`
+
 /** From the request until the browser has painted all machines, and its script has taken over. The cache is empty. */
 async function timeFirstView(
   browser: Browser,
   origin: string,
 ): Promise<{ page: Page; ms: number; countedMs: number }> {
   const page = await (await browser.createBrowserContext()).newPage()
+  await page.evaluateOnNewDocument(recordFirstView)
   await page.goto(`${origin}/`, { waitUntil: 'domcontentloaded' })
-  await page.waitForFunction(`document.querySelectorAll('a.tile').length === ${machines}`)
-  const ms = await page.evaluate(
-    'new Promise((resolve) => requestAnimationFrame(() => setTimeout(() => resolve(performance.now()))))',
-  )
+  const ms = await page.evaluate('window.firstViewMs')
   await seeText(page, '/ 50,000')
   return { page, ms: Number(ms), countedMs: Number(await page.evaluate('performance.now()')) }
 }
