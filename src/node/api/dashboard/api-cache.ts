@@ -24,6 +24,8 @@ const questionsBurst = 64
 const retryMs = 1000
 /** An answer is kept at least this many times as long as it took, which bounds the share of time spent on it. */
 const restFactor = 10
+/** An answer that stays fresh at least this long is not urgent when it only replaces an old one. */
+const slowFreshMs = 5000
 
 export interface Question {
   /** The URL of a GET route, with the names of its parameters. */
@@ -55,12 +57,16 @@ interface Entry {
 export class ApiCache {
   readonly #context: ApiContext
   readonly #routes: readonly Route[]
-  readonly #onAnswer: () => void
+  readonly #onAnswer: (isUrgent: boolean) => void
   readonly #entries = new Map<string, Entry>()
   readonly #starts: TokenBucket
   #running = 0
 
-  constructor(context: ApiContext, routes: readonly Route[], onAnswer: () => void) {
+  constructor(
+    context: ApiContext,
+    routes: readonly Route[],
+    onAnswer: (isUrgent: boolean) => void,
+  ) {
     this.#context = context
     this.#routes = routes
     this.#onAnswer = onAnswer
@@ -100,6 +106,7 @@ export class ApiCache {
   async #refresh(entry: Entry, question: Question, read: () => Promise<unknown>): Promise<void> {
     const { clock } = this.#context
     const startMs = clock.monotonicMs()
+    const isRenewal = entry.answer.value !== undefined && entry.dependsOn === question.dependsOn
     entry.isRunning = true
     this.#running += 1
     const answer: Answer<unknown> = await read().then(
@@ -118,7 +125,7 @@ export class ApiCache {
       entry.staleAtMs = startMs + question.freshMs
       entry.restsUntilMs = startMs + restFactor * (endMs - startMs)
     }
-    this.#onAnswer()
+    this.#onAnswer(!isRenewal || question.freshMs < slowFreshMs)
   }
 }
 

@@ -33,6 +33,8 @@ const recordsWaitMs = 3000
  * the browser as changes.
  */
 const answersWaitMs = 250
+/** The units of a cluster with more machines cannot be counted in that time, so its first response does not wait for them. */
+const quickMachinesMax = 200
 
 /** The public port shows what the API gives to this scope, without the fields that the pages leave out. */
 const publicRights: ClientRights = { scope: 'monitor' }
@@ -81,11 +83,12 @@ export class Dashboard {
     const lane = (): Lane => {
       const queue = new WorkQueue(context.clock)
       const feeds = new Feeds(context.clock, queue)
-      return {
-        queue,
-        feeds,
-        cache: new ApiCache(context, routes, () => this.#handleChange([feeds])),
-      }
+      const cache = new ApiCache(context, routes, (isUrgent) => {
+        this.#wakeRequests()
+        // Other answers, such as graphs, reach the browsers together with the next tick.
+        if (isUrgent) feeds.refresh()
+      })
+      return { queue, feeds, cache }
     }
     this.#lanes = { public: lane(), signedIn: lane() }
   }
@@ -101,7 +104,8 @@ export class Dashboard {
     await this.#waitUntil(startMs + answersWaitMs, async () => {
       const built = await queue.run(() => this.#build(request))
       view = built.view
-      return built.isComplete
+      const isLarge = live.progress === 'machines' && live.shared.machines.size > quickMachinesMax
+      return built.isComplete || isLarge
     })
     return queue.run(() => render(view as View))
   }
@@ -187,7 +191,7 @@ export class Dashboard {
     const overviews = new Map<string, Overview>()
     const live = new LiveCluster(this.#context, signal, () => {
       overviews.clear()
-      this.#handleChange()
+      this.#refresh('change')
     })
     this.#following = { live, overviews, member: undefined }
     void this.#tickWhileUsed(this.#following, signal).finally(() => stop.abort())
@@ -199,7 +203,7 @@ export class Dashboard {
     const { clock, store } = this.#context
     while (!signal.aborted) {
       following.member = await store.view().catch(() => olderView(following.member))
-      this.#handleChange()
+      this.#refresh('tick')
       await sleep(clock, tickMs, signal)
       if (clock.monotonicMs() - this.#usedAtMs < keepFollowingMs) continue
       this.#following = undefined
@@ -207,10 +211,14 @@ export class Dashboard {
     }
   }
 
-  #handleChange(concerned = Object.values(this.#lanes).map(({ feeds }) => feeds)): void {
+  #refresh(cause: 'change' | 'tick'): void {
+    this.#wakeRequests()
+    for (const { feeds } of Object.values(this.#lanes)) feeds.refresh(cause)
+  }
+
+  #wakeRequests(): void {
     this.#change.resolve()
     this.#change = Promise.withResolvers()
-    for (const feeds of concerned) feeds.refresh()
   }
 }
 

@@ -9,7 +9,6 @@ import { utf8 } from '../../../base/bytes.ts'
 import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { deltaOf } from '../../../base/json-delta.ts'
-import { TokenBucket } from '../../../base/token-bucket.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { View } from './views.ts'
 import type { WorkQueue } from './work-queue.ts'
@@ -19,12 +18,10 @@ const feedsMax = 128
 /** The part of these that one address or one token may open. */
 const feedsPerClientMax = 32
 /**
- * The pause after a refresh. Changes that arrive meanwhile are sent together. The pause is long if the refresh has sent
- * something, except for a few refreshes each second. So a refresh of the load figures does not delay a failure
- * that follows it.
+ * The pause after a refresh that has sent a change, and after any other. Changes that arrive meanwhile are sent together.
+ * The pause after a tick is short, so that new load figures do not delay the report of a failure.
  */
-const pauseMs = { long: 100, short: 20 }
-const shortPauses = { perSecond: 2, burst: 3 }
+const pauseMs = { sent: 100, quiet: 20 }
 /** A browser that gets no event for much longer than this knows that its connection is dead. */
 const pingEveryMs = 10_000
 
@@ -79,24 +76,23 @@ class Feed {
 export class Feeds {
   readonly #clock: Clock
   readonly #queue: WorkQueue
-  readonly #shortPauses: TokenBucket
   /** Invariant: each feed has a stream. */
   readonly #feeds = new Map<string, Feed>()
   readonly #refresh = new CoalescedTask(() => this.#refreshAll())
+  #hasChanged = false
 
   constructor(clock: Clock, queue: WorkQueue) {
     this.#clock = clock
     this.#queue = queue
-    const { perSecond, burst } = shortPauses
-    this.#shortPauses = new TokenBucket(perSecond, burst, clock.monotonicMs())
   }
 
   get isEmpty(): boolean {
     return this.#feeds.size === 0
   }
 
-  /** Builds all views again soon, and sends their changes. */
-  refresh(): void {
+  /** Builds all views again soon, and sends their changes. `tick`: the caller knows of no change. */
+  refresh(cause: 'change' | 'tick' = 'change'): void {
+    this.#hasChanged ||= cause === 'change'
     if (!this.isEmpty) this.#refresh.request()
   }
 
@@ -142,6 +138,8 @@ export class Feeds {
   }
 
   async #refreshAll(): Promise<void> {
+    const hasChanged = this.#hasChanged
+    this.#hasChanged = false
     let hasSent = false
     for (const feed of [...this.#feeds.values()]) {
       const { count } = feed
@@ -149,7 +147,6 @@ export class Feeds {
       await this.#queue.run(() => feed.refresh(this.#clock.monotonicMs())).catch(() => undefined)
       hasSent ||= feed.count > count
     }
-    const isShort = !hasSent || this.#shortPauses.take(this.#clock.monotonicMs())
-    await sleep(this.#clock, isShort ? pauseMs.short : pauseMs.long)
+    await sleep(this.#clock, hasChanged && hasSent ? pauseMs.sent : pauseMs.quiet)
   }
 }
