@@ -90,3 +90,6 @@ export const startFailurePrefix = 'cannot start the container: '
 
 /** The longest time for which an agent delays the first state of an instance. */
 export const instanceStateHoldMs = 5000
+
+/** The sub state of an instance that is recorded as ended, and whose machine cannot report its result any more. */
+export const resultLostSubState = 'result-lost'

@@ -113,6 +113,32 @@ t.test('a row runs again when its machine and the leader have lost its result', 
   t.same(await finish(), { state: 'succeeded', machines: 2, starts: 2 })
 })
 
+const losses = {
+  'has rebooted': async (cluster: SimulatedCluster, machine: SimulatedMachine) => {
+    machine.losePower()
+    await cluster.runFor(100)
+    machine.restorePower()
+  },
+  'has lost the container': async (cluster: SimulatedCluster, machine: SimulatedMachine) => {
+    await onLeader(cluster, () => machine.stop())
+    machine.engine.removeContainer(machine.engine.all[0]!.id)
+    machine.startIfStopped()
+  },
+}
+
+for (const [loss, cause] of Object.entries(losses)) {
+  t.test(`a new leader soon runs a row again whose ready machine ${loss}`, async (t) => {
+    const { cluster, machine, finish } = await startBlockedJob()
+    await cause(cluster, machine)
+    await cluster.runFor(5000)
+    t.equal(startCount(cluster), 1, 'the leader still has the result')
+    await transferLeadership(cluster)
+    await cluster.runFor(10_000)
+    t.equal(startCount(cluster), 2)
+    t.has(await finish(), { state: 'succeeded', starts: 2 })
+  })
+}
+
 t.test('a row that ends while its replacement waits to start does not run there', async (t) => {
   const cluster = await startCluster(4)
   const { machine, outcome } = await startRow(cluster, ['4'])

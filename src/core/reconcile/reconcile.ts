@@ -411,9 +411,12 @@ function decideWhileNotRunning(
   const { history } = view
   if (fileState.kind === 'reading' || history === undefined) return { unitState: undefined }
   if (fileState.kind === 'refused') return { unitState: unitStates.unreadable(fileState, history) }
-  if (desired.ended !== undefined)
-    return { unitState: unitStates.endedForGood(view, desired.ended) }
   const { lastRun } = history
+  if (desired.ended !== undefined) {
+    if (fileState.rules.isJobInstance === true && lastRun === undefined)
+      return { unitState: unitStates.resultLost(view) }
+    return { unitState: unitStates.endedForGood(view, desired.ended) }
+  }
   if (lastRun !== undefined) {
     if (remainsActive(lastRun.result, fileState.rules))
       return { unitState: unitStates.activeExited(view) }

@@ -2,6 +2,7 @@
  * Builds the state of a unit in systemd's words, plus `pulling` and `waiting` while the unit prepares to
  * start.
  */
+import { resultLostSubState } from '../../base/jobs.ts'
 import { chooseCurrentContainer, type OwnedContainer, isRunning, type UnitView } from './history.ts'
 import { describeFailedCheck, describeRunResult, isFailedRun, isFailedPull } from './restart.ts'
 import type { DesiredUnit, FinalState, UnitState, UnitHistory, UnitRules } from './types.ts'
@@ -214,6 +215,15 @@ export const endedForGood = (view: UnitView, { active, message }: FinalState): U
   sub: active === 'failed' ? 'failed' : 'dead',
   ...containerFields(newest(view)),
   message,
+})
+
+/** A job instance is recorded as ended, but the agent knows no run that it could report, for example after a reboot. */
+export const resultLost = (view: UnitView): UnitState => ({
+  ...commonFields(view),
+  active: 'inactive',
+  sub: resultLostSubState,
+  ...noContainer,
+  message: 'it has ended, and this machine no longer has its result',
 })
 
 export function duringWork(view: UnitView): UnitState {

@@ -1,22 +1,43 @@
 /** Reads facts about instances from the store that a leader does not have in its memory. */
 import { isJangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
+import { resultLostSubState } from '../../base/jobs.ts'
 import { placements, states } from '../../core/records/keyspace.ts'
+import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { listAll } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import { type Instance, type InstancePlacement, InstancePlacements } from './instances.ts'
 
+async function readStateAt(
+  store: JobsContext['store'],
+  { unit }: Instance,
+  { machine, hash, generation }: InstancePlacement,
+): Promise<UnitStateRecord | undefined> {
+  const state = (await readLocalRecord(store, states, machine, unit))?.value
+  return state?.hash === hash && state.generation === generation ? state : undefined
+}
+
+/** Whether the machine of this placement is ready, and has not said that it has lost the result of the ended instance. */
+export async function keepsResultAt(
+  { store, machine: machineOf }: Pick<JobsContext, 'store' | 'machine'>,
+  instance: Instance,
+  placement: InstancePlacement,
+): Promise<boolean> {
+  if (machineOf(placement.machine)?.status !== 'ready') return false
+  return (await readStateAt(store, instance, placement))?.sub !== resultLostSubState
+}
+
 /** Whether the instance has ended at this placement, on a machine that is ready. Its agent then repeats the report. */
 export async function hasEndedAt(
   { store, machine: machineOf }: Pick<JobsContext, 'store' | 'machine'>,
-  { unit }: Instance,
-  { machine, hash, generation }: InstancePlacement,
+  instance: Instance,
+  placement: InstancePlacement,
 ): Promise<boolean> {
-  if (machineOf(machine)?.status !== 'ready') return false
-  const state = (await readLocalRecord(store, states, machine, unit))?.value
-  if (state?.hash !== hash || state.generation !== generation) return false
+  if (machineOf(placement.machine)?.status !== 'ready') return false
+  const state = await readStateAt(store, instance, placement)
+  if (state === undefined) return false
   const hasExited = state.containerId !== '' && ['dead', 'exited'].includes(state.sub)
   return hasExited || state.active === 'failed'
 }

@@ -46,7 +46,7 @@ import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import { eventsBetween } from './events.ts'
 import { InstanceEnds } from './instance-ends.ts'
-import { hasEndedAt, readRemovedPlacements } from './instance-records.ts'
+import { hasEndedAt, keepsResultAt, readRemovedPlacements } from './instance-records.ts'
 import { findUnitProblem, firstAttempt, instanceRange, unitOf } from './instance-units.ts'
 import { type Instance, type InstancePlacements, Instances, type Phase } from './instances.ts'
 import type { PackCopies } from './pack-copies.ts'
@@ -69,7 +69,7 @@ const repeatedReportsMs = 3000
 const endedStateMs = instanceStateHoldMs + 1000
 /** A job waits this long for a report that a ready machine should have, and that the leader could take. */
 const missingReportMs = 300_000
-/** How often the job checks that a machine is still ready, while only that machine has a result. */
+/** How often the job checks that a machine is still ready and has a result, while the leader lacks that result. */
 const checkUnreportedEveryMs = 1000
 /** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
 const resumeEveryMs = 100
@@ -324,7 +324,7 @@ export class Round {
       await this.#startRows(transaction)
     } else if (batch === undefined) await this.#windDown(ending, job, transaction)
     else this.#stepAt(0)
-    if (ending?.stopsInstances !== true) this.#restartLostResults(transaction)
+    if (ending?.stopsInstances !== true) await this.#restartLostResults(transaction)
     this.#recordEnds(transaction)
     if (transaction.isFull) this.#stepAt(0)
     await this.#commit(transaction)
@@ -473,15 +473,14 @@ export class Round {
   }
 
   /** Runs the instances again whose results neither the leader nor their machines have. */
-  #restartLostResults(transaction: Transaction): void {
+  async #restartLostResults(transaction: Transaction): Promise<void> {
     const nowMs = this.#context.clock.monotonicMs()
     if (this.#ends.unreported.size === 0) return
     if (nowMs >= Math.max(this.#checkUnreportedAtMs, this.#reportsRepeatedMs)) {
-      const waitsSinceMs = Math.max(this.#reportsRepeatedMs, this.#reportRefusedMs)
-      const isOverdue = nowMs >= waitsSinceMs + missingReportMs
-      for (const instance of this.#ends.unreported) {
+      for (const instance of await this.#findLostResults(nowMs)) {
         if (transaction.isFull) return
-        if (!isOverdue && this.#isResultOnReadyMachine(instance)) continue
+        // Its report may have arrived during the reads.
+        if (!this.#ends.unreported.has(instance)) continue
         this.#ends.delete(instance)
         transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
       }
@@ -490,10 +489,23 @@ export class Round {
     this.#stepAt(Math.max(this.#checkUnreportedAtMs, this.#reportsRepeatedMs))
   }
 
-  #isResultOnReadyMachine(instance: Instance): boolean {
+  async #findLostResults(nowMs: number): Promise<readonly Instance[]> {
+    const unreported = [...this.#ends.unreported]
+    const waitsSinceMs = Math.max(this.#reportsRepeatedMs, this.#reportRefusedMs)
+    if (nowMs >= waitsSinceMs + missingReportMs) return unreported
+    const slices = new TimeSlices(this.#context.clock)
+    const lost: Instance[] = []
+    for (const instance of unreported) {
+      if (!(await this.#isResultOnReadyMachine(instance))) lost.push(instance)
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    return lost
+  }
+
+  async #isResultOnReadyMachine(instance: Instance): Promise<boolean> {
     const machine = this.#ends.machineOf(instance)
-    if (machine === undefined || this.#context.machine(machine)?.status !== 'ready') return false
-    return this.#isPlacedOn(instance, machine)
+    const placement = this.#options.placements.of(instance).find((each) => each.machine === machine)
+    return placement !== undefined && keepsResultAt(this.#context, instance, placement)
   }
 
   #launchedUnit(instance: Instance): UnitRecord {
@@ -668,7 +680,7 @@ export class Round {
 
   /** A result waits on its machine while the leader has no room for it, or while the machine's node restarts. */
   async #hasEndedOnMachine(instance: Instance): Promise<boolean> {
-    if (this.#isResultOnReadyMachine(instance)) return true
+    if (await this.#isResultOnReadyMachine(instance)) return true
     for (const placement of this.#options.placements.of(instance)) {
       if (await hasEndedAt(this.#context, instance, placement)) return true
     }

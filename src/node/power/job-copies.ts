@@ -14,7 +14,7 @@ async function findRunningJob(store: RecordReader): Promise<string | undefined> 
   return statuses.find(({ value }) => value.state === 'running')?.value.name
 }
 
-/** See `PowerFacts.job`. Reads the machines of the members first, because they usually make a list of all machines unnecessary. */
+/** See `PowerFacts.job`. Lists all machines only if a job runs, and the machines of the members are not enough for it. */
 export async function findJobThatNeeds(
   store: RecordReader,
   machine: MachineRecord,
@@ -27,9 +27,9 @@ export async function findJobThatNeeds(
   }
   const members = memberMachines.map((id) => readLocalRecord(store, machines, id))
   if (hasTwoOthers(await Promise.all(members))) return undefined
-  return hasTwoOthers(await listRecords(store, machines, 'local'))
-    ? undefined
-    : findRunningJob(store)
+  const job = await findRunningJob(store)
+  if (job === undefined) return undefined
+  return hasTwoOthers(await listRecords(store, machines, 'local')) ? undefined : job
 }
 
 /**
