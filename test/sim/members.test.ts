@@ -3,6 +3,7 @@
  * five machines with three voters, and with binaries of feature level 1.
  */
 import t from 'tap'
+import { assertPresent } from '../../src/base/assert.ts'
 import { describeQuorum } from '../../src/core/voters/quorum.ts'
 import { learnerReplaceAfterMs, standbysMax } from '../../src/core/voters/view.ts'
 import {
@@ -264,15 +265,23 @@ t.test('a cluster uses a new feature level only after all machines are upgraded'
   )
 })
 
+/** Drops the leader's requests to take over, until the returned function is called. */
+function ignoreTransfers(machine: SimulatedMachine): () => void {
+  const { member } = assertPresent(machine.process?.core?.memberStore, 'the store of a voter')
+  const receive = member.receive.bind(member)
+  member.receive = (messages) => receive(messages.filter(({ kind }) => kind !== 'timeoutNow'))
+  return () => void (member.receive = receive)
+}
+
 t.test('no write fails while a demoted leader waits for a slow successor', async (t) => {
   const cluster = await startCluster(3)
   const oldLeader = leaderOf(cluster)
   const [first, other] = followersOf(cluster) as [SimulatedMachine, SimulatedMachine]
-  // The two other members cannot reach each other, and their disks are slow, so neither can be
-  // elected.
+  // The two other members cannot reach each other, their disks are slow, and neither takes over.
   for (const from of [first, other]) {
     for (const to of [first, other]) if (from !== to) cluster.network.cut(from.host, to.host)
   }
+  const acceptTransfers = [first, other].map(ignoreTransfers)
   first.disk.faults.stalledSync = 1
   other.disk.faults.stalledSync = 1
   await write(cluster, putVotingRecord(oldLeader, 'worker'))
@@ -285,6 +294,7 @@ t.test('no write fails while a demoted leader waits for a slow successor', async
   first.disk.faults.stalledSync = 0
   other.disk.faults.stalledSync = 0
   cluster.network.healAll()
+  for (const accept of acceptTransfers) accept()
   const isDemoted = (): boolean =>
     cluster.leader !== undefined && !votersOf(cluster).includes(oldLeader)
   t.ok(await cluster.runUntil(isDemoted, 60_000), 'after the faults, the leader is demoted')
