@@ -6,7 +6,7 @@ export interface HostUnitOwner {
   readonly clusterId: string
   /** The hash of the submitted file. Empty while the unit is being installed or removed. */
   readonly hash: string
-  /** The required units that the installed file names, sorted. The agent applies the other requirements. */
+  /** The sorted dependencies that systemd enforces through the installed unit file. The agent enforces the others. */
   readonly systemdRequires: readonly string[]
   /** Only with `Fencing=stop`. `id` has 64 hex digits, so that the fencer finds it in a cgroup's name. */
   readonly fence?: { readonly id: string; readonly graceMs: number }

@@ -17,7 +17,7 @@ export class AnnouncedExits {
   /** By container: its facts after the exit, if `die` was its latest event. */
   readonly #exits = new Map<string, ContainerFacts>()
   /**
-   * The containers whose `die` event does not tell their state: the engine may restart or remove them by itself, or the
+   * The containers whose `die` event is inconclusive: the engine may restart or remove them by itself, or the
    * kernel has killed one of their processes for lack of memory.
    */
   readonly #needsInspection = new Set<string>()

@@ -1,6 +1,7 @@
 /**
  * The guide docs/postgresql.md on a rack: two PostgreSQL servers under Patroni, which uses the nodes as its etcd.
- * The primary's host loses power while clients write. Each run has a new rack, and `etcd` selects the v2 API.
+ * The primary's host loses power while clients write. Each run starts a new rack. The last argument selects the
+ * API that Patroni uses: `etcd3` for v3 (the default), or `etcd` for v2.
  *
  *     npm run test:long -- postgresql [RUNS] [etcd3|etcd]     (as root; the results are in docs/bench/postgresql.md)
  */
@@ -90,7 +91,7 @@ const waitForCommits = (rack: Rack, host: string): Promise<string[]> =>
     return rows.length >= rowsMin ? rows : undefined
   })
 
-/** Resolves with its host, once Patroni has recorded that a standby is synchronous. Only then may it take over. */
+/** Waits until Patroni reports a synchronous standby, and returns that standby's host. No other standby may be promoted. */
 const waitForSynchronousStandby = (rack: Rack): Promise<string> =>
   waitFor(rack, 'a standby is synchronous', async () => {
     for (const host of servers) {

@@ -81,7 +81,7 @@ t.test('two different schemas cannot have the same name', async (t) => {
   t.throws(() => components.convert(Type.Integer({ title: 'Name' })), /the title Name/)
 })
 
-t.test('the check of answers notices each difference from the document', async (t) => {
+t.test('CheckedApi rejects responses that differ from the OpenAPI document', async (t) => {
   const document = await readDocument()
   const answering = (text: string, contentType = 'application/json', status = 200) =>
     new CheckedApi(document, async () => ({ status, contentType, chunks: [utf8(text)] }))
@@ -99,8 +99,8 @@ t.test('the check of answers notices each difference from the document', async (
 })
 
 /**
- * The compiler checks that the generated types accept the answers of the handlers. For some schemas, the generator
- * drops the null of a field without a warning.
+ * A compile-time check that the handlers' response types are assignable to the generated client types. It is needed
+ * because, for some schemas, the generator silently drops `null` from the type of a nullable field.
  */
 type Accepts<Generated, Answer extends Generated> = Answer
 export type CheckedAnswers = [

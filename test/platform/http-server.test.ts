@@ -87,7 +87,7 @@ async function read(response: ClientResponse): Promise<{ status: number; text: s
 const get = async (client: HttpClient, target: string) =>
   read(await client.request({ method: 'GET', path: target }))
 
-t.test('GRUB recognizes the length of each response over plain HTTP', async (t) => {
+t.test('boot responses spell Content-Length with capitals, as GRUB requires', async (t) => {
   const answers: Readonly<Record<string, string | AsyncIterable<Uint8Array>>> = {
     '/boot/script.grub': 'a script',
     '/boot/grubx64.efi': (async function* () {
@@ -385,7 +385,7 @@ const withUnit = async ({ ask, store }: Node): Promise<void> => {
   store.put(placement('a.service', ids.n1))
 }
 
-t.test('a stream that fails late, but before its first byte, returns its error code', async (t) => {
+t.test('a slow stream that fails before its first byte returns its error code', async (t) => {
   const socketFile = socketPath(t)
   let fail: (error: Error) => void = () => undefined
   const failed = new Promise<never>((_, reject) => {
@@ -585,7 +585,7 @@ t.test('closing the listener does not wait for a client that has not started TLS
   t.teardown(() => client.destroy())
   await once(client, 'connect')
   // Without its own limit, the listener would wait for ten seconds until the handshake times out.
-  // The five seconds pass in steps, so that a pause of this process uses up only one step.
+  // The test allows five seconds, in 50 steps, so that a stall of this process uses up only one step.
   const tooLate = async (): Promise<string> => {
     for (let step = 0; step < 50; step += 1) await pause(100, undefined, { ref: false })
     return 'too late'

@@ -108,7 +108,7 @@ function admit(
 ): { readonly admitted: readonly Problem[]; readonly overflow?: Problem } {
   const isOverflowing = firing.has(overflowSubject)
   const free = alertsMax - 1 - (firing.size - (isOverflowing ? 1 : 0))
-  // A new leader may have no problem that is due yet, and must not conclude that the overflow has ended.
+  // During an overflow, all waiting problems count. Under a new leader, none may be due yet although the overflow lasts.
   const candidates = isOverflowing ? waiting : due.length
   if (candidates <= free) return { admitted: due }
   const admitted = isOverflowing ? [] : due.slice(0, free)

@@ -8,7 +8,7 @@ const candidatesMax = 2
 export type SecondCopy =
   /** The machines to ask, in this order. The list is not empty. */
   | { readonly kind: 'copy'; readonly candidates: readonly string[] }
-  /** No machine can take the copy now. `reason` names one of them, and the next step. */
+  /** No machine can take the copy now. `reason` names an unavailable machine and the operator's next step. */
   | { readonly kind: 'wait'; readonly reason: string }
   /** The leader's machine is a cluster of one. */
   | { readonly kind: 'none' }

@@ -12,7 +12,7 @@ export interface PowerFacts {
   readonly machine: MachineRecord
   /** The machine runs a voter or a standby. */
   readonly isMember: boolean
-  /** A running job, if the machine is the last one besides the leader's that can hold its results. */
+  /** The name of a running job that needs this machine: without it, fewer than two machines could store results. */
   readonly job?: string | undefined
   readonly upgrade: Pick<UpgradeRecord, 'state' | 'absent'> | undefined
   /** The machine has the binary of `upgrade`. */
@@ -24,7 +24,7 @@ export interface PowerFacts {
    * stored yet, or a leaving unit.
    */
   readonly unit: string | undefined
-  /** A volume on the machine: its name, or `for UNIT`. Absent if the volumes were not read. */
+  /** A volume on the machine, as the text after "its volume": a name or `for UNIT`. Absent if the volumes were not read. */
   readonly volume?: string | undefined
   /** A volume on the machine that a loaded or started unit uses. Absent if the volumes were not read. */
   readonly usedVolume?: string | undefined

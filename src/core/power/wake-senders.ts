@@ -6,8 +6,8 @@ import type { MachineRecord } from '../records/schemas.ts'
 type NodeAddresses = Pick<MachineRecord, 'address' | 'bootAddresses' | 'roleCeiling'>
 
 /**
- * The node's addresses on boot links. A restricted worker is never a boot node, even if its record says so: the worker
- * writes that record itself.
+ * Returns the IP addresses at which the node serves network boot. A restricted worker has none, even if its record lists
+ * some: the worker writes that record itself, so it is not trusted.
  */
 export const servedBy = ({ roleCeiling, bootAddresses = [] }: NodeAddresses): readonly string[] =>
   roleCeiling === 'voter' ? bootAddresses : []

@@ -51,7 +51,7 @@ export interface UnitRules {
   readonly remainsAfterExit?: boolean
   /** A container that has been healthy is replaced when it becomes unhealthy. */
   readonly restartsUnhealthy?: boolean
-  /** The agent does not report a job instance as ended for good. Its job decides that, because it knows where the result is. */
+  /** The agent never reports a job instance as `final`. The job decides that, because the job knows where the result is. */
   readonly isJobInstance?: boolean
 }
 

@@ -217,7 +217,7 @@ export const endedForGood = (view: UnitView, { active, message }: FinalState): U
   message,
 })
 
-/** A job instance is recorded as ended, but the agent knows no run that it could report, for example after a reboot. */
+/** A job instance is recorded as ended, but the agent has no run of it to report, for example after a reboot. */
 export const resultLost = (view: UnitView): UnitState => ({
   ...commonFields(view),
   active: 'inactive',

@@ -19,7 +19,7 @@ interface ActiveLease {
   deadlineMs: number
 }
 
-/** The heap is rebuilt when its length exceeds twice the number of leases by more than this. */
+/** Forgotten leases leave stale heap entries. The heap is rebuilt when they outnumber the leases by more than this. */
 const staleEntriesMax = 64
 
 export class LeaseDeadlines {
@@ -100,7 +100,7 @@ export class LeaseDeadlines {
     return this.#heap.length
   }
 
-  /** No lease expires before this time; undefined when there is none. The first deadline may be later. */
+  /** When to call `expired` next; undefined if the heap is empty. The time may be too early, but is never too late. */
   nextWakeMs(): number | undefined {
     return this.#heap[0]?.wakeAtMs
   }

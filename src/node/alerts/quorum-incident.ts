@@ -11,7 +11,7 @@ import type { Log } from '../../ports/log.ts'
 import { checker } from '../replica/wire-schemas.ts'
 
 const path = 'quorum-alert.json'
-/** A disk that hangs may be the cause of the incident, and must not hold up the alert for longer than this. */
+/** The timeout for writing the file. A hung disk may be the cause of the incident, and must not block the alert. */
 const writeWaitMs = 5000
 
 const incidentSchema = Type.Object({

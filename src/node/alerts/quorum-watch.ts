@@ -47,7 +47,7 @@ export async function watchQuorum(options: QuorumWatchOptions): Promise<void> {
       if (incident !== undefined && incident.resolvedMs === undefined)
         await fireUntilResolved(watch, incident)
       const nextLoss = waitUntil(watch, isCutOffVoter, quorumLost.forMs)
-      // The attempts end at the next loss: its alert has the same fingerprint, so a late resolution would end it.
+      // Retries stop at the next quorum loss. The new alert has the same fingerprint, so a late resolution would clear it.
       if (incident !== undefined) await deliverUntil(watch, incident, 'resolved', nextLoss)
       await nextLoss
       if (!signal.aborted) incident = await beginIncident(watch)

@@ -71,7 +71,7 @@ export function withHistory(
   }
 }
 
-/** No rule of its file takes a job instance off the machine that has its result, and its other placements are removed. */
+/** Pins an ended job instance to the machine that has its result. Of the unit file's rules, only fencing still applies. */
 const rulesOfEndedInstance = (
   { rules: { fencing, fencingGraceMs } }: SchedulerUnit,
   machine: string,

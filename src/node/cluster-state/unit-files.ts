@@ -91,8 +91,8 @@ function parseFile(name: string, text: string): UnitFile {
 }
 
 /**
- * Whether the unit has ended, and no longer needs its machine. A job instance that has ended still does: its result is
- * there until the job has stored it and deletes the unit.
+ * Whether the unit has ended, and no longer needs its machine. An ended job instance still needs its machine, which
+ * holds the result until the job stores the result and deletes the unit.
  */
 export const isOver = (unit: UnitRecord): boolean =>
   unit.ended !== undefined && unitFileOf(unit).job === undefined

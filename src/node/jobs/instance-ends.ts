@@ -9,11 +9,11 @@ import type { Instance } from './instances.ts'
 export class InstanceEnds {
   /** The machine on which each instance has ended. */
   readonly #machines = new Map<Instance, string>()
-  /** The instances whose end no transaction records yet. */
+  /** The ended instances whose unit does not have the field `ended` yet. */
   readonly #unrecorded = new Set<Instance>()
   /** The units of ended instances that the current transaction marks as ended, deletes or replaces. */
   readonly #committing = new Set<string>()
-  /** The instances whose report the leader lacks. Only their machines have the results. */
+  /** The instances whose report has not reached the leader. Only their machines have the results. */
   readonly #unreported = new Set<Instance>()
   #mustRecord = false
 
@@ -50,7 +50,7 @@ export class InstanceEnds {
     this.#mustRecord = true
   }
 
-  /** The current transaction must record each end that it takes. It may take only some of them. */
+  /** The caller must record each yielded instance in the current transaction, and may stop iterating early. */
   *takeToRecord(): Generator<readonly [Instance, string]> {
     if (!this.#mustRecord) return
     for (const instance of this.#unrecorded) {

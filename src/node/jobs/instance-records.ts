@@ -19,7 +19,7 @@ async function readStateAt(
   return state?.hash === hash && state.generation === generation ? state : undefined
 }
 
-/** Whether the machine of this placement is ready, and has not said that it has lost the result of the ended instance. */
+/** Whether the machine of this placement is ready, and has not reported the result of the ended instance as lost. */
 export async function keepsResultAt(
   { store, machine: machineOf }: Pick<JobsContext, 'store' | 'machine'>,
   instance: Instance,

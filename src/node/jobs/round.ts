@@ -67,9 +67,9 @@ const tableRetryMs = 5000
 const repeatedReportsMs = 3000
 /** Within this time after an instance has ended, its state is in the store. */
 const endedStateMs = instanceStateHoldMs + 1000
-/** A job waits this long for a report that a ready machine should have, and that the leader could take. */
+/** The timeout for a missing report from a ready machine. It restarts whenever the leader has to refuse a report. */
 const missingReportMs = 300_000
-/** How often the job checks that a machine is still ready and has a result, while the leader lacks that result. */
+/** While a result has not reached the leader, the job checks this often that its machine is ready and still has it. */
 const checkUnreportedEveryMs = 1000
 /** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
 const resumeEveryMs = 100
@@ -459,7 +459,7 @@ export class Round {
     return others.length > 0 || first?.generation !== instance.placement?.generation
   }
 
-  /** Records the ends in the units, if that is necessary. The scheduler then keeps each on the machine that has its result. */
+  /** Sets `ended` on the units of ended instances when needed, which pins each to the machine that has its result. */
   #recordEnds(transaction: Transaction): void {
     if (this.#writer.problem !== undefined) this.#ends.recordSoon()
     if (transaction.isFull) return
@@ -472,7 +472,7 @@ export class Round {
     }
   }
 
-  /** Runs the instances again whose results neither the leader nor their machines have. */
+  /** Reruns the instances whose results are lost: neither the leader nor their machines have them. */
   async #restartLostResults(transaction: Transaction): Promise<void> {
     const nowMs = this.#context.clock.monotonicMs()
     if (this.#ends.unreported.size === 0) return

@@ -12,8 +12,8 @@ import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 const postponedMsMax = 5000
 
 /**
- * False while a job instance may have ended although its unit does not say so. If it has ended, its job records that
- * soon. `awaitsReport`: also false while a new leader may still lack the report of the instance's machine.
+ * Returns false while a job instance may have ended but its unit lacks the field `ended`. The job soon sets that field
+ * if the instance has ended. With `awaitsReport`, also returns false while a new leader awaits the machine's report.
  */
 export type MayMoveInstance = (unit: string, options: { readonly awaitsReport: boolean }) => boolean
 
@@ -36,7 +36,7 @@ export class InstanceMoves {
     this.#options = options
   }
 
-  /** Returns the decisions of a new plan that neither must wait, nor depend on a decision that must. */
+  /** Returns a new plan without the postponed decisions and the decisions that depend on them. */
   *withoutPostponed(decisions: readonly Decision[]): Generator<undefined, readonly Decision[]> {
     this.#refusedInLastPlan = this.#refusedSinceMs
     this.#refusedSinceMs = new Map()
@@ -46,7 +46,7 @@ export class InstanceMoves {
     })
     const kept: Decision[] = []
     const [units, groups] = [new Set<string>(), new Set<string>()]
-    /** The plan assumes that a unit has left these machines. */
+    /** The machines with a postponed removal. The plan counts on capacity there that is not free yet. */
     const occupied = new Set<string>()
     yield* inParts(decisions, (decision) => {
       const { unit, machine } = decision

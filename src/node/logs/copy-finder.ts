@@ -1,4 +1,4 @@
-/** Asks the members which copies of last lines they hold, and reads these copies. */
+/** Finds and reads the copies that members keep of the last log lines of other machines' containers. */
 import { isJangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/output-lines.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -61,7 +61,7 @@ export class CopyFinder {
       const lines = await this.#logs.readCopy(holder, { machine, unit, run }).catch(unlessCoded)
       if (lines !== undefined) runs.set(run, { run, lines })
     }
-    // The holders list the runs in their order.
+    // Each holder lists its runs oldest first, so `copies` gives the order of the result.
     return [...new Set(copies.map(({ run }) => run))].flatMap((run) => runs.get(run) ?? [])
   }
 

@@ -130,7 +130,7 @@ export class CopySender {
     return tracked
   }
 
-  /** Reads the instance immediately. With a wait for the next round, its first lines would leave the machine too late. */
+  /** Reads the instance immediately. Waiting for the next round would delay the copy of its first log lines. */
   async #trackInstance(run: Run): Promise<void> {
     this.#newInstances.delete(run.id)
     if (!run.isRunning()) return

@@ -81,7 +81,7 @@ export class CopyStore {
     return [...this.#byMachine.keys()]
   }
 
-  /** All copies of the machine. The runs of each unit are in their order. */
+  /** All copies of the machine. The runs of each unit are listed oldest first. */
   of(machine: string): readonly RunCopy[] {
     const units = new Set(
       this.#byMachine

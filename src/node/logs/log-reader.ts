@@ -250,7 +250,7 @@ class LogReader {
     await this.#followPlacements()
   }
 
-  /** The machines where the unit has ended, last failed or was interrupted. No member may have a copy of its output there. */
+  /** The machines where the unit has ended, last failed or was interrupted. Members may lack a copy of that output. */
   async #earlierMachines({
     name,
     record,

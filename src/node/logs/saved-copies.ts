@@ -14,7 +14,7 @@ import { type CopyStore, sizeOfCopy } from './copy-store.ts'
 import { runCopySchema } from './messages.ts'
 
 const directory = 'log-copies'
-/** Lines may be sensitive, and a machine may never return. */
+/** Saved copies expire, because log lines may be sensitive and a machine may never return. */
 const keptMs = 7 * 86_400_000
 /** The size of all files, as `sizeOfCopy` counts it. They share their disk with the Raft log. */
 const savedBytesMax = 64 * 1024 * 1024

@@ -17,9 +17,9 @@ const path = 'syslog-progress.json'
 const saveDelayMs = 10_000
 /** Lines that are older than this when the node starts are not forwarded. */
 const lookBackMs = 60 * 60_000
-/** A run without a position is read from slightly before the look-back, so positions must last a little longer. */
+/** Positions outlast `lookBackMs`, because reading a run without a position starts slightly before that limit. */
 const positionKeptMs = lookBackMs + 60_000
-/** The runs that have printed within `positionKeptMs`. Further runs repeat their lines after a restart. */
+/** The maximum number of saved positions. The lines of runs beyond this limit are sent again after a restart. */
 const runsMax = 4096
 
 const sentLineSchema = Type.Object({
@@ -54,7 +54,7 @@ export class SyslogProgress {
   #setting: Type.Static<typeof settingSchema> | undefined
   /** By `unit/run`, the least recent first. */
   readonly #sent = new Map<string, SentLine>()
-  /** Defined while the file lacks a change. */
+  /** Defined while there are unsaved changes. */
   #saveTimer: Timer | undefined
   #saving = Promise.resolve()
 
@@ -89,7 +89,7 @@ export class SyslogProgress {
     }
   }
 
-  /** Takes the setting `syslog`, which is empty if it is off. Another server gets only the lines from now on. */
+  /** Applies the setting `syslog`; an empty `url` turns forwarding off. A new server gets no earlier lines. */
   setServer(url: string, revision: number): void {
     const before = this.#setting
     if (url === (before?.url ?? '')) return

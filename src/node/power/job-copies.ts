@@ -14,7 +14,7 @@ async function findRunningJob(store: RecordReader): Promise<string | undefined> 
   return statuses.find(({ value }) => value.state === 'running')?.value.name
 }
 
-/** See `PowerFacts.job`. Lists all machines only if a job runs, and the machines of the members are not enough for it. */
+/** See `PowerFacts.job`. Lists all machines only if a job runs and fewer than two other members can hold results. */
 export async function findJobThatNeeds(
   store: RecordReader,
   machine: MachineRecord,

@@ -76,9 +76,9 @@ export async function transferLeadership(options: TransferOptions): Promise<Memb
 }
 
 /**
- * Waits until a member change is complete. During a change, a candidate needs the votes of both
- * configurations, and it gives up when it learns of a change that is new to it. After the change, this function
- * pauses briefly for the voters that have just learned of it.
+ * Waits until a membership change is complete, because an election during the change may fail: a candidate needs
+ * a majority of both the old and the new voters, and does not campaign while it has a change left to apply.
+ * Then waits one more poll interval, so that the other voters can apply the change too.
  */
 async function waitForMemberChange({ member, clock }: TransferOptions): Promise<void> {
   const untilMs = clock.monotonicMs() + changeMs

@@ -13,7 +13,7 @@ export type Line = string | readonly Span[]
 
 export interface CommandOutput {
   /**
-   * Prints one line, whose text includes its newline, or a list of lines without newlines. Control characters
+   * Prints a string as one line, and adds no newline. Prints a list with a newline after each line. Control characters
    * and line breaks within a line are escaped.
    */
   readonly printLines: (lines: string | readonly Line[]) => void
@@ -54,7 +54,7 @@ export function filterOutput(environment: CliEnvironment): CommandEnvironment {
   }
 }
 
-/** Colours are removed after escaping. Otherwise the text around a removed colour could form a new one. */
+/** Escapes first, then removes colour codes. In the other order, the text around a removed code could form a new code. */
 const terminalFilter = (keepsColours: boolean): ((text: string) => string) =>
   keepsColours ? escapeTerminalControls : (text) => withoutColours(escapeTerminalControls(text))
 

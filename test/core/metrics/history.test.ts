@@ -36,7 +36,11 @@ t.test('a history keeps the last hour in detail, and the last day', async (t) =>
   const day = read(history, historyMs, nowMs)
   t.equal(day.stepMs, 2 * minuteMs)
   const expected = Array.from({ length: 721 }, (_, at) => Math.floor((at + 59) / 30))
-  t.same(day.cores, expected, 'the step that has not ended comes from the finer frames')
+  t.same(
+    day.cores,
+    expected,
+    'the unfinished last step is computed from the high-resolution frames',
+  )
   t.equal(history.bytes, (360 + 720 + 72) * rowBytesOf('units'), 'older frames are gone')
 })
 
@@ -49,18 +53,21 @@ t.test('an outage is a gap, and the last minutes before it are not lost', async 
   t.strictSame(cores.slice(0, 91), [0, 0, 0, ...Array<null>(87).fill(null), 3])
 })
 
-t.test('a unit that runs for a quarter of a step has a quarter of its usage', async (t) => {
-  const history = new History()
-  for (let step = 0; step < 24; step += 1) {
-    const frame = frameOf(midnightMs + step * stepMs, 4)
-    history.add(step < 3 ? frame : { ...frame, rows: new Uint8Array(0) }, frame.atMs)
-  }
-  const nowMs = midnightMs + 3 * hourMs
-  const firstPoints = () => read(history, historyMs, nowMs).cores.slice(0, 2)
-  t.strictSame(firstPoints(), [1, null], 'from the finer frames')
-  runWithoutPause(history.downsample(nowMs))
-  t.strictSame(firstPoints(), [1, null], 'from the coarse frames')
-})
+t.test(
+  "a unit's usage is averaged over the whole step, even if it ran for only part of it",
+  async (t) => {
+    const history = new History()
+    for (let step = 0; step < 24; step += 1) {
+      const frame = frameOf(midnightMs + step * stepMs, 4)
+      history.add(step < 3 ? frame : { ...frame, rows: new Uint8Array(0) }, frame.atMs)
+    }
+    const nowMs = midnightMs + 3 * hourMs
+    const firstPoints = () => read(history, historyMs, nowMs).cores.slice(0, 2)
+    t.strictSame(firstPoints(), [1, null], 'from the finer frames')
+    runWithoutPause(history.downsample(nowMs))
+    t.strictSame(firstPoints(), [1, null], 'from the coarse frames')
+  },
+)
 
 t.test('an empty history has one point without a value', async (t) => {
   t.strictSame(read(new History(), historyMs, midnightMs), {

@@ -110,9 +110,12 @@ t.test('no request makes the upgrade skip a rebooting machine', async (t) => {
   t.match(afterFailure, { absent: [rebooting], turn: { stage: 'drain' } })
 })
 
-t.test('a late reboot can be paused, and the next upgrade waits for it', async (t) => {
-  const late: UpgradeRecord = { ...duringReboot, state: 'done', absent: [rebooting] }
-  t.match(pauseUpgrade(late), { state: 'paused', turn })
-  t.throws(() => start(late, third), { message: /is in progress/ })
-  t.ok(start({ ...late, absent: [] }, third), 'the machine has left the cluster')
-})
+t.test(
+  'the catch-up reboot of a machine that missed an upgrade can be paused, and blocks the next upgrade',
+  async (t) => {
+    const late: UpgradeRecord = { ...duringReboot, state: 'done', absent: [rebooting] }
+    t.match(pauseUpgrade(late), { state: 'paused', turn })
+    t.throws(() => start(late, third), { message: /is in progress/ })
+    t.ok(start({ ...late, absent: [] }, third), 'the machine has left the cluster')
+  },
+)

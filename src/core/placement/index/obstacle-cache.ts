@@ -1,6 +1,6 @@
 /**
- * For each unit, the machines that cannot run it, and why. The results are kept from one plan to the next. A
- * unit that no machine may run is checked again only on machines that have changed. Units with the same rules
+ * Caches, from one plan to the next, which machines cannot run a unit, and why. If a unit fits nowhere, the
+ * next plan checks only the machines that have changed since. Units with the same rules
  * and needs share one `CachedResults`. A unit with `MachineID=` or `MachineOf=` has few candidates
  * (`requestedMachines`), and is checked without the cache.
  *
@@ -48,15 +48,15 @@ interface Key {
 
 class CachedResults {
   readonly results: Uint8Array
-  /** By result: the number of machines. */
+  /** The number of machines with each result. The index is the result's code, as in `results`. */
   readonly #counts: number[]
   /** The `MachineTable.version` to which `results` were last updated; -1: never. */
   version = -1
   /** By priority: the `MachineTable.version` at which no machine had units that could be preempted. */
   readonly noPreemptionVersion = new Map<number, number>()
   /**
-   * By priority: the plan (identified by its `Availability`) and the `MachineTable.version` in which the unit
-   * had to wait for units that may be preempted later.
+   * By priority: when `preemption` last returned 'waits'. That result is reused while the plan (identified by
+   * its `Availability`) and the `MachineTable.version` stay the same.
    */
   readonly lastWaits = new Map<number, { readonly plan: Availability; readonly version: number }>()
 
@@ -127,8 +127,8 @@ export class ObstacleCache {
   }
 
   /**
-   * `requested`: the machines that the unit's `MachineID=`, `MachineOf=` or `Group=` allows. All others refuse the
-   * unit because of this key or `MachineMetadata=`.
+   * `requested`: the machines that the unit's `MachineID=`, `MachineOf=` or `Group=` allows. Every other ready
+   * machine is counted, without a check, as excluded by that option or by `MachineMetadata=`.
    */
   #countsOfRequested(unit: SchedulerUnit, requested: readonly MachineState[]): ObstacleCounts {
     const { table } = this.#cluster
@@ -140,6 +140,9 @@ export class ObstacleCache {
     const others = table.readyCount() - requested.length
     if (unit.rules.machineId !== undefined) count('otherMachine', others)
     else {
+      // `eligible`: the machines that match `MachineMetadata=`; undefined means all machines.
+      // `eligibleCount`: the number of requested machines that match.
+      // `allowed`: the number of other ready machines that match. `MachineOf=` or `Group=` excludes them.
       const eligible = table.metadataIndex.eligible(unit.rules)
       const eligibleCount = requested.filter(
         (state) => eligible?.has(table.positionOf(state)) ?? true,
@@ -257,8 +260,8 @@ export class ObstacleCache {
       text = this.#makeKey(unit)
       this.#keys.set(unit, { text, version: patterns.version, replacements })
     }
-    // A unit needs its own key if some machine treats it differently from other units with the same rules: a machine
-    // that it is leaving keeps capacity reserved for it, and its current machine refuses it.
+    // A unit cannot share cached results while it is leaving a machine or is placed on a ready one. The first machine
+    // still reserves capacity for this unit, and the second is no target for its move. Neither applies to other units.
     const hasOwnKey = this.#cluster.leavingUnits.has(unit.name) || this.#isOnReadyMachine(unit)
     return `${hasOwnKey ? unit.name : ''} ${this.#volumeLocations(unit)} ${text}`
   }

@@ -20,11 +20,11 @@ const answersMax = 512
 const runningMax = 8
 const questionsPerSecond = 20
 const questionsBurst = 64
-/** The pause after a failure that may pass, such as a machine that does not answer. */
+/** The delay before a retry after a transient error (status 5xx), such as an unreachable machine. */
 const retryMs = 1000
-/** An answer is kept at least this many times as long as it took, which bounds the share of time spent on it. */
+/** Limits the cost of slow requests: with a factor of 10, a request that takes 1 s runs at most every 10 s. */
 const restFactor = 10
-/** An answer that stays fresh at least this long is not urgent when it only replaces an old one. */
+/** If `freshMs` is at least this long, the result of a routine refresh reaches the browsers only with the next tick. */
 const slowFreshMs = 5000
 
 export interface Question {
@@ -145,7 +145,10 @@ function refusalOf(
   })
 }
 
-/** The client has no credentials, so a handler that checks for more than its route's scope refuses it. */
+/**
+ * Calls the route's handler with the viewer's rights. The request carries no token or certificate, so it fails if the
+ * handler authenticates the client again for a higher scope.
+ */
 async function call(route: Route, rights: ClientRights, question: Question): Promise<unknown> {
   const { url, params = {} } = question
   const query = requireValid('querystring', route.schema.querystring, {

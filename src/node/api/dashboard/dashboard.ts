@@ -29,11 +29,11 @@ const keepFollowingMs = 600_000
 /** A first response waits this long for the records that its page needs. After that it says that they are loading. */
 const recordsWaitMs = 3000
 /**
- * Until this long after the request, it also waits for the rest, such as the answers of other machines. Later parts reach
- * the browser as changes.
+ * A first response also waits for other data, such as the answers of other machines, until this long after the request.
+ * Data that arrives later reaches the browser as a live update.
  */
 const answersWaitMs = 250
-/** The units of a cluster with more machines cannot be counted in that time, so its first response does not wait for them. */
+/** With more machines, counting the units takes longer than `answersWaitMs`, so a first response does not wait for it. */
 const quickMachinesMax = 200
 
 /** The public port shows what the API gives to this scope, without the fields that the pages leave out. */

@@ -18,8 +18,9 @@ const feedsMax = 128
 /** The part of these that one address or one token may open. */
 const feedsPerClientMax = 32
 /**
- * The pause after a refresh that has sent a change, and after any other. Changes that arrive meanwhile are sent together.
- * The pause after a tick is short, so that new load figures do not delay the report of a failure.
+ * The pause after a refresh: `sent` if a change caused it and it sent an event, otherwise `quiet`. Changes that arrive
+ * during the pause are sent together. The pause after a tick is short, so that new load figures do not delay the report
+ * of a failure.
  */
 const pauseMs = { sent: 100, quiet: 20 }
 /** A browser that gets no event for much longer than this knows that its connection is dead. */
@@ -90,7 +91,7 @@ export class Feeds {
     return this.#feeds.size === 0
   }
 
-  /** Builds all views again soon, and sends their changes. `tick`: the caller knows of no change. */
+  /** Builds all views again soon, and sends their changes. `cause` is 'tick' for the periodic refresh. */
   refresh(cause: 'change' | 'tick' = 'change'): void {
     this.#hasChanged ||= cause === 'change'
     if (!this.isEmpty) this.#refresh.request()

@@ -1,4 +1,4 @@
-/** Clients must not end the process, block its event loop, fill its memory, or get in by a detour. */
+/** Clients must not crash the process, block its event loop, exhaust its memory, or bypass authentication. */
 import { once } from 'node:events'
 import { get as getPlain, request as sendRequest } from 'node:http'
 import { get } from 'node:https'
@@ -52,7 +52,7 @@ t.test('a web page cannot probe keys with an image or a script', async (t) => {
   t.same([await statusOf('cross-site'), await statusOf('none')], [403, 404])
 })
 
-t.test("a stranger on a worker's TLS port is not a local client of a member", async (t) => {
+t.test('a worker does not forward an anonymous TLS client as a local client', async (t) => {
   const { context } = await makeNode()
   const api = createEtcdApi(context)
   const served = { mode: 'local', api, signal: new AbortController().signal } as const
@@ -98,18 +98,26 @@ t.test('requests that would take long to decode are refused', async (t) => {
   const emptyKeys = utf8('\x1a\0'.repeat(100_000))
   const tooMany = /^3 .*too many operations/
   t.match(await call('KV/Txn', field(1, emptyKeys)), tooMany, 'nested fields')
-  t.match(await call('KV/Txn', field(1, emptyKeys, WireType.Varint)), tooMany, 'in disguise')
+  t.match(
+    await call('KV/Txn', field(1, emptyKeys, WireType.Varint)),
+    tooMany,
+    'nested fields with a wrong wire type',
+  )
   t.match(
     await call('Watch/Watch', field(1, field(5, new Uint8Array(100_000)))),
     /^8 .*larger than max/,
   )
   const put = concat([field(1, utf8('a')), field(2, emptyKeys)])
-  t.match(await call('KV/Txn', field(2, field(2, put))), /^0 /, 'a value has no fields')
+  t.match(
+    await call('KV/Txn', field(2, field(2, put))),
+    /^0 /,
+    'the bytes of a value are not counted as fields',
+  )
   t.match(await post(etcd, 'lease/grant', { TTL: '1'.repeat(100_000) }), { message: /too long/ })
   t.match((await send(etcd, '/v2/keys/a', 'a&'.repeat(100_000))).body, /at most 1000 fields/)
 })
 
-t.test('a change is built for a watch only when its client reads', async (t) => {
+t.test('a watch builds its next response only when the client reads it', async (t) => {
   const { store, context } = await makeNode()
   const etcd = createEtcdApi(context)
   const keys = { key: base64('k/'), range_end: base64('k0'), prev_kv: true }
@@ -133,14 +141,17 @@ t.test('a change is built for a watch only when its client reads', async (t) => 
   }
 })
 
-t.test('the requests of open watches count against the memory of the port', async (t) => {
-  const { url } = await listeningNode(t)
-  const body = Buffer.from(`{"create_request":{}${' '.repeat(3_000_000)}}`)
-  const closed: number[] = []
-  for (let opened = 0; opened < 60 && closed.length === 0; opened += 1) {
-    const sent = sendRequest(`${url}/v3/watch`, { method: 'POST', agent: false })
-    sent.on('error', () => undefined).on('close', () => closed.push(opened))
-    await new Promise((resolve) => sent.end(body).on('response', resolve).on('close', resolve))
-  }
-  t.ok(closed.length > 0)
-})
+t.test(
+  "the request bodies of open watches count against the listener's memory limit",
+  async (t) => {
+    const { url } = await listeningNode(t)
+    const body = Buffer.from(`{"create_request":{}${' '.repeat(3_000_000)}}`)
+    const closed: number[] = []
+    for (let opened = 0; opened < 60 && closed.length === 0; opened += 1) {
+      const sent = sendRequest(`${url}/v3/watch`, { method: 'POST', agent: false })
+      sent.on('error', () => undefined).on('close', () => closed.push(opened))
+      await new Promise((resolve) => sent.end(body).on('response', resolve).on('close', resolve))
+    }
+    t.ok(closed.length > 0)
+  },
+)

@@ -101,7 +101,7 @@ t.test('changes arrive as they happen, one revision at a time', async (t) => {
   t.equal(client.lastId, String(r + 3))
 })
 
-t.test('a client that resumes with the last id misses and repeats nothing', async (t) => {
+t.test('a watch resumed with Last-Event-ID gets each later change exactly once', async (t) => {
   const node = await makeNode()
   const r = node.store.store.revision
   const first = await Client.open(t, node, 'prefix=a/')
