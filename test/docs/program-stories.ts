@@ -185,7 +185,9 @@ const onBlank: readonly Story[] = [
     steps: {
       journalctl: { prints: /: 42$/m, isRepeated: true },
       timedatectl: {
-        before: 'timedatectl set-ntp false',
+        // An emulated machine may need longer to start systemd-timedated than D-Bus waits for it.
+        before: 'eventually timedatectl set-ntp false',
+        isRepeated: true,
         after: 'timedatectl show | grep -w NTP=yes',
       },
       wg: { prints: /interface: jgd-wireguard/, isRepeated: true },

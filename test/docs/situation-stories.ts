@@ -31,7 +31,7 @@ export const sudoOnBlank = `sudo() {
     "ExecStart=/bin/sh -c 'echo $script | base64 -d | sh -e && echo succeeded || echo failed'" \\
     '[X-Fleet]' MachineID=${blankId} >$unit
   jangada start --no-block ./$unit
-  eventually sh -c "jangada logs $unit >$unit.log; grep -qE '(succeeded|failed)$' $unit.log" 2>/dev/null
+  eventually sh -c "jangada logs -n 100 $unit >$unit.log; grep -qE '(succeeded|failed)$' $unit.log" 2>/dev/null
   cat $unit.log; grep -q 'succeeded$' $unit.log
 }`
 
