@@ -5,8 +5,8 @@ import type { View } from '../../../../src/node/api/dashboard/views.ts'
 import { WorkQueue } from '../../../../src/node/api/dashboard/work-queue.ts'
 import { clock } from '../fixture.ts'
 
-function counterFeeds() {
-  const feeds = new Feeds(clock, new WorkQueue(clock))
+function counterFeeds(feedsClock = clock) {
+  const feeds = new Feeds(feedsClock, new WorkQueue(clock))
   const counter = { value: 0, builds: 0 }
   const build = (): View => {
     counter.builds += 1
@@ -80,4 +80,20 @@ t.test('long work gets a fifth of the time, and a full queue refuses more', asyn
   )
   await Promise.all(runs)
   t.equal(((256 * 20) / nowMs).toFixed(1), '0.2')
+})
+
+t.test('the pause is long after a change, but short after a tick', async (t) => {
+  const pauseAfter = async (cause: 'change' | 'tick'): Promise<number> => {
+    const pause = Promise.withResolvers<number>()
+    const after: typeof clock.after = (delayMs, fire) => {
+      pause.resolve(delayMs)
+      return clock.after(delayMs, fire)
+    }
+    const { feeds, counter, open } = counterFeeds({ ...clock, after })
+    await open().next()
+    counter.value = 1
+    feeds.refresh(cause)
+    return pause.promise
+  }
+  t.same([await pauseAfter('change'), await pauseAfter('tick')], [100, 20])
 })

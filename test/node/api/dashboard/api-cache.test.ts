@@ -1,0 +1,36 @@
+import * as Type from 'typebox'
+import t from 'tap'
+import { ApiCache } from '../../../../src/node/api/dashboard/api-cache.ts'
+import type { ApiContext } from '../../../../src/node/api/context.ts'
+import { route } from '../../../../src/node/api/route.ts'
+
+const url = '/v1/example'
+const example = route({
+  method: 'GET',
+  url,
+  access: 'monitor',
+  schema: { summary: 'An example', hide: true, querystring: Type.Object({}) },
+  handler: async () => 'an answer',
+})
+
+/** Returns a function that asks a minute later than before, and resolves with whether the answer is urgent. */
+function asker(): (freshMs: number, dependsOn?: number) => Promise<boolean> {
+  let nowMs = 0
+  let answered = Promise.withResolvers<boolean>()
+  const context = { clock: { monotonicMs: () => nowMs } } as ApiContext
+  const cache = new ApiCache(context, [example], (isUrgent) => answered.resolve(isUrgent))
+  return (freshMs, dependsOn) => {
+    nowMs += 60_000
+    answered = Promise.withResolvers()
+    cache.ask({ scope: 'monitor' }, { url, freshMs, dependsOn })
+    return answered.promise
+  }
+}
+
+t.test('only the routine refresh of a long-lived answer waits for the next tick', async (t) => {
+  const ask = asker()
+  t.ok(await ask(5000), 'the first answer is urgent')
+  t.notOk(await ask(5000), 'its routine refresh is not')
+  t.ok(await ask(5000, 1), 'a refresh after a change is urgent')
+  t.ok(await ask(500, 1), 'the refresh of a short-lived answer is urgent')
+})
