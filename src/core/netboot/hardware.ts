@@ -6,7 +6,7 @@ declare const brand: unique symbol
 /** Six lower-case hex pairs with colons; never all zeros and never a multicast address. */
 export type Mac = string & { readonly [brand]: 'Mac' }
 
-/** 32 lower-case hex digits in RFC 4122 order; never all zeros or all ones. */
+/** 32 lower-case hex digits in either byte order (see `uuidForms`); never all zeros or all ones. */
 export type Uuid = string & { readonly [brand]: 'Uuid' }
 
 /** Returns undefined for a multicast or all-zero address, because no network card can have one. */
@@ -60,8 +60,8 @@ export function uuidFromOption97(option: Uint8Array | undefined): Uuid | undefin
 
 /**
  * Returns the UUID in both byte orders that a machine may use during one boot, formatted as 8-4-4-4-12.
- * SMBIOS stores the first three fields little-endian. Some ROMs send those bytes unchanged, while iPXE and
- * Linux convert them to RFC 4122 order.
+ * SMBIOS stores the first three fields little-endian. Firmware and iPXE send those bytes unchanged in DHCP, while
+ * GRUB and Linux convert them to RFC 4122 order.
  */
 export function uuidForms(uuid: Uuid): readonly [string, string] {
   const bytes = fromHex(uuid)

@@ -150,7 +150,7 @@ const refusedByOperator = refuse(
   'to admit it anyway: jangada admit ID',
 )
 
-const isApproved = (admission: AdmissionRecord): boolean =>
+export const isApproved = (admission: AdmissionRecord): boolean =>
   admission.state === 'approved' || admission.state === 'joined'
 
 /** Whether a machine with another key is `ready`. Machines that are `lost` or `left` do not count as live. */
@@ -334,6 +334,22 @@ export function approve(
 /** Whether the machine, or another key for its id, waits for an operator. */
 export const isWaiting = (admission: AdmissionRecord): boolean =>
   admission.state === 'pending' || admission.newKeyRequest !== undefined
+
+/**
+ * The machine of each network card. After a change of its UUID, a machine has two admissions with the same card. The
+ * card then belongs to the admission with the latest request to join.
+ */
+export function admissionsByMac(
+  admissions: readonly AdmissionRecord[],
+): ReadonlyMap<string, AdmissionRecord> {
+  const requestedMsOf = (admission: AdmissionRecord): number =>
+    (admission.newKeyRequest ?? admission).requestedMs
+  return new Map(
+    admissions
+      .toSorted((a, b) => requestedMsOf(a) - requestedMsOf(b))
+      .flatMap((admission) => admission.macs.map((mac) => [mac, admission] as const)),
+  )
+}
 
 /** Whether the key may connect to the peer port. Only the key of a `joined` machine may. */
 export const isListedKey = (admission: AdmissionRecord | undefined, keyHash: string): boolean =>

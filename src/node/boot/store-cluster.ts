@@ -3,15 +3,15 @@ import { bootDrivesOf } from '../../core/disks/boot-drives.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
 import { isHostIn, parseIpv4, parseSubnet, type Ipv4, type Subnet } from '../../base/ipv4.ts'
 import { profileInForce } from '../../core/netboot/profiles/profile.ts'
-import { bootFiles, machines } from '../../core/records/keyspace.ts'
+import { admissions, bootFiles, machines } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
-import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { startFollowing } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
-import type { BootCluster } from './bindings.ts'
+import type { BootCluster, BootingMachine } from './bindings.ts'
+import { idsOfBootingMachine } from './booting-machine.ts'
 import { readImageToBoot } from '../cluster-state/image-versions.ts'
 import { readProfileOf } from '../cluster-state/machine-profile.ts'
 
@@ -52,14 +52,20 @@ function dhcpSubnetsOf(records: readonly MachineRecord[]): readonly Subnet[] {
 }
 
 export interface StoreCluster extends BootCluster {
-  /** Resolves when the machine records have been read. Until then, only this node is known. */
-  readonly listed: Promise<void>
+  /** Resolves when the machines and their admissions have been read. Until then, only this node is known. */
+  readonly listed: Promise<unknown>
 }
 
+type IdsOf = (machine: Pick<BootingMachine, 'mac' | 'uuid'>) => readonly string[]
+
 const profileReader =
-  ({ store, kernelArguments = [] }: StoreClusterOptions): BootCluster['profileFor'] =>
+  ({ store, kernelArguments = [] }: StoreClusterOptions, idsOf: IdsOf): BootCluster['profileFor'] =>
   async ({ mac, ...machine }) => {
-    const choice = await readProfileOf(store, { ...machine, macs: [mac] })
+    const choice = await readProfileOf(
+      store,
+      { ...machine, macs: [mac] },
+      idsOf({ ...machine, mac }),
+    )
     const profile = profileInForce(choice)
     return {
       ...profile,
@@ -97,15 +103,17 @@ export function storeCluster(options: StoreClusterOptions): StoreCluster {
       .toSorted((a, b) => Number(b.durable) - Number(a.durable) || (a.id < b.id ? -1 : 1))
       .map(({ address }) => address)
   })
-  const { listed } = startFollowing({ ...followOptions, range: machines.range, copy: view })
+  const admitted = new RecordView(admissions, () => undefined)
+  const idsOf: IdsOf = (machine) => idsOfBootingMachine(machine, admitted.values)
+  const lists = [view, admitted].map(
+    (copy) => startFollowing({ ...followOptions, range: copy.kind.range, copy }).listed,
+  )
   startFollowing({ ...followOptions, range: bootFiles.range, copy: files })
   return {
-    listed,
-    profileFor: profileReader(options),
-    bootDrives: ({ mac, uuid }) => {
-      const known = machineIdCandidates({ smbiosUuid: uuid, macs: [mac] }).flatMap(
-        (id) => view.get(id)?.value ?? [],
-      )
+    listed: Promise.all(lists),
+    profileFor: profileReader(options, idsOf),
+    bootDrives: (machine) => {
+      const known = idsOf(machine).flatMap((id) => view.get(id)?.value ?? [])
       return Math.max(0, ...known.map(bootDrivesOf))
     },
     hostnameFor: () => undefined,

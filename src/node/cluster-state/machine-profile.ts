@@ -47,22 +47,25 @@ export function profileOfAdmitted(
 
 /**
  * Reads this node's copy of the store, so that a machine boots without a quorum. Adds what the cluster knows of the
- * machine from earlier boots: its other network cards, its serial number and its labels.
+ * machine from earlier boots: its other network cards, its serial number and its labels. `ids` are the ids that
+ * the machine may have, the best first.
  */
 export async function readProfileOf(
   store: RecordReader,
   hardware: MachineHardware,
+  ids: readonly string[] = machineIdCandidates({ smbiosUuid: hardware.uuid, macs: hardware.macs }),
 ): Promise<ProfileChoice> {
   const records = (await listRecords(store, profiles, 'local')).map(({ value }) => value)
-  return chooseProfile(records, await withKnownFacts(store, hardware))
+  return chooseProfile(records, await withKnownFacts(store, hardware, ids))
 }
 
 async function withKnownFacts(
   store: RecordReader,
   hardware: MachineHardware,
+  ids: readonly string[],
 ): Promise<MachineToBoot> {
   const { macs, uuid, serial } = hardware
-  for (const id of machineIdCandidates({ smbiosUuid: uuid, macs })) {
+  for (const id of ids) {
     const admission = (await readLocalRecord(store, admissions, id))?.value
     const { macs: admittedMacs = [] } = admission?.admittedHardware ?? admission ?? {}
     const knownMacs = [...(admission?.macs ?? []), ...admittedMacs]

@@ -57,7 +57,7 @@ t.test('GRUB gets the same responses as iPXE, in its own language', async (t) =>
   t.match(await text(await noImage.ask(grub)), "set next='disk'")
 })
 
-t.test('the script has the UUID in the byte order of iPXE, not of the firmware', async (t) => {
+t.test('the nonce has the UUID in the byte order of the request', async (t) => {
   const query = new Map([
     ['mac', mac],
     ['uuid', '00eeffc0-2211-4433-5566-778899aabbcc'],

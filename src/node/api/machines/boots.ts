@@ -14,7 +14,7 @@ import { findProblem } from '../../../core/netboot/boots/problems.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { AdmissionRecord, MachineRecord } from '../../../core/records/schemas.ts'
-import { isWaiting } from '../../../core/trust/admission.ts'
+import { admissionsByMac, isWaiting } from '../../../core/trust/admission.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { BootsOfNode } from '../../boot/boots-call.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
@@ -159,17 +159,17 @@ export function bootRows(
   nowMs: number,
 ): BootRow[] {
   const machinesById = new Map(machineRecords.map((record) => [record.id, record]))
-  const admissionsByMac = new Map(
-    admissionRecords.flatMap((record) => record.macs.map((mac) => [mac, record] as const)),
-  )
-  const bootsByMachine = Map.groupBy(boots, ({ mac }) => admissionsByMac.get(mac)?.machineId ?? mac)
+  const admissionOf = admissionsByMac(admissionRecords)
+  const bootsByMachine = Map.groupBy(boots, ({ mac }) => admissionOf.get(mac)?.machineId ?? mac)
   const waiting = admissionRecords.filter(
     (record) => isWaiting(record) && !bootsByMachine.has(record.machineId),
   )
   const merged = [...bootsByMachine.values()].map((all) => mergeBoots(all as [Boot, ...Boot[]]))
-  return [...merged, ...waiting.map(bootOfRecords)]
-    .map((boot) => {
-      const admission = admissionsByMac.get(boot.mac)
+  return [
+    ...merged.map((boot) => ({ boot, admission: admissionOf.get(boot.mac) })),
+    ...waiting.map((admission) => ({ boot: bootOfRecords(admission), admission })),
+  ]
+    .map(({ boot, admission }) => {
       const machine = machinesById.get(admission?.machineId ?? '')
       return bootRow(withRecords(boot, admission, machine), admission, machine, nowMs)
     })

@@ -4,6 +4,7 @@ import { machineId } from '../../../base/ids.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
+import { admissionsByMac } from '../../../core/trust/admission.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -74,13 +75,14 @@ async function findTarget(
     ({ value }) => value,
   )
   const mac = parseMac(text)
-  if (mac !== undefined && !admitted.some(({ macs }) => macs.includes(mac))) {
+  const byMac = mac && admissionsByMac(admitted).get(mac)
+  if (mac !== undefined && byMac === undefined) {
     const target = await readWakeTarget(context.store, [mac], [])
     if (target.addresses.length === 0) throw unknownMachineError(text)
     return { ...target, machine: null, name: mac, isReady: false }
   }
   const found =
-    admitted.find(({ macs }) => mac !== undefined && macs.includes(mac)) ??
+    byMac ??
     findByIdOrName(
       admitted,
       text,

@@ -19,6 +19,7 @@ import {
   systemImages,
 } from '../../../core/records/keyspace.ts'
 import type { ProfileRecord } from '../../../core/records/schemas.ts'
+import { admissionsByMac } from '../../../core/trust/admission.ts'
 import {
   hardwareOf,
   type MachineHardware,
@@ -259,7 +260,7 @@ async function findHardware(
     ({ value }) => value,
   )
   const mac = parseMac(text)
-  const byMac = all.find(({ macs }) => mac !== undefined && macs.includes(mac))
+  const byMac = mac && admissionsByMac(all).get(mac)
   if (mac !== undefined && byMac === undefined) {
     return { name: mac, hardware: { macs: [mac], uuid: undefined, serial: undefined } }
   }

@@ -7,6 +7,7 @@ import { formatIpv4, isHostIn, parseIpv4 } from '../../../base/ipv4.ts'
 import { defaultLeaseSeconds } from '../../../core/netboot/subnet-settings.ts'
 import { admissions, bindingsByAddress, machines } from '../../../core/records/keyspace.ts'
 import type { BindingRecord, MachineRecord } from '../../../core/records/schemas.ts'
+import { admissionsByMac, isApproved } from '../../../core/trust/admission.ts'
 import type { StoredBinding } from '../../boot/binding-copy.ts'
 import { type GuardedWrite, replaceBindings } from '../../boot/binding-writes.ts'
 import { putEvent } from '../../cluster-state/events.ts'
@@ -82,14 +83,12 @@ async function readRows(context: ApiContext): Promise<readonly LeaseRow[]> {
   const namesById = new Map(
     (await listRecords(store, machines, 'local')).map(({ value }) => [value.id, value.name]),
   )
-  const admissionOf = new Map(
-    (await listRecords(store, admissions, 'local')).flatMap(({ value }) =>
-      value.macs.map((mac) => [mac, value]),
-    ),
-  )
+  const known = (await listRecords(store, admissions, 'local')).map(({ value }) => value)
+  const admissionOf = admissionsByMac(known)
+  const admittedMacs = new Set(known.filter(isApproved).flatMap(({ macs }) => macs))
   const rows = bindings.map(({ value }): LeaseRow => {
     const admission = admissionOf.get(value.mac)
-    const isAdmitted = admission?.state === 'approved' || admission?.state === 'joined'
+    const isAdmitted = admittedMacs.has(value.mac)
     const leaseSeconds = leaseSecondsOf.get(value.subnet) ?? defaultLeaseSeconds
     const state = bindingState(value, { leaseSeconds, isAdmitted, nowMs: clock.wallMs() })
     return {

@@ -1,0 +1,32 @@
+/** Finds the id of a machine that asks for its boot script. */
+import { type Uuid, uuidForms } from '../../core/netboot/hardware.ts'
+import type { AdmissionRecord } from '../../core/records/schemas.ts'
+import { admissionsByMac, isApproved } from '../../core/trust/admission.ts'
+import { machineIdCandidates } from '../../core/trust/machine-id.ts'
+
+/**
+ * The ids that the machine may have, the best first. The request alone does not give the id: its UUID may be in
+ * either byte order or missing, and the id may come from another network card or from an earlier mainboard.
+ */
+export function idsOfBootingMachine(
+  { mac, uuid }: { readonly mac: string; readonly uuid: Uuid | undefined },
+  admissions: readonly AdmissionRecord[],
+): readonly string[] {
+  const derivedIds: readonly string[] = [
+    ...(uuid === undefined ? [] : uuidForms(uuid)).flatMap((smbiosUuid) =>
+      machineIdCandidates({ smbiosUuid, macs: [] }),
+    ),
+    ...machineIdCandidates({ smbiosUuid: undefined, macs: [mac] }),
+  ]
+  const withCard = admissions.filter(
+    ({ macs, admittedHardware }) => macs.includes(mac) || admittedHardware?.macs.includes(mac),
+  )
+  const knownId =
+    derivedIds.find((id) => hasId(withCard, id)) ??
+    admissionsByMac(withCard.filter(isApproved)).get(mac)?.machineId
+  // Some manufacturers give one UUID to many machines, so an admission without this card is another machine's.
+  return knownId === undefined ? derivedIds.filter((id) => !hasId(admissions, id)) : [knownId]
+}
+
+const hasId = (admissions: readonly AdmissionRecord[], id: string): boolean =>
+  admissions.some(({ machineId }) => machineId === id)
