@@ -38,18 +38,19 @@ export function networkLinks(): readonly Link[] {
     const first = addresses?.find((address) => address.family === 'IPv4' && !address.internal)
     if (first === undefined) continue
     const prefixLength = Number(first.cidr?.split('/')[1] ?? 32)
-    const index = interfaceIndex(name)
-    if (index === undefined) continue
+    const index = readInterfaceNumber(name, 'ifindex')
+    const mtuBytes = readInterfaceNumber(name, 'mtu')
+    if (index === undefined || mtuBytes === undefined) continue
     const mac = first.mac.toLowerCase()
-    found.push({ name, index, mac, address: first.address, prefixLength })
+    found.push({ name, index, mac, address: first.address, prefixLength, mtuBytes })
   }
   return found
 }
 
 /** Undefined if the interface has just been deleted. */
-function interfaceIndex(name: string): number | undefined {
+function readInterfaceNumber(name: string, file: 'ifindex' | 'mtu'): number | undefined {
   try {
-    return Number(readFileSync(`/sys/class/net/${name}/ifindex`, 'utf8'))
+    return Number(readFileSync(`/sys/class/net/${name}/${file}`, 'utf8'))
   } catch {
     return undefined
   }

@@ -40,4 +40,5 @@ export interface Link {
   readonly mac: string
   readonly address: string
   readonly prefixLength: number
+  readonly mtuBytes: number
 }

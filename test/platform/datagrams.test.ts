@@ -12,7 +12,14 @@ import {
 } from '../node/boot/namespaces.ts'
 import { datagramsContract } from '../contract/datagrams.ts'
 
-const link: Link = { name: 'lo', index: 1, mac: '', address: '127.0.0.1', prefixLength: 8 }
+const link: Link = {
+  name: 'lo',
+  index: 1,
+  mac: '',
+  address: '127.0.0.1',
+  prefixLength: 8,
+  mtuBytes: 65_536,
+}
 const datagrams: Datagrams = udpDatagrams(t.testdir())
 const options = { link, port: 0, broadcast: false, onMessage: () => {} }
 

@@ -34,7 +34,7 @@ export class SimulatedPower implements Power {
 
   links(): readonly Link[] {
     const { macs, address } = this.#machine.facts()
-    return [{ name: 'eth0', index: 2, mac: macs[0]!, address, prefixLength: 16 }]
+    return [{ name: 'eth0', index: 2, mac: macs[0]!, address, prefixLength: 16, mtuBytes: 1500 }]
   }
 
   async enableWakeOnLan(): Promise<string | undefined> {

@@ -35,10 +35,13 @@ export interface TftpServer {
   close(): void
 }
 
-/** The number of transfers at the same time. Further clients get no answer and ask again. */
-export const transfersMax = 50
+/**
+ * The number of transfers at the same time. Further clients get no answer, and firmware gives up after a few
+ * requests. So the limit covers as many machines as DHCP binds at the same time.
+ */
+export const transfersMax = 1024
 /** Ethernet's MTU. For files of about a megabyte, a larger one would save almost no time. */
-const mtuBytes = 1500
+const mtuBytesMax = 1500
 const serverPort = 69
 
 /** Rejects like `Datagrams.open`. */
@@ -183,6 +186,7 @@ class RunningTransfer {
       log.warn('cannot start a transfer', { file: this.#name, error: describeError(error) })
       return this.close()
     }
+    const mtuBytes = Math.min(link.link.mtuBytes, mtuBytesMax)
     const options = negotiateOptions(this.#request, this.#content.length, mtuBytes)
     this.#transfer = new Transfer(this.#content, options, clock.monotonicMs())
     this.#recordStep({ kind: 'file-begin', file: this.#name })

@@ -26,7 +26,14 @@ export function makeBootLink(
   const defaults = effectiveSettings(subnet, undefined, node)
   return {
     ...subnet,
-    link: { name: 'eth0', index: 2, mac: '52:54:00:00:00:10', address, prefixLength },
+    link: {
+      name: 'eth0',
+      index: 2,
+      mac: '52:54:00:00:00:10',
+      address,
+      prefixLength,
+      mtuBytes: 1500,
+    },
     settings: () => ({ ...defaults, dhcp: 'full', ...changes }),
   }
 }

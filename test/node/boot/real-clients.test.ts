@@ -10,6 +10,7 @@ import { formatIpv4 } from '../../../src/base/ipv4.ts'
 import { chooseAddress, defaultPool } from '../../../src/core/netboot/pool.ts'
 import { ip } from '../../core/netboot/clients.ts'
 import { cannotMakeNamespaces, leaseScript, makeCable, serverAddress } from './namespaces.ts'
+import { addAddress, connectClient, makeNamespace, runIn, startNode } from './namespaces.ts'
 import type { Cable } from './namespaces.ts'
 
 const skip = cannotMakeNamespaces
@@ -104,6 +105,24 @@ t.test('a machine gets its address, its loader and its script', { skip }, async 
   ] as const) {
     const url = new RegExp(`http://\\S+/boot/[0-9a-f]{64}/${name}`).exec(own)?.[0] ?? ''
     t.equal((await get(url)).output, content, `the script names ${name}`)
+  }
+})
+
+t.test('TFTP blocks fit into the packets of the link', { skip }, async (t) => {
+  for (const [mtu, blockBytes] of [
+    ['1420', '1388'],
+    ['9000', '1468'],
+  ] as const) {
+    const server = makeNamespace(t)
+    const client = connectClient(t, server, 'eth0')
+    await runIn(server, 'ip', 'link', 'set', 'eth0', 'mtu', mtu)
+    await runIn(client, 'ip', 'link', 'set', 'eth0', 'mtu', mtu)
+    addAddress(server, 'eth0', `${serverAddress}/24`)
+    addAddress(client, 'eth0', '10.77.0.20/24')
+    await startNode(t, server, [])
+    const get = ['curl', '-sv', '--noproxy', '*', '--tftp-blksize', '8192', '-o', '/dev/null']
+    const { output } = await runIn(client, ...get, `tftp://${serverAddress}/undionly.kpxe`)
+    t.match(output, `option=(blksize) value=(${blockBytes})`, `with an MTU of ${mtu}`)
   }
 })
 
