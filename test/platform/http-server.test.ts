@@ -116,6 +116,24 @@ t.test('boot responses spell Content-Length with capitals, as GRUB requires', as
   }
 })
 
+t.test('a request for a boot file may contain the whole URL', async (t) => {
+  const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
+  const { listener } = await serve(t, () => address, {
+    bootRoutes: async ({ path: file, query }) => ({
+      status: 200,
+      headers: {},
+      body: `${file} ${query.get('mac')}`,
+    }),
+  })
+  const socket = connect(listener.port ?? 0, '127.0.0.1')
+  socket.write(
+    'GET http://x:7380/boot/script.ipxe?mac=1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n',
+  )
+  let answer = ''
+  for await (const bytes of socket) answer += String(bytes)
+  t.match(answer, '\r\n/boot/script.ipxe 1')
+})
+
 t.test('the connection of a boot file can be reset', async (t) => {
   const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
   const { listener } = await serve(t, () => address, {

@@ -166,7 +166,8 @@ async function answerBootRequest(
     body,
   } = await bootRoutes({
     method,
-    path: url.split('?', 1)[0] ?? '',
+    // A client may send the whole URL (RFC 9112, section 3.2.2).
+    path: url.replace(/^http:\/\/[^/]*/, '').split('?', 1)[0] ?? '',
     query: new Map(Object.entries(query as Readonly<Record<string, string>>)),
     headers: headers as Readonly<Record<string, string | undefined>>,
     remoteAddress: client.address,
