@@ -1,0 +1,81 @@
+/** A link on which dnsmasq gives the addresses, and virtual machines that boot there. */
+import { execFileSync, spawn } from 'node:child_process'
+import path from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import type { Test } from 'tap'
+import { firmwareArguments, prepareFirmware } from '../../../src/tools/rack/firmware.ts'
+import type { Firmware } from '../../../src/tools/rack/firmware.ts'
+import { addAddress, connectClient, makeNamespace, serverAddress } from './namespaces.ts'
+
+export const officeServer = '10.77.0.1'
+
+/** An image that is enough for boot loaders. Its kernel does not start. */
+export const imageFiles = {
+  vmlinuz: 'no kernel',
+  'initrd.img': 'the initramfs',
+  'root.squashfs': 'the root image',
+  jangada: 'the agent',
+}
+
+/** The names of the namespaces. `network` has the switch, with the port `tap0` for a virtual machine. */
+export type OfficeNetwork = Readonly<Record<'network' | 'node' | 'laptop', string>>
+
+/** dnsmasq is a plain DHCP server, without boot options. It keeps its leases in `directory`. */
+export function makeOfficeNetwork(t: Test, directory: string): OfficeNetwork {
+  const network = makeNamespace(t)
+  const inNetwork = (...args: string[]) => execFileSync('ip', ['-n', network, ...args])
+  inNetwork('link', 'add', 'switch', 'type', 'bridge')
+  inNetwork('tuntap', 'add', 'tap0', 'mode', 'tap')
+  const ports = ['office', 'node', 'laptop']
+  const [office = '', node = '', laptop = ''] = ports.map((port) => connectClient(t, network, port))
+  for (const port of [...ports, 'tap0']) inNetwork('link', 'set', port, 'master', 'switch', 'up')
+  inNetwork('link', 'set', 'switch', 'up')
+  addAddress(office, 'eth0', `${officeServer}/24`)
+  addAddress(node, 'eth0', `${serverAddress}/24`)
+
+  const options = ['--conf-file=/dev/null', '--port=0', '--user=root', '--pid-file=']
+  const leaseFile = path.join(directory, 'leases')
+  const range = ['--dhcp-range=10.77.0.40,10.77.0.60,1h', `--dhcp-leasefile=${leaseFile}`]
+  const command = ['dnsmasq', '--keep-in-foreground', ...options, ...range]
+  const child = spawn('ip', ['netns', 'exec', office, ...command], { stdio: 'ignore' })
+  t.teardown(() => child.kill())
+  return { network, node, laptop }
+}
+
+interface VirtualMachine {
+  readonly firmware: Firmware
+  readonly mac: string
+  /** The directory for the variables of UEFI. */
+  readonly directory: string
+}
+
+/** Switches a machine on, until the test ends. Returns a function that reads its console. */
+export async function startMachine(
+  t: Test,
+  network: string,
+  { firmware, mac, directory }: VirtualMachine,
+): Promise<() => string> {
+  const serialFile = path.join(directory, 'serial')
+  await prepareFirmware(firmware, serialFile)
+  const qemu = [
+    ...['qemu-system-x86_64', '-m', '256', '-nodefaults', '-display', 'none', '-serial', 'stdio'],
+    ...['-netdev', 'tap,id=lan,ifname=tap0,script=no,downscript=no'],
+    ...firmwareArguments(firmware, { mac, serialFile }).flat(),
+  ]
+  const child = spawn('ip', ['netns', 'exec', network, ...qemu])
+  t.teardown(() => child.kill())
+  let screen = ''
+  child.stdout.on('data', (text: Buffer) => (screen += text.toString()))
+  return () => screen
+}
+
+const screenMsMax = 120_000
+
+/** Rejects with the end of the console's output if `text` does not appear. */
+export async function untilOnScreen(screen: () => string, text: string): Promise<void> {
+  const deadlineMs = Date.now() + screenMsMax
+  while (!screen().includes(text)) {
+    if (Date.now() > deadlineMs) throw new Error(`no "${text}" in: ${screen().slice(-2000)}`)
+    await pause(100)
+  }
+}
