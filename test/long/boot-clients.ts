@@ -130,6 +130,20 @@ const firmware: Readonly<Record<string, Firmware>> = {
     arguments: async (_place, mac) => firmwareArguments('bios', { mac, serialFile: '' }).flat(),
     lastFile: 'vmlinuz',
   },
+  // QEMU has no vendor's PXE ROM. Another iPXE takes its place: it starts the node's loader, and offers it UNDI.
+  'BIOS, undionly.kpxe': {
+    arguments: async (_place, mac) => [
+      ...['-machine', 'pc,graphics=off', '-device', `e1000,netdev=lan,mac=${mac},romfile=`],
+      ...['-kernel', '/usr/lib/ipxe/ipxe.lkrn'],
+      ...['-append', `dhcp && chain tftp://${serverAddress}/undionly.kpxe`],
+    ],
+    lastFile: 'vmlinuz',
+  },
+  'UEFI, iPXE in the network card': {
+    arguments: async (place, mac) =>
+      (await uefiArguments(place, mac)).map((word) => word.replace(',romfile=', '')),
+    lastFile: 'vmlinuz',
+  },
   'UEFI, PXE of EDK2': { arguments: uefiArguments, lastFile: 'vmlinuz' },
   'GRUB, net_dhcp': {
     arguments: async (place, mac) => {
