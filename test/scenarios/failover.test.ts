@@ -41,6 +41,8 @@ t.pass('the examples run only where their rules allow it')
 async function printLastWords(host: string, unit: string): Promise<string> {
   const containers = await containersOn(rack, [host])
   const { id = '' } = containers.find((each) => each.unit === unit && isRunning(each)) ?? {}
+  // Some examples print every ten seconds. Such a line would displace the oldest of the 100.
+  await rack.sh(host, ['sh', '-ec', `kill -STOP "$(docker inspect -f '{{.State.Pid}}' ${id})"`])
   await rack.sh(host, [
     'docker',
     'exec',
