@@ -4,13 +4,18 @@ import { closeSync, readFileSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { JangadaError } from '../base/errors.ts'
 import type {
+  ConnectionOptions,
+  DatagramConnection,
   DatagramOptions,
   DatagramSocket,
   Datagrams,
   Endpoint,
   Link,
 } from '../ports/datagrams.ts'
+import { DatagramDrain } from './datagram-drain.ts'
+import { DatagramSender } from './datagram-sender.ts'
 import { LinkSocketError, openLinkSocket, setShared } from './link-sockets.ts'
+import { loadSocketCalls } from './socket-calls.ts'
 
 /**
  * The source address that the kernel's routes choose for packets to `host`; undefined when there is no route.
@@ -69,8 +74,13 @@ function readInterfaceNumber(name: string, file: 'ifindex' | 'mtu'): number | un
  * Opening the first socket briefly writes a file to `codeDirectory`. Its file system must allow programs.
  */
 export function udpDatagrams(codeDirectory: string): Datagrams {
+  let drain: DatagramDrain | undefined
   return {
     links: networkLinks,
+    connect: async (options) => {
+      drain ??= new DatagramDrain(loadSocketCalls(codeDirectory))
+      return connect(codeDirectory, drain, options)
+    },
     open: async (options) => {
       const opened: BoundSocket[] = []
       const open = (address: string, port: number, shared: boolean): BoundSocket => {
@@ -133,25 +143,59 @@ function toDatagramSocket(sockets: {
   }
 }
 
+function connect(
+  codeDirectory: string,
+  drain: DatagramDrain,
+  { link, peer, onMessage }: ConnectionOptions,
+): DatagramConnection {
+  const { socket, descriptor } = bind(codeDirectory, {
+    link,
+    address: link.address,
+    port: 0,
+    shared: false,
+    peer,
+    onMessage: (message) => {
+      onMessage(message)
+      drain.schedule()
+    },
+  })
+  const sender = new DatagramSender(loadSocketCalls(codeDirectory), descriptor)
+  const drained = { descriptor, onMessage }
+  drain.add(drained)
+  let open = true
+  return {
+    send: (messages) => {
+      if (open) sender.send(messages)
+    },
+    close: () => {
+      if (!open) return
+      open = false
+      drain.remove(drained)
+      socket.close()
+    },
+  }
+}
+
 interface BoundSocket {
   readonly socket: Socket
   readonly descriptor: number
 }
 
-interface BindOptions extends DatagramOptions {
+interface BindOptions extends Omit<DatagramOptions, 'broadcast'> {
   readonly address: string
   readonly shared: boolean
+  readonly peer?: Endpoint
 }
 
 function bind(codeDirectory: string, options: BindOptions): BoundSocket {
-  const { link, address, port, shared, onMessage } = options
+  const { link, address, port, shared, peer, onMessage } = options
   let descriptor: number
   try {
-    descriptor = openLinkSocket(codeDirectory, { device: link.name, address, port, shared })
+    descriptor = openLinkSocket(codeDirectory, { device: link.name, address, port, shared, peer })
   } catch (error) {
     throw error instanceof LinkSocketError ? bindError(error, options) : error
   }
-  // By default, a socket looks up each address before it sends, which would delay every block of a TFTP transfer.
+  // By default, a socket looks up each address before it sends, which would delay every reply.
   const socket = createSocket({
     type: 'udp4',
     lookup: (numeric, _options, done) => done(null, numeric, 4),

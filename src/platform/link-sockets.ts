@@ -4,36 +4,8 @@
  */
 import { closeSync } from 'node:fs'
 import { getSystemErrorName } from 'node:util'
-import { assert } from '../base/assert.ts'
-import { loadKoffi } from './koffi.ts'
-
-/** The calls return -1 on failure, and a new descriptor or 0 otherwise. */
-interface CLibrary {
-  readonly socket: (domain: number, type: number, protocol: number) => number
-  readonly setsockopt: (
-    socket: number,
-    level: number,
-    option: number,
-    value: Uint8Array,
-    length: number,
-  ) => number
-  readonly bind: (socket: number, address: Uint8Array, length: number) => number
-  readonly ioctl: (socket: number, request: number, argument: Uint8Array) => number
-  readonly errno: () => number
-}
-
-/** Linux's values on x86-64 and ARM64. Both are little-endian. */
-const linux = {
-  AF_INET: 2,
-  SOCK_DGRAM: 2,
-  SOCK_NONBLOCK: 0o4000,
-  SOCK_CLOEXEC: 0o2000000,
-  SOL_SOCKET: 1,
-  SO_REUSEADDR: 2,
-  SO_BINDTODEVICE: 25,
-  SO_RCVBUFFORCE: 33,
-  SIOCDARP: 0x8953,
-} as const
+import type { Endpoint } from '../ports/datagrams.ts'
+import { encodeSocketAddress, linux, loadSocketCalls } from './socket-calls.ts'
 
 /**
  * This receive buffer holds the requests of 3,000 machines. The default buffer holds only 127, so when a row of racks
@@ -49,6 +21,8 @@ export interface LinkSocketOptions {
   readonly port: number
   /** Whether other sockets may use the port too. All sockets of the port must set it. */
   readonly shared: boolean
+  /** Connects the socket, so that it exchanges datagrams only with this peer. */
+  readonly peer?: Endpoint | undefined
 }
 
 /** The failed call and the name of its error, such as EADDRINUSE. */
@@ -67,8 +41,8 @@ export class LinkSocketError extends Error {
  * it briefly writes a file to `codeDirectory`.
  */
 export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions): number {
-  const { device, address, port, shared } = options
-  const library = loadLibrary(codeDirectory)
+  const { device, address, port, shared, peer } = options
+  const library = loadSocketCalls(codeDirectory)
   const check = (call: string, result: number): number => {
     if (result === -1) throw new LinkSocketError(call, library.errno())
     return result
@@ -85,6 +59,10 @@ export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions
     setShared(codeDirectory, socket, shared)
     const socketAddress = encodeSocketAddress(address, port)
     check('bind', library.bind(socket, socketAddress, socketAddress.length))
+    if (peer !== undefined) {
+      const peerAddress = encodeSocketAddress(peer.address, peer.port)
+      check('connect', library.connect(socket, peerAddress, peerAddress.length))
+    }
     return socket
   } catch (error) {
     closeSync(socket)
@@ -94,7 +72,7 @@ export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions
 
 /** Whether later sockets may bind to the port of this one. They must be shared too. */
 export function setShared(codeDirectory: string, socket: number, shared: boolean): void {
-  const library = loadLibrary(codeDirectory)
+  const library = loadSocketCalls(codeDirectory)
   const value = new Uint8Array([shared ? 1 : 0, 0, 0, 0])
   const { SOL_SOCKET, SO_REUSEADDR } = linux
   const result = library.setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, value, value.length)
@@ -106,7 +84,7 @@ const arpRequestBytes = 68
 
 /** Makes the kernel forget the MAC address of a host. Does nothing when there is no entry, or without root. */
 export function removeArpEntry(codeDirectory: string, address: string): void {
-  const library = loadLibrary(codeDirectory)
+  const library = loadSocketCalls(codeDirectory)
   const type = linux.SOCK_DGRAM | linux.SOCK_CLOEXEC
   const socket = library.socket(linux.AF_INET, type, 0)
   if (socket === -1) return
@@ -114,31 +92,4 @@ export function removeArpEntry(codeDirectory: string, address: string): void {
   request.set(encodeSocketAddress(address, 0))
   library.ioctl(socket, linux.SIOCDARP, request)
   closeSync(socket)
-}
-
-/** `struct sockaddr_in`: the port and the address are in network order, the family is not. */
-function encodeSocketAddress(address: string, port: number): Uint8Array {
-  const bytes = Buffer.alloc(16)
-  bytes.writeUInt16LE(linux.AF_INET, 0)
-  bytes.writeUInt16BE(port, 2)
-  const parts = address.split('.').map(Number)
-  assert(parts.length === 4, 'the address is IPv4')
-  bytes.set(parts, 4)
-  return bytes
-}
-
-let loaded: CLibrary | undefined
-
-function loadLibrary(codeDirectory: string): CLibrary {
-  if (loaded !== undefined) return loaded
-  const koffi = loadKoffi(codeDirectory)
-  const library = koffi.load(null)
-  loaded = {
-    socket: library.func('int socket(int, int, int)'),
-    setsockopt: library.func('int setsockopt(int, int, int, const void *, uint32_t)'),
-    bind: library.func('int bind(int, const void *, uint32_t)'),
-    ioctl: library.func('int ioctl(int, unsigned long, const void *)'),
-    errno: () => koffi.errno(),
-  }
-  return loaded
 }

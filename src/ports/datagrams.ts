@@ -8,6 +8,11 @@ export interface Datagrams {
    * port. Rejects with JGD_PORT_TAKEN, JGD_NEEDS_ROOT (ports below 1024) or JGD_LINK_UNKNOWN.
    */
   open(options: DatagramOptions): Promise<DatagramSocket>
+  /**
+   * Opens a free port for a fast exchange with one peer. Datagrams of other senders do not arrive. Rejects like `open`,
+   * and when the peer cannot be reached from the link.
+   */
+  connect(options: ConnectionOptions): Promise<DatagramConnection>
 }
 
 export interface DatagramOptions {
@@ -24,6 +29,18 @@ export interface DatagramSocket {
   readonly port: number
   /** Never fails when the destination cannot be reached: UDP does not guarantee delivery. */
   send(message: Uint8Array, to: Endpoint): void
+  close(): void
+}
+
+export interface ConnectionOptions {
+  readonly link: Link
+  readonly peer: Endpoint
+  readonly onMessage: (message: Uint8Array) => void
+}
+
+export interface DatagramConnection {
+  /** Sends each message as one datagram, and never fails. Messages of the same size cost less in one call. */
+  send(messages: readonly Uint8Array[]): void
   close(): void
 }
 

@@ -1,5 +1,6 @@
 /** Tests that every implementation of `ports/Datagrams` must pass. */
 import type { Test } from 'tap'
+import { assertPresent } from '../../src/base/assert.ts'
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts'
 import type { DatagramSocket, Datagrams, Endpoint, Link } from '../../src/ports/datagrams.ts'
 
@@ -92,5 +93,84 @@ export function datagramsContract(t: Test, makeFixture: () => DatagramsFixture):
       ['to the receiver'],
     )
     for (const { socket } of [sender, receiver]) socket.close()
+  })
+}
+
+/** Opens a connection to a new mailbox. `reply` sends a text from a socket to the connection. */
+async function connect(t: Test, fixture: DatagramsFixture, onText: (text: string) => void) {
+  const { datagrams, link, run } = fixture
+  const mailbox = await open(fixture)
+  const peer = { address: link.address, port: mailbox.socket.port }
+  const onMessage = (message: Uint8Array): void => onText(fromUtf8(message))
+  const connection = await run(datagrams.connect({ link, peer, onMessage }))
+  t.teardown(() => {
+    connection.close()
+    mailbox.socket.close()
+  })
+  connection.send([utf8('hello')])
+  await mailbox.waitForMessages(1)
+  const { from } = assertPresent(mailbox.received.pop(), 'the first message')
+  const reply = (text: string, socket = mailbox.socket): void => socket.send(utf8(text), from)
+  return { connection, mailbox, reply }
+}
+
+const numbered = (count: number, bytes: number): string[] =>
+  Array.from({ length: count }, (_, at) => String(at).padEnd(bytes, '.'))
+
+export function connectionsContract(t: Test, makeFixture: () => DatagramsFixture): void {
+  t.test('messages that are sent together arrive as separate datagrams', async (t) => {
+    const { connection, mailbox } = await connect(t, makeFixture(), () => {})
+    for (const texts of [
+      [...numbered(3, 516), 'short'],
+      [...numbered(2, 10), 'longer than the others', '', ''],
+      numbered(64, 1472),
+      numbered(150, 12),
+    ]) {
+      connection.send(texts.map(utf8))
+      await mailbox.waitForMessages(texts.length)
+      t.same(
+        mailbox.received.splice(0).map(({ text }) => text),
+        texts,
+      )
+    }
+  })
+
+  t.test('each connection receives the datagrams of its peer, and no others', async (t) => {
+    const fixture = makeFixture()
+    const stranger = await open(fixture)
+    t.teardown(() => stranger.socket.close())
+    const exchange = async (texts: readonly string[]): Promise<void> => {
+      const { promise, resolve } = Promise.withResolvers<void>()
+      const received: string[] = []
+      const { reply } = await connect(t, fixture, (text) => {
+        if (received.push(text) === texts.length) resolve()
+      })
+      reply('from a stranger', stranger.socket)
+      for (const text of texts) reply(text)
+      await fixture.run(promise)
+      t.same(received, texts)
+    }
+    await Promise.all([exchange(numbered(100, 4)), exchange([...numbered(80, 100), ''])])
+  })
+
+  t.test('a closed connection neither sends nor receives', async (t) => {
+    const fixture = makeFixture()
+    const { promise: closed, resolve } = Promise.withResolvers<void>()
+    let received = 0
+    const first = await connect(t, fixture, () => {
+      received += 1
+      if (received !== 50) return
+      first.connection.close()
+      resolve()
+    })
+    for (const text of numbered(100, 4)) first.reply(text)
+    await fixture.run(closed)
+    first.mailbox.socket.close()
+    const second = await connect(t, fixture, () => {})
+    first.connection.send([utf8('too late')])
+    second.connection.send([utf8('in time')])
+    await second.mailbox.waitForMessages(1)
+    t.match(second.mailbox.received, [{ text: 'in time' }])
+    t.equal(received, 50)
   })
 }

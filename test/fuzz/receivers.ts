@@ -98,6 +98,11 @@ const tftp: Receiver = {
           const close = (): void => void sockets.delete(onMessage)
           return { port, send: () => (sent += 1), close }
         },
+        connect: async ({ onMessage }) => {
+          sockets.add(onMessage)
+          const close = (): void => void sockets.delete(onMessage)
+          return { send: (messages) => (sent += messages.length), close }
+        },
       },
       clock: new SimulatedClock(time, random),
       log: quietLog,

@@ -10,7 +10,7 @@ import {
   runIn,
   untilLinkRuns,
 } from '../node/boot/namespaces.ts'
-import { datagramsContract } from '../contract/datagrams.ts'
+import { connectionsContract, datagramsContract } from '../contract/datagrams.ts'
 
 const link: Link = {
   name: 'lo',
@@ -20,11 +20,14 @@ const link: Link = {
   prefixLength: 8,
   mtuBytes: 65_536,
 }
+const module = path.join(import.meta.dirname, '..', '..', 'src', 'platform', 'datagrams.ts')
 const datagrams: Datagrams = udpDatagrams(t.testdir())
 const options = { link, port: 0, broadcast: false, onMessage: () => {} }
 
 t.test("the machine's UDP", (t) => {
-  datagramsContract(t, () => ({ datagrams, link, run: (promise) => promise }))
+  for (const contract of [datagramsContract, connectionsContract]) {
+    contract(t, () => ({ datagrams, link, run: (promise) => promise }))
+  }
   t.end()
 })
 
@@ -44,7 +47,6 @@ t.test(
   async (t) => {
     const namespace = makeNamespace(t)
     const ip = (...args: string[]) => execFileSync('ip', ['-n', namespace, ...args])
-    const module = path.join(import.meta.dirname, '..', '..', 'src', 'platform', 'datagrams.ts')
     const script = `import { networkLinks } from '${module}'; console.log(JSON.stringify(networkLinks()))`
     const createAndRead = async (): Promise<Link[]> => {
       const card = ['eth5', 'address', '52:54:00:00:00:05', 'type', 'veth']
@@ -102,3 +104,49 @@ t.test('requests that arrive while the node is busy are buffered', async (t) => 
   t.equal(received, 1000)
   for (const socket of [sender, receiver]) socket.close()
 })
+
+t.test('a peer that always has another datagram does not block the event loop', async (t) => {
+  const datagramsMax = 100_000
+  let received = 0
+  let sendNext = (): void => {}
+  const { promise: timerFired, resolve } = Promise.withResolvers<void>()
+  const peer = await datagrams.open({
+    ...options,
+    onMessage: (message, from) => {
+      sendNext = () => peer.send(message, from)
+      sendNext()
+    },
+  })
+  const connection = await datagrams.connect({
+    link,
+    peer: { address: link.address, port: peer.port },
+    onMessage: () => {
+      received += 1
+      if (received === 100) resolve(setTimeout(1))
+      if (received < datagramsMax) sendNext()
+    },
+  })
+  connection.send([new Uint8Array(4), new Uint8Array(4)])
+  await timerFired
+  t.ok(received < datagramsMax)
+  for (const each of [connection, peer]) each.close()
+})
+
+t.test(
+  'datagrams that the kernel refuses to send together are sent one by one',
+  { skip: cannotMakeNamespaces },
+  async (t) => {
+    const namespace = makeNamespace(t)
+    execFileSync('ip', ['-n', namespace, 'link', 'set', 'lo', 'mtu', '1400'])
+    const script = `
+      import { udpDatagrams } from '${module}'
+      const datagrams = udpDatagrams('${t.testdir()}')
+      const link = ${JSON.stringify(link)}
+      const onMessage = ({ length }) => (length === 1 ? process.exit() : console.log(String(length)))
+      const { port } = await datagrams.open({ link, port: 0, onMessage })
+      const connection = await datagrams.connect({ link, peer: { address: link.address, port } })
+      connection.send([1472, 1472, 1].map((length) => new Uint8Array(length)))`
+    const node = [process.execPath, '--input-type=module', '--eval', script]
+    t.equal((await runIn(namespace, ...node)).output, '1472\n1472\n')
+  },
+)

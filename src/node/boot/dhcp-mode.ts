@@ -20,7 +20,7 @@ import type { KnownServers } from './known-servers.ts'
 export interface DhcpModeOptions {
   readonly link: BootLink
   readonly knownServers: KnownServers
-  readonly datagrams: Datagrams
+  readonly datagrams: Pick<Datagrams, 'open'>
   readonly clock: Clock
   /** The addresses of the boot nodes of this cluster. They do not answer probes. */
   readonly servers: () => readonly Ipv4[]

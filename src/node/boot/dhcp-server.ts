@@ -31,7 +31,7 @@ import type { KnownServers } from './known-servers.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
 
 export interface DhcpServerOptions {
-  readonly datagrams: Datagrams
+  readonly datagrams: Pick<Datagrams, 'open'>
   readonly clock: Clock
   readonly log: Log
   readonly metrics: Metrics

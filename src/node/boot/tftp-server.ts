@@ -9,7 +9,12 @@ import type { ReadRequest } from '../../core/netboot/tftp/packet.ts'
 import { Transfer } from '../../core/netboot/tftp/transfer.ts'
 import type { TransferEffect, TransferOutcome } from '../../core/netboot/tftp/transfer.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
-import type { DatagramSocket, Datagrams, Endpoint } from '../../ports/datagrams.ts'
+import type {
+  DatagramConnection,
+  DatagramSocket,
+  Datagrams,
+  Endpoint,
+} from '../../ports/datagrams.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import type { Bindings, BootLink, RelayedSubnet } from './bindings.ts'
@@ -145,7 +150,10 @@ class Server implements TftpServer {
   }
 }
 
-/** One transfer on its own port (RFC 1350, section 4: the transfer's identifier). */
+/**
+ * One transfer on its own port (RFC 1350, section 4: the transfer's identifier). The kernel refuses the packets of other
+ * senders.
+ */
 class RunningTransfer {
   readonly #options: TftpServerOptions
   readonly #request: ReadRequest
@@ -154,8 +162,10 @@ class RunningTransfer {
   readonly #client: Endpoint
   readonly #onEnd: () => void
   #transfer: Transfer | undefined
-  #socket: DatagramSocket | undefined
+  #connection: DatagramConnection | undefined
   #timer: Timer | undefined
+  /** False after the first timeout, because a faulty network card may lose all blocks that are sent together. */
+  #sendsTogether = true
   #ended = false
 
   constructor(
@@ -178,10 +188,10 @@ class RunningTransfer {
   async run(): Promise<void> {
     const { datagrams, link, clock, log } = this.#options
     try {
-      const onMessage = (bytes: Uint8Array, from: Endpoint): void => this.#onMessage(bytes, from)
-      const socket = await datagrams.open({ link: link.link, port: 0, broadcast: false, onMessage })
-      if (this.#ended) return socket.close()
-      this.#socket = socket
+      const onMessage = (bytes: Uint8Array): void => this.#onMessage(bytes)
+      const connection = await datagrams.connect({ link: link.link, peer: this.#client, onMessage })
+      if (this.#ended) return connection.close()
+      this.#connection = connection
     } catch (error) {
       log.warn('cannot start a transfer', { file: this.#name, error: describeError(error) })
       return this.close()
@@ -206,18 +216,12 @@ class RunningTransfer {
     if (this.#ended) return
     this.#ended = true
     this.#timer?.cancel()
-    this.#socket?.close()
+    this.#connection?.close()
     this.#onEnd()
   }
 
-  #onMessage(bytes: Uint8Array, from: Endpoint): void {
+  #onMessage(bytes: Uint8Array): void {
     if (this.#ended || this.#transfer === undefined) return
-    if (from.address !== this.#client.address || from.port !== this.#client.port) {
-      // RFC 1350: another sender gets an error, and the transfer continues.
-      this.#options.metrics.count('jangada_tftp_packets_dropped_total', { reason: 'other-client' })
-      this.#socket?.send(encodeError(errorCode.unknownTransfer, 'unknown transfer'), from)
-      return
-    }
     const packet = decodeTftp(bytes)
     if (packet === undefined) {
       this.#options.metrics.count('jangada_tftp_packets_dropped_total', { reason: 'malformed' })
@@ -237,16 +241,23 @@ class RunningTransfer {
     const { clock } = this.#options
     const delayMs = Math.max(1, transfer.deadlineMs - clock.monotonicMs())
     this.#timer = clock.after(delayMs, () => {
-      this.#runEffects(transfer.step({ kind: 'tick' }, clock.monotonicMs()))
+      const effects = transfer.step({ kind: 'tick' }, clock.monotonicMs())
+      if (effects.length > 0) this.#sendsTogether = false
+      this.#runEffects(effects)
       this.#armTimer()
     })
   }
 
   #runEffects(effects: readonly TransferEffect[]): void {
+    const packets: Uint8Array[] = []
+    let outcome: TransferOutcome | undefined
     for (const effect of effects) {
-      if (effect.kind === 'send') this.#socket?.send(effect.bytes, this.#client)
-      else this.#onFinished(effect.outcome)
+      if (effect.kind === 'send') packets.push(effect.bytes)
+      else outcome = effect.outcome
     }
+    if (this.#sendsTogether) this.#connection?.send(packets)
+    else for (const packet of packets) this.#connection?.send([packet])
+    if (outcome !== undefined) this.#onFinished(outcome)
   }
 
   #onFinished(outcome: TransferOutcome): void {

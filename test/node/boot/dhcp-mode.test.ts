@@ -44,7 +44,6 @@ function watchLink(
     onForeignServer: ({ server }) => events.push(`alarm ${formatIpv4(server)}`),
     onProbeFailure: ({ mode, error }) => events.push(`${mode} ${String(error)}`),
     datagrams: {
-      links: () => [],
       open: async ({ port, onMessage }: DatagramOptions) => {
         t.equal(port, 68)
         if (other.isPortTaken) throw new Error('port taken')

@@ -107,14 +107,13 @@ type SimulatedLinkChanges = Partial<
 
 /** `replies` returns what the server has sent since the last `receive`. */
 function recordedDatagrams(): Pick<SimulatedLink, 'receive'> & {
-  readonly datagrams: Datagrams
+  readonly datagrams: Pick<Datagrams, 'open'>
   readonly replies: () => readonly DhcpPacket[]
 } {
   let replies: DhcpPacket[] = []
   const receivers = new Map<number, DatagramOptions['onMessage']>()
   return {
     datagrams: {
-      links: () => [bootLink.link],
       open: async ({ port, onMessage }) => {
         receivers.set(port, onMessage)
         return { port, send: (bytes) => replies.push(parse(bytes)), close: () => {} }

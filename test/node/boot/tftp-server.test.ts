@@ -1,41 +1,47 @@
-import t from 'tap'
-import type { Test } from 'tap'
+import t, { type Test } from 'tap'
 import { concat, utf8 } from '../../../src/base/bytes.ts'
+import { SeededRandom } from '../../../src/base/random.ts'
 import { openTftpServer } from '../../../src/node/boot/tftp-server.ts'
-import type { DatagramOptions, Endpoint } from '../../../src/ports/datagrams.ts'
+import type { DatagramOptions, Datagrams } from '../../../src/ports/datagrams.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
 import { bootLink, quietLog, runLoopTurns } from './simulated-link.ts'
 
 /** Firmware often uses the same port on every boot. */
 const client = { address: '10.77.0.150', port: 2070 }
-const readRequest = (file: string): Uint8Array =>
-  concat([new Uint8Array([0, 1]), utf8(`${file}\0octet\0`)])
+const readRequest = (file: string, options: readonly string[]): Uint8Array =>
+  concat([new Uint8Array([0, 1]), utf8([file, 'octet', ...options, ''].join('\0'))])
 const ack = (block: number): Uint8Array => new Uint8Array([0, 4, 0, block])
 
+interface Connection {
+  readonly receive: (bytes: Uint8Array) => void
+  /** The block numbers of each call of `send`. */
+  readonly sent: number[][]
+  isOpen: boolean
+}
+
 async function startServer(t: Test) {
-  /** The sockets in the order in which they were opened. The first one receives the requests. */
-  const sockets: {
-    receive: (bytes: Uint8Array, from?: Endpoint) => void
-    sent: number[]
-    isOpen: boolean
-  }[] = []
-  const open = async ({ port, onMessage }: DatagramOptions) => {
-    const socket = {
-      receive: (bytes: Uint8Array, from: Endpoint = client) => onMessage(bytes, from),
-      sent: [] as number[],
-      isOpen: true,
-    }
-    sockets.push(socket)
-    const send = (bytes: Uint8Array) => void socket.sent.push(bytes[3] ?? -1)
-    return { port, send, close: () => void (socket.isOpen = false) }
-  }
-  const server = await openTftpServer({
-    datagrams: { links: () => [], open },
-    clock: {
-      monotonicMs: () => 0,
-      wallMs: () => 0,
-      after: () => ({ cancel: () => {} }),
-      atEndOfLoopTurn: () => {},
+  const connections: Connection[] = []
+  let onRequest: DatagramOptions['onMessage'] = () => {}
+  const datagrams: Datagrams = {
+    links: () => [],
+    open: async ({ port, onMessage }) => {
+      onRequest = onMessage
+      return { port, send: () => {}, close: () => {} }
     },
+    connect: async ({ onMessage }) => {
+      const connection: Connection = { receive: onMessage, sent: [], isOpen: true }
+      connections.push(connection)
+      return {
+        send: (packets) => void connection.sent.push(packets.map((bytes) => bytes[3] ?? -1)),
+        close: () => void (connection.isOpen = false),
+      }
+    },
+  }
+  const random = new SeededRandom(1)
+  const time = new SimulatedTime(random)
+  const server = await openTftpServer({
+    datagrams,
+    clock: new SimulatedClock(time, random),
     log: quietLog,
     metrics: { count: () => {}, gauge: () => {}, observe: () => {} },
     bindings: { lookupAddress: () => undefined },
@@ -46,31 +52,40 @@ async function startServer(t: Test) {
     onBootStep: () => {},
   })
   t.teardown(() => server.close())
-  return sockets
+  const request = async (file: string, ...options: string[]) => {
+    onRequest(readRequest(file, options), client)
+    await runLoopTurns()
+    return connections.map(({ sent, isOpen }) => (isOpen ? sent.flat() : 'closed'))
+  }
+  return { connections, request, onRequest, time }
 }
 
 t.test(
   'a machine that was reset during a download gets no more blocks of that download',
   async (t) => {
-    const sockets = await startServer(t)
-    const request = async (file: string) => {
-      sockets[0]?.receive(readRequest(file))
-      await runLoopTurns()
-      return sockets.slice(1).map(({ sent, isOpen }) => (isOpen ? sent : 'closed'))
-    }
+    const { connections, request } = await startServer(t)
     t.same(await request('a'), [[1]])
     t.same(await request('a'), [[1]], 'a retransmitted request starts no new transfer')
-    sockets[1]?.receive(ack(1))
+    connections[0]?.receive(ack(1))
     t.same(await request('a'), ['closed', [1]], 'the same file from the beginning')
     t.same(await request('b'), ['closed', 'closed', [1]], 'another file')
   },
 )
 
+t.test('the blocks of a window are sent together, and one by one after a timeout', async (t) => {
+  const { connections, request, time } = await startServer(t)
+  await request('a', 'windowsize', '2')
+  connections[0]?.receive(ack(0))
+  await time.runFor(700)
+  connections[0]?.receive(ack(2))
+  t.same(connections[0]?.sent.slice(1), [[1, 2], [1], [2], [3], [4]])
+})
+
 t.test('200 machines that are switched on together all get their first block', async (t) => {
-  const sockets = await startServer(t)
+  const { connections, onRequest } = await startServer(t)
   for (let host = 20; host < 220; host += 1) {
-    sockets[0]?.receive(readRequest('a'), { ...client, address: `10.77.0.${host}` })
+    onRequest(readRequest('a', []), { ...client, address: `10.77.0.${host}` })
   }
   await runLoopTurns()
-  t.equal(sockets.slice(1).filter(({ sent }) => sent.includes(1)).length, 200)
+  t.equal(connections.filter(({ sent }) => sent.flat().includes(1)).length, 200)
 })

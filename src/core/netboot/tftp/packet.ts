@@ -9,7 +9,6 @@ export const errorCode = {
   fileNotFound: 1,
   accessViolation: 2,
   illegalOperation: 4,
-  unknownTransfer: 5,
   /**
    * The client stops for a reason of its own, for instance because of the option negotiation (RFC
    * 2347).
