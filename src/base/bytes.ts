@@ -53,9 +53,9 @@ export function concat(parts: readonly Uint8Array[]): Uint8Array {
 const hexOfByte = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'))
 
 /** Lower-case hex, two digits for each byte. */
-export function toHex(bytes: Uint8Array): string {
+export function toHex(bytes: Uint8Array, separator = ''): string {
   let text = ''
-  for (const byte of bytes) text += hexOfByte[byte]
+  for (const byte of bytes) text += (text === '' ? '' : separator) + hexOfByte[byte]
   return text
 }
 

@@ -15,24 +15,24 @@ export const ipv4 = (value: number): Ipv4 => {
   return value as Ipv4
 }
 
+const octet = '(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])'
+const addressPattern = new RegExp(`^(?:::ffff:)?${octet}[.]${octet}[.]${octet}[.]${octet}$`, 'i')
+
 /**
  * Parses four decimal numbers with dots and without leading zeros. Returns undefined for any other
  * text. An IPv4-mapped IPv6 address is read as IPv4, because dual-stack sockets report their IPv4
  * peers in that form.
  */
 export function parseIpv4(text: string): Ipv4 | undefined {
-  const parts = (/^::ffff:/i.test(text) ? text.slice(7) : text).split('.')
-  if (parts.length !== 4) return undefined
+  const octets = addressPattern.exec(text)
+  if (octets === null) return undefined
   let value = 0
-  for (const part of parts) {
-    if (!/^(0|[1-9][0-9]{0,2})$/.test(part) || Number(part) > 255) return undefined
-    value = value * 256 + Number(part)
-  }
+  for (let at = 1; at <= 4; at += 1) value = value * 256 + Number(octets[at])
   return value as Ipv4
 }
 
 export const formatIpv4 = (address: Ipv4): string =>
-  [address >>> 24, (address >>> 16) & 0xff, (address >>> 8) & 0xff, address & 0xff].join('.')
+  `${address >>> 24}.${(address >>> 16) & 0xff}.${(address >>> 8) & 0xff}.${address & 0xff}`
 
 /** Returns the address in big-endian order, as all protocols here use it. */
 export const ipv4ToBytes = (address: Ipv4): Uint8Array =>

@@ -13,7 +13,7 @@ export type Uuid = string & { readonly [brand]: 'Uuid' }
 export function macFromBytes(bytes: Uint8Array): Mac | undefined {
   if (bytes.length !== 6 || ((bytes[0] as number) & 1) === 1) return undefined
   if (bytes.every((byte) => byte === 0)) return undefined
-  return toHex(bytes).replace(/..(?!$)/g, '$&:') as Mac
+  return toHex(bytes, ':') as Mac
 }
 
 /**
@@ -22,7 +22,9 @@ export function macFromBytes(bytes: Uint8Array): Mac | undefined {
  */
 export function parseMac(text: string): Mac | undefined {
   if (!/^[0-9a-f]{2}([:-][0-9a-f]{2}){5}$/i.test(text)) return undefined
-  return macFromBytes(fromHex(text.replace(/[:-]/g, '')))
+  const mac = text.toLowerCase().replaceAll('-', ':')
+  const isMulticast = (parseInt(mac.slice(0, 2), 16) & 1) === 1
+  return isMulticast || mac === '00:00:00:00:00:00' ? undefined : (mac as Mac)
 }
 
 /**

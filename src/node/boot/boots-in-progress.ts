@@ -94,8 +94,9 @@ export class BootsInProgress {
       foreignAddress: undefined,
       startsOtherSystem: false,
     })
+    if (this.#boots.size <= bootsMax) return
     const [oldest] = this.#boots.keys()
-    if (this.#boots.size > bootsMax && oldest !== undefined) this.#boots.delete(oldest)
+    if (oldest !== undefined) this.#boots.delete(oldest)
   }
 
   /**

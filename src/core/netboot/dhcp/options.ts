@@ -80,16 +80,17 @@ export function readEncapsulated(value: Uint8Array): Options | undefined {
 
 /** Writes the options in the given order, without padding between them, and ends them with 255. */
 export function writeOptions(options: readonly (readonly [number, Uint8Array])[]): Uint8Array {
-  const parts: Uint8Array[] = []
+  const bytes: number[] = []
   for (const [code, value] of options) {
     // RFC 3396: a value that is too long for one option is split into several.
-    for (let at = 0; at === 0 || at < value.length; at += 255) {
-      const piece = value.subarray(at, at + 255)
-      parts.push(new Uint8Array([code, piece.length]), piece)
+    for (let start = 0; start === 0 || start < value.length; start += 255) {
+      const end = Math.min(start + 255, value.length)
+      bytes.push(code, end - start)
+      for (let at = start; at < end; at += 1) bytes.push(value[at] as number)
     }
   }
-  parts.push(new Uint8Array([option.end]))
-  return concat(parts)
+  bytes.push(option.end)
+  return new Uint8Array(bytes)
 }
 
 export const uint32Bytes = (value: number): Uint8Array =>

@@ -105,13 +105,14 @@ function decodeOptions(bytes: Uint8Array): Options | undefined {
   return options
 }
 
+const messageTypeByCode = new Map<number, MessageType>(
+  Object.entries(messageType).map(([name, code]) => [code, name as MessageType]),
+)
+
 function messageTypeOf(options: Options): MessageType | undefined {
   const value = options.get(option.messageType)
   if (value === undefined || value.length !== 1) return undefined
-  for (const [name, code] of Object.entries(messageType)) {
-    if (code === value[0]) return name as MessageType
-  }
-  return undefined
+  return messageTypeByCode.get(value[0] as number)
 }
 
 export interface PacketFields {
