@@ -4,16 +4,18 @@
  * entries stay in the table for minutes or hours, and the kernel does not revalidate them at once. So an existing
  * entry is removed first.
  */
-import { createSocket } from 'node:dgram'
+import { closeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { toHex } from '../base/bytes.ts'
 import type { AddressProbe } from '../ports/address-probe.ts'
-import { readTextIfExists } from './file-tree.ts'
-import { removeArpEntry } from './link-sockets.ts'
+import { LinkSocketError, openLinkSocket } from './link-sockets.ts'
+import { encodeSocketAddress, linux, loadSocketCalls, type SocketCalls } from './socket-calls.ts'
 
 /** Hosts on a wired link answer within a few milliseconds. */
 const answerMs = 100
 /** The port of the discard protocol. Hosts ignore anything sent to it. */
 const discardPort = 9
+const payload = new Uint8Array(1)
 /**
  * The kernel keeps the entry of an unanswered address for about three seconds. Its table has 1024 entries
  * by default, and this machine needs some of them for its own connections.
@@ -21,63 +23,79 @@ const discardPort = 9
 const probesMax = 256
 const entryMs = 3000
 
-/** Removing an entry writes a temporary file to `codeDirectory`, which must not be mounted noexec. */
+/** The first probe may write a temporary file to `codeDirectory`, which must not be mounted noexec. */
 export function arpProbe(codeDirectory: string): AddressProbe {
   let probes = 0
-  /** The table read in progress, shared by concurrent callers. */
-  let tableRead: Promise<ReadonlyMap<string, ArpEntry>> | undefined
-  const readTable = (): Promise<ReadonlyMap<string, ArpEntry>> =>
-    (tableRead ??= readTextIfExists('/proc/net/arp')
-      .then((text) => parseArpTable(text ?? ''))
-      .catch(() => new Map<string, ArpEntry>())
-      .finally(() => {
-        tableRead = undefined
-      }))
   return {
-    userOf: async (address) => {
+    userOf: async (address, device) => {
       if (probes >= probesMax) return undefined
       probes += 1
       setTimeout(() => {
         probes -= 1
       }, entryMs).unref()
-      const earlier = (await readTable()).get(address)
-      if (earlier?.isPermanent === true) return earlier.mac
-      if (earlier !== undefined) removeArpEntry(codeDirectory, address)
-      sendDatagram(address)
-      await sleep(answerMs)
-      return (await readTable()).get(address)?.mac
+      const socket = connectTo(codeDirectory, address, device)
+      if (socket === undefined) return undefined
+      try {
+        const calls = loadSocketCalls(codeDirectory)
+        const request = encodeArpRequest(address, device)
+        const earlier = readEntry(calls, socket, request)
+        if (earlier?.isPermanent === true) return earlier.mac
+        if (earlier !== undefined) calls.ioctl(socket, linux.SIOCDARP, request)
+        calls.send(socket, payload, payload.length, 0)
+        await sleep(answerMs)
+        return readEntry(calls, socket, request)?.mac
+      } finally {
+        closeSync(socket)
+      }
     },
   }
 }
 
 /**
- * Each datagram has its own socket. Datagrams that wait for an ARP answer use up the send buffer of their socket, and
- * would delay the next ones.
+ * Each probe has its own socket. Datagrams that wait for an ARP answer use up the send buffer of their socket, and
+ * would delay the next ones. Returns undefined on failure, for example when the interface is gone.
  */
-function sendDatagram(address: string): void {
-  const socket = createSocket('udp4')
-  socket.on('error', () => {})
-  socket.send(new Uint8Array(1), discardPort, address, () => socket.close())
+function connectTo(codeDirectory: string, address: string, device: string): number | undefined {
+  const peer = { address, port: discardPort }
+  try {
+    return openLinkSocket(codeDirectory, {
+      device,
+      address: '0.0.0.0',
+      port: 0,
+      shared: false,
+      peer,
+    })
+  } catch (error) {
+    if (error instanceof LinkSocketError) return undefined
+    throw error
+  }
 }
 
+/** The layout of `struct arpreq` (arp(7)). It begins with the IP address. */
+const arpRequest = { bytes: 68, macAt: 18, flagsAt: 32, deviceAt: 52 } as const
 /** The flag ATF_COM: the host has answered. */
 const completeFlag = 2
 /** The flag ATF_PERM: an administrator has made the entry. */
 const permanentFlag = 4
 
-export interface ArpEntry {
+function encodeArpRequest(address: string, device: string): Buffer {
+  const request = Buffer.allocUnsafe(arpRequest.bytes).fill(0)
+  request.set(encodeSocketAddress(address, 0))
+  request.write(device, arpRequest.deviceAt)
+  return request
+}
+
+interface ArpEntry {
   readonly mac: string
   readonly isPermanent: boolean
 }
 
-/** Parses the text of `/proc/net/arp`. Returns the entry of each host that has answered, by IP address. */
-export function parseArpTable(text: string): ReadonlyMap<string, ArpEntry> {
-  const found = new Map<string, ArpEntry>()
-  for (const line of text.split('\n').slice(1)) {
-    const [address, , flags, mac] = line.split(/\s+/)
-    const bits = parseInt(flags ?? '', 16)
-    if (address === undefined || mac === undefined || (bits & completeFlag) === 0) continue
-    found.set(address, { mac, isPermanent: (bits & permanentFlag) !== 0 })
-  }
-  return found
+/** Undefined unless the host has answered. */
+function readEntry(calls: SocketCalls, socket: number, request: Buffer): ArpEntry | undefined {
+  const entry = Buffer.from(request)
+  if (calls.ioctl(socket, linux.SIOCGARP, entry) === -1) return undefined
+  const flags = entry.readUInt32LE(arpRequest.flagsAt)
+  if ((flags & completeFlag) === 0) return undefined
+  const mac = toHex(entry.subarray(arpRequest.macAt, arpRequest.macAt + 6), ':')
+  return { mac, isPermanent: (flags & permanentFlag) !== 0 }
 }

@@ -78,18 +78,3 @@ export function setShared(codeDirectory: string, socket: number, shared: boolean
   const result = library.setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, value, value.length)
   if (result === -1) throw new LinkSocketError('setsockopt', library.errno())
 }
-
-/** The size of `struct arpreq`. It begins with the IP address, and the rest may be 0. */
-const arpRequestBytes = 68
-
-/** Makes the kernel forget the MAC address of a host. Does nothing when there is no entry, or without root. */
-export function removeArpEntry(codeDirectory: string, address: string): void {
-  const library = loadSocketCalls(codeDirectory)
-  const type = linux.SOCK_DGRAM | linux.SOCK_CLOEXEC
-  const socket = library.socket(linux.AF_INET, type, 0)
-  if (socket === -1) return
-  const request = new Uint8Array(arpRequestBytes)
-  request.set(encodeSocketAddress(address, 0))
-  library.ioctl(socket, linux.SIOCDARP, request)
-  closeSync(socket)
-}

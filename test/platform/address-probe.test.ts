@@ -1,7 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'
 import t from 'tap'
-import { parseArpTable } from '../../src/platform/address-probe.ts'
 import {
   addAddress,
   cannotMakeNamespaces,
@@ -10,25 +9,8 @@ import {
   runIn,
 } from '../node/boot/namespaces.ts'
 
-t.test('only hosts that have answered ARP are in the table', (t) => {
-  const table = `IP address       HW type     Flags       HW address            Mask     Device
-10.77.0.150      0x1         0x2         52:54:00:00:00:01     *        eth0
-10.77.0.151      0x1         0x0         00:00:00:00:00:00     *        eth0
-10.77.0.152      0x1         0x6         52:54:00:00:00:02     *        eth0
-`
-  t.same(
-    [...parseArpTable(table)],
-    [
-      ['10.77.0.150', { mac: '52:54:00:00:00:01', isPermanent: false }],
-      ['10.77.0.152', { mac: '52:54:00:00:00:02', isPermanent: true }],
-    ],
-  )
-  t.equal(parseArpTable('').size, 0)
-  t.end()
-})
-
 t.test(
-  'the address of a host that has left counts as unused',
+  'an address is used while its host answers ARP, or while it has a permanent entry',
   { skip: cannotMakeNamespaces },
   async (t) => {
     const node = makeNamespace(t)
@@ -47,6 +29,12 @@ t.test(
     t.match(user, /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/)
     t.equal(await probe(), user)
     execFileSync('ip', ['-n', client, 'addr', 'flush', 'dev', 'eth0'])
-    t.equal(await probe(), 'unused')
+    t.equal(await probe(), 'unused', 'the host has left')
+    const mac = '52:54:00:00:00:02'
+    const entry = ['10.77.0.150', 'dev', 'eth0', 'lladdr', mac, 'nud', 'permanent']
+    execFileSync('ip', ['-n', node, 'neighbour', 'replace', ...entry])
+    t.equal(await probe(), mac)
+    execFileSync('ip', ['-n', node, 'link', 'delete', 'eth0'])
+    t.equal(await probe(), 'unused', 'a missing interface is not an error')
   },
 )

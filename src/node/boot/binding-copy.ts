@@ -2,6 +2,7 @@
  * This node's copy of the bindings in the store. It may lag, so it only selects an address to try: the
  * transaction decides whether the address is free.
  */
+import { assertPresent } from '../../base/assert.ts'
 import type { Revision } from '../../base/ids.ts'
 import { parseMac } from '../../core/netboot/hardware.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
@@ -13,7 +14,7 @@ import type { BindingRecord } from '../../core/records/schemas.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { RangeCopy } from '../cluster-state/follow.ts'
 
-export type StoredBinding = Stored<BindingRecord>
+export type StoredBinding = Pick<Stored<BindingRecord>, 'value' | 'modRevision'>
 
 /** Exceeds the number of changes per second when a whole row of racks is switched on. */
 const rememberedChangesMax = 4096
@@ -60,8 +61,10 @@ export class BindingCopy implements RangeCopy {
 
   /** The bindings of the network card, including declined addresses. */
   bindingsOf(mac: Mac): readonly StoredBinding[] {
-    return [...(this.#addressesOf.get(mac) ?? [])].flatMap(
-      (address) => this.#byAddress.get(address) ?? [],
+    const addresses = this.#addressesOf.get(mac)
+    if (addresses === undefined) return []
+    return [...addresses].map((address) =>
+      assertPresent(this.#byAddress.get(address), 'the binding of a listed address'),
     )
   }
 

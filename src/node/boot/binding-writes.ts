@@ -12,6 +12,7 @@ import {
   maxOperationsPerTransaction,
   type Operation,
 } from '../../core/store/types.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { StoredBinding } from './binding-copy.ts'
 
@@ -21,6 +22,8 @@ export interface GuardedWrite {
   readonly revisions: ReadonlyMap<string, number>
   /** Operations on these keys. */
   readonly operations: readonly Operation[]
+  /** The binding that the operations write. Undefined if they only delete. */
+  readonly record: BindingRecord | undefined
 }
 
 const machineKeyOf = ({ mac, subnet }: BindingRecord): string =>
@@ -56,11 +59,11 @@ export function replaceBindings(
   const operations = [...revisions.keys()].map(
     (key): Operation => puts.get(key) ?? { kind: 'delete', key },
   )
-  return { revisions, operations }
+  return { revisions, operations, record }
 }
 
-/** Every key needs one write, and one read in each branch of the transaction. */
-const operationsPerKey = 3
+/** Every key needs one write, and one read in case the transaction is refused. */
+const operationsPerKey = 2
 const keysMax = Math.floor(maxOperationsPerTransaction / operationsPerKey)
 
 /**
@@ -69,10 +72,19 @@ const keysMax = Math.floor(maxOperationsPerTransaction / operationsPerKey)
  */
 const waitingMax = 4096
 
+/**
+ * When writes arrive faster than they are committed, the next transaction collects them for this long. A transaction
+ * costs the members much more than one further binding in it. A single write never waits.
+ */
+const collectMs = 10
+
 export interface BindingWriterOptions {
   readonly store: Pick<StoreAccess, 'transact'>
+  readonly clock: Clock
+  /** Called with each committed binding, before `write` resolves. */
+  readonly onWritten: (binding: StoredBinding) => void
   /**
-   * Called with each key after a transaction that has written or compared it, before `write` resolves. `item` is
+   * Called with each deleted key, and with each key of a refused transaction, before `write` resolves. `item` is
    * undefined for an absent key.
    */
   readonly onRead: (key: string, item: KeyValue | undefined, at: Revision) => void
@@ -119,6 +131,7 @@ export class BindingWriter {
       } catch (error) {
         for (const { reject } of group) reject(error)
       }
+      if (this.#waiting.length > 0) await sleep(this.#options.clock, collectMs)
     }
     this.#isRunning = false
   }
@@ -142,7 +155,6 @@ export class BindingWriter {
     const { store, onRead } = this.#options
     const revisions = new Map(group.flatMap((write) => [...write.revisions]))
     const keys = [...revisions.keys()]
-    const reads = keys.map((key): Operation => ({ kind: 'range', range: { key } }))
     const result = await store.transact({
       compare: keys.map((key) => ({
         target: 'modRevision',
@@ -150,9 +162,13 @@ export class BindingWriter {
         is: '=',
         to: revisions.get(key) ?? 0,
       })),
-      then: [...group.flatMap(({ operations }) => operations), ...reads],
-      otherwise: reads,
+      then: group.flatMap(({ operations }) => operations),
+      otherwise: keys.map((key) => ({ kind: 'range', range: { key } })),
     })
+    if (result.succeeded) {
+      for (const write of group) this.#onCommitted(write, result.revision)
+      return
+    }
     const ranges = result.results.filter((each) => each.kind === 'range')
     assert(ranges.length === keys.length, 'every key was read')
     const found = new Map<string, number>()
@@ -161,10 +177,6 @@ export class BindingWriter {
       found.set(key, item?.modRevision ?? 0)
       onRead(key, item, result.revision)
     }
-    if (result.succeeded) {
-      for (const { resolve } of group) resolve(true)
-      return
-    }
     // A write with an outdated revision failed the whole transaction. The other writes are retried.
     const isUnchanged = ({ revisions: read }: GuardedWrite): boolean =>
       [...read].every(([key, revision]) => found.get(key) === revision)
@@ -172,5 +184,14 @@ export class BindingWriter {
     assert(unchanged.length < group.length, 'a refused transaction has an outdated revision')
     for (const write of group) if (!unchanged.includes(write)) write.resolve(false)
     this.#waiting = [...unchanged, ...this.#waiting]
+  }
+
+  #onCommitted({ operations, record, resolve }: WaitingWrite, revision: Revision): void {
+    const { onRead, onWritten } = this.#options
+    for (const operation of operations) {
+      if (operation.kind === 'delete') onRead(operation.key, undefined, revision)
+    }
+    if (record !== undefined) onWritten({ value: record, modRevision: revision })
+    resolve(true)
   }
 }

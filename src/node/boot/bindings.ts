@@ -13,6 +13,8 @@ import type { Link } from '../../ports/datagrams.ts'
 export interface ServedSubnet extends Subnet {
   /** The settings that are in force now. An operator may change them at any time. */
   readonly settings: () => SubnetSettings
+  /** This node's interface on the subnet. A subnet behind relays has none. */
+  readonly link?: Link
 }
 
 /** A subnet whose machines reach the boot nodes through relays. Its `address` is any of its addresses. */

@@ -114,6 +114,8 @@ export class StoreBindings implements Bindings {
     const { store, clock, log, signal } = options
     this.#writer = new BindingWriter({
       store,
+      clock,
+      onWritten: (binding) => this.#copy.put(binding),
       onRead: (key, item, at) => {
         if (!key.startsWith(bindingsByAddress.prefix)) {
           const binding = item && bindingsByMachine.read(item)
@@ -324,12 +326,14 @@ export class StoreBindings implements Bindings {
    */
   async #claimAddress(request: BindRequest): Promise<Claim> {
     const { probe, clock, log } = this.#options
+    const { link } = request.subnet
     for (let probes = 0; ; probes += 1) {
       const address = this.#chooseAddress(request)
       this.#claims.set(address, request)
       const claim = { address, previous: this.#copy.bindingAt(address) }
-      if (probes === probesMax) return claim
-      const user = await probe.userOf(formatIpv4(address))
+      // ARP does not reach the hosts behind a relay.
+      if (link === undefined || probes === probesMax) return claim
+      const user = await probe.userOf(formatIpv4(address), link.name)
       if (user === undefined || user === request.mac) return claim
       this.#claims.delete(address)
       if (this.#usedUntilMs.size >= usedMax) this.#usedUntilMs.clear()

@@ -12,7 +12,7 @@ import { StoreBindings } from '../../../src/node/boot/store-bindings.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import { ip, mac } from '../../core/netboot/clients.ts'
-import { makeBootLink } from './boot-link.ts'
+import { makeBootLink, makeRelayedSubnet } from './boot-link.ts'
 import { localStore } from './local-store.ts'
 import type { LocalAccess, LocalStore } from './local-store.ts'
 
@@ -553,6 +553,18 @@ t.test('an address that another host uses is not given out', async (t) => {
   await runLoopTurns()
   const binding = await bindings.bind({ mac, boots: false, subnet: smallLink })
   t.equal(formatIpv4(binding.address), '10.78.0.5')
+})
+
+t.test('a machine behind a relay does not wait for an ARP probe', async (t) => {
+  let probes = 0
+  const duringProbe = async (): Promise<number> => (probes += 1)
+  const { bindings } = makeBootNode(t, localStore().access, { duringProbe })
+  await runLoopTurns()
+  const relayed = makeRelayedSubnet({ subnet: '10.88.0.0/24', relays: ['10.88.0.1'] })
+  await bindings.bind({ mac, boots: true, subnet: relayed })
+  t.equal(probes, 0)
+  await bindings.bind({ mac, boots: true, subnet })
+  t.equal(probes, 1)
 })
 
 t.test('two machines that ask two nodes at the same time get two addresses', async (t) => {
