@@ -66,6 +66,8 @@ export class SimulatedDisk {
   }
   capacityBytes: number
   capacityInodes: number
+  /** Added to every sync, as on a hard disk that other programs keep busy. */
+  syncDelayMs = 0
   readonly #random: SeededRandom
   readonly #after: SimulatedDiskOptions['after']
   #root = new DirectoryNode()
@@ -194,7 +196,8 @@ export class SimulatedDisk {
     if (!mount.isAlive) return neverSettles()
     const after = this.#after
     if (after !== undefined) {
-      const delayMs = this.#random.fraction() * this.#durationMsMax(kind)
+      const delayMsMin = kind === 'sync' ? this.syncDelayMs : 0
+      const delayMs = delayMsMin + this.#random.fraction() * this.#durationMsMax(kind)
       await new Promise<void>((resolve) => {
         after(delayMs, resolve)
       })

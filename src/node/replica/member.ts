@@ -79,6 +79,9 @@ export class Member {
   #lastLeaderMessageMs: number
   /** The terms in which this member has known a leader: their number, and the last one. */
   #ledTerms = { count: 0, last: 0 }
+  /** The arguments of `timers`. `#elections` is 0 while a leader is known. */
+  #delayMs = 0
+  #elections = 0
 
   constructor(options: MemberOptions) {
     const { clock, entropy, id, restored } = options
@@ -212,8 +215,12 @@ export class Member {
    * failure (ARCHITECTURE 4).
    */
   setLoopDelay(loopDelayMs: number): void {
-    const delayMs = Math.max(loopDelayMs, this.#messageDelays.endWindow())
-    this.#step({ kind: 'setTimers', ...timers(delayMs) })
+    this.#delayMs = Math.max(loopDelayMs, this.#messageDelays.endWindow())
+    this.#updateTimers()
+  }
+
+  #updateTimers(): void {
+    this.#step({ kind: 'setTimers', ...timers(this.#delayMs, this.#elections) })
   }
 
   transferTo(to: MemberId): void {
@@ -450,6 +457,9 @@ export class Member {
     this.#leadership = { role: this.#roleOrLearner(role), term, leader }
     const knewLeader = leader !== noMember || previous.role === 'leader'
     if (knewLeader) this.#lastLeaderMessageMs = this.#options.clock.monotonicMs()
+    if (leader !== noMember) this.#elections = 0
+    else if (term > previous.term) this.#elections += 1
+    this.#updateTimers()
     if (role !== 'follower') this.#scheduleTick()
     if (leader !== noMember) this.#reads.onLeaderKnown()
     if (leader !== noMember && term > this.#ledTerms.last) {

@@ -25,6 +25,11 @@ const longestTimeoutMs = 1200
  * so the bounds must not follow every small change of the delay.
  */
 const timeoutStepMs = 30
+/**
+ * After this many elections in a row, each further one doubles the timeout, up to `longestTimeoutMs`. The first ones
+ * may have failed by a split vote. More failures suggest that votes arrive after the timeout, as they do from slow disks.
+ */
+const electionsBeforeBackoff = 2
 
 /**
  * If no append follows, the leader sends its followers the commit index after this time. A client that
@@ -42,13 +47,16 @@ type Timers = Pick<RaftConfig, 'electionTimeoutMs' | 'voteRefusalMs' | 'heartbea
 
 /**
  * `delayMs`: the 99.9th percentile of the delays of this event loop, or of the messages from other members if that is
- * longer. `voteRefusalMs`: how long this member refuses its vote after a message from the leader. It is half of the
+ * longer. `elections`: how many elections have begun since this member last knew a leader.
+ *
+ * `voteRefusalMs` in the result: how long this member refuses its vote after a message from the leader. It is half of the
  * member's election timeout, but no less than the shortest election timeout. Half is enough, because a candidate has
  * already waited for a whole election timeout of its own.
  */
-export function timers(delayMs: number): Timers {
+export function timers(delayMs: number, elections = 0): Timers {
   const requiredMs = Math.ceil((delayMs * timeoutInDelays) / timeoutStepMs) * timeoutStepMs
-  const electionMs = Math.min(Math.max(requiredMs, electionTimeoutMs), longestTimeoutMs)
+  const backoffMs = electionTimeoutMs * 2 ** Math.max(0, elections - electionsBeforeBackoff)
+  const electionMs = Math.min(Math.max(requiredMs, backoffMs), longestTimeoutMs)
   return {
     electionTimeoutMs: electionMs,
     voteRefusalMs: Math.max(electionMs / 2, electionTimeoutMs),

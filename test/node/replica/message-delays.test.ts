@@ -68,3 +68,10 @@ t.test('slow heartbeats lengthen the election timeout, not the heartbeat interva
   )
   t.equal(timers(5000).heartbeatMs, raftHeartbeatMs)
 })
+
+t.test('from the third election in a row, each one doubles the election timeout', async (t) => {
+  t.same(
+    [0, 1, 2, 3, 4, 5, 5000].map((elections) => timers(0, elections).electionTimeoutMs),
+    [150, 150, 150, 300, 600, 1200, 1200],
+  )
+})
