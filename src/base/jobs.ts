@@ -46,7 +46,7 @@ export const exitCodeFile = 'exit-code'
 /** One row of a job's table. Rows are numbered from 1. */
 export interface JobRow {
   readonly row: number
-  /** By column. */
+  /** Keyed by column. */
   readonly values: Readonly<Record<string, string>>
 }
 

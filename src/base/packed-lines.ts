@@ -34,7 +34,7 @@ export interface PackedLines {
 
 export function packLines(lines: readonly Line[]): PackedLines {
   const origins: Origin[] = []
-  /** By machine, then by unit. */
+  /** Keyed by machine, then by unit. */
   const indexes = new Map<string, Map<string, number>>()
   const indexOf = ({ unit, machine, machineName }: Line): number => {
     const known = indexes.get(machine)?.get(unit)

@@ -16,7 +16,10 @@ export function runWithoutPause<T>(parts: Generator<undefined, T>): T {
   }
 }
 
-export function* inParts<T>(items: Iterable<T>, work: (item: T) => void): Generator<undefined> {
+export function* forEachInParts<T>(
+  items: Iterable<T>,
+  work: (item: T) => void,
+): Generator<undefined> {
   let done = 0
   for (const item of items) {
     work(item)
@@ -31,7 +34,7 @@ export function* filterInParts<T>(
   isKept: (item: T) => boolean,
 ): Generator<undefined, T[]> {
   const kept: T[] = []
-  yield* inParts(items, (item) => {
+  yield* forEachInParts(items, (item) => {
     if (isKept(item)) kept.push(item)
   })
   return kept

@@ -244,7 +244,7 @@ export const storedIdentity = async (config: MachineConfig): Promise<IdentityFil
   readIdentity(await openStateDirectory(config))
 
 /**
- * Accepts that the state directory was moved to this machine for good: from now on it belongs to this
+ * Accepts that the state directory was moved to this machine permanently: from now on it belongs to this
  * hardware. Rejects with JGD_NOT_INITIALIZED.
  */
 export async function acceptHardware(stateDirectory: string): Promise<MachineId> {

@@ -1,7 +1,7 @@
 /**
- * Protects against cross-site request forgery. A browser attaches its password or certificate to every request for a
- * node, also when a page of another site causes it. The check is that of Go's `http.CrossOriginProtection`: browsers
- * say where a request comes from, and other clients send neither of these headers.
+ * Protects against cross-site request forgery. A browser attaches its password or certificate to every request to a
+ * node, even when a page on another site sends it. The check is that of Go's `http.CrossOriginProtection`: browsers
+ * name the source of a request in `Sec-Fetch-Site` or `Origin`, and other clients send neither header.
  */
 import type { IncomingHttpHeaders } from 'node:http'
 import { JangadaError } from '../base/errors.ts'
@@ -14,11 +14,11 @@ export function crossOriginError(
   { 'sec-fetch-site': site, origin, host }: IncomingHttpHeaders,
 ): JangadaError | undefined {
   if (safeMethods.has(method)) return undefined
-  const isOwn =
+  const isSameOrigin =
     site === undefined
       ? origin === undefined || URL.parse(origin)?.host === host
       : site === 'same-origin' || site === 'none'
-  if (isOwn) return undefined
+  if (isSameOrigin) return undefined
   return new JangadaError('JGD_FORBIDDEN', 'a page of another site has sent this request', {
     hint: 'use the dashboard of this node, or a client that is not a browser',
   })

@@ -14,7 +14,7 @@ export interface EngineEvent {
 }
 
 export class AnnouncedExits {
-  /** By container: its facts after the exit, if `die` was its latest event. */
+  /** Keyed by container: its facts after the exit, if `die` was its latest event. */
   readonly #exits = new Map<string, ContainerFacts>()
   /**
    * The containers whose `die` event is inconclusive: the engine may restart or remove them by itself, or the

@@ -31,7 +31,7 @@ export class DockerLogs {
   readonly #connection: DockerConnection
   /** The path at which this process sees the engine's `/` directory. */
   readonly #root: string
-  /** By container. */
+  /** Keyed by container. */
   readonly #settings = new Map<string, LogSettings>()
 
   constructor(connection: DockerConnection, root: string) {

@@ -114,7 +114,10 @@ class DockerEngine implements Containers {
    * are needed because a container list has neither exit codes nor times.
    */
   readonly #inspected = new Map<string, ContainerFacts>()
-  /** By container: a token for the latest inspection in flight. An event that makes the inspection stale removes it. */
+  /**
+   * Keyed by container: a token for the latest inspection in flight. An event that makes the inspection stale
+   * removes it.
+   */
   readonly #pendingInspections = new Map<string, symbol>()
   readonly #announcedExits = new AnnouncedExits()
 

@@ -7,7 +7,7 @@ export interface ConfigFiles {
   /** The sorted names in a folder. Empty when there is no such folder. Rejects like `read`. */
   list(folder: string): Promise<readonly string[]>
   /**
-   * Creates or replaces a file that only this user can read. A reader sees the old text or the new one, also after
+   * Creates or replaces a file that only this user can read. A reader sees the old text or the new one, even after
    * a crash. Rejects with JGD_USAGE.
    */
   write(name: string, text: string): Promise<void>

@@ -15,7 +15,7 @@ const line = fc
     return { kind: 'line' as const, atMs: timeUs / 1000, unit, machine, machineName, stream, text }
   })
 
-t.test('packed lines come back unchanged, also if their times go backwards', async (t) => {
+t.test('packed lines come back unchanged, even if their times go backwards', async (t) => {
   const property = fc.property(fc.array(line), (lines) => {
     const sent = JSON.stringify(packLines(lines))
     return JSON.stringify(unpackLines(JSON.parse(sent))) === JSON.stringify(lines)

@@ -253,10 +253,10 @@ export class InteractionSuite {
     const { role, leader } = node.raft.status()
     if (role !== 'follower' || leader === noMember) return false
     const text = `${node.id}->${leader} MsgProp Term:0 Log:0/0 Entries:[${this.#entryText(entry)}]`
-    const arrive = (): undefined => {
+    const onArrival = (): undefined => {
       propose(this.#node(leader))
     }
-    node.forwarded.push({ to: leader, text, message: undefined, isLocal: false, arrive })
+    node.forwarded.push({ to: leader, text, message: undefined, isLocal: false, onArrival })
     return true
   }
 
@@ -376,11 +376,11 @@ export class InteractionSuite {
   /** Returns the number of messages that it delivered or dropped. */
   #deliver(to: MemberId, drop: boolean, type?: string): number {
     const packets = this.#wire.remove(to, drop, type)
-    for (const { text, message, arrive } of packets) {
+    for (const { text, message, onArrival } of packets) {
       this.#print(drop ? `dropped: ${text}` : text)
       if (drop) continue
       if (message !== undefined) this.#step(this.#node(to), message)
-      const line = arrive?.()
+      const line = onArrival?.()
       if (line !== undefined) this.#trace('info', line)
     }
     return packets.length

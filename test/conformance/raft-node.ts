@@ -23,12 +23,12 @@ type EntryText = (entry: Entry) => string
 export interface Packet {
   readonly to: number
   readonly text: string
-  /** The message for the Raft core of the recipient; undefined when only `arrive` is called. */
+  /** The message for the Raft core of the recipient; undefined when only `onArrival` is called. */
   readonly message: Message | undefined
   /** True for messages from the node's own threads. */
   readonly isLocal: boolean
   /** Called when the message arrives. May return a line to print. */
-  readonly arrive: (() => string | undefined) | undefined
+  readonly onArrival: (() => string | undefined) | undefined
 }
 
 /**

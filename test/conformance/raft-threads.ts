@@ -28,7 +28,7 @@ export const packetOf = (message: Message, entryText: EntryText): Packet => ({
   text: describeMessage(message, entryText),
   message,
   isLocal: false,
-  arrive: undefined,
+  onArrival: undefined,
 })
 
 /** Formats a message to a thread with its responses, as in etcd's `Ready`. */
@@ -128,7 +128,7 @@ export class Threads {
       text: `${id}->${id} ${text.replace('Term:0', `Term:${term}`)}`,
       message: undefined,
       isLocal: true,
-      arrive: () => this.#report(token),
+      onArrival: () => this.#report(token),
     }))
   }
 
@@ -150,7 +150,7 @@ export class Threads {
       text: `AppendThread->${this.#node.id} MsgStorageAppendResp Term:${termAtWrite} Log:${term}/${index}`,
       message: undefined,
       isLocal: true,
-      arrive: () => {
+      onArrival: () => {
         this.#report(token)
         return this.#describeStorageAnswer(termAtWrite, index, term)
       },
@@ -200,7 +200,7 @@ export class Threads {
       text: `ApplyThread->${id} MsgStorageApplyResp ${fields}`,
       message: undefined,
       isLocal: true,
-      arrive: () => {
+      onArrival: () => {
         raft.step({ kind: 'applied', upto })
         this.#node.keepSnapshot()
         return undefined

@@ -29,7 +29,7 @@ t.test(
   async (t) => {
     const { steps, total } = summarize([
       [sockets(0, 1), sockets(45, 0)],
-      // The driver reports 0 for every person who leaves, also if the page has done so already.
+      // The driver reports 0 for every person who leaves, even if the page has done so already.
       [sockets(1, 1), sockets(2, 2), sockets(12, 0), sockets(13, 0)],
       [sockets(31, 1), sockets(32, 0)],
     ])

@@ -85,10 +85,14 @@ await t.test('an event shows how to accept the relay', async (t) => {
 await t.test('the machine boots behind the router, and joins', async (t) => {
   await rack.blankUp(blank.name)
   onRouter('link', 'set', portName(blank.name), 'master', 'lan5')
-  const pending = await until(rack.clock, { what: 'the machine asks', ...wait }, async () => {
-    const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
-    return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
-  })
+  const pending = await until(
+    rack.clock,
+    { what: 'the machine asks for admission', ...wait },
+    async () => {
+      const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
+      return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
+    },
+  )
   say('the machine asks for admission')
   t.match(pending, { id, address: /^10\.5\.0\./ })
   await jangada(rack, 'n1', 'admit', id)

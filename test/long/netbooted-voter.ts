@@ -45,10 +45,14 @@ const machineOf = async () => {
 
 await t.test('an operator sees the disk, and admits the machine with it', async (t) => {
   await rack.blankUp(blank.name)
-  const pending = await until(rack.clock, { what: 'the machine asks', ...wait }, async () => {
-    const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
-    return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
-  })
+  const pending = await until(
+    rack.clock,
+    { what: 'the machine asks for admission', ...wait },
+    async () => {
+      const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
+      return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
+    },
+  )
   say('the machine asks for admission')
   t.match(pending, { id, disks: [{ name: 'vda', bytes: 8 * 2 ** 30, status: 'empty' }] })
   await jangada(rack, 'n1', 'admit', id, '--disk')

@@ -68,7 +68,7 @@ const bootIdOf = async (): Promise<string> => {
 
 await t.test('a machine with a disk stores the system that it runs', async (t) => {
   await rack.blankUp(blank.name)
-  await until(rack.clock, { what: 'the machine asks', ...wait }, async () => {
+  await until(rack.clock, { what: 'the machine asks for admission', ...wait }, async () => {
     const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
     return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
   })

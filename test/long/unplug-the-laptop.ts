@@ -1,5 +1,5 @@
 /**
- * A laptop boots three blank machines with empty disks, and is then unplugged for good. The three machines keep their
+ * A laptop boots three blank machines with empty disks, and is then unplugged permanently. The three machines keep their
  * units running and boot a fourth machine. Then all machines lose power at once, and the cluster recovers unattended.
  *
  *     npm run test:long -- unplug-the-laptop [SLOWDOWN]      (as root)

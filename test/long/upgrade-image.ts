@@ -84,7 +84,7 @@ await t.test('a blank machine joins, and runs a unit that cannot move', async (t
   const file = path.join(rack.spec.stateDir, 'pinned.service')
   const run = `/usr/bin/docker run --init ${await serveRegistry(rack, 'n1')} sleep 1000000`
   await writeFile(file, `[Service]\nExecStart=${run}\nRestart=always\n[X-Fleet]\nMachineID=${id}\n`)
-  await until(rack.clock, { what: 'the machine asks', ...wait }, async () => {
+  await until(rack.clock, { what: 'the machine asks for admission', ...wait }, async () => {
     const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
     return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
   })

@@ -230,7 +230,7 @@ await t.test('a restart with --link keeps all containers running', async (t) => 
   await startNode('--metadata disk=ssd --link eth0')
   await waitFor('the node is ready again', unitsMsMax, () => isMachineReady(hostId))
   // Network boot becomes ready later than the API, because the node first hashes the files that it serves.
-  // Firmware that gets no answer in time gives up for good.
+  // Firmware that gets no answer in time gives up permanently.
   await waitFor('the node serves blank machines', unitsMsMax, async () => {
     const { code } = await host.run('journalctl --unit jangada | grep -q "network boot is ready"')
     return code === 0 || undefined

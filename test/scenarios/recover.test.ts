@@ -1,4 +1,4 @@
-/** Most voters are lost for good. The cluster is recovered from one remaining voter, and grows again. */
+/** Most voters are lost permanently. The cluster is recovered from one remaining voter, and grows again. */
 import t from 'tap'
 import {
   waitForNode,

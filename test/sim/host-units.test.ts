@@ -396,7 +396,7 @@ t.test(
   },
 )
 
-t.test('a sidekick stays stopped after its service has ended for good', async (t) => {
+t.test('a sidekick stays stopped after its service has ended permanently', async (t) => {
   const cluster = await startWithHostUnits()
   await startUnit(cluster, 'web.service', '[Service]\nExecStart=/bin/true\n')
   // systemd itself would start the service again for a sidekick that starts just as the service ends.

@@ -5,7 +5,7 @@ import type { AgentBlobs } from '../../src/node/agent/unit-blobs.ts'
 import type { NetworkFacts, Networks } from '../../src/ports/networks.ts'
 
 export class SimulatedNetworks implements Networks {
-  /** By name. */
+  /** Keyed by name. */
   readonly specs = new Map<string, NetworkSpec>()
   /** The names of the networks that running containers use. */
   readonly inUse = new Set<string>()

@@ -44,7 +44,7 @@ export const quorumLostOn = (machine: Pick<MachineRecord, 'id' | 'name'>): Probl
   description:
     `The voter ${machine.name} cannot reach a majority of the voters. Either it is cut off, or the cluster has lost its ` +
     'quorum: then containers keep running, except those with Fencing=stop, but the cluster accepts no changes, moves no ' +
-    'units and sends no other alerts. Next: bring the other voters back. If they are gone for good, see "jangada recover --help"',
+    'units and sends no other alerts. Next: bring the other voters back. If they are gone permanently, see "jangada recover --help"',
 })
 
 const dayMs = 86_400_000

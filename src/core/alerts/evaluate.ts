@@ -5,7 +5,7 @@
  * The alerts of a rule change in groups, and each group is one notification. The terms are those of Prometheus and
  * Alertmanager.
  */
-import { inParts } from '../../base/parts.ts'
+import { forEachInParts } from '../../base/parts.ts'
 import { cutText } from '../../base/text.ts'
 import type { AlertRecord } from '../records/alert-schemas.ts'
 import type { Problem, Rule } from './rule.ts'
@@ -24,9 +24,9 @@ const descriptionMax = 1024
 
 /** All times are on the leader's monotonic clock. */
 export interface RuleTimers {
-  /** By subject: since when the problem exists. Has only current problems. */
+  /** Keyed by subject: since when the problem exists. Has only current problems. */
   readonly presentSinceMs: ReadonlyMap<string, number>
-  /** By subject: since when the problem is gone. Has only alerts that fire. */
+  /** Keyed by subject: since when the problem is gone. Has only alerts that fire. */
   readonly absentSinceMs: ReadonlyMap<string, number>
 }
 
@@ -62,7 +62,7 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
   const ongoing = new Map<string, Problem>()
   const due: Problem[] = []
   let longestDueMs = -Infinity
-  yield* inParts(input.problems, (problem) => {
+  yield* forEachInParts(input.problems, (problem) => {
     if (problem === undefined || presentSinceMs.has(problem.subject)) return
     if (problem.isOutdated === true && !firing.has(problem.subject)) return
     const sinceMs = timers.presentSinceMs.get(problem.subject) ?? nowMs

@@ -13,11 +13,11 @@ export type Metric = 'cpu' | 'memory' | 'url'
 /** The result of one metric in one round. */
 export interface Reading {
   readonly metric: Metric
-  /** For each instance: processors, bytes, or a share of the URL's number. */
+  /** For each instance: processors, bytes, or a share of the value read from the URL. */
   readonly target: number
   /** Null: the metric has no data, and `note` says why. */
   readonly result: {
-    /** The mean of the measured instances, or the URL's number. */
+    /** The mean of the measured instances, or the value read from the URL. */
     readonly value: number
     /** The number of instances that this metric asks for. */
     readonly needed: number
@@ -42,8 +42,8 @@ const roundUp = (count: number): number => Math.max(0, Math.ceil(count - roundin
 
 /** Reads a number that all instances share, such as the length of a queue. `current` may be 0. */
 export function readTotal(metric: Metric, total: number, target: number, current: number): Reading {
-  const isKept = current > 0 && isTolerated(total / (target * current))
-  const needed = isKept ? current : roundUp(total / target)
+  const keepsCount = current > 0 && isTolerated(total / (target * current))
+  const needed = keepsCount ? current : roundUp(total / target)
   return { metric, target, result: { value: total, needed }, note: '' }
 }
 
@@ -64,10 +64,10 @@ export function readUsage(goal: UsageGoal, samples: readonly Sample[]): Reading 
   if (values.length === 0) return { metric, target, result: null, note }
   const sum = values.reduce((a, b) => a + b)
   const value = sum / values.length
-  const isUp = value > target
-  const total = isUp ? sum : sum + missing * assumed
-  const ratio = total / (target * (isUp ? samples.length : values.length + missing))
-  const isKept = isTolerated(ratio) || isUp !== ratio > 1
-  const needed = isKept ? samples.length : roundUp(total / target)
+  const isScalingUp = value > target
+  const total = isScalingUp ? sum : sum + missing * assumed
+  const ratio = total / (target * (isScalingUp ? samples.length : values.length + missing))
+  const keepsCount = isTolerated(ratio) || isScalingUp !== ratio > 1
+  const needed = keepsCount ? samples.length : roundUp(total / target)
   return { metric, target, result: { value, needed }, note }
 }

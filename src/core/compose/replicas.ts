@@ -24,10 +24,10 @@ export const keepAutoscaledReplicas = <Service extends ScaledService>(
 ): readonly Service[] =>
   services.map((service) => {
     const { replicas } = current.services.find(({ name }) => name === service.name) ?? {}
-    const isKept =
+    const keepsCount =
       current.autoscaled.includes(service.name) &&
       typeof replicas === 'number' &&
       service.replicas !== 'global' &&
       !allowsOneReplica(service)
-    return isKept ? { ...service, replicas } : service
+    return keepsCount ? { ...service, replicas } : service
   })

@@ -18,7 +18,7 @@ export function* rowsIn(ranges: RowRanges): Generator<number> {
 
 /** The rows that `round` need not run: those that are done, and those that have failed in this round. */
 export class FinishedRows {
-  /** By row number: 1 for a finished row. */
+  /** Indexed by row number: 1 for a finished row. */
   readonly #flags: Uint8Array
 
   constructor(total: number, round: number, packs: Iterable<JobPackRecord>) {

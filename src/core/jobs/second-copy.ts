@@ -41,5 +41,5 @@ function whyUnable(machine: Machine): string {
     return `${name} runs a release without jobs. Next: upgrade it, or run "jangada leave ${argument}"`
   if (power?.state === 'waking') return `${name} is being woken. Next: wait until it is ready`
   if (power !== undefined) return `${name} is off. Next: run "jangada power on ${argument}"`
-  return `${name} is lost. Next: start it or, if it is off for good, run "jangada leave ${argument} --force"`
+  return `${name} is lost. Next: start it or, if it is off permanently, run "jangada leave ${argument} --force"`
 }

@@ -5,7 +5,7 @@
  * The rows are sorted by key. A row is its key (float64) and a value for each series, all big-endian. A key is a
  * fingerprint of the subject's name, as in Prometheus, so that a frame needs no dictionary and has no long names.
  */
-import { inParts, sortInParts } from '../../base/parts.ts'
+import { forEachInParts, sortInParts } from '../../base/parts.ts'
 import { type TableName, tables, type Values } from './series.ts'
 
 export interface Frame {
@@ -102,7 +102,7 @@ export class RowsBuilder {
     const rows = new Uint8Array(keys.length * rowBytesOf(this.#table))
     const view = viewOf(rows)
     let at = 0
-    yield* inParts(keys, (key) => {
+    yield* forEachInParts(keys, (key) => {
       view.setFloat64(at, key)
       at += keyBytes
       const position = this.#positions.get(key) ?? 0

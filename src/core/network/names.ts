@@ -4,7 +4,7 @@ import type { EndpointRecord } from '../records/service-schemas.ts'
 type Endpoint = Pick<EndpointRecord, 'address' | 'isReady' | 'isLost' | 'networks'>
 
 export class NameTable {
-  /** By network, then by name. */
+  /** Keyed by network, then by name. */
   readonly #endpoints = new Map<string, Map<string, Endpoint[]>>()
 
   constructor(endpoints: Iterable<Endpoint>) {

@@ -12,7 +12,7 @@ import type { SchedulerUnit } from './types.ts'
 export class Availability {
   readonly #cluster: SchedulerState
   readonly #runStates: ReadonlyMap<string, boolean>
-  /** By template: the available instances and their machines. Computed on first use. */
+  /** Keyed by template: the available instances and their machines. Computed on first use. */
   readonly #available = new Map<string, Map<UnitName, Set<MachineId>>>()
   /** Units that this plan has placed. They are not running yet. */
   readonly #placed: { readonly name: UnitName; readonly machine: MachineId }[] = []

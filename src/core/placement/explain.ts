@@ -50,7 +50,7 @@ export class Explainer {
   }
 
   /** Yields often, so that the caller can do other work. `snapshot` must not change meanwhile. */
-  static *inParts(snapshot: Snapshot): Generator<undefined, Explainer> {
+  static *forEachInParts(snapshot: Snapshot): Generator<undefined, Explainer> {
     return new Explainer(snapshot, yield* schedulerStateInParts(withoutStoppingUnits(snapshot)))
   }
 

@@ -3,7 +3,7 @@
  * last, because there may be thousands of them. Then units that are losing their machine come before units that have no
  * machine, and ties are broken by name.
  */
-import { filterInParts, inParts, mergeInParts, sortInParts } from '../../base/parts.ts'
+import { filterInParts, forEachInParts, mergeInParts, sortInParts } from '../../base/parts.ts'
 import { templateOf } from './templates.ts'
 import type { SchedulerUnit } from './types.ts'
 
@@ -97,9 +97,9 @@ export class WaitingUnits {
  * two instances of a template: only their names begin with `TEMPLATE@`.
  */
 function* sortEntries(entries: readonly QueueEntry[]): Generator<undefined, QueueEntry[]> {
-  /** By `rankOf`, then by template. */
+  /** Keyed by `rankOf`, then by template. */
   const groups = new Map<number, Map<string, QueueEntry[]>>()
-  yield* inParts(entries, (entry) => {
+  yield* forEachInParts(entries, (entry) => {
     const { name } = entry.unit
     const rank = rankOf(entry)
     let templates = groups.get(rank)
@@ -115,7 +115,7 @@ function* sortEntries(entries: readonly QueueEntry[]): Generator<undefined, Queu
   const sorted: QueueEntry[] = []
   for (const [, templates] of [...groups].toSorted(([a], [b]) => a - b)) {
     const names = yield* sortInParts([...templates.keys()], (a, b) => (a < b ? -1 : 1))
-    yield* inParts(names, (template) => {
+    yield* forEachInParts(names, (template) => {
       const instances = templates.get(template) ?? []
       sorted.push(...(instances.length === 1 ? instances : instances.toSorted(byQueueOrder)))
     })

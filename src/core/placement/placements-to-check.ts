@@ -2,7 +2,7 @@
  * The placements that a plan checks before it places anything, in the order in which it checks them. There
  * may be very many, so they are sorted in parts.
  */
-import { firstInParts, inParts, sortInParts } from '../../base/parts.ts'
+import { firstInParts, forEachInParts, sortInParts } from '../../base/parts.ts'
 import type { Needs } from '../../base/resources.ts'
 import type { MachineState } from './scheduler-view.ts'
 import type { SchedulerState } from './scheduler-state.ts'
@@ -48,7 +48,7 @@ export function* placementsPastDrainDeadline(
   cluster: SchedulerState,
 ): Generator<undefined, PlacedUnit[]> {
   const remaining: PlacedUnit[] = []
-  yield* inParts(unitsOn(cluster.drains.pastDrainDeadline), (placed) => {
+  yield* forEachInParts(unitsOn(cluster.drains.pastDrainDeadline), (placed) => {
     const { unit } = placed
     if (unit.wanted && !unit.rules.global && !cluster.isFinished(unit)) remaining.push(placed)
   })
@@ -63,7 +63,7 @@ export function* placementsUnderOlderFile(
   cluster: SchedulerState,
 ): Generator<undefined, (PlacedUnit & { readonly needsBeforeChange: Needs })[]> {
   const found: (PlacedUnit & { readonly needsBeforeChange: Needs })[] = []
-  yield* inParts(
+  yield* forEachInParts(
     cluster.changedPlacements.values(),
     ({ unit: name, machine, needsBeforeChange }) => {
       const state = cluster.machines.get(machine)

@@ -10,7 +10,7 @@
  */
 import { assert } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { inParts, runWithoutPause, sortInParts } from '../../base/parts.ts'
+import { forEachInParts, runWithoutPause, sortInParts } from '../../base/parts.ts'
 import { Availability } from './availability.ts'
 import {
   placementsPastDrainDeadline,
@@ -85,7 +85,7 @@ export interface PlanningState {
 export interface PlanInput {
   /** As `SchedulerPlacement.isRunning`, by `machine/unit`. */
   readonly runStates: ReadonlyMap<string, boolean>
-  /** By `machine/unit`: the placements for which `SchedulerPlacement.isDown` is true. */
+  /** Keyed by `machine/unit`: the placements for which `SchedulerPlacement.isDown` is true. */
   readonly downPlacements?: ReadonlySet<string>
   /** As `Snapshot.movesMax`. */
   readonly movesMax: number | undefined
@@ -149,13 +149,13 @@ class PlanBuilder {
     const removalsMax = Math.ceil(this.#decisionsMax * unwantedShare)
     const unwanted = yield* unwantedPlacements(this.#cluster, removalsMax + 1)
     this.#hasUnwantedLeft = unwanted.length > removalsMax
-    yield* inParts(unwanted.slice(0, removalsMax), ({ unit: name, machine, fence }) => {
+    yield* forEachInParts(unwanted.slice(0, removalsMax), ({ unit: name, machine, fence }) => {
       const isWanted = this.#cluster.unit(name)?.wanted === true
       // `isLeaving`: the agent was told to stop the unit. The placement is removed once the unit has stopped.
       const kind = fence?.isLeaving === true ? 'stopped' : isWanted ? 'machineGone' : 'notWanted'
       if (this.#decideRemoval(name, machine, { kind })) this.#cluster.forget(name, machine)
     })
-    yield* inParts(this.#cluster.groups.takeChanged(), (group) => {
+    yield* forEachInParts(this.#cluster.groups.takeChanged(), (group) => {
       const home = this.#retention.bestHome(group)
       if (home !== undefined) this.#reunite(group, home)
     })
@@ -163,7 +163,7 @@ class PlanBuilder {
       [...this.#cluster.unitSets.onSeveralMachines],
       byPlacementOrder,
     )
-    yield* inParts(onSeveralMachines, (unit) => this.#removeDuplicates(unit))
+    yield* forEachInParts(onSeveralMachines, (unit) => this.#removeDuplicates(unit))
     yield* this.#removeDrained()
     yield* this.#removeAfterChange()
     yield* this.#removeAllBroken()
@@ -222,7 +222,7 @@ class PlanBuilder {
 
   /** Removes the units that remain on machines whose drain deadline has passed, except global units. */
   *#removeDrained(): Generator<undefined> {
-    yield* inParts(yield* placementsPastDrainDeadline(this.#cluster), ({ unit, state }) =>
+    yield* forEachInParts(yield* placementsPastDrainDeadline(this.#cluster), ({ unit, state }) =>
       this.#unplace(unit, state.machine.id, { kind: 'drained' }),
     )
   }
@@ -233,7 +233,7 @@ class PlanBuilder {
    */
   *#removeAfterChange(): Generator<undefined> {
     const changedPlacements = yield* placementsUnderOlderFile(this.#cluster)
-    yield* inParts(changedPlacements, ({ unit, state, needsBeforeChange }) => {
+    yield* forEachInParts(changedPlacements, ({ unit, state, needsBeforeChange }) => {
       const obstacle = obstacleAfterChange(unit, needsBeforeChange, state, this.#cluster)
       if (obstacle === undefined) return
       this.#unplace(unit, state.machine.id, { kind: 'obstacle', obstacle })
@@ -263,7 +263,7 @@ class PlanBuilder {
     // Units whose obstacle is not caused by another unit are removed first, which may clear the obstacles of the
     // remaining units.
     for (const isCausedByOthers of [false, true]) {
-      yield* inParts(placedUnits, ({ unit, state }) => {
+      yield* forEachInParts(placedUnits, ({ unit, state }) => {
         const obstacle = state.units.has(unit.name) ? this.#obstacle(unit, state) : undefined
         if (obstacle === undefined || isCausedByNeighbours(obstacle) !== isCausedByOthers) return
         this.#unplace(unit, state.machine.id, { kind: 'obstacle', obstacle })
@@ -393,7 +393,7 @@ class PlanBuilder {
 
   *result(): Generator<undefined, Plan> {
     const { needingMachine, globals } = this.#cluster.unitSets
-    yield* inParts(this.#unplaced.keys(), (name) => {
+    yield* forEachInParts(this.#unplaced.keys(), (name) => {
       const unit = this.#cluster.unit(name)
       const isWaiting = unit !== undefined && (needingMachine.has(unit) || globals.has(unit))
       if (!isWaiting) this.#unplaced.delete(name)

@@ -9,7 +9,7 @@
 import { spreadValueOf } from '../../base/placement-rules.ts'
 import { assert, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { inParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { Groups } from './constraints/group.ts'
 import { Followers } from './constraints/machine-of.ts'
@@ -43,9 +43,9 @@ export class SchedulerState implements SchedulerView {
   readonly table: MachineTable
   readonly unitSets = new UnitSets()
   readonly drains = new Drains()
-  /** By `machine/unit`: placements whose unit or machine is unknown. */
+  /** Keyed by `machine/unit`: placements whose unit or machine is unknown. */
   readonly unresolvedPlacements = new Map<string, SchedulerPlacement>()
-  /** By `machine/unit`: placements whose unit the agent must stop permanently. They no longer count as placed. */
+  /** Keyed by `machine/unit`: placements whose unit the agent must stop permanently. They no longer count as placed. */
   readonly stopping = new Map<string, SchedulerPlacement>()
   readonly leavingUnits = new LeavingUnits()
   readonly oldCopies = new OldCopies((id) => this.machines.get(id)?.machine.status === 'ready')
@@ -58,7 +58,7 @@ export class SchedulerState implements SchedulerView {
   readonly #instances = new TemplateInstances()
   /** Units that leave their machine once a replacement runs elsewhere. */
   readonly movingPlacements = new PlacementSet()
-  /** By `machine/unit`: the placements with `SchedulerPlacement.needsBeforeChange`. */
+  /** Keyed by `machine/unit`: the placements with `SchedulerPlacement.needsBeforeChange`. */
   readonly changedPlacements = new Map<string, ChangedPlacement>()
   readonly volumes = new Volumes()
   readonly followers = new Followers()
@@ -79,7 +79,7 @@ export class SchedulerState implements SchedulerView {
    * `Replaces=` has changed.
    */
   *replacementsInParts(): Generator<undefined, Replacements> {
-    this.#replacements ??= yield* Replacements.inParts(
+    this.#replacements ??= yield* Replacements.forEachInParts(
       [...this.#units.values()].map(({ unit }) => unit),
     )
     return this.#replacements
@@ -99,7 +99,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Whether the unit has ended for good and no other unit needs it on its machine: no wanted unit follows it
+   * Whether the unit has ended permanently and no other unit needs it on its machine: no wanted unit follows it
    * (`MachineOf=`), and its whole group has ended. A job instance never moves with other units, because its machine has its result.
    */
   isFinished({ name, endedOn, rules, isJobInstance }: SchedulerUnit): boolean {
@@ -513,14 +513,14 @@ function affectsPreemption(
  */
 export function* schedulerStateInParts(snapshot: Snapshot): Generator<undefined, SchedulerState> {
   const cluster = new SchedulerState()
-  yield* inParts(snapshot.units, (unit) => cluster.setUnit(unit))
-  yield* inParts(snapshot.machines, (machine) => {
+  yield* forEachInParts(snapshot.units, (unit) => cluster.setUnit(unit))
+  yield* forEachInParts(snapshot.machines, (machine) => {
     assert(!cluster.machines.has(machine.id), 'a machine is listed once')
     cluster.setMachine(machine)
   })
-  yield* inParts(snapshot.placements, (placement) => cluster.setPlacement(placement))
-  yield* inParts(snapshot.volumes ?? [], (volume) => cluster.volumes.addRecord(volume))
-  yield* inParts(snapshot.leaving ?? [], (leaving) => cluster.setLeaving(leaving))
+  yield* forEachInParts(snapshot.placements, (placement) => cluster.setPlacement(placement))
+  yield* forEachInParts(snapshot.volumes ?? [], (volume) => cluster.volumes.addRecord(volume))
+  yield* forEachInParts(snapshot.leaving ?? [], (leaving) => cluster.setLeaving(leaving))
   return cluster
 }
 

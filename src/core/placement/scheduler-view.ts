@@ -61,7 +61,7 @@ export class Reservations {
   nanoCpus = 0
   /** Units that were taken off the machine and are not gone yet. Invariant: their needs count as reserved. */
   readonly #leaving = new Map<UnitName, Needs>()
-  /** By port and protocol, such as `8080/tcp`. */
+  /** Keyed by port and protocol, such as `8080/tcp`. */
   readonly #ports = new Map<string, { readonly unit: UnitName; readonly ip: string }[]>()
 
   /** Reserves the needs of a unit. If the unit is still leaving, this replaces its earlier reservation. */

@@ -46,7 +46,7 @@ export class TemplateInstances {
  * Invariants: only ready machines are counted; a count is never zero.
  */
 export class TemplateCounts {
-  /** By template, then label, then value. */
+  /** Keyed by template, then label, then value. */
   readonly #counts = new Map<string, Map<string, Map<string | undefined, number>>>()
 
   put(template: string, machine: SchedulerMachine): void {

@@ -46,7 +46,7 @@ export function asWoken(machine: SchedulerMachine): SchedulerMachine {
 export interface Crashes {
   /** Whether the unit must wait: `pause` for a while, `startLimitHit` until an operator starts it. */
   readonly hold: 'none' | 'pause' | 'startLimitHit'
-  /** By machine: the number of recent placements that failed there. */
+  /** Keyed by machine: the number of recent placements that failed there. */
   readonly failedOn: ReadonlyMap<MachineId, number>
 }
 
@@ -62,7 +62,7 @@ export interface SchedulerUnit {
   /** Set if the unit was in a crash loop recently. */
   readonly crashes?: Crashes
   /**
-   * The machine where the unit ended for good. The unit stays there and is not placed again, unless other
+   * The machine where the unit ended permanently. The unit stays there and is not placed again, unless other
    * units follow it (`MachineOf=`): then its placement moves with them, unless it is a job instance. No agent starts it.
    */
   readonly endedOn?: MachineId
@@ -99,7 +99,7 @@ export interface SchedulerPlacement {
   /** Only for a unit that must never run twice; see `constraints/fencing.ts`. */
   readonly fence?: {
     /**
-     * The agent must stop the unit there for good. The placement remains only because a copy of the unit may
+     * The agent must stop the unit there permanently. The placement remains only because a copy of the unit may
      * still run there.
      */
     readonly isLeaving: boolean

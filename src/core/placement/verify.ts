@@ -9,7 +9,7 @@
  */
 import { assertNever, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { inParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { oldCopiesIn, withoutStoppingUnits } from './constraints/fencing.ts'
 import { Replacements } from './constraints/replaces.ts'
@@ -63,7 +63,7 @@ export function* violationsInParts(
 interface Cluster {
   readonly machines: ReadonlyMap<MachineId, SchedulerMachine>
   readonly units: ReadonlyMap<UnitName, SchedulerUnit>
-  /** The units on each machine, without those that are being stopped there for good. */
+  /** The units on each machine, without those that are being stopped there permanently. */
   readonly unitsByMachine: Map<MachineId, Map<UnitName, SchedulerUnit>>
 }
 
@@ -71,9 +71,9 @@ function* clusterIn(snapshot: Snapshot): Generator<undefined, Cluster> {
   const machines = new Map<MachineId, SchedulerMachine>()
   const units = new Map<UnitName, SchedulerUnit>()
   const unitsByMachine: Cluster['unitsByMachine'] = new Map()
-  yield* inParts(snapshot.machines, (machine) => machines.set(machine.id, machine))
-  yield* inParts(snapshot.units, (unit) => units.set(unit.name, unit))
-  yield* inParts(withoutStoppingUnits(snapshot).placements, ({ unit: name, machine }) => {
+  yield* forEachInParts(snapshot.machines, (machine) => machines.set(machine.id, machine))
+  yield* forEachInParts(snapshot.units, (unit) => units.set(unit.name, unit))
+  yield* forEachInParts(withoutStoppingUnits(snapshot).placements, ({ unit: name, machine }) => {
     const unit = units.get(name)
     if (unit !== undefined) put(unitsByMachine, machine, unit)
   })
@@ -112,7 +112,7 @@ function* placementViolations(
       violations.push(...violationsAt(contents, unit, { isNew: false }))
   }
   const placedUnits = new Set<UnitName>()
-  yield* inParts(withoutStoppingUnits(snapshot).placements, (placement) => {
+  yield* forEachInParts(withoutStoppingUnits(snapshot).placements, (placement) => {
     const { unit, machine: id } = placement
     // A unit that has to leave a machine may stay there until its replacement runs.
     if (!canStay(placement, { machines, units }) || units.get(unit)?.rules.global !== false) return
@@ -134,7 +134,7 @@ function* planViolations(
   const violations = yield* checkOldCopies(snapshot, decisions)
   const leaving = new LeavingReservations()
   // A leaving unit that was placed on the same machine again counts as placed, not as leaving.
-  yield* inParts(snapshot.leaving ?? [], ({ unit, machine, needs }) => {
+  yield* forEachInParts(snapshot.leaving ?? [], ({ unit, machine, needs }) => {
     if (unitsByMachine.get(machine)?.has(unit) !== true) leaving.add(machine, { name: unit, needs })
   })
   const volumes = yield* volumesIn(snapshot, cluster)
@@ -178,10 +178,10 @@ function* afterPlanInParts(
 ): Generator<undefined, Snapshot> {
   const placements = new Map<string, SchedulerPlacement>()
   const keyOf = (unit: string, machine: string): string => `${machine}/${unit}`
-  yield* inParts(snapshot.placements, (placement) =>
+  yield* forEachInParts(snapshot.placements, (placement) =>
     placements.set(keyOf(placement.unit, placement.machine), placement),
   )
-  yield* inParts(decisions, (decision) => {
+  yield* forEachInParts(decisions, (decision) => {
     const { unit, machine } = decision
     switch (decision.kind) {
       case 'unplace':
@@ -208,7 +208,7 @@ function* afterPlanInParts(
   })
   const leaving: SchedulerLeavingUnit[] = []
   const removed = yield* newlyLeaving(snapshot, decisions)
-  yield* inParts([...(snapshot.leaving ?? []), ...removed], (each) => {
+  yield* forEachInParts([...(snapshot.leaving ?? []), ...removed], (each) => {
     const placement = placements.get(keyOf(each.unit, each.machine))
     if (placement === undefined || placement.fence?.isLeaving === true) leaving.push(each)
   })
@@ -224,9 +224,9 @@ function* newlyLeaving(
   if (!decisions.some(isRemoval)) return []
   const ready = new Set(machines.flatMap(({ id, status }) => (status === 'ready' ? [id] : [])))
   const needsOf = new Map<UnitName, SchedulerUnit['needs']>()
-  yield* inParts(units, ({ name, needs }) => needsOf.set(name, needs))
+  yield* forEachInParts(units, ({ name, needs }) => needsOf.set(name, needs))
   const leaving: SchedulerLeavingUnit[] = []
-  yield* inParts(decisions, (decision) => {
+  yield* forEachInParts(decisions, (decision) => {
     const { unit, machine } = decision
     const needs = needsOf.get(unit)
     const isLeaving = isRemoval(decision) && needs !== undefined && ready.has(machine)
@@ -245,7 +245,7 @@ function* checkOldCopies(
 ): Generator<undefined, Violation[]> {
   const copies = oldCopiesIn(snapshot)
   const violations: Violation[] = []
-  yield* inParts(decisions, (decision) => {
+  yield* forEachInParts(decisions, (decision) => {
     const { kind, unit } = decision
     if (kind === 'stopFirst') return
     const machine = kind === 'move' ? decision.from : decision.machine
@@ -396,10 +396,10 @@ class GroupLocations {
 
 function* groupsIn(snapshot: Snapshot, cluster: Cluster): Generator<undefined, GroupLocations> {
   const groups = new GroupLocations()
-  yield* inParts(snapshot.units, (unit) => groups.add(unit))
+  yield* forEachInParts(snapshot.units, (unit) => groups.add(unit))
   if (groups.isEmpty) return groups
-  yield* inParts(snapshot.volumes ?? [], ({ name }) => groups.recordedVolumes.add(name))
-  yield* inParts(withoutStoppingUnits(snapshot).placements, (placement) => {
+  yield* forEachInParts(snapshot.volumes ?? [], ({ name }) => groups.recordedVolumes.add(name))
+  yield* forEachInParts(withoutStoppingUnits(snapshot).placements, (placement) => {
     if (canStay(placement, cluster)) groups.stay(placement.unit, placement.machine)
   })
   return groups
@@ -410,8 +410,10 @@ function* volumesIn(
   { machines, units }: Cluster,
 ): Generator<undefined, VolumeLocations> {
   const locations = new VolumeLocations()
-  yield* inParts(snapshot.volumes ?? [], ({ name, machine }) => locations.create(name, machine))
-  yield* inParts(
+  yield* forEachInParts(snapshot.volumes ?? [], ({ name, machine }) =>
+    locations.create(name, machine),
+  )
+  yield* forEachInParts(
     withoutStoppingUnits(snapshot).placements,
     ({ unit: name, machine, needsBeforeChange }) => {
       const unit = units.get(name)

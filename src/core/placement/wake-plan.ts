@@ -4,7 +4,7 @@
  * units waiting.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { inParts } from '../../base/parts.ts'
+import { forEachInParts } from '../../base/parts.ts'
 import { withoutStoppingUnits } from './constraints/fencing.ts'
 import { obstacleOf } from './constraints/list.ts'
 import type { ObstacleCounts, Plan } from './decisions.ts'
@@ -132,7 +132,7 @@ function* kindsOf(
   cluster: SchedulerState,
 ): Generator<undefined, Kind[]> {
   const kinds = new Map<string, Kind>()
-  yield* inParts(waiting, (name) => {
+  yield* forEachInParts(waiting, (name) => {
     const example = cluster.unit(name)
     if (example === undefined) return
     const { rules, needs, crashes } = example
@@ -152,7 +152,7 @@ function* countSuitable(
 ): Generator<undefined, number> {
   const woken = { ...state, machine: asWoken(state.machine) }
   let suitable = 0
-  yield* inParts(kinds, ({ example, count }) => {
+  yield* forEachInParts(kinds, ({ example, count }) => {
     if (obstacleOf(example, woken, cluster) === undefined) suitable += count
   })
   yield undefined

@@ -7,7 +7,7 @@
 export const failureBackoffMs = 3_600_000
 
 export class IdleTimes {
-  /** By machine: when it was last in use. During a backoff, this time is in the future. */
+  /** Keyed by machine: when it was last in use. During a backoff, this time is in the future. */
   readonly #usedMs = new Map<string, number>()
 
   /** A placement on the machine has changed, or the machine has another reason to stay on. */

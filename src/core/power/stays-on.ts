@@ -3,7 +3,7 @@ import { isIn, parseIpv4, parseSubnet } from '../../base/ipv4.ts'
 import { machineArgument } from '../../base/machine-argument.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 import type { UpgradeRecord } from '../records/upgrade-schemas.ts'
-import { servedBy } from './wake-senders.ts'
+import { bootAddressesOf } from './wake-senders.ts'
 
 /** A machine with this label is never switched off for being idle. */
 export const staysOnLabel = { name: 'power-off', value: 'never' } as const
@@ -20,8 +20,10 @@ export interface PowerFacts {
   /** After a boot, the machine would wait until an operator admits it. */
   readonly needsApproval: boolean
   /**
-   * A unit that keeps the machine on: a placed unit that is neither global nor ended, a job instance whose result is not
-   * stored yet, or a leaving unit.
+   * A unit that keeps the machine on:
+   * - a placed unit, unless it is global or has ended
+   * - a job instance whose result is not stored yet
+   * - a leaving unit, whose container still exists
    */
   readonly unit: string | undefined
   /** A volume on the machine, as the text after "its volume": a name or `for UNIT`. Absent if the volumes were not read. */
@@ -105,15 +107,17 @@ export function whyNotWakeable(
   const toWake = others.filter(({ power }) => power !== undefined)
   for (const subnet of subnets) {
     const needsSender = [machine, ...toWake].some(({ address }) => isAnyIn(subnet, [address]))
-    const hasSender = staying.some((each) => isAnyIn(subnet, [each.address, ...servedBy(each)]))
+    const hasSender = staying.some((each) =>
+      isAnyIn(subnet, [each.address, ...bootAddressesOf(each)]),
+    )
     if (needsSender && !hasSender)
       return `no other machine on ${subnet} could send Wake-on-LAN packets`
-    const hasBootNode = staying.some((each) => isAnyIn(subnet, servedBy(each)))
-    if (isAnyIn(subnet, servedBy(machine)) && !hasBootNode)
+    const hasBootNode = staying.some((each) => isAnyIn(subnet, bootAddressesOf(each)))
+    if (isAnyIn(subnet, bootAddressesOf(machine)) && !hasBootNode)
       return `it is the last boot node on ${subnet}`
   }
   const bootsFromNetwork = machine.rootImage !== undefined && machine.hasBootSlot !== true
-  return bootsFromNetwork && !staying.some((each) => servedBy(each).length > 0)
+  return bootsFromNetwork && !staying.some((each) => bootAddressesOf(each).length > 0)
     ? 'it boots over the network, and no other machine serves network boot'
     : undefined
 }

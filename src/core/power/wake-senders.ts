@@ -9,8 +9,10 @@ type NodeAddresses = Pick<MachineRecord, 'address' | 'bootAddresses' | 'roleCeil
  * Returns the IP addresses at which the node serves network boot. A restricted worker has none, even if its record lists
  * some: the worker writes that record itself, so it is not trusted.
  */
-export const servedBy = ({ roleCeiling, bootAddresses = [] }: NodeAddresses): readonly string[] =>
-  roleCeiling === 'voter' ? bootAddresses : []
+export const bootAddressesOf = ({
+  roleCeiling,
+  bootAddresses = [],
+}: NodeAddresses): readonly string[] => (roleCeiling === 'voter' ? bootAddresses : [])
 
 /** The most nodes that are asked to send one packet. */
 export const sendersMax = 64
@@ -22,7 +24,7 @@ export class WakeSenders<T extends NodeAddresses> {
   constructor(nodes: readonly T[]) {
     this.#nodes = nodes.map((node) => ({
       node,
-      addresses: parseAll([node.address, ...servedBy(node)]),
+      addresses: parseAll([node.address, ...bootAddressesOf(node)]),
     }))
   }
 

@@ -59,7 +59,7 @@ const isFromLeader = (
   message.kind === 'append' || message.kind === 'heartbeat' || message.kind === 'snapshot'
 
 function enterTerm(state: RaftState, { kind, from, term }: Message): void {
-  assert(term > state.term, 'terms never descend')
+  assert(term > state.term, 'terms never decrease')
   state.trace(
     'info',
     () =>

@@ -8,7 +8,7 @@ import type { RaftState } from './state.ts'
 
 /** Resets the state that starts anew with a role: timers, votes and the progress of the members. */
 function reset(state: RaftState, term: Term): void {
-  assert(term >= state.term, 'terms never descend')
+  assert(term >= state.term, 'terms never decrease')
   if (term !== state.term) {
     state.term = term
     state.vote = noMember

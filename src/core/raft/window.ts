@@ -71,7 +71,7 @@ export class LogWindow {
   append(entries: readonly Entry[]): void {
     for (const entry of entries) {
       assert(entry.index === this.lastIndex + 1, 'entries follow one another without gaps')
-      assert(entry.term >= this.lastTerm, 'terms do not descend along the log')
+      assert(entry.term >= this.lastTerm, 'terms do not decrease along the log')
       this.#entries.push(entry)
     }
   }

@@ -129,7 +129,7 @@ function carryOver(history: UnitHistory | undefined, desired: DesiredUnit): Unit
 }
 
 /**
- * A unit that has ended for good (`DesiredUnit.ended`) runs again only when a user starts it. Its history
+ * A unit that has ended permanently (`DesiredUnit.ended`) runs again only when a user starts it. Its history
  * then starts anew: the result of the last run no longer counts.
  */
 function withFinalState(history: UnitHistory, desired: DesiredUnit): UnitHistory {

@@ -124,7 +124,10 @@ export function restarting(
 }
 
 /** The state that the store has recorded, unless the unit has run on this machine. */
-export const endedForGood = (status: HostUnitStatus, { active, message }: FinalState): UnitState =>
+export const endedPermanently = (
+  status: HostUnitStatus,
+  { active, message }: FinalState,
+): UnitState =>
   status.lastRunUs > 0
     ? observed(status)
     : { ...neverRun, active, sub: active === 'failed' ? 'failed' : 'dead', message }

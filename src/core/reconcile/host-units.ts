@@ -73,7 +73,7 @@ export interface HostFacts {
   readonly desired: ReadonlyMap<string, DesiredHostUnit>
   /** Only the units of this cluster. */
   readonly installed: ReadonlyMap<string, InstalledHostUnit>
-  /** By name, whether the machine has a unit of its own. A name is missing until systemd has been asked. */
+  /** Keyed by name, whether the machine has a unit of its own. A name is missing until systemd has been asked. */
   readonly machineUnits: ReadonlyMap<string, boolean>
   /** The action that is under way for each unit. */
   readonly work: ReadonlyMap<string, HostUnitAction['kind']>
@@ -332,7 +332,8 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
   const { name: unit, generation } = desired
   if (status.loadError !== undefined) return { unitState: states.observed(status) }
   if (desired.desiredState === 'loaded') return { unitState: states.loaded(status) }
-  if (desired.ended !== undefined) return { unitState: states.endedForGood(status, desired.ended) }
+  if (desired.ended !== undefined)
+    return { unitState: states.endedPermanently(status, desired.ended) }
   const start = startOf(installed, desired)
   const didRun = hasRun(status, start)
   const gaveUp = didRun && hasGivenUp(view)

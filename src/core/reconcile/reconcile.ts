@@ -415,7 +415,7 @@ function decideWhileNotRunning(
   if (desired.ended !== undefined) {
     if (fileState.rules.isJobInstance === true && lastRun === undefined)
       return { unitState: unitStates.resultLost(view) }
-    return { unitState: unitStates.endedForGood(view, desired.ended) }
+    return { unitState: unitStates.endedPermanently(view, desired.ended) }
   }
   if (lastRun !== undefined) {
     if (remainsActive(lastRun.result, fileState.rules))
@@ -442,7 +442,7 @@ function decideWhileNotRunning(
   }
 }
 
-/** Reports that the unit has ended for good, but only if its container exited on its own. */
+/** Reports that the unit has ended permanently, but only if its container exited on its own. */
 function decideAfterEnd(
   view: UnitView,
   rules: UnitRules,

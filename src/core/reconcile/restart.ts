@@ -17,7 +17,7 @@ const delayMsMin = 100
 const delayMsMax = 60_000
 
 /**
- * Wait this long before reporting that a unit has ended for good. A shutdown of the machine may stop
+ * Wait this long before reporting that a unit has ended permanently. A shutdown of the machine may stop
  * containers and the agent at the same time, while the engine is still running. Such an exit must not prevent the
  * unit from starting after the next boot.
  */

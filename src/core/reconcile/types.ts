@@ -69,11 +69,11 @@ export interface DesiredUnit {
   readonly hash: string
   readonly desiredState: 'loaded' | 'launched'
   /**
-   * The unit must stop on this machine for good. Its placement is deleted afterwards. This is never undone.
+   * The unit must stop on this machine permanently. Its placement is deleted afterwards. This is never undone.
    */
   readonly isLeaving?: boolean
   /**
-   * The unit has ended for good, under this placement or an earlier one. It runs again only when a user
+   * The unit has ended permanently, under this placement or an earlier one. It runs again only when a user
    * starts it.
    */
   readonly ended?: FinalState | undefined
@@ -263,7 +263,7 @@ export interface UnitState {
   readonly isUpdateBlocked?: true
   /** Absent unless a container of the unit runs in the overlay. */
   readonly addresses?: ContainerAddress[]
-  /** The unit has ended for good, and the leader must record that. */
+  /** The unit has ended permanently, and the leader must record that. */
   readonly final?: true
 }
 

@@ -207,9 +207,9 @@ export const activeExited = (view: UnitView): UnitState => ({
 })
 
 /**
- * The state of a unit that has ended for good, as the store records it. Its container may no longer exist.
+ * The state of a unit that has ended permanently, as the store records it. Its container may no longer exist.
  */
-export const endedForGood = (view: UnitView, { active, message }: FinalState): UnitState => ({
+export const endedPermanently = (view: UnitView, { active, message }: FinalState): UnitState => ({
   ...commonFields(view),
   active,
   sub: active === 'failed' ? 'failed' : 'dead',

@@ -34,7 +34,7 @@ export const urlMetricSchema = Type.Object({
   origin: text,
   /** The path to the number in a JSON response, such as `queue.length`. Absent: the body is the number. */
   field: Type.Optional(Type.String({ minLength: 1, maxLength: 256 })),
-  /** The share of the number that one instance handles. */
+  /** The share of the value that one instance handles. */
   perInstance: positive,
 })
 

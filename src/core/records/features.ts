@@ -69,7 +69,7 @@ export const features = {
   /** The field `disk` of a volume. */
   volumeDisks: 5,
   /**
-   * The field `ended` of units and placements: the unit has ended for good. An older node would not delete it
+   * The field `ended` of units and placements: the unit has ended permanently. An older node would not delete it
    * when an operator starts the unit again. So the field is written only while every ready machine knows this level,
    * including workers.
    */

@@ -297,7 +297,7 @@ export const placementSchema = Type.Object({
       /** The grace period that the fencer gives the unit to stop. */
       graceMs: count,
       /**
-       * The unit must stop on this machine for good. The placement is deleted when the agent reports the
+       * The unit must stop on this machine permanently. The placement is deleted when the agent reports the
        * stop.
        */
       leaving: Type.Optional(Type.Literal(true)),
@@ -314,7 +314,7 @@ export const placementSchema = Type.Object({
    */
   needs: Type.Optional(needs),
   /**
-   * The unit has ended for good. The agent does not start it, even if the ended container no longer exists.
+   * The unit has ended permanently. The agent does not start it, even if the ended container no longer exists.
    */
   ended: Type.Optional(finalStateSchema),
 })

@@ -13,7 +13,7 @@ export interface LaunchedUnit {
   readonly hash: string
   /** The placements of the unit on machines that are not lost. */
   readonly instances: readonly Instance[]
-  /** The unit has ended for good, with this result. */
+  /** The unit has ended permanently, with this result. */
   readonly ended: 'completed' | 'failed' | undefined
 }
 

@@ -21,7 +21,10 @@ const stallMs = 3_600_000
 
 export class UpdateWatch {
   readonly #monitorMs: number
-  /** By machine and unit: the restart count when the new file was first reported, and when the container became ready. */
+  /**
+   * Keyed by machine and unit: the restart count when the new file was first reported, and when the container became
+   * ready.
+   */
   readonly #seen = new Map<string, { readonly restarts: number; readonly readySinceMs?: number }>()
   /** The keys of `#seen` whose containers have passed. A later failure does not fail the update. */
   readonly #passed = new Set<string>()

@@ -74,7 +74,7 @@ const maxBytesRead = 1_048_576
 
 export class Versions {
   readonly #limits: HistoryLimits
-  /** By key: the newest version, which refers to the older ones. */
+  /** Keyed by key: the newest version, which refers to the older ones. */
   readonly #heads: OrderedMap<Version>
   #revision: Revision
   /** The oldest readable revision; 0 until something is compacted. Invariant: at most `#revision`. */
@@ -355,7 +355,7 @@ export class Versions {
 export interface RestoredVersions {
   readonly revision: Revision
   readonly floor: Revision
-  /** By key: the newest version. */
+  /** Keyed by key: the newest version. */
   readonly heads: OrderedMap<Version>
   /** One element for each revision from max(floor, 1) to `revision`. */
   readonly history: RevisionChanges[]

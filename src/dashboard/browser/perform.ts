@@ -7,7 +7,7 @@ import { api } from './connection.ts'
 
 const { button, dialog, div, form, h2, p } = tags
 
-/** An error stays until it is closed. */
+/** How long a success message is shown. An error stays until it is closed. */
 const successShownMs = 6000
 
 interface Outcome {
@@ -16,11 +16,14 @@ interface Outcome {
 }
 
 export function actionPerformer(container: HTMLElement): Browser['perform'] {
-  let asking: Action | undefined
+  let actionToConfirm: Action | undefined
   let outcome: Outcome | undefined
   const show = (next: Outcome | undefined): void => {
     outcome = next
-    render(join(asking && question(asking, answer), toast(outcome, show)), container)
+    render(
+      join(actionToConfirm && confirmationDialog(actionToConfirm, onAnswer), toast(outcome, show)),
+      container,
+    )
   }
   const run = async (action: Action): Promise<void> => {
     show({ health: 'waiting', text: `${action.label}…` })
@@ -32,8 +35,8 @@ export function actionPerformer(container: HTMLElement): Browser['perform'] {
     if (result.health === 'good')
       setTimeout(() => outcome === result && show(undefined), successShownMs)
   }
-  const answer = (action: Action, isConfirmed: boolean): void => {
-    asking = undefined
+  const onAnswer = (action: Action, isConfirmed: boolean): void => {
+    actionToConfirm = undefined
     if (isConfirmed) void run(action)
     else show(outcome)
   }
@@ -43,7 +46,7 @@ export function actionPerformer(container: HTMLElement): Browser['perform'] {
     if (outcome?.health === 'waiting') return
     if (action.question === undefined) void run(action)
     else {
-      asking = action
+      actionToConfirm = action
       show(undefined)
       container.querySelector('dialog')?.showModal()
     }
@@ -51,11 +54,14 @@ export function actionPerformer(container: HTMLElement): Browser['perform'] {
 }
 
 /** The focus begins on "Cancel", and the escape key cancels too. */
-const question = (action: Action, answer: (action: Action, isConfirmed: boolean) => void) =>
+const confirmationDialog = (
+  action: Action,
+  onAnswer: (action: Action, isConfirmed: boolean) => void,
+) =>
   dialog(
     {
       'aria-labelledby': 'question',
-      onClose: ({ currentTarget }) => answer(action, currentTarget.returnValue === 'yes'),
+      onClose: ({ currentTarget }) => onAnswer(action, currentTarget.returnValue === 'yes'),
     },
     h2({ id: 'question' }, action.question?.title),
     p(action.question?.text),

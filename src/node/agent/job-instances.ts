@@ -96,7 +96,10 @@ interface Instance {
 
 export class JobInstances {
   readonly #options: JobInstancesOptions
-  /** By the hash of the unit's file, which is also the name of its directory. No two instances have the same hash. */
+  /**
+   * Keyed by the hash of the unit's file, which is also the name of its directory. No two instances have the same
+   * hash.
+   */
   readonly #activities = new Map<string, Activity>()
   /** The directories that may exist. */
   readonly #directories = new Set<string>()

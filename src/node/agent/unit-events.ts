@@ -27,7 +27,7 @@ export class UnitEvents {
   readonly #machineName: string
   /** The time of the last event by kind and unit. Forgotten after `eventEveryMs`. */
   readonly #reportedAtMs = new Map<string, number>()
-  /** By unit: the id of the container whose OOM kill was already reported. */
+  /** Keyed by unit: the id of the container whose OOM kill was already reported. */
   readonly #outOfMemory = new Map<string, string>()
   /** Units whose image could not be pulled, until they have started. */
   readonly #withoutImage = new Set<string>()

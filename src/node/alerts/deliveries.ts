@@ -49,9 +49,9 @@ export class Deliveries {
   readonly #send: Send
   readonly #receivers
   readonly #notifications
-  /** By the name of a receiver: the task that sends to it. A receiver has only one, so attempts never overlap. */
+  /** Keyed by the name of a receiver: the task that sends to it. A receiver has only one, so attempts never overlap. */
   readonly #senders = new Map<string, CoalescedTask>()
-  /** By the name of a receiver: the pause before its next attempt, which a change of the receiver ends. */
+  /** Keyed by the name of a receiver: the pause before its next attempt, which a change of the receiver ends. */
   readonly #pauses = new Map<
     string,
     { readonly modRevision: number; readonly end: AbortController }

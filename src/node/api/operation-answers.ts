@@ -1,4 +1,7 @@
-/** The answers of the routes for operators: settings, machines that join or leave, units that move, upgrades. */
+/**
+ * The response schemas of the routes for operators: settings, machines that join or leave, units that move,
+ * upgrades.
+ */
 import * as Type from 'typebox'
 import { upgradeSchema } from '../../core/records/upgrade-schemas.ts'
 import { auditEntrySchema } from '../audit/audit-entry.ts'

@@ -2,7 +2,7 @@
 import { jobNameOf } from '../../base/jobs.ts'
 import { statusOf } from '../../base/machine-status.ts'
 import { plainReasons } from '../../base/overlay.ts'
-import { inParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
 import { type Capacity, noNeeds } from '../../base/resources.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
@@ -172,7 +172,7 @@ function remainingUnits(records: ClusterRecords): ReadonlyMap<string, RemainingU
 export const unitsToMove = (records: ClusterRecords, machine: string): number =>
   remainingUnits(records).get(machine)?.unitsToMove ?? 0
 
-/** By machine: the resources that its placed units reserve. */
+/** Keyed by machine: the resources that its placed units reserve. */
 function reservedOf({ placements, units }: ClusterRecords): ReadonlyMap<string, Capacity> {
   const sums = new Map<string, Capacity>()
   for (const { value } of placements) {
@@ -216,7 +216,7 @@ export function* unitRowsInParts(
       (name) => ({ v: 1, name, file: '', hash: '', desired: 'inactive', submittedMs: 0 }) as const,
     )
   const rows: UnitRow[] = []
-  yield* inParts([...records.units.values(), ...destroyed], (unit) => {
+  yield* forEachInParts([...records.units.values(), ...destroyed], (unit) => {
     if ((onlyUnit !== undefined && unit.name !== onlyUnit) || isTemplate(unit.name)) return
     const unitPlacements = placementsByUnit.get(unit.name) ?? []
     const rowsBefore = rows.length

@@ -2,7 +2,7 @@
  * Keeps the cluster's system images on the nodes that boot machines. The record of an image names its files by
  * digest. Each boot node copies the missing ones from nodes that have them, one file at a time, and announces
  * in its own record what it has. It also copies the `jangada` binaries of the other boot nodes: a machine that
- * has its boot script from another node may continue its downloads here, also while the nodes run different
+ * has its boot script from another node may continue its downloads here, even while the nodes run different
  * versions.
  */
 import * as Type from 'typebox'

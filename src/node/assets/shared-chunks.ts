@@ -10,7 +10,7 @@ type Reader = Pick<DiskFile, 'read' | 'close'>
 export const sharedChunksMax = 128
 
 export class SharedChunks {
-  /** By path, offset and length, the least recently used first. Invariant: empty while no file is open. */
+  /** Keyed by path, offset and length, the least recently used first. Invariant: empty while no file is open. */
   readonly #chunks = new Map<string, Promise<Uint8Array>>()
   #openFiles = 0
 

@@ -94,7 +94,10 @@ export class Blobs {
   readonly #unusedSinceMs = new Map<string, number>()
   /** The stored blobs that are or were packs of results. */
   readonly #packs = new Set<string>()
-  /** By digest, the machine that `copyToOneOf` is asking now. It may read that blob even if it is a restricted worker. */
+  /**
+   * Keyed by digest, the machine that `copyToOneOf` is asking now. It may read that blob even if it is a restricted
+   * worker.
+   */
   readonly #offers = new Map<string, string>()
   /** The machines whose `blob.listHeld` is in progress. */
   readonly #listing = new Set<string>()

@@ -28,24 +28,24 @@ import { parseUnitFiles } from './unit-files.ts'
 export interface ClusterRecords {
   readonly revision: Revision
   readonly settings: ClusterSettingsRecord | undefined
-  /** By id. */
+  /** Keyed by id. */
   readonly machines: ReadonlyMap<string, MachineRecord>
   readonly members: readonly MemberRecord[]
-  /** By name, sorted by name. */
+  /** Keyed by name, sorted by name. */
   readonly units: ReadonlyMap<string, UnitRecord>
   readonly placements: readonly Stored<PlacementRecord>[]
   /** The names of all jobs. */
   readonly jobs: Pick<ReadonlySet<string>, 'has'>
   /** Set while the store is full. */
   readonly storeFull: QuotaAlarmRecord | undefined
-  /** By unit: the units that were recently in a crash loop. */
+  /** Keyed by unit: the units that were recently in a crash loop. */
   readonly crashes: ReadonlyMap<string, CrashRecord>
   /** Units that were taken off a machine where their containers still exist. */
   readonly leaving: readonly LeavingRecord[]
   readonly volumes: readonly VolumeRecord[]
-  /** By machine. Empty in a cluster that does not use the overlay. */
+  /** Keyed by machine. Empty in a cluster that does not use the overlay. */
   readonly overlaySubnets: ReadonlyMap<string, OverlaySubnetRecord>
-  /** By `machine/unit`. */
+  /** Keyed by `machine/unit`. */
   readonly states: ReadonlyMap<string, UnitStateRecord>
 }
 

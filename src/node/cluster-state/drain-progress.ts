@@ -44,7 +44,10 @@ export async function findDrainObstacle(
   return undefined
 }
 
-/** By machine: the units that no other machine may run. Leaves out global units, instances of jobs, and units with `MachineOf=`. */
+/**
+ * Keyed by machine: the units that no other machine may run. Leaves out global units, instances of jobs, and units
+ * with `MachineOf=`.
+ */
 export async function findUnmovableUnits(
   records: ClusterRecords,
   machines: ReadonlySet<string>,
@@ -97,7 +100,7 @@ async function createMoveCheck(
   // Ignore faults: they must not justify stopping the only healthy copy of a unit. The upgrade waits until an
   // operator fixes the fault.
   const snapshot = withoutFaults(await snapshotOf(records, clock))
-  const explainer = await slices.runToEnd(Explainer.inParts(snapshot))
+  const explainer = await slices.runToEnd(Explainer.forEachInParts(snapshot))
   const units = new Map(snapshot.units.map((unit) => [unit.name as string, unit]))
   return async (name, machine) => {
     if (slices.isSliceOver) await slices.yieldToEventLoop()

@@ -7,7 +7,7 @@
  */
 import { machineId, unitName } from '../../base/ids.ts'
 import { Pairs } from '../../base/pairs.ts'
-import { inParts } from '../../base/parts.ts'
+import { forEachInParts } from '../../base/parts.ts'
 import type { Changes } from '../../core/placement/scheduler.ts'
 import type { Decision } from '../../core/placement/decisions.ts'
 import type {
@@ -299,23 +299,23 @@ export class SchedulerInput {
       new Set<string>(),
       new Set<string>(),
     ]
-    yield* inParts(decisions, (decision) => {
+    yield* forEachInParts(decisions, (decision) => {
       unitNames.add(decision.unit)
       machineIds.add(decision.machine)
       if (decision.kind === 'move') machineIds.add(decision.from)
       const group = this.#units.get(decision.unit)?.rules.group
       if (group !== undefined) groups.add(group)
     })
-    yield* inParts(groups, (group) => {
+    yield* forEachInParts(groups, (group) => {
       for (const member of this.#groupMembers.secondsOf(group)) unitNames.add(member)
     })
-    yield* inParts(unitNames, (name) => {
+    yield* forEachInParts(unitNames, (name) => {
       for (const volume of this.#units.get(name)?.needs.volumes ?? []) volumeNames.add(volume)
     })
     for (const volume of volumeNames) {
       for (const user of this.#volumeUsers.secondsOf(volume)) unitNames.add(user)
     }
-    yield* inParts(unitNames, (name) => {
+    yield* forEachInParts(unitNames, (name) => {
       if (this.#units.get(name)?.rules.global === true) return
       for (const id of this.machinesOf(name)) machineIds.add(id)
     })
@@ -332,7 +332,7 @@ export class SchedulerInput {
       }
     }
     const units: SchedulerUnit[] = []
-    yield* inParts(unitNames, (name) => units.push(...list(this.#units.get(name))))
+    yield* forEachInParts(unitNames, (name) => units.push(...list(this.#units.get(name))))
     return {
       machines: [...machineIds].flatMap((id) => this.#machines.get(id) ?? []),
       units,
@@ -419,27 +419,27 @@ function* inputInParts(records: PlacementRecords): Generator<undefined, Schedule
     leaving: (machine, unit) => leaving.get(placementKeyOf({ machine, unit })),
     volume: (name, machine) => volumes.get(volumeKey({ name, machine })),
   })
-  yield* inParts(records.machines, (machine) => {
+  yield* forEachInParts(records.machines, (machine) => {
     machines.set(machine.id, machine)
     input.machineChanged(machine.id)
   })
-  yield* inParts(records.units, (unit) => {
+  yield* forEachInParts(records.units, (unit) => {
     units.set(unit.name, unit)
     input.unitChanged(unit.name)
   })
-  yield* inParts(records.crashes, (crash) => {
+  yield* forEachInParts(records.crashes, (crash) => {
     crashes.set(crash.unit, crash)
     input.unitChanged(crash.unit)
   })
-  yield* inParts(records.placements, (placement) => {
+  yield* forEachInParts(records.placements, (placement) => {
     placements.set(placementKeyOf(placement), placement)
     input.placementChanged(placement.machine, placement.unit)
   })
-  yield* inParts(records.leaving, (each) => {
+  yield* forEachInParts(records.leaving, (each) => {
     leaving.set(placementKeyOf(each), each)
     input.leavingChanged(each.machine, each.unit)
   })
-  yield* inParts(records.volumes, (volume) => {
+  yield* forEachInParts(records.volumes, (volume) => {
     volumes.set(volumeKey(volume), volume)
     input.volumeChanged(volume.name, volume.machine)
   })

@@ -5,7 +5,7 @@
 import { describeError } from '../../base/errors.ts'
 import { revision, unitName } from '../../base/ids.ts'
 import type { OverlaySettings } from '../../base/overlay.ts'
-import { inParts } from '../../base/parts.ts'
+import { forEachInParts } from '../../base/parts.ts'
 import { type Needs, noNeeds } from '../../base/resources.ts'
 import type { PlacementRules } from '../../base/placement-rules.ts'
 import type { SchedulerUnit } from '../../core/placement/types.ts'
@@ -52,7 +52,7 @@ export interface UnitFile {
 /** Twice the number of units that the scheduler is designed for. The oldest entry is dropped first. */
 const filesMax = 200_000
 
-/** By unit name, with the hash of the file. `parseUnitFiles` and `forgetUnitFile` drop removed units. */
+/** Keyed by unit name, with the hash of the file. `parseUnitFiles` and `forgetUnitFile` drop removed units. */
 const parsedFiles = new Map<string, { readonly hash: string; readonly file: UnitFile }>()
 
 export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
@@ -172,7 +172,7 @@ async function followUnitFiles(
     const unit = units.read(item)?.value
     if (unit !== undefined) records.set(unit.name, unit)
   }
-  await slices.runToEnd(inParts(listed.items, read))
+  await slices.runToEnd(forEachInParts(listed.items, read))
   await parseUnitFiles(records, clock, signal)
   const fromRevision = revision(listed.revision + 1)
   for await (const { events } of store.watch({ ...units.range, fromRevision }, signal)) {

@@ -26,7 +26,7 @@ export class ListedKeys implements RangeCopy {
   readonly range = admissions.range
   readonly #isUpToDate: () => boolean
   readonly #onRemoved: () => void
-  /** By machine id. */
+  /** Keyed by machine id. */
   readonly #listed = new Map<
     string,
     { readonly keyHash: string; readonly roleCeiling: RoleCeiling }

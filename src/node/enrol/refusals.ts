@@ -54,7 +54,7 @@ const severityOf = (code: ErrorCode): EventRecord['severity'] =>
 export class RefusalLog {
   readonly #options: RefusalLogOptions
   readonly #bucket: TokenBucket
-  /** By error code, address and machine: when the event was written, and how many refusals followed. */
+  /** Keyed by error code, address and machine: when the event was written, and how many refusals followed. */
   readonly #reported = new Map<string, { readonly atMs: number; repeated: number }>()
 
   constructor(options: RefusalLogOptions) {

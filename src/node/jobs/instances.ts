@@ -1,7 +1,7 @@
 /** The instances of one job, by their phase, and the placements of the instances of all jobs. */
 import type { Revision } from '../../base/ids.ts'
 import { type JobInstance, jobNameOf } from '../../base/jobs.ts'
-import { inParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
 import type { InstanceCounts } from '../../core/jobs/pace.ts'
 import { placements } from '../../core/records/keyspace.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
@@ -99,7 +99,7 @@ export class Instances {
 
 /** A copy of the placements that keeps only those of instances. */
 export class InstancePlacements implements RangeCopy {
-  /** By unit, the oldest first. No list is empty. */
+  /** Keyed by unit, the oldest first. No list is empty. */
   #byUnit = new Map<string, readonly InstancePlacement[]>()
   readonly #isJob: (name: string) => boolean
   readonly #onChange: (job: string, unit: string) => void
@@ -120,7 +120,7 @@ export class InstancePlacements implements RangeCopy {
 
   *resetInParts(items: readonly KeyValue[]): Generator<undefined> {
     const [before, after] = [this.#byUnit, new Map<string, readonly InstancePlacement[]>()]
-    yield* inParts(items, (item) => void this.#apply(after, item.key, item))
+    yield* forEachInParts(items, (item) => void this.#apply(after, item.key, item))
     this.#byUnit = after
     for (const unit of new Set([...before.keys(), ...after.keys()])) this.#report(unit)
   }

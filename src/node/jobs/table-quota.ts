@@ -23,7 +23,7 @@ export interface TableQuotaContext {
 
 export class TableQuota {
   readonly #context: TableQuotaContext
-  /** By digest, the monotonic time of the block's last upload. */
+  /** Keyed by digest, the monotonic time of the block's last upload. */
   readonly #uploadedMs = new Map<string, number>()
   /** The blocks that count. Invariant: it has all keys of `#uploadedMs`. Concurrent uploads share it. */
   #counted = new Set<string>()

@@ -24,7 +24,7 @@ import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { UnitReport } from '../replica/heartbeat-messages.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
-import { deletePlacement, stopForGood } from './fence.ts'
+import { deletePlacement, stopPermanently } from './fence.ts'
 import { reserveUntilGone } from './resource-records.ts'
 import { UnitStateQueue } from './unit-state-queue.ts'
 
@@ -87,7 +87,7 @@ export class CrashLoops {
    */
   async #removePlacement(placement: Stored<PlacementRecord>, nowMs: number): Promise<Operation[]> {
     const { machine, unit, fence } = placement.value
-    if (fence !== undefined) return [stopForGood(placement)]
+    if (fence !== undefined) return [stopPermanently(placement)]
     const settings = await readLocalRecord(this.#context.store, clusterSettings, 'cluster')
     const level = settings?.value.featureLevel ?? firstFeatureLevel
     return [...deletePlacement(machine, unit), ...reserveUntilGone(placement.value, level, nowMs)]

@@ -16,7 +16,7 @@ interface ObservedDrain {
 
 export class DrainDeadlines {
   readonly #clock: Pick<Clock, 'monotonicMs'>
-  /** By machine. */
+  /** Keyed by machine. */
   readonly #observed = new Map<string, ObservedDrain>()
 
   constructor(clock: Pick<Clock, 'monotonicMs'>) {

@@ -1,5 +1,5 @@
 /**
- * Records that a unit has ended for good. Its container shows that too, but anybody can remove the container,
+ * Records that a unit has ended permanently. Its container shows that too, but anybody can remove the container,
  * and the machine may be lost. Without the record, the unit would run a second time, on the same machine or
  * elsewhere.
  */

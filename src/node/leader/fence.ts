@@ -26,10 +26,10 @@ export function fenceOf(
 }
 
 /**
- * Tells the agent to stop the unit for good. The placement stays until the agent reports that the unit has
+ * Tells the agent to stop the unit permanently. The placement stays until the agent reports that the unit has
  * stopped.
  */
-export function stopForGood({ value }: Stored<PlacementRecord>): Operation {
+export function stopPermanently({ value }: Stored<PlacementRecord>): Operation {
   const { graceMs, changed } = value.fence ?? { graceMs: 0, changed: true }
   const fence = { graceMs, leaving: true, ...(changed && { changed }) } as const
   return placements.put({ ...value, desired: 'loaded', fence }, value.machine, value.unit)
@@ -87,7 +87,7 @@ export class Fences {
    * Guards that fail if the machine comes back before the commit: it then keeps its units, so their
    * placements must not be removed.
    */
-  guardsAgainstReturn(machine: MachineId, unit: UnitName): Compare[] {
+  machineUnchangedGuards(machine: MachineId, unit: UnitName): Compare[] {
     const usesFencing = this.#placements.get(machine, unit)?.value.fence !== undefined
     return usesFencing ? [unchanged(machines.key(machine), this.#machines.get(machine))] : []
   }

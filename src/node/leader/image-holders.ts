@@ -27,7 +27,7 @@ interface HeldImage {
 }
 
 export class ImageHolders {
-  /** By machine, then by the image's name. The images of a machine are in the order of their last reports. */
+  /** Keyed by machine, then by the image's name. The images of a machine are in the order of their last reports. */
   readonly #machines = new Map<string, Map<string, HeldImage>>()
 
   receive(machine: string, reports: readonly UnitReport[], nowMs: number): void {

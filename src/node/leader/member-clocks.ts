@@ -17,7 +17,7 @@ export interface MemberClocksOptions {
 export class MemberClocks {
   readonly #options: MemberClocksOptions
   readonly #electedMs: number
-  /** By machine: its wall clock at `atMs` on the leader's monotonic clock. */
+  /** Keyed by machine: its wall clock at `atMs` on the leader's monotonic clock. */
   readonly #readings = new Map<string, { readonly wallMs: number; readonly atMs: number }>()
 
   constructor(options: MemberClocksOptions, electedMs: number) {

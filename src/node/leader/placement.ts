@@ -3,7 +3,7 @@
  * store's records, and this controller checks the plan and commits it in guarded chunks.
  */
 import { describeError, type ErrorCode, isJangadaError } from '../../base/errors.ts'
-import { inParts } from '../../base/parts.ts'
+import { forEachInParts } from '../../base/parts.ts'
 import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { crashes, machines, placements, units } from '../../core/records/keyspace.ts'
 import type {
@@ -347,7 +347,7 @@ export class PlacementController {
     guards: GuardedPlan['guards'],
   ): Generator<undefined, readonly GuardedWrites[] | undefined> {
     const writes: GuardedWrites[] = []
-    yield* inParts(decisions, (decision) => {
+    yield* forEachInParts(decisions, (decision) => {
       const ownGuards = guards.get(decision) ?? []
       if (this.#planWrites.isOutdated(ownGuards) || this.#instanceMoves.mustWait(decision)) return
       writes.push(this.#planWrites.writesOf(decision, ownGuards))
@@ -368,7 +368,7 @@ export class PlacementController {
     decisions: readonly Decision[],
   ): Generator<undefined, readonly GuardedWrites[]> {
     const changedKeys = new Set<string>()
-    yield* inParts(decisions, (decision) => changedKeys.add(placementKeyOf(decision)))
+    yield* forEachInParts(decisions, (decision) => changedKeys.add(placementKeyOf(decision)))
     return yield* this.#updater.placementUpdates((placement) =>
       this.#planWrites.updateOf(placement, changedKeys),
     )
@@ -428,7 +428,7 @@ export class PlacementController {
       Math.min(rateLimitMs, postponedMs, waitsForCapacity ? capacityCheckMs : Infinity),
     )
     const guards = new Map<Decision, readonly Compare[]>()
-    yield* inParts(decisions, (each) => guards.set(each, this.#planWrites.guardsOf(each)))
+    yield* forEachInParts(decisions, (each) => guards.set(each, this.#planWrites.guardsOf(each)))
     const firstWrites = yield* this.#planWrites.writesToMoveStuckUnits(decisions)
     // If all decisions are postponed, the next plan would be the same.
     const isAllPostponed = postponedMs < Infinity && decisions.length === 0

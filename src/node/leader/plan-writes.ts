@@ -1,7 +1,7 @@
 /** The writes of a plan, and the guards under which they are committed. */
 import { assert, assertNever, assertPresent } from '../../base/assert.ts'
 import { type MachineId, machineId, type UnitName, unitName } from '../../base/ids.ts'
-import { inParts } from '../../base/parts.ts'
+import { forEachInParts } from '../../base/parts.ts'
 import { type Needs, reservesNothing, needsOfEndedUnit, noNeeds } from '../../base/resources.ts'
 import { machines, placements, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -12,7 +12,7 @@ import { putEvent } from '../cluster-state/events.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { ControllerContext } from './context.ts'
-import { fenceOf, type Fences, deletePlacement, stopForGood } from './fence.ts'
+import { fenceOf, type Fences, deletePlacement, stopPermanently } from './fence.ts'
 import type { GuardedWrites } from './resource-records.ts'
 import { placementKeyOf, placementKeysOf } from '../cluster-state/placement-keys.ts'
 import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
@@ -45,14 +45,14 @@ export class PlanWrites {
       case 'unplace':
         return [
           unitGuard,
-          ...this.#fences.guardsAgainstReturn(machine, unit),
+          ...this.#fences.machineUnchangedGuards(machine, unit),
           ...this.#otherPlacementGuards(decision),
         ]
       case 'place':
       case 'move':
         return [
           ...(decision.kind === 'move'
-            ? this.#fences.guardsAgainstReturn(decision.from, unit)
+            ? this.#fences.machineUnchangedGuards(decision.from, unit)
             : []),
           unitGuard,
           unchanged(machines.key(machine), this.#records.machines.get(machine)),
@@ -102,7 +102,7 @@ export class PlanWrites {
         return {
           compare: [unchanged(placements.key(machine, unit), placement), ...guards],
           then: stopsFirst
-            ? [stopForGood(placement)]
+            ? [stopPermanently(placement)]
             : [
                 ...deletePlacement(machine, unit),
                 ...(placement ? this.#records.resources.reserveUntilGone(placement.value) : []),
@@ -138,7 +138,7 @@ export class PlanWrites {
   }
 
   /**
-   * Units may wait to start on a machine that cannot start containers. If `decisions` place them elsewhere,
+   * Units may be stuck on a machine that cannot start containers. If `decisions` place them elsewhere,
    * these writes mark their old placements as moving. They are committed before the decisions. An old
    * placement stays until the unit runs elsewhere, because the old machine may recover first.
    */
@@ -147,7 +147,7 @@ export class PlanWrites {
   ): Generator<undefined, readonly GuardedWrites[]> {
     const updater = this.#updater()
     const waitingUnits: { placement: Stored<PlacementRecord>; unit: UnitName; to: MachineId }[] = []
-    yield* inParts(decisions, ({ kind, unit, machine: to }) => {
+    yield* forEachInParts(decisions, ({ kind, unit, machine: to }) => {
       // A waiting unit may also have a placement on a lost machine. The decision is then a move from there.
       if (kind !== 'place' && kind !== 'move') return
       for (const placement of updater.stuckElsewhere(unit, to))

@@ -76,7 +76,7 @@ export class VotersController {
    * come from the wall clock of the node that wrote them, which may be an hour off.
    */
   readonly #statusSince = new Map<string, { readonly status: string; readonly sinceMs: number }>()
-  /** By machine: when the backoff after a failed attempt to start a member ends. */
+  /** Keyed by machine: when the backoff after a failed attempt to start a member ends. */
   readonly #backoffUntilMs = new Map<MachineId, number>()
   /**
    * By voter: when the backoff after a failed leadership transfer ends. Retries are costly, because a transfer blocks

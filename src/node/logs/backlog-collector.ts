@@ -21,7 +21,7 @@ export interface SourceBacklog extends Backlog {
 export class BacklogCollector {
   readonly #clock: Clock
   readonly #tail: number
-  /** By unit: the number of lines that were passed on. */
+  /** Keyed by unit: the number of lines that were passed on. */
   readonly #counts = new Map<string, number>()
   /** Undefined after `release`. */
   #held: SourceBacklog[] | undefined = []

@@ -21,7 +21,7 @@ export class CopyFinder {
   readonly done: Promise<void>
   readonly #logs: LogAccess
   readonly #clock: Clock
-  /** By `machine/unit`: the copies that are listed so far, and a promise for the first of them. */
+  /** Keyed by `machine/unit`: the copies that are listed so far, and a promise for the first of them. */
   readonly #found = new Map<string, { copies: HeldCopy[]; first: PromiseWithResolvers<void> }>()
 
   /** Begins to ask. `onListed` gets the answer of each member. */

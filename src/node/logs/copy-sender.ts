@@ -71,7 +71,7 @@ const keyOf = ({ unit, id }: Run): string => `${unit}/${id}`
 export class CopySender {
   readonly #options: CopySenderOptions
   readonly #tracked = new Map<string, TrackedRun>()
-  /** By run: the job instances that wait for `instanceDelayMs`. */
+  /** Keyed by run: the job instances that wait for `instanceDelayMs`. */
   readonly #newInstances = new Map<string, Timer>()
   readonly #reads = new ConcurrencyLimit(parallelReadsMax)
   /**

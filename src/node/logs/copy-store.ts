@@ -63,7 +63,10 @@ export const sizeOfCopy = ({ bytes }: RunCopy): number => bytes.length + overhea
 
 export class CopyStore {
   readonly #limits: typeof storeLimits
-  /** By unit, then by machine, the oldest run first. Invariant: has the same copies as `#byMachine`, and no empty map or list. */
+  /**
+   * Keyed by unit, then by machine, the oldest run first. Invariant: has the same copies as `#byMachine`, and no
+   * empty map or list.
+   */
   readonly #byUnit = new Map<string, Map<string, StoredCopy[]>>()
   readonly #byMachine = new Map<string, MachineCopies>()
   #bytes = 0

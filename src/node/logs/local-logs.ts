@@ -157,9 +157,9 @@ class UnitFollower {
   readonly #queue: BoundedQueue<LogBatch>
   /** A run without a position is read from this time on, unless it is a container that began during this call. */
   readonly #sinceUs: number
-  /** By run: the last line that was queued, or that the reader had before. */
+  /** Keyed by run: the last line that was queued, or that the reader had before. */
   readonly #positions: Map<string, LinePosition>
-  /** By id: the runs that exist or are being read. */
+  /** Keyed by id: the runs that exist or are being read. */
   readonly #followed = new Map<string, FollowedRun>()
   readonly #updateTask = new CoalescedTask(() =>
     this.#update().catch((error: unknown) => this.#updateFailed(error)),

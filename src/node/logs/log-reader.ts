@@ -102,7 +102,7 @@ class LogReader {
   /** Records with the same `sequence` keep their order. */
   readonly #queue: BoundedQueue<{ readonly sequence: object; readonly records: Records }>
   readonly #collector: BacklogCollector
-  /** By `machine/unit`. Sources stay after their unit has left, so that its return repeats no line. */
+  /** Keyed by `machine/unit`. Sources stay after their unit has left, so that its return repeats no line. */
   readonly #sources = new Map<string, LogSource>()
   /** The sources that read past lines or follow new ones. Invariant: at most `sourcesMax`. */
   readonly #active = new Set<LogSource>()

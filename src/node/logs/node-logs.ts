@@ -98,7 +98,7 @@ const withGenerationUpTo = (copy: RunCopy, generation: number): RunCopy => ({
 export class NodeLogs implements LogAccess {
   readonly #options: NodeLogsOptions
   readonly #copies = new CopyStore()
-  /** By machine: the connection for output. Output must not queue ahead of heartbeats, so it has its own. */
+  /** Keyed by machine: the connection for output. Output must not queue ahead of heartbeats, so it has its own. */
   readonly #connections = new Map<string, Promise<CallStream>>()
   readonly #handshakes = new ConcurrencyLimit(handshakesMax)
   #readers = 0

@@ -34,7 +34,7 @@ export interface SavedCopiesOptions {
 
 export class SavedCopies {
   readonly #options: SavedCopiesOptions
-  /** By machine. `savedMs` is on the wall clock. */
+  /** Keyed by machine. `savedMs` is on the wall clock. */
   readonly #files = new Map<string, { readonly savedMs: number; readonly bytes: number }>()
   /** The machines whose copies were saved, or did not fit. They get no further file until they have been ready again. */
   readonly #savedOrSkipped = new Set<string>()

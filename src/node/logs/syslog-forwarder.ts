@@ -64,7 +64,10 @@ export class SyslogForwarder {
   readonly #followedUnits = new Set<string>()
   /** The ids of the existing runs whose lines are queued, or are being followed. */
   #followedRuns = new Set<string>()
-  /** By unit, then by run: the last line that was queued. A unit that starts again must not repeat its previous run. */
+  /**
+   * Keyed by unit, then by run: the last line that was queued. A unit that starts again must not repeat its previous
+   * run.
+   */
   readonly #positions = new Map<string, Map<string, LinePosition>>()
   /** The lines that were dropped since the server was last told of such lines. */
   #dropped = 0

@@ -52,7 +52,7 @@ export class SyslogProgress {
   readonly #options: SyslogProgressOptions
   /** Undefined while forwarding is off. */
   #setting: Type.Static<typeof settingSchema> | undefined
-  /** By `unit/run`, the least recent first. */
+  /** Keyed by `unit/run`, the least recent first. */
   readonly #sent = new Map<string, SentLine>()
   /** Defined while there are unsaved changes. */
   #saveTimer: Timer | undefined

@@ -55,11 +55,11 @@ export class UnitSelection {
   readonly names: ReadonlySet<string>
   readonly #context: LogsContext
   readonly #options: SelectionOptions
-  /** By pattern. */
+  /** Keyed by pattern. */
   readonly #matchers: ReadonlyMap<string, (name: string) => boolean>
   readonly #placements: SelectedPlacements
   #onChange: () => void = () => undefined
-  /** By name: since when the unit is stopped, on the monotonic clock. */
+  /** Keyed by name: since when the unit is stopped, on the monotonic clock. */
   readonly #stoppedSinceMs = new Map<string, number>()
 
   /** Throws JGD_BAD_REQUEST. */

@@ -45,7 +45,7 @@ export function jobRowSamples(status: JobStatusRecord): Sample[] {
 export class JobUsage {
   /** The instances of the last measurement, by container id. */
   #instances: ReadonlyMap<string, ResourceUsage> = new Map()
-  /** By job. `seenMs` is on the monotonic clock. */
+  /** Keyed by job. `seenMs` is on the monotonic clock. */
   readonly #jobs = new Map<string, { readonly usage: ResourceUsage; readonly seenMs: number }>()
 
   /** One entry for each job, as if it were a container: the unit is the job's template, and the id is empty. */

@@ -2,7 +2,7 @@
 import { utf8 } from '../../base/bytes.ts'
 import { jobNameOf } from '../../base/jobs.ts'
 import { type MachineStatus, statusOf } from '../../base/machine-status.ts'
-import { inParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
 import { clusterKey, type Frame, type RowKey, RowsBuilder } from '../../core/metrics/frame.ts'
 import {
   type ClusterSeries,
@@ -81,7 +81,7 @@ interface ReceivedReport {
 export class Recorder {
   readonly #options: RecorderOptions
   readonly #beganMs: number
-  /** By machine. `record` removes the old ones. */
+  /** Keyed by machine. `record` removes the old ones. */
   readonly #reports = new Map<string, ReceivedReport>()
   /** The store's revision at the last frame, and the time on the monotonic clock. */
   #last: { readonly revision: number; readonly atMs: number }
@@ -128,7 +128,7 @@ export class Recorder {
       units: new RowsBuilder('units', 'sum'),
     }
     builders.cluster.add(clusterKey, this.#clusterValues(facts, reports, nowMs))
-    yield* inParts(reports, ({ key, usage }) => {
+    yield* forEachInParts(reports, ({ key, usage }) => {
       // The first series of the cluster are those of a machine.
       builders.cluster.add(clusterKey, usage)
       builders.machines.add(key, usage)

@@ -37,7 +37,7 @@ export class Shutdowns {
   readonly #idleTimes = new IdleTimes()
   /** Notices units that come and go between two passes. It keeps no records. Created when it is first needed. */
   #placementChanges: Pick<ChangeTrackingView<unknown, [string]>, 'takeChangedKeys'> | undefined
-  /** By machine: the last reported reason why it cannot be woken. */
+  /** Keyed by machine: the last reported reason why it cannot be woken. */
   readonly #reported = new Map<string, string>()
 
   constructor(options: ShutdownsOptions, records: PowerRecords) {

@@ -5,7 +5,7 @@
  *
  * A member that has lost contact with the leader therefore asks the other members. A member's record is written
  * before the member enters the configuration and deleted only after it has left, and its id is never reused. If a
- * linearizable read does not find the record, the member has been removed for good.
+ * linearizable read does not find the record, the member has been removed permanently.
  */
 import { describeError } from '../../base/errors.ts'
 import { members } from '../../core/records/keyspace.ts'

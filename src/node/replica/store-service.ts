@@ -150,7 +150,7 @@ function checkWorkerRead(
  */
 class WorkerWrites {
   readonly #clock: Clock
-  /** By machine and kind of write. Invariant: at most `budgetsMax`. */
+  /** Keyed by machine and kind of write. Invariant: at most `budgetsMax`. */
   readonly #budgets = new Map<string, TokenBucket>()
 
   constructor(clock: Clock) {

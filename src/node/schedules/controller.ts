@@ -36,7 +36,7 @@ export class ScheduleController {
   readonly #clocks: Pick<MemberClocks, 'wallMs'>
   readonly #schedules: RecordView<ScheduleRecord, [string]>
   readonly #task = new CoalescedTask(() => this.#run())
-  /** By key. */
+  /** Keyed by key. */
   #idle = new Map<string, Idle>()
   /** Runs only while at least one schedule is not paused. */
   #timer: Timer | undefined

@@ -23,13 +23,14 @@ export interface AppendRequest {
 /** The size of a record without its data, rounded up: kind, index, term, length and the rest. */
 const recordOverheadBytes = 40
 /** A change of membership has at most 64 steps of nine bytes. */
-const changeBytes = 640
+const memberChangeBytesMax = 640
 
 /** An upper bound for the size of `recordsOf(request)` in bytes. */
 export function sizeOf({ entries }: AppendRequest): number {
   let bytes = 3 * recordOverheadBytes
   for (const entry of entries) {
-    bytes += recordOverheadBytes + (entry.kind === 'normal' ? entry.data.length : changeBytes)
+    bytes +=
+      recordOverheadBytes + (entry.kind === 'normal' ? entry.data.length : memberChangeBytesMax)
   }
   return bytes
 }

@@ -9,7 +9,7 @@ const timeoutMsMax = 8000
 const slowHostsMax = 8192
 
 export class ConnectTimeouts {
-  /** By host. Invariant: each value is above `timeoutMsMin` and at most `timeoutMsMax`. */
+  /** Keyed by host. Invariant: each value is above `timeoutMsMin` and at most `timeoutMsMax`. */
   readonly #slowHosts = new Map<string, number>()
 
   timeoutMs(host: string): number {

@@ -12,7 +12,7 @@ export type TransferStream = Pick<CallStream, 'call' | 'streamingCall' | 'close'
 export class ReusedStreams {
   readonly #connect: (machine: string) => Promise<TransferStream>
   readonly #clock: Clock
-  /** By machine. */
+  /** Keyed by machine. */
   readonly #idle = new Map<string, { readonly calls: TransferStream; readonly timer: Timer }>()
   readonly #signal: AbortSignal
 

@@ -17,7 +17,7 @@ export class HostUnitRecords {
     this.#directory = path.join(runDirectory, 'host-units')
   }
 
-  /** By unit name. */
+  /** Keyed by unit name. */
   async readAll(): Promise<Map<string, HostUnitOwner>> {
     const names = await readdir(this.#directory).catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT' || error.code === 'ENOTDIR') return []

@@ -38,7 +38,7 @@ export type ValueKind =
 export const completes = (...kinds: readonly ValueKind[]) => ({ completes: kinds })
 
 /** An option that may be repeated. */
-export const texts = (describe: string) =>
+export const repeatableText = (describe: string) =>
   ({ type: 'array', string: true, requiresArg: true, describe }) as const
 
 /** An option with one of several values. */

@@ -18,7 +18,7 @@ Inspect units
 
 Manage machines
   machines, metadata        List machines and set their labels
-  drain, undrain, leave     Move all units off a machine, for a time or for good
+  drain, undrain, leave     Move all units off a machine, or remove the machine
   rebalance                 Move units that fit better on another machine
   connect, accept-hardware  Reconnect a machine with a new address or hardware
   boots, power              Follow machines that boot; switch them on and off

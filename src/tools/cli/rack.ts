@@ -2,7 +2,7 @@
 import type { InferredOptionTypes } from 'yargs'
 import { defineCommand, defineGroup, usageError, wordsAfterDashes } from './command.ts'
 import type { Firmware } from '../rack/firmware.ts'
-import { choice, completes, size, text, texts, wholeNumber } from './options.ts'
+import { choice, completes, size, text, repeatableText, wholeNumber } from './options.ts'
 
 const rackOptions = {
   name: text('Name of the rack, if there are several'),
@@ -39,7 +39,7 @@ const up = defineCommand({
         ...completes('files'),
       },
       image: {
-        ...texts('Archive of a container image to load into every engine; repeatable'),
+        ...repeatableText('Archive of a container image to load into every engine; repeatable'),
         ...completes('files'),
       },
       bare: { type: 'boolean', describe: 'Start the hosts and engines without a cluster' },

@@ -1,5 +1,6 @@
 /**
  * The directory that acts as a host's disk and survives power cuts. `host-boot.ts` mounts its parts.
+ * A host is a machine of the rack. "The computer" is the real machine that runs the rack.
  *
  * | in the directory | in the host |
  * |---|---|
@@ -104,7 +105,10 @@ function systemFiles(rack: RackSpec, host: HostSpec): Files {
   }
 }
 
-/** A virtual cable has no Wake-on-LAN. This script keeps the setting in `file`, where `wake-on-lan.ts` reads it. */
+/**
+ * A virtual Ethernet link has no Wake-on-LAN. This script keeps the setting in `file`, where `wake-on-lan.ts`
+ * reads it.
+ */
 const ethtoolScript = (file: string): string => `#!/bin/sh
 file='${file.replaceAll("'", `'\\''`)}'
 case "$*" in
@@ -133,8 +137,8 @@ Audit=
 
 const packagedUnitsDirectory = '/lib/systemd/system'
 /**
- * A host has these units of the computer's packages, and all targets. It lacks the others and the links that enable
- * them, so neither a dependency nor a D-Bus call can start a service that acts on the computer.
+ * These units and all targets are copied from the computer to a host. Other units and their links are not
+ * copied, so neither a dependency nor a D-Bus call can start a service that acts on the computer.
  */
 const packagedUnits = new Set([
   ...['systemd-journald.service', 'systemd-journald.socket', 'systemd-journald-dev-log.socket'],
@@ -168,7 +172,7 @@ BindReadOnlyPaths=/run/rack/boot_id:/proc/sys/kernel/random/boot_id /sys/class
   'multi-user.target.d/rack.conf': '[Unit]\nWants=dbus.service containerd.service docker.service\n',
   // The watchdog would kill journald when a host thaws.
   'systemd-journald.service.d/rack.conf': '[Service]\nWatchdogSec=0\n',
-  // The packaged unit loads a kernel module first. A busy computer may exceed its time limit.
+  // The packaged unit loads a kernel module first. On a busy computer, the start could time out.
   'containerd.service.d/rack.conf': `${restartAlways}ExecStartPre=\nTimeoutStartSec=infinity\n`,
   // A killed dockerd leaves its pid file. If another process gets the same pid, a new dockerd takes it for a
   // running dockerd.

@@ -1,5 +1,5 @@
 /**
- * Wake-on-LAN for the rack's machines. Neither a virtual cable nor QEMU can wake anything, so the rack plays the part
+ * Wake-on-LAN for the rack's machines. Neither a virtual Ethernet link nor QEMU can wake anything, so the rack plays the part
  * of the network cards: it listens on the switch, and switches a machine on when its magic packet passes.
  */
 import { spawn } from 'node:child_process'

@@ -34,7 +34,7 @@ export interface ConsensusReport {
    * three members were killed.
    */
   readonly lost: Readonly<Record<StoreName, number>>
-  /** By store: the number of keys whose write was acknowledged. */
+  /** Keyed by store: the number of keys whose write was acknowledged. */
   readonly acknowledged: Readonly<Record<StoreName, number>>
 }
 

@@ -14,7 +14,7 @@ import { containerFor } from '../../../src/core/units/container.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 
 export interface Setup extends Partial<PlanOptions> {
-  /** By path, relative to `/home/ana/shop`. A path that ends in `/` is an empty directory. */
+  /** Keyed by path, relative to `/home/ana/shop`. A path that ends in `/` is an empty directory. */
   readonly files?: Readonly<Record<string, string>>
   readonly shell?: Readonly<Record<string, string>>
   readonly load?: Partial<LoadOptions>

@@ -221,7 +221,7 @@ class Cluster {
   readonly units = new Map<UnitName, SchedulerUnit>()
   readonly placements = new Map<string, SchedulerPlacement>()
   readonly runStates = new Map<string, boolean>()
-  /** By `machine/name`. */
+  /** Keyed by `machine/name`. */
   readonly volumes = new Map<string, SchedulerVolume>()
   leaving: readonly SchedulerLeavingUnit[] = []
 

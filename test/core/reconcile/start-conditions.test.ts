@@ -111,7 +111,7 @@ t.test('after a reboot the units start in their order again', async (t) => {
 
 for (const [fate, options] of Object.entries({
   'was stopped': { desired: 'loaded' },
-  'has failed for good': { ended: { active: 'failed', message: '' } },
+  'has failed permanently': { ended: { active: 'failed', message: '' } },
 } as const)) {
   t.test(`after a reboot a unit does not wait for a dependency that ${fate}`, async (t) => {
     const machine = machineWith('healthy')

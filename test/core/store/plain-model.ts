@@ -22,7 +22,7 @@ type Items = ReadonlyMap<string, KeyValue>
 type Range = { readonly key: string; readonly rangeEnd?: string | undefined }
 
 export class PlainModel {
-  /** By revision. The first is the empty store. */
+  /** Indexed by revision. The first is the empty store. */
   readonly states: Items[] = [new Map()]
   readonly leases = new Map<string, number>()
   readonly #maxRevisions: number

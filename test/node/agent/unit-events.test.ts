@@ -100,7 +100,7 @@ t.test('data in an anonymous volume is reported once, before it is lost', async 
   t.equal(reported.length, 1)
 })
 
-t.test('a unit that failed for good is reported once', async (t) => {
+t.test('a unit that failed permanently is reported once', async (t) => {
   const { fixture, id } = await startUnit(['Restart=no'])
   fixture.engine.killContainer(id)
   await fixture.untilState('web.service', 'failed/failed')

@@ -107,7 +107,7 @@ t.test(
 
     other.address = undefined
     await time.runFor(10 * minuteMs)
-    t.equal(watch.mode, 'full', 'the router is gone for good')
+    t.equal(watch.mode, 'full', 'the router is gone permanently')
     watch.close()
     disk.losePower()
     const { watch: last, time: lastTime } = await start()

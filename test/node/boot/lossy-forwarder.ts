@@ -30,7 +30,7 @@ function openTransfer(client: { readonly port: number; readonly address: string 
   return (request) => send(toServer, request, tftpPort, server)
 }
 
-/** By the client's port. */
+/** Keyed by the client's port. */
 const transfers = new Map<number, Forward>()
 const listener = createSocket('udp4')
 listener.on('message', (request, client) => {

@@ -52,7 +52,7 @@ export class Farm {
   readonly #lost = new Set<string>()
   /** The units that are recorded as ended. */
   readonly #ended = new Set<string>()
-  /** By unit. */
+  /** Keyed by unit. */
   readonly #runs = new Map<string, Run>()
   #leader: { readonly controller: JobController; readonly abort: AbortController }
 

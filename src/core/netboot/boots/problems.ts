@@ -62,7 +62,7 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'gets no address',
-    cause: 'the machine is new, and the boot node reaches no quorum to record its address',
+    cause: 'the machine is new, and the boot node cannot reach a quorum to record its address',
     remedy: 'see "jangada status"; the machine asks again',
     matches: (stage) => hasFailed(stage, 'address'),
     afterSeconds: 0,
@@ -106,7 +106,7 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'waits for its boot script: no boot nonce',
-    cause: 'the boot node reaches no voter',
+    cause: 'the boot node cannot reach a voter',
     remedy: 'see "jangada status"; the machine asks again',
     matches: (stage) => hasFailed(stage, 'script') && stage.detail.includes('boot nonce'),
     afterSeconds: 0,

@@ -103,7 +103,7 @@ export function oldCopiesIn({ machines, placements }: Snapshot): OldCopies {
   return copies
 }
 
-/** The snapshot as the rules see it: a unit that is being stopped for good has no placement. */
+/** The snapshot as the rules see it: a unit that is being stopped permanently has no placement. */
 export const withoutStoppingUnits = (snapshot: Snapshot): Snapshot =>
   snapshot.placements.some(({ fence }) => fence?.isLeaving)
     ? { ...snapshot, placements: snapshot.placements.filter(({ fence }) => !fence?.isLeaving) }

@@ -141,7 +141,7 @@ interface Group {
 /** The wanted units of each group, and where they are. Invariant: a listed group has at least one member. */
 export class Groups {
   readonly #groups = new Map<string, Group>()
-  /** By group: its unloaded units that have volumes. No map is empty. */
+  /** Keyed by group: its unloaded units that have volumes. No map is empty. */
   readonly #unloaded = new Map<string, Map<UnitName, SchedulerUnit>>()
   readonly #changed = new Set<string>()
 

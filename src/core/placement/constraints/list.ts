@@ -71,7 +71,7 @@ export type ObstacleKind = Obstacle['kind']
 interface AnyConstraint extends Omit<Constraint<Obstacle>, 'labels'> {
   readonly labels: Readonly<Record<string, string>>
 }
-/** By name. */
+/** Keyed by name. */
 export const allConstraints: ReadonlyMap<string, AnyConstraint> = new Map(
   Object.entries<AnyConstraint>(constraints),
 )

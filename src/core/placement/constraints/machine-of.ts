@@ -75,7 +75,7 @@ function pathTo(name: string, predecessors: ReadonlyMap<string, string>): string
   return path
 }
 
-/** By unit: the units that name it in `MachineOf=`. */
+/** Keyed by unit: the units that name it in `MachineOf=`. */
 export class Followers {
   readonly #byPeer = new Map<string, Set<UnitName>>()
 

@@ -5,7 +5,7 @@
  * would replace the unit that it follows (`MachineOf=`).
  */
 import type { UnitName } from '../../../base/ids.ts'
-import { inParts, runWithoutPause } from '../../../base/parts.ts'
+import { forEachInParts, runWithoutPause } from '../../../base/parts.ts'
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import { firstMatch, PatternIndex } from '../index/patterns.ts'
 import type { SchedulerUnit } from '../types.ts'
@@ -54,22 +54,22 @@ export function victimsOf(
 
 /** The relation between replacing and replaced units, among all units. */
 export class Replacements {
-  /** By replacing unit: its patterns. */
+  /** Keyed by replacing unit: its patterns. */
   readonly #patterns = new Map<UnitName, readonly string[]>()
   readonly #index = new PatternIndex()
-  /** By pattern: the units that it matches. */
+  /** Keyed by pattern: the units that it matches. */
   readonly #matches = new Map<string, UnitName[]>()
   /** Maps each unit in a replacement cycle to the name that sorts first in that cycle. */
   cycles: ReadonlyMap<UnitName, UnitName> = new Map()
 
   static fromUnits(units: readonly SchedulerUnit[]): Replacements {
-    return runWithoutPause(Replacements.inParts(units))
+    return runWithoutPause(Replacements.forEachInParts(units))
   }
 
   /** Like `fromUnits`, but yields often, so that the caller can do other work. */
-  static *inParts(units: readonly SchedulerUnit[]): Generator<undefined, Replacements> {
+  static *forEachInParts(units: readonly SchedulerUnit[]): Generator<undefined, Replacements> {
     const replacements = new Replacements()
-    yield* inParts(units, ({ name, rules }) => {
+    yield* forEachInParts(units, ({ name, rules }) => {
       if (rules.replaces.length === 0) return
       replacements.#patterns.set(name, rules.replaces)
       for (const pattern of rules.replaces) replacements.#index.add(pattern)
@@ -113,7 +113,7 @@ export class Replacements {
     units: readonly SchedulerUnit[],
   ): Generator<undefined, ReadonlyMap<UnitName, UnitName>> {
     const followers = new Map<string, string[]>()
-    yield* inParts(units, ({ name, rules }) => {
+    yield* forEachInParts(units, ({ name, rules }) => {
       for (const peer of rules.machineOf) append(followers, unitNode(peer), unitNode(name))
       for (const pattern of this.#index.matching(name)) append(this.#matches, pattern, name)
     })

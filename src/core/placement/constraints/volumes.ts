@@ -52,7 +52,7 @@ function volumeObstacle(
  * Invariant: a count is never zero, and a volume is listed only while a record or a unit refers to it.
  */
 export class Volumes {
-  /** By volume name, then by machine: the number of records and units that refer to the volume there. */
+  /** Keyed by volume name, then by machine: the number of records and units that refer to the volume there. */
   readonly #holders = new Map<string, Map<MachineId, number>>()
   /** `machine/name` of the volumes that have a record. */
   readonly #records = new Set<string>()

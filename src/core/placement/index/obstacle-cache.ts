@@ -6,7 +6,7 @@
  *
  * Invariant: results are correct for all machines that have not changed since `CachedResults.version`.
  */
-import { inParts } from '../../../base/parts.ts'
+import { forEachInParts } from '../../../base/parts.ts'
 import type { PlacementRules } from '../../../base/placement-rules.ts'
 import type { Availability } from '../availability.ts'
 import type { MachineState } from '../scheduler-view.ts'
@@ -52,7 +52,7 @@ class CachedResults {
   readonly #counts: number[]
   /** The `MachineTable.version` to which `results` were last updated; -1: never. */
   version = -1
-  /** By priority: the `MachineTable.version` at which no machine had units that could be preempted. */
+  /** Keyed by priority: the `MachineTable.version` at which no machine had units that could be preempted. */
   readonly noPreemptionVersion = new Map<number, number>()
   /**
    * By priority: when `preemption` last returned 'waits'. That result is reused while the plan (identified by
@@ -193,7 +193,7 @@ export class ObstacleCache {
     const changed = table.changedSince(cached.version)
     cached.version = table.version
     const results = cached
-    yield* inParts(changed ?? table.sorted.keys(), (position) => {
+    yield* forEachInParts(changed ?? table.sorted.keys(), (position) => {
       const state = table.at(position)
       results.set(position, isReady(state) ? codeOf(visit(state)) : notReady)
     })
@@ -213,7 +213,7 @@ export class ObstacleCache {
     const { table } = this.#cluster
     const changed = table.changedSince(cached.version)
     if (changed?.length === 0) return
-    yield* inParts(changed ?? table.sorted.keys(), (position) => {
+    yield* forEachInParts(changed ?? table.sorted.keys(), (position) => {
       const state = table.at(position)
       cached.set(position, isReady(state) ? codeOf(this.#obstacleKind(unit, state)) : notReady)
     })

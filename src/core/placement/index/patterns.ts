@@ -154,7 +154,7 @@ function remove(patterns: string[], pattern: string): void {
 
 /** Finds patterns by their literal prefix. */
 class PatternsByPrefix {
-  /** By the first characters of the prefix, then by the length of the prefix, then by the prefix. */
+  /** Keyed by the first characters of the prefix, then by the length of the prefix, then by the prefix. */
   readonly #byHash = new HashTable<Map<number, Map<string, string[]>>>()
 
   /** Returns false and does nothing if there are too many patterns with the same prefix. */

@@ -26,7 +26,7 @@ const { downWindowMs, ...counts } = fieldsOf(records.autoscalerSchema, {
 const { origin, ...urlFields } = fieldsOf(records.urlMetricSchema, {
   origin: 'The scheme, host and port of the URL.',
   field: 'The path to the number in a JSON response, such as `queue.length`.',
-  perInstance: 'The share of the number that one instance handles.',
+  perInstance: 'The share of the value that one instance handles.',
 })
 
 export const settingsSchema = component('AutoscalerSettings', 'At least one metric is required.', {
@@ -49,11 +49,13 @@ export type AutoscalerSettings = Shape<typeof settingsSchema>
 
 const readingSchema = component('MetricReading', 'The result of one metric.', {
   metric: oneOf(['cpu', 'memory', 'url']),
-  target: number("For each instance: processors, bytes, or a share of the URL's number."),
+  target: number(
+    'For each instance: processors, bytes, or a share of the value read from the URL.',
+  ),
   result: nullable(
     Type.Object(
       {
-        value: number("The mean of the measured instances, or the URL's number."),
+        value: number('The mean of the measured instances, or the value read from the URL.'),
         needed: integer('The number of instances that this metric asks for.'),
       },
       { description: 'Null without data.' },

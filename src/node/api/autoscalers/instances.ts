@@ -1,5 +1,5 @@
 /** Finds out which instances run and are ready, and whose measurements an autoscaler may use. */
-import { inParts } from '../../../base/parts.ts'
+import { forEachInParts } from '../../../base/parts.ts'
 import type { Sample, UsageGoal } from '../../../core/autoscale/formula.ts'
 import { finestStepMs } from '../../../core/metrics/series.ts'
 import { machines, placements, states } from '../../../core/records/keyspace.ts'
@@ -57,7 +57,7 @@ export class RunningStates {
       const [machine, unit] = placements.partsOf(key)
       machinesByUnit.set(unit, [...(machinesByUnit.get(unit) ?? []), machine])
     }
-    await new TimeSlices(this.#context.clock).runToEnd(inParts(items, add))
+    await new TimeSlices(this.#context.clock).runToEnd(forEachInParts(items, add))
     return machinesByUnit
   }
 }
@@ -72,7 +72,7 @@ const isRunning = ({ active, sub, health, containerId }: UnitStateRecord): boole
 
 /** Tracks how long the containers of one autoscaler have been running, on the leader's monotonic clock. */
 export class WarmUp {
-  /** By container. Undefined before the first round. */
+  /** Keyed by container. Undefined before the first round. */
   #sinceMs: ReadonlyMap<string, number> | undefined
 
   /** Returns the ids of the containers that have run for at least `warmUpMs`. */

@@ -162,7 +162,7 @@ async function findVisibleMachine(
   return findMachine({ machines: visible }, idOrName)
 }
 
-/** By id. */
+/** Keyed by id. */
 async function visibleMachines(
   context: ApiContext,
   { limits = {} }: Rights,

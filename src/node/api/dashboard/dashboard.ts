@@ -29,14 +29,14 @@ const keepFollowingMs = 600_000
 /** A first response waits this long for the records that its page needs. After that it says that they are loading. */
 const recordsWaitMs = 3000
 /**
- * A first response also waits for other data, such as the answers of other machines, until this long after the request.
+ * How long a first response waits for other data, such as answers from other machines. Counted from the request.
  * Data that arrives later reaches the browser as a live update.
  */
 const answersWaitMs = 250
 /** With more machines, counting the units takes longer than `answersWaitMs`, so a first response does not wait for it. */
-const quickMachinesMax = 200
+const smallClusterMachinesMax = 200
 
-/** The public port shows what the API gives to this scope, without the fields that the pages leave out. */
+/** Public pages read the API with these rights, and show only some of the fields. */
 const publicRights: ClientRights = { scope: 'monitor' }
 
 export interface PageRequest {
@@ -55,7 +55,7 @@ interface Audience {
 /** The state that exists while the dashboard follows the cluster. */
 interface Following {
   readonly live: LiveCluster
-  /** By the limits of an audience. Cleared after each change. */
+  /** Keyed by the JSON of `Rights.limits`. Cleared after each change. */
   readonly overviews: Map<string, Overview>
   member: MemberView | undefined
 }
@@ -93,7 +93,7 @@ export class Dashboard {
     this.#lanes = { public: lane(), signedIn: lane() }
   }
 
-  /** Builds a view, and passes it to `render` within the viewer's share of time. Rejects with JGD_OVERLOADED. */
+  /** Builds a view and passes it to `render`. Both run in a rate-limited work queue. Rejects with JGD_OVERLOADED. */
   async render<T>(request: PageRequest, render: (view: View) => T): Promise<T> {
     const { queue } = this.#laneOf(request)
     if (await this.#isHidden(request)) return queue.run(() => render(hiddenView))
@@ -104,7 +104,8 @@ export class Dashboard {
     await this.#waitUntil(startMs + answersWaitMs, async () => {
       const built = await queue.run(() => this.#build(request))
       view = built.view
-      const isLarge = live.progress === 'machines' && live.shared.machines.size > quickMachinesMax
+      const isLarge =
+        live.progress === 'machines' && live.shared.machines.size > smallClusterMachinesMax
       return built.isComplete || isLarge
     })
     return queue.run(() => render(view as View))
@@ -120,7 +121,7 @@ export class Dashboard {
     yield* this.#laneOf(request).feeds.stream({ key, client, build }, signal)
   }
 
-  /** A request that the setting `status` refuses must not make this node read all records. */
+  /** Whether `status=off` hides the page. Reads only the settings, so a refused request does not load all records. */
   async #isHidden({ caller }: PageRequest): Promise<boolean> {
     if ('rights' in caller) return false
     const settings =
@@ -202,7 +203,7 @@ export class Dashboard {
   async #tickWhileUsed(following: Following, signal: AbortSignal): Promise<void> {
     const { clock, store } = this.#context
     while (!signal.aborted) {
-      following.member = await store.view().catch(() => olderView(following.member))
+      following.member = await store.view().catch(() => markStale(following.member))
       this.#refresh('tick')
       await sleep(clock, tickMs, signal)
       if (clock.monotonicMs() - this.#usedAtMs < keepFollowingMs) continue
@@ -226,13 +227,13 @@ const canBuild = ({ progress }: LiveCluster, name: PageName): boolean =>
   progress === 'all' ||
   (progress === 'machines' && !['units', 'unit', 'machine', 'job'].includes(name))
 
-/** A node that reaches no member keeps its last view of them. */
-const olderView = (view: MemberView | undefined): MemberView | undefined =>
+/** While no member is reachable, the node keeps its last view and marks it as stale. */
+const markStale = (view: MemberView | undefined): MemberView | undefined =>
   view && { ...view, hasQuorum: false, staleForMs: view.staleForMs + tickMs }
 
 function audienceOf(caller: Caller): Audience {
   const { scope, units, machines } = 'rights' in caller ? caller.rights : publicRights
-  // A token's record has more fields. Without them, tokens with the same rights share their feeds.
+  // Copy only these fields of the token's record, so that tokens with the same rights share their feeds.
   const clientRights = { scope, ...(units && { units }), ...(machines && { machines }) }
   return {
     scope: 'rights' in caller && scope !== 'machine' ? scope : 'public',

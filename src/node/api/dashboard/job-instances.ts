@@ -14,7 +14,7 @@ const byAge = (a: ListedUnit, b: ListedUnit): number =>
 export class JobInstances {
   /** Invariant: has no empty set. */
   readonly #byJob = new Map<string, Set<ListedUnit>>()
-  /** By machine, then by job. Invariant: has no 0. */
+  /** Keyed by machine, then by job. Invariant: has no 0. */
   readonly #byMachine = new Map<string, Map<string, number>>()
 
   of(job: string): ReadonlySet<ListedUnit> {

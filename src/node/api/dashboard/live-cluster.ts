@@ -4,7 +4,7 @@
  */
 import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import { revision } from '../../../base/ids.ts'
-import { inParts, runWithoutPause } from '../../../base/parts.ts'
+import { forEachInParts, runWithoutPause } from '../../../base/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
 import type { KeyValue } from '../../../core/store/types.ts'
@@ -128,7 +128,7 @@ export class LiveCluster {
     const put = (item: KeyValue): void => units.set(kind, item.key, unitKinds[kind].read(item))
     function* resetInParts(items: readonly KeyValue[]): Generator<undefined> {
       if (listed.delete(kind)) yield* units.clear(kind)
-      yield* inParts(items, put)
+      yield* forEachInParts(items, put)
       listed.add(kind)
       update.request()
     }

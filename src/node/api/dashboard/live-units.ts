@@ -1,6 +1,6 @@
 /** The records of each unit, and the rows that they give. A change builds only the rows of the units that it concerns. */
 import { jobNameOf } from '../../../base/jobs.ts'
-import { filterInParts, inParts, mergeInParts, sortInParts } from '../../../base/parts.ts'
+import { filterInParts, forEachInParts, mergeInParts, sortInParts } from '../../../base/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../../core/records/record.ts'
 import type { CrashRecord, LeavingRecord, PlacementRecord } from '../../../core/records/schemas.ts'
@@ -79,7 +79,7 @@ export class LiveUnits {
   #sorted: readonly LiveUnit[] = []
   #changed = new Set<LiveUnit>()
 
-  /** By name. They stay sorted, because sorting 50,000 names at each change would take too long. */
+  /** Kept sorted by name, because sorting 50,000 names at each change would take too long. */
   get sorted(): readonly ListedUnit[] {
     return this.#sorted
   }
@@ -105,7 +105,7 @@ export class LiveUnits {
   }
 
   *clear(kind: UnitKind): Generator<undefined> {
-    yield* inParts(this.#byName.values(), (unit) => {
+    yield* forEachInParts(this.#byName.values(), (unit) => {
       unit.own[kind] = none
       this.#changed.add(unit)
     })
@@ -115,7 +115,7 @@ export class LiveUnits {
   *noteChanged(machines: ReadonlySet<string>): Generator<undefined> {
     const isConcerned = ({ value }: Stored<{ machine: string }>): boolean =>
       machines.has(value.machine)
-    yield* inParts(this.#byName.values(), (unit) => {
+    yield* forEachInParts(this.#byName.values(), (unit) => {
       const { own, record } = unit
       if (
         [own.placements, own.states, own.leaving].some((records) => records.some(isConcerned)) ||

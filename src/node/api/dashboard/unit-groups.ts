@@ -1,5 +1,5 @@
 /** Units by service, and the counts of their rows by service and by machine. */
-import { inParts } from '../../../base/parts.ts'
+import { forEachInParts } from '../../../base/parts.ts'
 import type { UnitRecord } from '../../../core/records/schemas.ts'
 import type { UnitRow } from '../answers.ts'
 import { healthOf, noCounts } from './health.ts'
@@ -45,7 +45,7 @@ export class UnitGroups {
     return this.#byMachine.get(id) ?? noCounts
   }
 
-  /** By name. */
+  /** Sorted by name. */
   rowsOn(id: string): UnitRow[] {
     return [...(this.#rowsByMachine.get(id) ?? [])].toSorted(byName)
   }
@@ -67,7 +67,7 @@ export class UnitGroups {
   /** Call this when units have appeared or disappeared. */
   *regroup(sorted: readonly ListedUnit[]): Generator<undefined> {
     const services = new Map<string, ListedUnit[]>()
-    yield* inParts(sorted, (unit) => {
+    yield* forEachInParts(sorted, (unit) => {
       const units = services.get(unit.service)
       if (units === undefined) services.set(unit.service, [unit])
       else units.push(unit)

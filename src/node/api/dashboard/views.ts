@@ -199,7 +199,7 @@ export interface ClusterPage {
   readonly details:
     | {
         readonly alerts: Paged<AlertItem>
-        /** By failure domain. The machines without one are in a rack whose name is empty. */
+        /** Grouped by failure domain. The machines without one are in a rack whose name is empty. */
         readonly racks: readonly { readonly name: string; readonly slots: readonly MachineSlot[] }[]
         /** The jobs that run. */
         readonly jobs: Paged<JobItem>

@@ -51,7 +51,7 @@ export function jobResultRoutes(context: ApiContext): Route[] {
       url: '/v1/jobs/:name/results',
       schema: {
         operationId: 'readJobResults',
-        summary: 'Reads the result of each row that has one, also while the job runs',
+        summary: 'Reads the result of each row that has one, even while the job runs',
         querystring: resultsQuery,
         responses: { 200: jsonLines(jobResultLineSchema, 'The results in the order of the rows.') },
       },

@@ -15,15 +15,15 @@ import { itemOf } from './shapes.ts'
  */
 const bytesPerTurnMax = 1_048_576
 /** The overhead of an event, on top of its value. */
-const eventBytes = 256
-/** The largest size of the encoded changes that are kept for the next watcher. */
+const eventOverheadBytes = 256
+/** The size limit of the cache of encoded changes. */
 const cacheBytesMax = 4_194_304
 /** Smaller changes are cheaper to encode again than to look up. */
-const cachedBytesMin = 4096
+const cacheThresholdBytes = 4096
 
 export class WatchOutput {
   readonly #clock: Clock
-  /** By revision, encoding and keys; oldest first. Invariant: `#cachedBytes` is the sum of their lengths. */
+  /** Keyed by revision, encoding and keys; oldest first. Invariant: `#cachedBytes` is the sum of their lengths. */
   readonly #cache = new Map<string, Uint8Array>()
   #cachedBytes = 0
   /** Callers of `waitForTurn` wait here, in order. */
@@ -36,15 +36,15 @@ export class WatchOutput {
 
   /** The server-sent event for a watcher, with these changes of one revision. */
   encode(
-    at: Revision,
+    revision: Revision,
     events: readonly StoreEvent[],
     encoding: KvEncoding | undefined,
   ): Uint8Array {
-    if (valueBytes(events) < cachedBytesMin) return changeBytes(at, events, encoding)
-    const cacheKey = [at, encoding, ...events.map(keyOfEvent)].join('\0')
+    if (valueBytes(events) < cacheThresholdBytes) return encodeChange(revision, events, encoding)
+    const cacheKey = [revision, encoding, ...events.map(keyOfEvent)].join('\0')
     const cached = this.#cache.get(cacheKey)
     if (cached !== undefined) return cached
-    const bytes = changeBytes(at, events, encoding)
+    const bytes = encodeChange(revision, events, encoding)
     this.#addToCache(cacheKey, bytes)
     return bytes
   }
@@ -54,7 +54,7 @@ export class WatchOutput {
    * order.
    */
   waitForTurn(events: readonly StoreEvent[]): Promise<void> {
-    const bytes = valueBytes(events) + eventBytes * events.length
+    const bytes = valueBytes(events) + eventOverheadBytes * events.length
     const turn = this.#queue.then(async () => {
       if (this.#bytesThisTurn > 0 && this.#bytesThisTurn + bytes > bytesPerTurnMax) {
         await sleep(this.#clock, 0)
@@ -83,8 +83,8 @@ export const keyOfEvent = (event: StoreEvent): string =>
 const valueBytes = (events: readonly StoreEvent[]): number =>
   events.reduce((sum, event) => sum + (event.kind === 'put' ? event.item.value.length : 0), 0)
 
-function changeBytes(
-  at: Revision,
+function encodeChange(
+  revision: Revision,
   events: readonly StoreEvent[],
   encoding: KvEncoding | undefined,
 ): Uint8Array {
@@ -93,7 +93,7 @@ function changeBytes(
       ? { kind: 'put', item: itemOf(event.item, encoding) }
       : { kind: 'delete', key: event.key },
   )
-  return utf8(eventText('change', at, { revision: at, events: rows }))
+  return utf8(eventText('change', revision, { revision, events: rows }))
 }
 
 /**

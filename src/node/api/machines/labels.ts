@@ -36,7 +36,7 @@ const machinesMax = 100
 /** The largest number of machines that have labels but have never registered. */
 const unknownMachinesMax = 1000
 
-/** By label name; null removes the label. */
+/** Keyed by label name; null removes the label. */
 export type LabelChanges = Readonly<Record<string, string | null>>
 
 export interface LabelledMachine {

@@ -23,14 +23,14 @@ export interface Operation {
   readonly security: readonly Readonly<Record<string, readonly string[]>>[]
   readonly parameters: readonly Parameter[]
   readonly requestBody?: { readonly required: boolean; readonly content: MediaTypes }
-  /** By status. `default` describes the errors. */
+  /** Keyed by status. `default` describes the errors. */
   readonly responses: Readonly<
     Record<string, { readonly description: string; readonly content?: MediaTypes }>
   >
 }
 
 export interface OpenApiDocument {
-  /** By path, then by method in lower case. */
+  /** Keyed by path, then by method in lower case. */
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>
   readonly components: {
     readonly schemas: Readonly<Record<string, JsonSchema>>

@@ -1,4 +1,4 @@
-/** The answers of the routes for projects, blobs and builds. */
+/** The response schemas of the routes for projects, blobs and builds. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/project-schemas.ts'
 import { listingSchema, unitNameField, unitRowSchema } from '../answers.ts'
@@ -19,7 +19,8 @@ export const serviceSchema = component(
     replicas: 'The number of instances, or `global` for one unit that runs on every machine.',
     canary: 'Only the first `replicas` instances have `file`. The others keep `otherFile`.',
     ports: 'The published ports as the client shows them, such as `8080->80/tcp`.',
-    build: 'For a built image. The image is not rebuilt while `inputs` is unchanged.',
+    build:
+      'Only if the cluster builds the image. The image is not rebuilt while `inputs` is unchanged.',
   }),
 )
 export type ServiceRecord = Shape<typeof serviceSchema>

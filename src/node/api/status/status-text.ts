@@ -4,7 +4,7 @@
  * is rendered for each request. If neither part has changed, the previous response is reused.
  */
 import { utf8 } from '../../../base/bytes.ts'
-import { inParts } from '../../../base/parts.ts'
+import { forEachInParts } from '../../../base/parts.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { BootRow } from '../answers.ts'
@@ -96,7 +96,7 @@ function* listsInParts(snapshot: StatusSnapshot, audience: Audience): Generator<
   if (showsCounts(snapshot, audience)) return fieldsOf({ counts: countRows(records, rows) })
   const hidesMessages = audience !== 'readers'
   const units: string[] = []
-  yield* inParts(rows, (row) => {
+  yield* forEachInParts(rows, (row) => {
     units.push(JSON.stringify(hidesMessages ? publicUnitRow(row) : row))
   })
   const machines = machineRows(records)

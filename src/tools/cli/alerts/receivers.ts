@@ -6,7 +6,7 @@ import { defineCommand, defineGroup, type GlobalArguments, usageError } from '..
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { choice, text, texts } from '../options.ts'
+import { choice, text, repeatableText } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 
 const namePositional = {
@@ -29,7 +29,7 @@ const addOptions = {
   },
   smtp: text('For email: the server, as smtp://HOST[:587] or smtps://HOST[:465]'),
   from: text('For email: the address of the sender'),
-  to: texts('For email: the address of a recipient; may be repeated'),
+  to: repeatableText('For email: the address of a recipient; may be repeated'),
   username: text('For email: the user name for the server'),
 } as const
 

@@ -5,7 +5,7 @@ import { defineCommand, defineGroup, type GlobalArguments, usageError } from '..
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { tableOptions, text, texts } from '../options.ts'
+import { tableOptions, text, repeatableText } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { prompt } from './prompt.ts'
 
@@ -29,7 +29,7 @@ const set = defineCommand({
       .positional('name', secretPositional)
       .options({
         file: text('Read the value from this file instead of standard input'),
-        units: texts(
+        units: repeatableText(
           'Pattern of the units that may use the secret; repeatable; default: every unit',
         ),
       })

@@ -5,7 +5,7 @@ import type { TokenRow, UserRow } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { choice, duration, tableOptions, texts, wholeNumber } from '../options.ts'
+import { choice, duration, tableOptions, repeatableText, wholeNumber } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 
@@ -22,8 +22,8 @@ export const rightsOptions = {
     type: 'boolean',
     describe: 'With --scope deploy: units may run as root under systemd; implies --privileged',
   },
-  units: texts("Limit the access to these units, such as 'web-*'; may be repeated"),
-  machines: texts(
+  units: repeatableText("Limit the access to these units, such as 'web-*'; may be repeated"),
+  machines: repeatableText(
     'Limit the access to machines with this label, such as disk=ssd; may be repeated',
   ),
 } as const
@@ -67,8 +67,8 @@ const create = defineCommand({
         ["$0 token --scope deploy --units 'web-*'", ''],
       ])
       .epilogue(
-        'The scope monitor can read states. read can also read unit files, output and keys. deploy can also ' +
-          'change units, and admin everything. The token is not shown again: the cluster stores only its hash.',
+        'A "monitor" token can read states. A "read" token can also read unit files, output and keys. A "deploy" token can also ' +
+          'change units, and an "admin" token can do everything. The token is not shown again: the cluster stores only its hash.',
       ),
   handler: async (args) => {
     const { environment, scope, voter, ceiling, uses, ttl: ttlMs, json } = args
@@ -158,11 +158,11 @@ const ls = defineCommand({
         `created before the CA was rotated: ${ids}; replace these tokens if the key of the old CA was stolen`,
       ])
     }
-    warnAboutSilent(environment, answer.silentMachines)
+    warnAboutSilentMachines(environment, answer.silentMachines)
   },
 })
 
-export function warnAboutSilent(
+export function warnAboutSilentMachines(
   { stderr }: Pick<CommandEnvironment, 'stderr'>,
   machines: readonly string[],
 ): void {

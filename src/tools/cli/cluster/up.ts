@@ -2,7 +2,7 @@ import { bootLinksMax } from '../../../base/boot-links.ts'
 import { hasControlCharacters } from '../../../base/control-characters.ts'
 import { isRestrictedLabel, restrictedPrefix } from '../../../base/restricted-label.ts'
 import { defineCommand, usageError } from '../command.ts'
-import { choice, text, texts } from '../options.ts'
+import { choice, text, repeatableText } from '../options.ts'
 import { isTokenGiven } from '../token-file.ts'
 import { joinTokenFileOption, readJoinToken } from './join.ts'
 import { machineConfig, machineOptions } from './machine-options.ts'
@@ -16,11 +16,11 @@ export const up = defineCommand({
     yargs
       .options({
         ...machineOptions,
-        link: texts('Boot blank machines on this network interface; repeatable'),
-        'kernel-argument': texts(
+        link: repeatableText('Boot blank machines on this network interface; repeatable'),
+        'kernel-argument': repeatableText(
           'Kernel argument for the machines that this node boots; repeatable',
         ),
-        metadata: texts('Label of this machine, KEY=VALUE; repeatable'),
+        metadata: repeatableText('Label of this machine, KEY=VALUE; repeatable'),
         join: text('Join the cluster of this address first; needs a join token'),
         'token-file': joinTokenFileOption,
         'docker-socket': text('Socket of the container engine (default /var/run/docker.sock)'),

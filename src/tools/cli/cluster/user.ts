@@ -3,7 +3,12 @@ import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { choice, completes, duration, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
-import { requestedRights, rightsOptions, credentialColumns, warnAboutSilent } from './token.ts'
+import {
+  requestedRights,
+  rightsOptions,
+  credentialColumns,
+  warnAboutSilentMachines,
+} from './token.ts'
 
 const scopes = ['monitor', 'read', 'deploy', 'admin'] as const
 
@@ -117,7 +122,7 @@ const ls = defineCommand({
       return
     }
     printTable(args, columns(environment.wallMs()), answer.users)
-    warnAboutSilent(environment, answer.silentMachines)
+    warnAboutSilentMachines(environment, answer.silentMachines)
   },
 })
 

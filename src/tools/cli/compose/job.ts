@@ -7,7 +7,7 @@ import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } fro
 import { jobOptions, readNewJob, startJob } from '../jobs/new-job.ts'
 import { detachOption, waitUnlessDetached } from '../jobs/wait.ts'
 import { openNode } from '../node-client.ts'
-import { text, texts } from '../options.ts'
+import { text, repeatableText } from '../options.ts'
 import { prepareServices } from './prepare.ts'
 import { withProjectOptions } from './project.ts'
 import { depsOption, startDependencies } from './run.ts'
@@ -26,7 +26,7 @@ export const job = defineCommand({
       })
       .options({
         name: text('Name of the job (default: PROJECT-SERVICE-job)'),
-        env: { alias: 'e', ...texts('NAME=VALUE: set a variable') },
+        env: { alias: 'e', ...repeatableText('NAME=VALUE: set a variable') },
         ...jobOptions,
         ...detachOption,
         ...depsOption,

@@ -4,7 +4,7 @@ import { execUserPattern } from '../../../base/exec-frames.ts'
 import type { LogRecord } from '../../../node/api/units/logs.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { text, texts, wholeNumber } from '../options.ts'
+import { text, repeatableText, wholeNumber } from '../options.ts'
 import { type ExecSettings, runInContainer } from '../units/exec.ts'
 import { namesMax } from '../units/logs.ts'
 import { linesMax, type Origin, printLogs } from '../units/print-logs.ts'
@@ -80,7 +80,7 @@ export const exec = defineCommand({
         machine: text('Id or name of the machine, for a global service'),
         env: {
           alias: 'e',
-          ...texts('NAME=VALUE: set a variable; NAME alone: copy it from this shell'),
+          ...repeatableText('NAME=VALUE: set a variable; NAME alone: copy it from this shell'),
         },
         user: { alias: 'u', ...text('USER[:GROUP] that runs the command') },
         workdir: { alias: 'w', ...text('Working directory of the command') },

@@ -12,20 +12,23 @@ import type {
 import type { ProjectFiles } from '../../../ports/blobs.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import type { NodeClient } from '../node-client.ts'
-import { text, texts } from '../options.ts'
+import { text, repeatableText } from '../options.ts'
 import type { CommandOutput } from '../output-filter.ts'
 import type { DeployProjectRequest } from '../generated/api.ts'
 
 /** These options may come before or after the subcommand. */
 export const projectOptions = {
-  file: { alias: 'f', ...texts('Compose file; later ones override earlier ones [$COMPOSE_FILE]') },
+  file: {
+    alias: 'f',
+    ...repeatableText('Compose file; later ones override earlier ones [$COMPOSE_FILE]'),
+  },
   'project-name': {
     alias: 'p',
     ...text('Name of the project; by default that of its directory [$COMPOSE_PROJECT_NAME]'),
   },
   'project-directory': text('Directory against which relative paths are resolved'),
-  'env-file': texts('File with variables for the Compose file, instead of .env'),
-  profile: texts('Also use the services of this profile [$COMPOSE_PROFILES]'),
+  'env-file': repeatableText('File with variables for the Compose file, instead of .env'),
+  profile: repeatableText('Also use the services of this profile [$COMPOSE_PROFILES]'),
 } as const
 
 export type ProjectArguments = GlobalArguments & InferredOptionTypes<typeof projectOptions>

@@ -6,7 +6,7 @@ import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import type { UnitRow } from '../../../node/api/answers.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { text, texts } from '../options.ts'
+import { text, repeatableText } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { runInContainer } from '../units/exec.ts'
@@ -69,7 +69,7 @@ export const run = defineCommand({
         describe: 'Name of the service',
       })
       .options({
-        env: { alias: 'e', ...texts('NAME=VALUE: set a variable') },
+        env: { alias: 'e', ...repeatableText('NAME=VALUE: set a variable') },
         user: { alias: 'u', ...text('User of the container') },
         workdir: { alias: 'w', ...text('Working directory in the container') },
         rm: { type: 'boolean', describe: 'Has no effect: the container is always removed' },

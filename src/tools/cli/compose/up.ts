@@ -8,7 +8,7 @@ import type { RevisionAnswer } from '../../../node/api/projects/answers.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { completes, texts, wholeNumber } from '../options.ts'
+import { completes, repeatableText, wholeNumber } from '../options.ts'
 import { withCanaries } from './canary.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
 import {
@@ -26,9 +26,12 @@ import { finishDeployment, waitOptions } from './wait.ts'
 
 export const uploadOptions = {
   build: { type: 'boolean', describe: 'Build images even if their files have not changed' },
-  upload: { ...texts('Upload this mounted path, although it is large'), ...completes('files') },
+  upload: {
+    ...repeatableText('Upload this mounted path, although it is large'),
+    ...completes('files'),
+  },
   volume: {
-    ...texts('Mount an empty volume in place of this path, although it has files'),
+    ...repeatableText('Mount an empty volume in place of this path, although it has files'),
     ...completes('files'),
   },
 } as const
@@ -66,7 +69,7 @@ export const up = defineCommand({
           default: true,
           describe: 'Also update the services that the named ones depend on; --no-deps does not',
         },
-        scale: texts('SERVICE=NUMBER: run this many containers of the service'),
+        scale: repeatableText('SERVICE=NUMBER: run this many containers of the service'),
         canary: wholeNumber(
           'Update only this many containers of each changed service. The next "up" updates the others',
         ),

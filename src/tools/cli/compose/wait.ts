@@ -114,9 +114,9 @@ class RolloutWait {
   readonly #node: NodeClient
   readonly #project: string
   #units: readonly DeployedUnit[]
-  /** By unit: its last status, and its number of restarts when the wait began. */
+  /** Keyed by unit: its last status, and its number of restarts when the wait began. */
   readonly #seen = new Map<string, { readonly text: string; readonly restarts: number }>()
-  /** By unit: its last status with a failure reason. A restarting container shows that reason only briefly. */
+  /** Keyed by unit: its last status with a failure reason. A restarting container shows that reason only briefly. */
   readonly #problems = new Map<string, string>()
   /** The printed lines, with numbers stripped. Otherwise a pull or a restart loop would print many similar lines. */
   readonly #printed = new Set<string>()

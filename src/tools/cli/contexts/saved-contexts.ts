@@ -55,7 +55,7 @@ export async function readContext(files: ConfigFiles, name: string): Promise<Con
   )
 }
 
-/** Returns no reason for a refusal, because the message of `JSON.parse` could quote the token. */
+/** Returns undefined for an invalid file. Discards the error of `JSON.parse`, because it could quote the token. */
 function parseContextFile(text: string): Omit<Context, 'name'> | undefined {
   try {
     const { v, endpoint, token, certificate } = JSON.parse(text) as Record<string, unknown>

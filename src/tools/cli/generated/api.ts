@@ -260,7 +260,7 @@ export interface AutoscalerRow {
      */
     field?: string
     /**
-     * The share of the number that one instance handles.
+     * The share of the value that one instance handles.
      * @min 0.001
      * @max 9007199254740992
      */
@@ -308,7 +308,7 @@ export interface AutoscalerSettings {
      */
     field?: string
     /**
-     * The share of the number that one instance handles.
+     * The share of the value that one instance handles.
      * @min 0.001
      * @max 9007199254740992
      */
@@ -1755,11 +1755,11 @@ export interface MembersAnswer {
 /** The result of one metric. */
 export interface MetricReading {
   metric: 'cpu' | 'memory' | 'url'
-  /** For each instance: processors, bytes, or a share of the URL's number. */
+  /** For each instance: processors, bytes, or a share of the value read from the URL. */
   target: number
   /** Null without data. */
   result: {
-    /** The mean of the measured instances, or the URL's number. */
+    /** The mean of the measured instances, or the value read from the URL. */
     value: number
     /** The number of instances that this metric asks for. */
     needed: number
@@ -2739,7 +2739,7 @@ export interface Service {
    * @maxItems 256
    */
   ports: readonly string[]
-  /** For a built image. The image is not rebuilt while `inputs` is unchanged. */
+  /** Only if the cluster builds the image. The image is not rebuilt while `inputs` is unchanged. */
   build?: {
     /** @maxLength 1024 */
     inputs: string
@@ -4021,7 +4021,7 @@ export abstract class Operations {
     })
   }
 
-  /** Reads the result of each row that has one, also while the job runs. */
+  /** Reads the result of each row that has one, even while the job runs. */
   readJobResults(
     name: string,
     query?: Loose<{

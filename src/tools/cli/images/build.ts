@@ -1,6 +1,6 @@
 import { defineCommand } from '../command.ts'
 import { sizeText } from '../format.ts'
-import { completes, text, texts } from '../options.ts'
+import { completes, text, repeatableText } from '../options.ts'
 import { printJson } from '../output.ts'
 
 const defaultFile = 'jangada-image.tar.zst'
@@ -16,7 +16,9 @@ export const build = defineCommand({
           default: defaultFile,
           ...text(`File to write (default ${defaultFile})`),
         },
-        firmware: texts('Debian package with firmware for network cards or disks; repeatable'),
+        firmware: repeatableText(
+          'Debian package with firmware for network cards or disks; repeatable',
+        ),
         cache: { ...text('Directory for the results of build steps'), ...completes('directories') },
         refresh: { type: 'boolean', describe: 'Download the Debian packages again' },
       })

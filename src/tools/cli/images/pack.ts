@@ -1,6 +1,6 @@
 import { defineCommand } from '../command.ts'
 import { sizeText } from '../format.ts'
-import { completes, text, texts } from '../options.ts'
+import { completes, text, repeatableText } from '../options.ts'
 import { printJson } from '../output.ts'
 
 export const pack = defineCommand({
@@ -16,7 +16,7 @@ export const pack = defineCommand({
           ...completes('files'),
           demandOption: true,
         },
-        file: texts('Files that the system downloads when it starts'),
+        file: repeatableText('Files that the system downloads when it starts'),
         arguments: text('Kernel arguments. {{NAME}} stands for the URL of the file NAME'),
         output: { alias: 'o', ...text('File to write (default NAME.tar.zst)') },
       })

@@ -2,7 +2,7 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import type { CliEnvironment } from '../environment.ts'
-import { text, texts } from '../options.ts'
+import { text, repeatableText } from '../options.ts'
 import { AttachedRun } from './attached-run.ts'
 import { limitOptions, readNewJob, startJob } from './new-job.ts'
 import { dockerFlagOption, dockerFlagsOf, unitFileOf } from './run-arguments.ts'
@@ -20,7 +20,7 @@ export const run = defineCommand({
       .positional('image', { type: 'string', demandOption: true, describe: 'Container image' })
       .options({
         name: text('Name of the job (default: run- and a unique text)'),
-        'machine-label': texts('KEY=VALUE: run only on a machine with this label'),
+        'machine-label': repeatableText('KEY=VALUE: run only on a machine with this label'),
         ...limitOptions,
         retention: {
           ...limitOptions.retention,
@@ -28,7 +28,7 @@ export const run = defineCommand({
         },
         rm: { type: 'boolean', describe: 'Remove the job and its results when the command ends' },
         ...detachOption,
-        [dockerFlagOption]: { ...texts(''), hidden: true },
+        [dockerFlagOption]: { ...repeatableText(''), hidden: true },
       })
       .example([
         ['$0 run busybox -- echo hello', ''],

@@ -34,7 +34,7 @@ export const leave = defineCommand({
         deadline: duration('Drain at most for this time, such as 30s or 10m; then stop all units'),
         force: {
           type: 'boolean',
-          describe: 'Stop the units without a drain, also if the machine is lost',
+          describe: 'Stop the units without a drain, even if the machine is lost',
         },
         'confirm-off': {
           type: 'boolean',

@@ -7,7 +7,7 @@ import { stateLines } from './state-text.ts'
 
 export const recover = defineCommand({
   command: 'recover',
-  describe: 'Recover the cluster when most voters are lost for good',
+  describe: 'Recover the cluster when most voters are lost permanently',
   builder: (yargs) =>
     yargs
       .options({

@@ -57,7 +57,7 @@ class LogPrinter {
   readonly #environment: CommandEnvironment
   readonly #format: LogFormat
   #placed: readonly Origin[] = []
-  /** By unit, then by machine. */
+  /** Keyed by unit, then by machine. */
   readonly #labels = new Map<string, Map<string, Label | undefined>>()
   #labelCount = 0
   /** The length of the longest label. */

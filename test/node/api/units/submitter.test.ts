@@ -57,7 +57,7 @@ t.test('a template that is replaced during the request keeps its submitter', asy
   t.match(await start('7'), refusal)
 })
 
-t.test('a service stays within the rights of its submitter, also after a rollback', async (t) => {
+t.test('a service stays within the rights of its submitter, even after a rollback', async (t) => {
   const { node, token } = await withTemplate()
   const deploy = async (basedOn: number, text: string, replicas: number, sender = {}) => {
     const body = {

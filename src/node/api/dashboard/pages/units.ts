@@ -42,7 +42,7 @@ export function serviceItem(service: Service): ServiceItem {
 
 const sortedServices = new WeakMap<Overview, readonly Service[]>()
 
-/** By name, with the problems first. All viewers share the result. */
+/** Sorted by name, with the problems first. All viewers share the result. */
 export function servicesOf(overview: Overview): readonly Service[] {
   const known = sortedServices.get(overview)
   if (known !== undefined) return known

@@ -3,7 +3,7 @@
  * (`registry/*.go` of fleet 1.0).
  */
 import { fromHex } from '../../../../base/bytes.ts'
-import { inParts } from '../../../../base/parts.ts'
+import { forEachInParts } from '../../../../base/parts.ts'
 import { isWithin, type Path, pathText } from '../../../../core/records/etcd-v2-keys.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
 import {
@@ -73,7 +73,7 @@ function* nodesInParts(
   const nodes = new Map<string, TreeNode>()
   const indexes = { createdIndex: records.revision, modifiedIndex: records.revision }
   const depthMax = isRecursive ? Infinity : top.length + 1
-  yield* inParts(entriesOf(records, isPublic), ([below, value]) => {
+  yield* forEachInParts(entriesOf(records, isPublic), ([below, value]) => {
     const full = [...registry, ...below]
     for (let depth = 1; depth <= Math.min(full.length, depthMax); depth += 1) {
       const path = full.slice(0, depth)

@@ -1,7 +1,7 @@
 /** The files and directories of the v2 tree, and their JSON. */
 import { JangadaError } from '../../../../base/errors.ts'
 import type { Revision } from '../../../../base/ids.ts'
-import { inParts, sortInParts } from '../../../../base/parts.ts'
+import { forEachInParts, sortInParts } from '../../../../base/parts.ts'
 import {
   parentOf,
   type Path,
@@ -95,7 +95,7 @@ export function* listInParts(
   nowMs: number,
 ): Generator<undefined, string> {
   const byParent = new Map<string, TreeNode[]>()
-  yield* inParts(contents, (node) => {
+  yield* forEachInParts(contents, (node) => {
     if (isHidden(nameOf(node.path))) return
     const parent = pathText(parentOf(node.path))
     const siblings = byParent.get(parent)

@@ -57,7 +57,7 @@ export async function alarm(
 
 /**
  * The password is an API token, and the name is ignored. The client gets the same token back, so that every node
- * accepts it, also after a restart.
+ * accepts it, even after a restart.
  */
 export async function authenticate(
   call: Call,

@@ -1,7 +1,7 @@
 /** `Range` and `Compact`. The store reads keys in order; counting, filtering and sorting happen here. */
 import { compareBytes } from '../../../../base/bytes.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
-import { inParts, sortInParts } from '../../../../base/parts.ts'
+import { forEachInParts, sortInParts } from '../../../../base/parts.ts'
 import { type KeyValue, maxRowsPerRange } from '../../../../core/store/types.ts'
 import type { Clock } from '../../../../ports/clock.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
@@ -179,7 +179,7 @@ function* keyValuesInParts(
   keysOnly: boolean,
 ): Generator<undefined, Decoded<typeof messages.KeyValue>[]> {
   const converted: Decoded<typeof messages.KeyValue>[] = []
-  yield* inParts(items, (item) => {
+  yield* forEachInParts(items, (item) => {
     converted.push(toKeyValue(keysOnly ? { ...item, value: noBytes } : item))
   })
   return converted
