@@ -19,7 +19,7 @@ const attemptsPerSecondMax = 15
 t.test(
   'a machine without a network limits its connection attempts, and recovers later',
   async (t) => {
-    const shape = { machines: 4, voters: 3, workers: 1, memberSizes: {} } as const
+    const shape = { machines: 4, voters: 3, workers: 1 } as const
     const cluster = new SimulatedCluster({ seed: 1, shape, invariants: [stateMachineSafety] })
     t.ok(await cluster.start())
     const leader = cluster.leader!

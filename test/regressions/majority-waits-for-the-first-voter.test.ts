@@ -10,7 +10,7 @@ import { clusterInvariants } from '../sim/invariants/all.ts'
 t.test(
   'two of three voters elect a leader after all have lost power in a new, idle cluster',
   async (t) => {
-    const shape = { machines: 3, voters: 3, memberSizes: {} } as const
+    const shape = { machines: 3, voters: 3 } as const
     const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
     t.ok(await cluster.start())
     await cluster.runFor(5000)

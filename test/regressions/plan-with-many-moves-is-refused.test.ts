@@ -18,7 +18,7 @@ MachineMetadata=disk=ssd
  * forever.
  */
 t.test('more than 128 units of a lost machine can move', async (t) => {
-  const shape = { machines: 3, voters: 3, memberSizes: {} } as const
+  const shape = { machines: 3, voters: 3 } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
   t.ok(await cluster.start(), 'the cluster is up')
   const record = { v: 1, file, hash: '0'.repeat(40), desired: 'launched', submittedMs: 0 } as const
@@ -50,7 +50,7 @@ const unplaceable = file.replace('disk=ssd', 'disk=tape')
  * refused.
  */
 t.test('600 waiting units can be placed at the same time', async (t) => {
-  const shape = { machines: 3, voters: 3, memberSizes: {} } as const
+  const shape = { machines: 3, voters: 3 } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
   t.ok(await cluster.start(), 'the cluster is up')
   for (let from = 0; from < 600; from += 300) {

@@ -22,7 +22,7 @@ const unit = {
 t.test(
   'a plan that the store refuses causes one event, and is retried every ten seconds',
   async (t) => {
-    const shape = { machines: 3, voters: 3, memberSizes: {} } as const
+    const shape = { machines: 3, voters: 3 } as const
     const cluster = new SimulatedCluster({ seed: 1, shape, invariants: [stateMachineSafety] })
     t.ok(await cluster.start(), 'the cluster is up')
     await cluster.runFor(1000)

@@ -22,7 +22,7 @@ t.setTimeout(300_000)
 const address = 'http://ann:secret@queue.example/length'
 
 async function startCluster(): Promise<SimulatedCluster> {
-  const shape = { machines: 3, voters: 3, memberSizes: {} } as const
+  const shape = { machines: 3, voters: 3 } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
   for (const machine of cluster.machines) machine.recordsMetrics = true
   if (!(await cluster.start())) throw new Error('the cluster did not start')

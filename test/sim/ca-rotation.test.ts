@@ -38,7 +38,7 @@ function mountedSecret({ engine, secretFiles }: SimulatedMachine): string | unde
 }
 
 t.test('all machines get new certificates, even if they were off, and nothing stops', async (t) => {
-  const shape = { machines: 5, voters: 3, workers: 1, memberSizes: {} } as const
+  const shape = { machines: 5, voters: 3, workers: 1 } as const
   const cluster = new SimulatedCluster({ seed: 4, shape, invariants: clusterInvariants })
   t.ok(await cluster.start())
   await request(cluster, 'PUT', '/v1/secrets/password', { value: 'hunter2' })

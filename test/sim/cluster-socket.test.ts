@@ -22,7 +22,7 @@ async function countDescriptions(cluster: SimulatedCluster): Promise<number> {
 t.test(
   'the socket lists the containers of live machines, even after its node restarts',
   async (t) => {
-    const shape = { machines: 5, voters: 3, workers: 2, memberSizes: {} } as const
+    const shape = { machines: 5, voters: 3, workers: 2 } as const
     const cluster = new SimulatedCluster({ seed: 3, shape, invariants: clusterInvariants })
     t.ok(await cluster.start())
     const [worker, otherWorker] = cluster.machines.slice(3)

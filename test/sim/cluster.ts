@@ -30,7 +30,7 @@ import { SimulatedUrls } from './url-reader.ts'
 import { RaftLogs } from './raft-logs.ts'
 import { SimulatedNetwork } from './network.ts'
 import { peerPort } from './process.ts'
-import { type Shape, chooseShape, type VoterTarget } from './shape.ts'
+import { type Shape, chooseShape, memberSizesOf, type VoterTarget } from './shape.ts'
 import { SimulatedEndpoints } from './streams.ts'
 import { Timeline } from './timeline.ts'
 
@@ -312,7 +312,7 @@ export class SimulatedCluster {
         urls: this.urls,
         endpoints,
         crypto: this.#crypto,
-        memberSizes: this.shape.memberSizes,
+        memberSizes: memberSizesOf(this.shape),
         timeline: this.timeline,
         log: (machine) => (level, message, fields) => {
           if (message === 'snapshot written') this.effects.count('snapshot written')
@@ -341,7 +341,7 @@ export class SimulatedCluster {
   async #createClusterOn(machine: SimulatedMachine): Promise<void> {
     const entropy = seededEntropy(this.random.fork())
     const clock = new SimulatedClock(this.time, this.random.fork())
-    const { memberSizes } = this.shape
+    const memberSizes = memberSizesOf(this.shape)
     const settings = {
       voters: this.shape.voters,
       admission: 'sticky',

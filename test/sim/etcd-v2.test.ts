@@ -20,7 +20,7 @@ import {
 t.setTimeout(120_000)
 
 async function start(seed: number, machines = 3) {
-  const shape = { machines, voters: 3, memberSizes: {} } as const
+  const shape = { machines, voters: 3 } as const
   const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   const settle = <T>(work: Promise<T>): Promise<T> => cluster.time.runUntilSettled(work, timeoutMs)

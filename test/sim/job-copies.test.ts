@@ -23,7 +23,7 @@ const file = jobFile('echo confidential > /results/text')
 
 /** The second machine is a restricted worker or a standby. */
 async function startTwoMachines({ workers }: { workers: 0 | 1 }) {
-  const shape = { machines: 2, voters: 3, workers, memberSizes: {} } as const
+  const shape = { machines: 2, voters: 3, workers } as const
   const cluster = new SimulatedCluster({ seed: 1, invariants: clusterInvariants, shape })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   const [leader, other] = cluster.machines as [SimulatedMachine, SimulatedMachine]

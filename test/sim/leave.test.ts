@@ -117,7 +117,7 @@ const leavingMachines = {
 
 for (const [role, choose] of Object.entries(leavingMachines)) {
   t.test(`${role} removes itself, gets the last answer, and is then refused`, async (t) => {
-    const shape = { machines: 5, voters: 3, workers: 1, memberSizes: {} } as const
+    const shape = { machines: 5, voters: 3, workers: 1 } as const
     const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
     t.ok(await cluster.start())
     const machine = choose(cluster)!
@@ -133,7 +133,7 @@ const minuteMs = 60_000
 
 /** Starts one voter and one restricted worker. */
 async function startWithWorker() {
-  const shape = { machines: 2, voters: 3, workers: 1, memberSizes: {} } as const
+  const shape = { machines: 2, voters: 3, workers: 1 } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   await cluster.runUntil(

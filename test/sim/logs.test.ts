@@ -461,7 +461,7 @@ t.test('the journal of a host unit is followed, and survives its machine', async
 t.test(
   'a restricted worker copies its own lines, and can neither read nor forge others',
   async (t) => {
-    const shape = { machines: 5, voters: 3, workers: 2, memberSizes: {} } as const
+    const shape = { machines: 5, voters: 3, workers: 2 } as const
     const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
     t.ok(await cluster.start())
     const [thief, honest] = cluster.machines.filter(({ spec }) => spec.roleCeiling === 'worker')

@@ -27,7 +27,7 @@ const [mebibyte, gibibyte] = [2 ** 20, 2 ** 30]
 
 /** Three voters and a restricted worker. */
 async function startCluster(machines = 4): Promise<SimulatedCluster> {
-  const shape = { machines, voters: 3, workers: 1, memberSizes: {} } as const
+  const shape = { machines, voters: 3, workers: 1 } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
   for (const machine of cluster.machines) machine.recordsMetrics = true
   if (!(await cluster.start())) throw new Error('the cluster did not start')

@@ -14,7 +14,7 @@ const service = 'TimeoutStartSec=4'
 
 /** Every engine's registry has the image. Each registry gives it a different id. */
 async function start() {
-  const shape = { machines: 5, voters: 3, workers: 2, memberSizes: {} } as const
+  const shape = { machines: 5, voters: 3, workers: 2 } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   for (const { engine } of cluster.machines) engine.publish(image)

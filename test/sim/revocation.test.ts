@@ -9,7 +9,7 @@ import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
 import type { SimulatedMachine } from './machine.ts'
 
-const shape = { machines: 4, voters: 3, workers: 1, memberSizes: {} } as const
+const shape = { machines: 4, voters: 3, workers: 1 } as const
 
 async function start(seed: number): Promise<{ cluster: SimulatedCluster; bearer: string }> {
   const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })

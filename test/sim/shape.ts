@@ -12,8 +12,14 @@ export interface Shape {
   readonly voters: VoterTarget
   /** How many of the machines were admitted as workers, and never vote. None by default. */
   readonly workers?: number
-  readonly memberSizes: MemberSizes
+  readonly memberSizes?: MemberSizes
 }
+
+/** Log segments are short by default. Filling and scanning 16 MiB for each member would take longer than many tests. */
+export const memberSizesOf = ({ memberSizes }: Shape): MemberSizes => ({
+  segmentBytes: 262_144,
+  ...memberSizes,
+})
 
 /** Most simulated clusters are small, because they run quickly and fail in the same ways as large ones. */
 const largeClusterShare = 0.03

@@ -11,7 +11,7 @@ import { stolenWorker } from './invariants/stolen-worker.ts'
 import { forgeryKinds, StolenWorker } from './stolen-worker.ts'
 import { startUnit, unitFile } from './unit-helpers.ts'
 
-const shape = { machines: 5, voters: 3, workers: 2, memberSizes: {} } as const
+const shape = { machines: 5, voters: 3, workers: 2 } as const
 
 t.test('a stolen worker changes nothing outside of its own reports', async (t) => {
   let stolen: StolenWorker | undefined

@@ -12,7 +12,7 @@ import { clusterInvariants } from './invariants/all.ts'
 import type { SimulatedMachine } from './machine.ts'
 import { type PlainImage, plainImage, sha256Of } from './system-images.ts'
 
-const shape = { machines: 5, voters: 3, workers: 1, memberSizes: {} } as const
+const shape = { machines: 5, voters: 3, workers: 1 } as const
 const filled = (byte: number, length: number): Uint8Array => new Uint8Array(length).fill(byte)
 const binaries = [filled(1, 100_000), filled(2, 100_000)] as const
 

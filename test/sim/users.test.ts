@@ -8,7 +8,7 @@ import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
 import { requestFrom } from './unit-helpers.ts'
 
-const shape = { machines: 5, voters: 3, workers: 1, memberSizes: {} } as const
+const shape = { machines: 5, voters: 3, workers: 1 } as const
 
 t.test('a user is added through any machine, and has access except on workers', async (t) => {
   const cluster = new SimulatedCluster({ seed: 5, shape, invariants: clusterInvariants })

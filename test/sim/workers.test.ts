@@ -25,7 +25,7 @@ import {
   waitUntilEachRunsOnce,
 } from './unit-helpers.ts'
 
-const shape = { machines: 5, voters: 3, workers: 2, memberSizes: {} } as const
+const shape = { machines: 5, voters: 3, workers: 2 } as const
 
 async function startWithWorkers(seed: number): Promise<SimulatedCluster> {
   const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
@@ -112,10 +112,9 @@ t.test('a worker forwards the table of a job, and its results', async (t) => {
 })
 
 t.test('a standby answers the requests of workers, and checks their tokens', async (t) => {
-  const memberSizes = {}
   const cluster = new SimulatedCluster({
     seed: 5,
-    shape: { machines: 5, voters: 3, workers: 1, memberSizes },
+    shape: { machines: 5, voters: 3, workers: 1 },
     invariants: clusterInvariants,
   })
   t.ok(await cluster.start())

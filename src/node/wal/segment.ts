@@ -155,14 +155,17 @@ function tornEnd(bytes: Uint8Array, path: string, sequence: number, offset: numb
   return end
 }
 
+const zeroBlock = new Uint8Array(16_384)
+
 /**
  * Returns the position after the last byte that is not zero, but at least `start`. Most of a preallocated segment is
- * zeros, so this skips four bytes at a time where it can.
+ * zeros, so this skips whole blocks where it can.
  */
 function endOfData(bytes: Uint8Array, start: number): number {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   let end = bytes.length
-  while (end - 4 >= start && view.getInt32(end - 4) === 0) end -= 4
+  for (; end - start >= zeroBlock.length; end -= zeroBlock.length) {
+    if (Buffer.compare(bytes.subarray(end - zeroBlock.length, end), zeroBlock) !== 0) break
+  }
   while (end > start && bytes[end - 1] === 0) end -= 1
   return end
 }
