@@ -165,8 +165,8 @@ export class MemberStore extends StoreWrites {
     return item === undefined ? undefined : this.#directory.readOne(item)?.machineId
   }
 
-  /** Each forwarded write needs this. A member never moves to another machine, so the result is cached. */
-  #machineOfLeader(id: MemberId): string | undefined {
+  /** Each forwarded write and heartbeat needs this. A member never moves to another machine, so the result is cached. */
+  machineOfLeader(id: MemberId): string | undefined {
     if (this.#leader?.id !== id) {
       const machineId = this.machineOf(id)
       this.#leader = machineId === undefined ? undefined : { id, machineId }
@@ -213,7 +213,7 @@ export class MemberStore extends StoreWrites {
       if (result === undefined) throw new JangadaError('JGD_INTERNAL', 'the command has no result')
       return result
     }
-    const machine = leader === noMember ? undefined : this.#machineOfLeader(leader)
+    const machine = leader === noMember ? undefined : this.machineOfLeader(leader)
     if (machine === undefined) throw new JangadaError('JGD_NOT_LEADER', 'no leader is known')
     const calls = await this.#connections().callStreamTo(machine)
     const body = { command: encodeCommand(command) }

@@ -153,13 +153,9 @@ export class RaftTransport {
 
   #dial(id: MemberId, purpose: Purpose, memberStream: MemberStream): void {
     const { clock, log } = this.#options
+    if (memberStream.dialing || clock.monotonicMs() < memberStream.notBeforeMs) return
     const machine = this.#options.machineOf(id)
-    if (
-      memberStream.dialing ||
-      machine === undefined ||
-      clock.monotonicMs() < memberStream.notBeforeMs
-    )
-      return
+    if (machine === undefined) return
     memberStream.dialing = true
     const failed = (error: unknown): void => {
       memberStream.dialing = false
