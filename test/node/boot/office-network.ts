@@ -33,14 +33,17 @@ export function makeOfficeNetwork(t: Test, directory: string): OfficeNetwork {
   addAddress(office, 'eth0', `${officeServer}/24`)
   addAddress(node, 'eth0', `${serverAddress}/24`)
 
-  const options = ['--conf-file=/dev/null', '--port=0', '--user=root', '--pid-file=']
-  const leaseFile = path.join(directory, 'leases')
-  const range = ['--dhcp-range=10.77.0.40,10.77.0.60,1h', `--dhcp-leasefile=${leaseFile}`]
-  const command = ['dnsmasq', '--keep-in-foreground', ...options, ...range]
+  const command = dnsmasqCommand(path.join(directory, 'leases'))
   const child = spawn('ip', ['netns', 'exec', office, ...command], { stdio: 'ignore' })
   t.teardown(() => child.kill())
   return { network, node, laptop }
 }
+
+/** The DHCP server of the office. It knows nothing about network boot. */
+export const dnsmasqCommand = (leaseFile: string): readonly string[] => [
+  ...['dnsmasq', '--keep-in-foreground', '--conf-file=/dev/null', '--port=0', '--user=root'],
+  ...['--pid-file=', '--dhcp-range=10.77.0.40,10.77.0.60,1h', `--dhcp-leasefile=${leaseFile}`],
+]
 
 interface VirtualMachine {
   readonly firmware: Firmware
