@@ -10,6 +10,7 @@ import { describeError } from '../../src/base/errors.ts'
 import { runOrThrow } from '../../src/tools/rack/processes.ts'
 import { benchStability } from './stability.ts'
 import { benchBoot } from './boot/boot.ts'
+import { benchPowerOn } from './boot/power-on.ts'
 import { benchCompose } from './compose.ts'
 import { benchConsensus, consensusLines } from './consensus/consensus.ts'
 import { benchStoreSize, storeSizeLines } from './consensus/store-size.ts'
@@ -36,6 +37,7 @@ const usage = `usage: npm run bench -- failover [--cuts N] [--swarm-cuts N | --b
        npm run bench -- jobs [--only rows|people] [--rows N] [--json]
        npm run bench -- ports [--runs N] [--json]
        npm run bench -- boot [--runs N] [--json]
+       npm run bench -- power-on [--runs N] [--baseline CHECKOUT] [--json]
        npm run bench -- footprint [--json]
        npm run bench -- leader-loss [--cuts N] [--json]
        npm run bench -- stability [--minutes N] [--json]
@@ -107,6 +109,10 @@ async function measure(
     }
     case 'boot':
       return { json, ...ofFigures(await benchBoot({ runs: count(values.runs) }, printProgress)) }
+    case 'power-on': {
+      const benchOptions = { runs: count(values.runs), baseline: values.baseline }
+      return { json, ...ofFigures(await benchPowerOn(benchOptions, printProgress)) }
+    }
     case 'footprint':
       return { json, ...ofFigures(await benchFootprint(printProgress)) }
     case 'consensus': {

@@ -14,6 +14,8 @@ let rackCount = 0
 
 export interface BenchRackOptions extends ClusterOptions {
   readonly hosts: number
+  /** The number of blank machines. They are switched off at first. */
+  readonly blanks?: number
   /** The path of a binary to use instead of the one that was just built. */
   readonly binary?: string
 }
@@ -25,10 +27,10 @@ export async function withRack<T>(
   const deps = rackDependencies()
   rackCount += 1
   const name = `bench${process.pid}n${rackCount}`
-  const { hosts, binary = binaryFile, ...cluster } = options
+  const { hosts, blanks = 0, binary = binaryFile, ...cluster } = options
   const release = onInterrupt(deps.clock, () => takeDown(deps, name))
   try {
-    const rack = await rackUp(deps, { name, hosts, binary })
+    const rack = await rackUp(deps, { name, hosts, blanks, binary })
     await bringUpCluster(rack, cluster)
     return await work(rack)
   } finally {

@@ -1,0 +1,156 @@
+/**
+ * `npm run bench -- power-on`: the time from the power-on of a blank machine until it is ready, and the bytes that it
+ * receives meanwhile. Each boot gets a new cluster. A baseline takes turns with this build on the same kind of rack, so
+ * both have the same virtual hardware and the same network.
+ */
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import path from 'node:path'
+import { assertPresent } from '../../../src/base/assert.ts'
+import { digestOfFile } from '../../../src/platform/digest.ts'
+import { serialLog } from '../../../src/tools/rack/blank.ts'
+import { clusterStateDir } from '../../../src/tools/rack/cluster.ts'
+import { hostNames, retryJangada } from '../../../src/tools/rack/demo/expected-state.ts'
+import { binaryFile, imageFile, startScript } from '../../../src/tools/rack/demo/scripts.ts'
+import { statusOf } from '../../../src/tools/rack/demo/view.ts'
+import { tail } from '../../../src/tools/rack/logs.ts'
+import { portName } from '../../../src/tools/rack/names.ts'
+import { inNetwork } from '../../../src/tools/rack/network.ts'
+import { runOrThrow } from '../../../src/tools/rack/processes.ts'
+import type { Rack } from '../../../src/tools/rack/rack.ts'
+import { until } from '../../../src/tools/rack/until.ts'
+import { type Figure, median } from '../figures.ts'
+import { withRack } from '../rack.ts'
+
+const goals = { timeRatio: 0.6, megabytes: 195 }
+const logFile = path.join(import.meta.dirname, '../../../.cache/bench-image.log')
+const blank = 'b1'
+const wait = { timeoutMs: 600_000, pollMs: 250 }
+/** The unit of the times in /proc/PID/stat. */
+const ticksPerSecond = 100
+
+export interface PowerOnOptions {
+  readonly runs: number
+  /** A checkout in which the binary and the system image are built. */
+  readonly baseline?: string | undefined
+}
+
+interface Build {
+  readonly name: string
+  readonly binary: string
+  readonly image: string
+  readonly boots: Boot[]
+}
+
+interface Boot {
+  readonly seconds: number
+  /** Other work on this computer changes the processor time much less than `seconds`. */
+  readonly processorSeconds: number
+  readonly megabytes: number
+}
+
+const measures = [
+  { key: 'seconds', name: 'power-on to ready', unit: 's' },
+  { key: 'processorSeconds', name: 'processor time of QEMU', unit: 's' },
+  { key: 'megabytes', name: 'received by the machine', unit: 'MB' },
+] as const
+
+export async function benchPowerOn(
+  { runs, baseline }: PowerOnOptions,
+  onProgress: (line: string) => void,
+): Promise<Figure[]> {
+  // An existing image may be outdated, or one of the larger ones that the tests and the demo build.
+  onProgress(`building the system image; see ${logFile}`)
+  await startScript('build-image.mjs', { logFile }).finished
+  const own = buildIn('this build', path.dirname(binaryFile))
+  const other =
+    baseline === undefined ? undefined : buildIn('baseline', path.resolve(baseline, 'dist'))
+  for (let run = 1; run <= runs; run += 1) {
+    for (const build of other === undefined ? [own] : [other, own]) {
+      const options = { hosts: 3, blanks: 1, bootLink: 'eth0', binary: build.binary }
+      const boot = await withRack(options, async (rack) => {
+        await prepareBootFiles(rack, build.image)
+        return measureBoot(rack)
+      })
+      build.boots.push(boot)
+      const values = measures.map(
+        ({ key, name, unit }) => `${name} ${boot[key].toFixed(1)} ${unit}`,
+      )
+      onProgress(`run ${run}, ${build.name}: ${values.join(', ')}`)
+    }
+  }
+  return figuresOf(own, other)
+}
+
+function buildIn(name: string, directory: string): Build {
+  const binary = path.join(directory, path.basename(binaryFile))
+  const image = path.join(directory, path.basename(imageFile))
+  for (const file of [binary, image]) {
+    if (!existsSync(file))
+      throw new Error(`${file} is missing; run "npm run build" and "npm run build:image" there`)
+  }
+  return { name, binary, image, boots: [] }
+}
+
+/** Resolves when every host has the image, and has compressed its binary. Older builds neither copy nor compress. */
+async function prepareBootFiles(rack: Rack, image: string): Promise<void> {
+  const { sha256 } = await digestOfFile(image)
+  for (const host of hostNames(rack))
+    await retryJangada(rack, host, 'image', 'import', image, '--sha256', sha256)
+  for (const host of hostNames(rack)) {
+    await until(rack.clock, { what: `${host} has compressed its binary`, ...wait }, async () => {
+      const unfinished = await rack.sh(host, ['find', clusterStateDir, '-name', '*.zst.part'])
+      return unfinished === '' || undefined
+    })
+  }
+}
+
+async function measureBoot(rack: Rack): Promise<Boot> {
+  const hosts = hostNames(rack)
+  const startedMs = rack.clock.monotonicMs()
+  await rack.blankUp(blank)
+  const errorDetails = () => tail(serialLog(rack.spec, blank), 20)
+  await until(rack.clock, { what: `${blank} is ready`, errorDetails, ...wait }, async () => {
+    const { machines } = await statusOf(rack, 'n1')
+    return machines.find(({ name, status }) => status === 'ready' && !hosts.includes(name))
+  })
+  return {
+    seconds: (rack.clock.monotonicMs() - startedMs) / 1000,
+    processorSeconds: await qemuProcessorSeconds(rack),
+    megabytes: (await receivedBytes(rack)) / 1e6,
+  }
+}
+
+async function qemuProcessorSeconds(rack: Rack): Promise<number> {
+  const pid = assertPresent((await rack.ls()).blanks[0]?.qemuPid ?? undefined, 'QEMU runs')
+  const stat = await readFile(`/proc/${pid}/stat`, 'utf8')
+  const [user, system] = stat
+    .replace(/^.*\) /, '')
+    .split(' ')
+    .slice(11)
+  return (Number(user) + Number(system)) / ticksPerSecond
+}
+
+/** All frames that the switch has sent to the machine's port, which is new at each power-on. */
+async function receivedBytes(rack: Rack): Promise<number> {
+  const show = ['ip', '-json', '-statistics', 'link', 'show', portName(blank)]
+  const output = await runOrThrow([...inNetwork(rack.spec.switch.pid), ...show])
+  const [port] = JSON.parse(output) as { stats64: { tx: { bytes: number } } }[]
+  return assertPresent(port, 'the port of the machine').stats64.tx.bytes
+}
+
+function figuresOf(own: Build, baseline: Build | undefined): Figure[] {
+  return measures.flatMap(({ key, name, unit }): Figure[] => {
+    const figureOf = (build: Build, goal: number): Figure => {
+      const samples = build.boots.map((boot) => boot[key])
+      return { name: `${name}: ${build.name}`, unit, value: median(samples), goal, samples }
+    }
+    const ours = figureOf(own, key === 'megabytes' ? goals.megabytes : Infinity)
+    if (baseline === undefined) return [ours]
+    const theirs = figureOf(baseline, Infinity)
+    const samples = ours.samples.map((value, run) => value / (theirs.samples[run] ?? NaN))
+    const goal = key === 'seconds' ? goals.timeRatio : Infinity
+    const ratio = { name: `${name}: ratio`, value: median(samples), goal, samples }
+    return [ours, theirs, { ...ratio, unit: 'x' }]
+  })
+}
