@@ -105,8 +105,12 @@ async function packFiles(
   archive.finalize()
 }
 
-/** The result is 7 % larger than at level 6, which needs three times as long. */
-const fileCompressionLevel = 3
+/** For the binary, the result is 4 % larger than at level 6, which needs almost twice as long. */
+const fileCompression = {
+  [constants.ZSTD_c_compressionLevel]: 4,
+  [constants.ZSTD_c_enableLongDistanceMatching]: 1,
+  [constants.ZSTD_c_windowLog]: 24,
+}
 /** After each chunk, compression pauses for this multiple of the time that the chunk took. */
 const pauseFactor = 4
 /** As in `node/assets`: a sync of the member's log must not have to wait for the whole file. */
@@ -124,7 +128,7 @@ export async function compressFile(from: string, to: string, signal: AbortSignal
     await pipeline(
       createReadStream(from, { highWaterMark: 256 * 1024 }),
       (chunks: AsyncIterable<Uint8Array>) => withPauses(chunks, signal),
-      createZstdCompress({ params: { [constants.ZSTD_c_compressionLevel]: fileCompressionLevel } }),
+      createZstdCompress({ params: fileCompression }),
       (chunks: AsyncIterable<Uint8Array>) => writeSynced(target, chunks),
       { signal },
     )

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setImmediate } from 'node:timers/promises'
@@ -52,4 +53,12 @@ t.test('a node that stops leaves no incomplete copy', async (t) => {
   node.abort()
   await t.rejects(copy, { name: 'AbortError' })
   t.notOk(existsSync(path.join(directory, 'aa.zst')))
+})
+
+t.test('a part of the binary that repeats megabytes later is stored once', async (t) => {
+  const part = randomBytes(3_000_000)
+  const directory = t.testdir({ binary: Buffer.concat([part, part]) })
+  const copies = path.join(directory, 'copies')
+  const { size } = await compressedCopy(path.join(directory, 'binary'), copies, 'aa', [], running)
+  t.ok(size < 1.1 * part.length)
 })
