@@ -185,3 +185,11 @@ t.test('a download fails at once if no node has the file', { skip }, async (t) =
   t.equal(code, 1)
   t.match(output, /jangada\.zst from 127\.0\.0\.1:\d+: wget: .*404 Not Found/)
 })
+
+t.test('a repeated kernel argument gives its first value, or all values', { skip }, async (t) => {
+  const shell = await initramfsShell(t)
+  const { output } = await shell.run('argument url; argument missing; arguments url', {
+    kernelArguments: 'other.url=a url=/b?nonce=1 url=c',
+  })
+  t.equal(output, '/b?nonce=1\n/b?nonce=1\nc\n')
+})
