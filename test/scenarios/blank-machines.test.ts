@@ -28,7 +28,7 @@ const bootMs = 420_000
 t.setTimeout(testMs)
 
 const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs')
+if (!existsSync(image)) await runScript('build-image.mjs', ['--quick'])
 
 const rack = await startRack(t, {
   hosts: 2,

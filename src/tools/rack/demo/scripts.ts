@@ -17,7 +17,8 @@ export interface RunningScript {
 }
 
 /** Runs one of the repository's scripts, with its output on the terminal. */
-export const runScript = (name: string): Promise<void> => spawnScript(name, []).finished
+export const runScript = (name: string, args: readonly string[] = []): Promise<void> =>
+  spawnScript(name, args).finished
 
 /** Starts a script whose output is appended to `logFile`. */
 export function startScript(
