@@ -1,6 +1,6 @@
 // Builds dist/jangada-image.tar.zst. If the machine's own Node is too old to run TypeScript, the script
 // starts itself again on the pinned Node.
-//   --quick     compress less: the image is larger, and ready a minute earlier
+//   --quick     compress less: the image is larger, and ready minutes earlier
 //   --refresh   download Debian's packages again
 //   --cache DIR keep the results of the steps in DIR instead of /var/cache/jangada-build
 import { spawnSync } from 'node:child_process'

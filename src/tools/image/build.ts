@@ -63,7 +63,7 @@ export interface BuildOptions {
   readonly refresh: boolean
   /** Debian packages with firmware files, such as `firmware-bnx2x`. */
   readonly firmware: readonly string[]
-  /** Compresses less. The image is larger, but the build is a minute faster. */
+  /** Compresses less. The image is larger, but the build is minutes faster. */
   readonly quick?: boolean
   readonly readAsset: ReadAsset
   readonly clock: Clock
@@ -129,7 +129,13 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
   const boot = await cache.step(
     'boot',
     'creating the initramfs',
-    [sharedInputs, bootEntries, recipe.initramfsFirstModules, recipe.initramfsProgramsFromRoot],
+    [
+      sharedInputs,
+      bootEntries,
+      squashOptions(false),
+      recipe.initramfsFirstModules,
+      recipe.initramfsProgramsFromRoot,
+    ],
     (directory) => buildInitramfs(directory, { ...shared, entries: bootEntries }),
   )
   const kernel = await kernelRelease(path.join(packages.directory, 'kernel'))

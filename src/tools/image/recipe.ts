@@ -303,6 +303,7 @@ export const initramfsProgramsFromRoot = ['usr/bin/kmod', 'usr/bin/sha256sum', '
 export const maskedUnits = [
   'cryptsetup.target',
   'dev-hugepages.mount',
+  'e2scrub_reap.service',
   'getty.target',
   'integritysetup.target',
   'modprobe@drm.service',
@@ -354,6 +355,26 @@ export const maskedGenerators = [
   'systemd-system-update-generator',
   'systemd-sysv-generator',
   'systemd-veritysetup-generator',
+]
+
+/**
+ * The node starts only when udev has applied its rules to every device. These rules are for desktops, or need the
+ * hardware database or drivers in `removedModules`.
+ */
+export const maskedDeviceRules = [
+  '60-autosuspend',
+  '60-drm',
+  '60-evdev',
+  '60-persistent-alsa',
+  '60-persistent-v4l',
+  '60-sensor',
+  '70-camera',
+  '70-joystick',
+  '70-mouse',
+  '70-touchpad',
+  '70-uaccess',
+  '75-probe_mtd',
+  '78-sound-card',
 ]
 
 /** Units that start at boot, in addition to those that the packages enable. */

@@ -14,6 +14,7 @@ import { indexModules, initramfsModuleFiles, kernelRelease, unpackedKernel } fro
 import { loaderFiles } from './loaders.ts'
 import {
   enabledUnits,
+  maskedDeviceRules,
   maskedGenerators,
   maskedUnits,
   removedFromRoot,
@@ -27,16 +28,17 @@ const copyMsMax = 5 * 60_000
 const squashMsMax = 20 * 60_000
 
 /**
- * Level 15 adds a minute to the build, but makes the image an eighth smaller than level 3, which matters at every boot
- * of every machine. Decompression is equally fast at every level.
+ * Level 18 with blocks of 512 KiB adds minutes to the build, but makes the image a fifth smaller than a quick one,
+ * which matters at every boot of every machine. Decompression is equally fast at every level. Larger blocks would slow
+ * down the boot, because the kernel unpacks a whole block to read one small file.
  */
 export const squashOptions = (quick: boolean): readonly string[] => [
   '-comp',
   'zstd',
   '-Xcompression-level',
-  quick ? '3' : '15',
+  quick ? '3' : '18',
   '-b',
-  '131072',
+  quick ? '128K' : '512K',
 ]
 
 /** Reads a file that is shipped with the product, as text. */
@@ -63,6 +65,7 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
     file('etc/systemd/network/50-ethernet.link', 'systemd/image/ethernet.link'),
     file('etc/systemd/journald.conf.d/image.conf', 'systemd/image/journald.conf'),
     file('etc/sysctl.d/50-jangada.conf', 'systemd/image/sysctl.conf'),
+    file('etc/containerd/config.toml', 'systemd/image/containerd.toml'),
     file('etc/docker/daemon.json', 'systemd/image/daemon.json'),
     file(`${units}/jangada-boot-disk.service`, 'systemd/image/jangada-boot-disk.service'),
     file('usr/lib/jangada/settle-boot-disk', 'systemd/image/settle-boot-disk'),
@@ -78,6 +81,7 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
     { kind: 'file', path: 'etc/selinux/config', content: 'SELINUX=disabled\n', mode: 0o644 },
     ...maskedUnits.map((unit) => link(`${units}/${unit}`, '/dev/null')),
     ...maskedGenerators.map((name) => link(`etc/systemd/system-generators/${name}`, '/dev/null')),
+    ...maskedDeviceRules.map((name) => link(`etc/udev/rules.d/${name}.rules`, '/dev/null')),
     ...enabledUnits.map((enabled) =>
       link(`${units}/${enabled.wantedBy}.wants/${enabled.unit}`, `${enabled.in}/${enabled.unit}`),
     ),

@@ -94,6 +94,24 @@ t.test(
   },
 )
 
+t.test(
+  'the system image skips the work for desktops and Kubernetes, but not that for servers',
+  async (t) => {
+    const entries = new Map(rootEntries(readAsset).map((entry) => [entry.path, entry]))
+    t.match(entries.get('etc/containerd/config.toml'), {
+      content: /disabled_plugins = [^\]]*\.cri"/,
+    })
+    t.match(entries.get('etc/udev/rules.d/78-sound-card.rules'), { target: '/dev/null' })
+    for (const name of [
+      '60-persistent-storage',
+      '70-power-switch',
+      '80-drivers',
+      '80-net-setup-link',
+    ])
+      t.notOk(entries.has(`etc/udev/rules.d/${name}.rules`), name)
+  },
+)
+
 t.test('the cloud-config has the same unit file as the image', (t) => {
   const text = readAsset('cloud-config/jangada.yaml')
   t.match(text, /^#cloud-config\n/)
