@@ -44,7 +44,7 @@ interface Build {
 
 interface Boot {
   readonly seconds: number
-  /** Other work on this computer changes the processor time much less than `seconds`. */
+  /** Unlike `seconds`, this leaves out the time in which QEMU waits for a processor. */
   readonly processorSeconds: number
   readonly megabytes: number
 }
