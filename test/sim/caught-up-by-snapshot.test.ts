@@ -1,6 +1,7 @@
 import type * as Tap from 'tap'
 import t from 'tap'
 import { utf8 } from '../../src/base/bytes.ts'
+import { defaultSegmentBytes } from '../../src/node/wal/wal.ts'
 import type { Snapshots } from '../../src/node/replica/snapshots.ts'
 import { stateMachineSafety } from './invariants/state-machine-safety.ts'
 import type { SimulatedMachine } from './machine.ts'
@@ -11,7 +12,9 @@ const limitMs = 60_000
 const pauseAfterBreakMs = 200
 const writesPerBatch = 100
 const entriesBetweenSnapshots = 1000
-const shape = { machines: 3, voters: 3, memberSizes: { entriesBetweenSnapshots } } as const
+/** These tests write many megabytes, so their log segments have the size of production. */
+const memberSizes = { entriesBetweenSnapshots, segmentBytes: defaultSegmentBytes }
+const shape = { machines: 3, voters: 3, memberSizes } as const
 
 /** Writes through the leader, many values at a time. */
 async function writeMany(
