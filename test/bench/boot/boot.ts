@@ -33,6 +33,8 @@ const rackMachines = 200
 /** In the storm, a new machine starts as soon as fewer than `stormWindow` machines are waiting for an address. */
 const stormMachines = 600
 const stormWindow = 256
+/** More storms would exceed the 3,584 addresses that machines without admission may hold. */
+const stormRunsMax = 4
 
 /** The largest file that firmware fetches by TFTP. */
 const loaderName = 'grubx64.efi'
@@ -93,7 +95,7 @@ export async function benchBoot(
       figure('machines without an address, of 200', '', [withoutAddress], 0),
       figure('the last of 200 has its address', 's', [seconds], Infinity),
     ]
-    figures.push(...(await compare(dhcp(rack, lans), runs, progress)))
+    figures.push(...(await compare(dhcp(rack, lans), Math.min(runs, stormRunsMax), progress)))
     // From now on, the clients have addresses. A node serves boot files only to booting machines, which it recognizes
     // by their addresses.
     const addresses = together.result.addresses.slice(0, httpClients)
@@ -195,6 +197,9 @@ const dhcp = (rack: Rack, { own, debian }: Lans): Comparison => ({
     const lan = server === 'jangada' ? own : debian
     const measured = await runMachines(rack, lan, [stormMachines, first, stormWindow])
     const { clients, withoutAddress, seconds } = measured.result
+    if (server === 'jangada' && withoutAddress > 0) {
+      throw new Error(`DHCP: ${withoutAddress} machines got no address`)
+    }
     return workOf({ ...measured, seconds }, clients - withoutAddress)
   },
 })
