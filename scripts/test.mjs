@@ -22,7 +22,8 @@ const cores = 2
  * only the groups with `isUnit`. `runInWorkers` explains the other options.
  */
 const groups = [
-  { name: 'parts', isUnit: true, processes: cores, paths: ['test/'] },
+  // These wait for sockets and child processes a third of the time.
+  { name: 'parts', isUnit: true, processes: cores + 1, paths: ['test/'] },
   // V8 needs several seconds to compile the code of a simulated cluster, so these files run in the same
   // processes. The others do not run there, because the simulation checks every plan, which makes plans slow.
   {

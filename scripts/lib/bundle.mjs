@@ -37,15 +37,6 @@ export const bundleNameOf = (name) => name.replace('@', '').replace('/', '-')
 /** An optional native package. msgpackr works without it when loading it fails. */
 const absentPackages = ['msgpackr-extract']
 
-/**
- * Replaces `string-width`, with which yargs lays out help texts. Loading the package takes a fifth of a short
- * command, because it prepares tables for emoji. Every character of our help texts is one column wide.
- */
-const stringWidthSource = `
-  import { stripVTControlCharacters } from 'node:util'
-  export default (text) => stripVTControlCharacters(text).length
-`
-
 const stubSource = (name) => `
   const refuse = () => {
     throw new Error(${JSON.stringify(`${name} is left out of the jangada binary (scripts/lib/bundle.mjs)`)})
@@ -63,9 +54,8 @@ const packagesPlugin = {
       path,
       namespace: 'stub',
     }))
-    build.onResolve({ filter: exactly(['string-width']) }, ({ path }) => ({
-      path,
-      namespace: 'string-width',
+    build.onResolve({ filter: exactly(['string-width']) }, () => ({
+      path: inRoot('scripts/lib/string-width.mjs'),
     }))
     build.onResolve({ filter: exactly(separatePackages) }, ({ path, kind }) =>
       kind === 'entry-point' ? undefined : { path, namespace: 'separate' },
@@ -77,9 +67,6 @@ const packagesPlugin = {
     }))
     build.onLoad({ filter: /.*/, namespace: 'stub' }, ({ path }) => {
       return { contents: stubSource(path), loader: 'js' }
-    })
-    build.onLoad({ filter: /.*/, namespace: 'string-width' }, () => {
-      return { contents: stringWidthSource, loader: 'js' }
     })
     build.onLoad({ filter: /.*/, namespace: 'separate' }, ({ path }) => {
       return { contents: `module.exports = loadBundle('${bundleNameOf(path)}')`, loader: 'js' }

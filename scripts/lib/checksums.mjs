@@ -37,7 +37,7 @@ export function checkKey(key) {
 
 /** Signs the digests with an SSH key. ssh-keygen asks for the passphrase on the terminal. */
 export async function signSums(directory, key) {
-  const code = await run('ssh-keygen', ['-Y', 'sign', '-f', key, '-n', namespace, sumsFile], {
+  const code = await run('ssh-keygen', ['-q', '-Y', 'sign', '-f', key, '-n', namespace, sumsFile], {
     cwd: directory,
   })
   if (code !== 0) throw new UserError(`release: ssh-keygen did not sign ${sumsFile} with ${key}`)

@@ -31,6 +31,9 @@ registerHooks({
     if (specifier === 'tap' && context.parentURL?.startsWith(testDirectory)) {
       return replacement('test-of-file.mjs')
     }
+    if (specifier === 'string-width' && context.conditions.includes('import')) {
+      return replacement('string-width.mjs')
+    }
     return specifier === 'async-hook-domain'
       ? replacement('test-domain.mjs')
       : next(specifier, context)
