@@ -337,16 +337,17 @@ export const isWaiting = (admission: AdmissionRecord): boolean =>
 
 /**
  * The machine of each network card. After a change of its UUID, a machine has two admissions with the same card. The
- * card then belongs to the admission with the latest request to join.
+ * card then belongs to the admission with the latest request to join. A refused machine takes no card from another one.
  */
 export function admissionsByMac(
   admissions: readonly AdmissionRecord[],
 ): ReadonlyMap<string, AdmissionRecord> {
   const requestedMsOf = (admission: AdmissionRecord): number =>
     (admission.newKeyRequest ?? admission).requestedMs
+  const rankOf = ({ state }: AdmissionRecord): number => (state === 'refused' ? 0 : 1)
   return new Map(
     admissions
-      .toSorted((a, b) => requestedMsOf(a) - requestedMsOf(b))
+      .toSorted((a, b) => rankOf(a) - rankOf(b) || requestedMsOf(a) - requestedMsOf(b))
       .flatMap((admission) => admission.macs.map((mac) => [mac, admission] as const)),
   )
 }

@@ -7,6 +7,7 @@ import type {
   TokenRecord,
 } from '../../../src/core/records/schemas.ts'
 import {
+  admissionsByMac,
   approve,
   decideAdmission,
   grantDisk,
@@ -350,4 +351,13 @@ t.test('a certificate is renewed before it expires, and when the address changes
   t.match(renewalReasonAfter(-365), /a clock is or was wrong/)
   t.equal(renewalReasonAfter(1, '10.0.0.2'), 'it does not name 10.0.0.2')
   t.equal(renewalReasonAfter(1, 'n1.example'), undefined, 'certificates hold no host names')
+})
+
+t.test('a card belongs to the machine that asked last, unless it was refused', async (t) => {
+  const ownersAfter = (state: AdmissionRecord['state']): string[] => {
+    const later = joinedAdmission({ name: 'later', state, requestedMs: nowMs })
+    return [...admissionsByMac([later, joinedAdmission()]).values()].map(({ name }) => name)
+  }
+  t.same(ownersAfter('pending'), ['later'])
+  t.same(ownersAfter('refused'), ['one'])
 })
