@@ -110,7 +110,7 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
       buildLoaders(directory, path.join(packages.directory, 'loaders'), findDiskConfig),
   )
   const entries = rootEntries(options.readAsset)
-  const compressionOptions = squashOptions(options.quick ?? false)
+  const compressionOptions = options.quick === true ? squashOptions.quickRoot : squashOptions.root
   const root = await cache.step(
     'root',
     'compressing the root image',
@@ -132,7 +132,7 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
     [
       sharedInputs,
       bootEntries,
-      squashOptions(false),
+      squashOptions.drivers,
       recipe.initramfsFirstModules,
       recipe.initramfsProgramsFromRoot,
     ],

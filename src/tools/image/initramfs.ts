@@ -92,7 +92,7 @@ export async function buildInitramfs(directory: string, sources: InitramfsSource
     unusedIndexes.map((name) => path.join(indexes, name)),
   )
   await copyFromRoot(sources.firmware, drivers, await bootFirmware(sources.firmware, kernel, files))
-  await packSquashfs(drivers, path.join(tree, 'drivers.squashfs'), squashOptions(false))
+  await packSquashfs(drivers, path.join(tree, 'drivers.squashfs'), squashOptions.drivers)
   await removeTree(drivers)
   await pack(tree, path.join(directory, 'initrd.img'))
   await removeTree(tree)

@@ -27,19 +27,25 @@ const loadersDirectory = 'usr/lib/jangada/loaders'
 const copyMsMax = 5 * 60_000
 const squashMsMax = 20 * 60_000
 
-/**
- * Level 18 with blocks of 512 KiB adds minutes to the build, but makes the image a fifth smaller than a quick one,
- * which matters at every boot of every machine. Decompression is equally fast at every level. Larger blocks would slow
- * down the boot, because the kernel unpacks a whole block to read one small file.
- */
-export const squashOptions = (quick: boolean): readonly string[] => [
+const zstd = (level: number, blockSize: string): readonly string[] => [
   '-comp',
   'zstd',
   '-Xcompression-level',
-  quick ? '3' : '18',
+  String(level),
   '-b',
-  quick ? '128K' : '512K',
+  blockSize,
 ]
+
+/**
+ * The options of mksquashfs. `root` adds minutes to the build, but makes the image a fifth smaller than `quickRoot`,
+ * which matters at every boot of every machine. Decompression is equally fast at every level. Large blocks have a price:
+ * the kernel unpacks a whole block to read one small file, and keeps two blocks in memory for each possible processor.
+ */
+export const squashOptions = {
+  root: zstd(18, '512K'),
+  quickRoot: zstd(3, '128K'),
+  drivers: zstd(18, '128K'),
+} as const
 
 /** Reads a file that is shipped with the product, as text. */
 export type ReadAsset = (name: string) => string
