@@ -53,9 +53,11 @@ export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions
     const name = Buffer.from(`${device}\0`)
     const { SOL_SOCKET, SO_BINDTODEVICE } = linux
     check('setsockopt', library.setsockopt(socket, SOL_SOCKET, SO_BINDTODEVICE, name, name.length))
-    // This fails without CAP_NET_ADMIN, which leaves the default size.
-    const size = new Uint8Array(new Uint32Array([receiveBufferBytes]).buffer)
-    library.setsockopt(socket, SOL_SOCKET, linux.SO_RCVBUFFORCE, size, size.length)
+    if (peer === undefined) {
+      // This fails without CAP_NET_ADMIN, which leaves the default size.
+      const size = new Uint8Array(new Uint32Array([receiveBufferBytes]).buffer)
+      library.setsockopt(socket, SOL_SOCKET, linux.SO_RCVBUFFORCE, size, size.length)
+    }
     setShared(codeDirectory, socket, shared)
     const socketAddress = encodeSocketAddress(address, port)
     check('bind', library.bind(socket, socketAddress, socketAddress.length))

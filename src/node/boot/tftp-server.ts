@@ -45,6 +45,11 @@ export interface TftpServer {
  * requests. So the limit covers as many machines as DHCP binds at the same time.
  */
 export const transfersMax = 1024
+/**
+ * The number of transfers whose client has not answered yet. Its address may be forged, and then takes up one of the
+ * 1,024 entries of the kernel's ARP table. Real clients answer within milliseconds.
+ */
+export const unansweredMax = 256
 /** Ethernet's MTU. For files of about a megabyte, a larger one would save almost no time. */
 const mtuBytesMax = 1500
 const serverPort = 69
@@ -132,13 +137,19 @@ class Server implements TftpServer {
     if (running?.isBegunBy(request) === true) return this.#countDropped('repeated-request')
     // The client was reset, or wants another file. It would take blocks of the old transfer for those of the new one.
     running?.close()
-    if (this.#transfers.size >= transfersMax) return this.#countDropped('too-many-transfers')
+    if (this.#isFull()) return this.#countDropped('too-many-transfers')
     const content = assertPresent(files.get(name), 'a file of the allow-list')
     const transfer = new RunningTransfer(this.#options, request, name, content, from, () => {
       this.#transfers.delete(client)
     })
     this.#transfers.set(client, transfer)
-    void transfer.run()
+    void transfer.run(this.#transfers.size)
+  }
+
+  #isFull(): boolean {
+    let unanswered = 0
+    for (const { isAnswered } of this.#transfers.values()) if (!isAnswered) unanswered += 1
+    return this.#transfers.size >= transfersMax || unanswered >= unansweredMax
   }
 
   #refuse(to: Endpoint, code: number, message: string): void {
@@ -184,8 +195,15 @@ class RunningTransfer {
     this.#onEnd = onEnd
   }
 
-  /** Never rejects. A transfer that cannot start is logged, and the client asks again. */
-  async run(): Promise<void> {
+  get isAnswered(): boolean {
+    return this.#transfer?.hasProgress === true
+  }
+
+  /**
+   * `transfers` is the number of running transfers, including this one. Never rejects: a transfer that cannot start is
+   * logged, and the client asks again.
+   */
+  async run(transfers: number): Promise<void> {
     const { datagrams, link, clock, log } = this.#options
     try {
       const onMessage = (bytes: Uint8Array): void => this.#onMessage(bytes)
@@ -197,7 +215,7 @@ class RunningTransfer {
       return this.close()
     }
     const mtuBytes = Math.min(link.link.mtuBytes, mtuBytesMax)
-    const options = negotiateOptions(this.#request, this.#content.length, mtuBytes)
+    const options = negotiateOptions(this.#request, this.#content.length, mtuBytes, transfers)
     this.#transfer = new Transfer(this.#content, options, clock.monotonicMs())
     this.#recordStep({ kind: 'file-begin', file: this.#name })
     this.#runEffects(this.#transfer.start())
@@ -207,9 +225,7 @@ class RunningTransfer {
   /** Whether `request` only repeats the one that began this transfer. */
   isBegunBy(request: ReadRequest): boolean {
     const fieldsOf = ({ fileName, options }: ReadRequest): unknown => [fileName, ...options]
-    return (
-      this.#transfer?.hasProgress !== true && sameJson(fieldsOf(request), fieldsOf(this.#request))
-    )
+    return !this.isAnswered && sameJson(fieldsOf(request), fieldsOf(this.#request))
   }
 
   close(): void {

@@ -1,7 +1,7 @@
 import t, { type Test } from 'tap'
 import { concat, utf8 } from '../../../src/base/bytes.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
-import { openTftpServer } from '../../../src/node/boot/tftp-server.ts'
+import { openTftpServer, transfersMax, unansweredMax } from '../../../src/node/boot/tftp-server.ts'
 import type { DatagramOptions, Datagrams } from '../../../src/ports/datagrams.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
 import { bootLink, quietLog, runLoopTurns } from './simulated-link.ts'
@@ -88,4 +88,27 @@ t.test('200 machines that are switched on together all get their first block', a
   }
   await runLoopTurns()
   t.equal(connections.filter(({ sent }) => sent.flat().includes(1)).length, 200)
+})
+
+t.test('further requests get no answer while many clients have not answered', async (t) => {
+  const { connections, onRequest, request } = await startServer(t)
+  for (let port = 1; port <= unansweredMax; port += 1) {
+    onRequest(readRequest('a', []), { ...client, port })
+  }
+  t.equal((await request('a')).length, unansweredMax)
+  connections[0]?.receive(ack(1))
+  t.equal((await request('a')).length, unansweredMax + 1, 'an answer makes room')
+})
+
+t.test('windows get smaller as more transfers run', async (t) => {
+  const { connections, onRequest } = await startServer(t)
+  for (let port = 1; port <= transfersMax + 1; port += 1) {
+    onRequest(readRequest('a', ['blksize', '8', 'windowsize', '64']), { ...client, port })
+    await runLoopTurns()
+    for (const block of [0, 1]) connections[port - 1]?.receive(ack(block))
+  }
+  const windows = connections.map(({ sent }) => sent[1]?.length ?? 0)
+  t.equal(windows.length, transfersMax)
+  t.same([windows[0], windows[127], windows.at(-1)], [64, 4, 1])
+  t.ok(windows.reduce((sum, blocks) => sum + blocks) < 3200)
 })

@@ -20,15 +20,21 @@ const blockBytesMin = 8
  * link.
  */
 export const windowBlocksMax = 64
+/**
+ * A new transfer gets at most an equal share of this many blocks as its window. The windows of 1,024 transfers then have
+ * fewer than 3,200 blocks together, which bounds the work of one turn of the event loop.
+ */
+const sharedWindowBlocks = 512
 
 /**
  * Chooses block size and window. `mtuBytes` is the MTU of the link: a block with its IP, UDP and
- * TFTP headers must not be fragmented.
+ * TFTP headers must not be fragmented. `transfers` is the number of running transfers, including this one.
  */
 export function negotiateOptions(
   request: ReadRequest,
   fileBytes: number,
   mtuBytes: number,
+  transfers = 1,
 ): TransferOptions {
   const granted = new Map<string, string>()
   let blockBytes = blockBytesDefault
@@ -40,7 +46,8 @@ export function negotiateOptions(
       blockBytes = Math.min(requested, mtuBytes - 32)
       granted.set(name, String(blockBytes))
     } else if (name === 'windowsize' && requested >= 1) {
-      windowBlocks = Math.min(requested, windowBlocksMax)
+      const share = Math.max(1, Math.floor(sharedWindowBlocks / transfers))
+      windowBlocks = Math.min(requested, windowBlocksMax, share)
       granted.set(name, String(windowBlocks))
     } else if (name === 'tsize') {
       granted.set(name, String(fileBytes))
