@@ -1,5 +1,6 @@
 /** Alerts and their notifications, in simulated clusters. */
 import t from 'tap'
+import { keepFiringMs } from '../../src/core/alerts/evaluate.ts'
 import type { alertmanagerPayload } from '../../src/core/alerts/formats.ts'
 import { rules } from '../../src/core/alerts/rules.ts'
 import { alertTimers, notifications, users } from '../../src/core/records/keyspace.ts'
@@ -345,4 +346,19 @@ t.test('a late resolution does not end the next loss of the quorum', async (t) =
   cluster.receivers.answer = () => ({ kind: 'accepted' })
   await cluster.runFor(70_000)
   t.same(statuses(), ['firing', 'firing'])
+})
+
+t.test('a restarted node reports a full disk again before its alert can be resolved', async (t) => {
+  const cluster = await startCluster(3)
+  const sick = nonLeaders(cluster)[0]!
+  const isReported = (): boolean =>
+    cluster.records.machines.values.some(({ conditions = [] }) =>
+      conditions.some(({ type }) => type === 'DiskFillingUp'),
+    )
+  sick.engine.imageStore.otherInodes = 920_000
+  t.ok(await cluster.runUntil(isReported, limitMs), 'before the restart')
+  sick.crash()
+  sick.startIfStopped()
+  await cluster.runFor(keepFiringMs - 10_000)
+  t.ok(isReported(), 'after the restart')
 })

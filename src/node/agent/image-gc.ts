@@ -34,6 +34,11 @@ import type { ContainerContext } from './unit-container.ts'
  * less time than this, and each pull is followed by a check.
  */
 const checkEveryMs = 60_000
+/**
+ * An agent that has just started has more urgent work. But it must report a full disk again within a minute, or the
+ * alert about the disk is resolved.
+ */
+const firstCheckAfterMs = 30_000
 /** Time until the engine is asked again to remove an image that it refused to remove. */
 const retryRefusedAfterMs = 600_000
 /** Some engines free the space of an image a moment after they have reported its removal. */
@@ -83,10 +88,7 @@ export class ImageGc {
   readonly #checkTask = new CoalescedTask(() => this.#checkSafely())
   /** Images that the engine refused to remove, each with the monotonic time until which it is left alone. */
   readonly #refusedUntilMs = new Map<string, number>()
-  /**
-   * On the monotonic clock. The first check is delayed, because an agent that has just started has more
-   * urgent work.
-   */
+  /** On the monotonic clock. */
   #nextCheckMs: number
   /** The ceiling and the floor, as last read. A machine that has never read them removes nothing. */
   #bounds: Bounds | undefined
@@ -100,7 +102,7 @@ export class ImageGc {
 
   constructor(options: ImageGcOptions) {
     this.#options = options
-    this.#nextCheckMs = options.clock.monotonicMs() + checkEveryMs
+    this.#nextCheckMs = options.clock.monotonicMs() + firstCheckAfterMs
     this.#pulledImages = new PulledImagesMemory({
       ...options,
       onPullStarted: () => this.#checkTask.request(),
