@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
 import { JangadaError } from '../base/errors.ts'
 
-/** The characters to keep from the end of the output, for the result and for the error message. */
+/** How many characters to keep from the end of the output, for the result and for the error message. */
 const outputCharactersMax = 1024 * 1024
 const tailLines = 12
 const killAfterMsDefault = 5000

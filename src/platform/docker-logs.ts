@@ -10,7 +10,7 @@ import type { DockerConnection } from './docker-connection.ts'
 import { engineError } from './docker-errors.ts'
 import { headerBytes, stderrStream } from './docker-streams.ts'
 
-/** The containers whose settings are remembered. */
+/** Maximum number of containers whose settings are cached. */
 const containersMax = 4096
 const readBytesMax = 131_072
 /** Each message begins with a time of fixed length and a space: `2026-05-01T12:00:00.123456789Z `. */
@@ -75,7 +75,7 @@ export class DockerLogs {
       watcher?.close()
       listener()
     }
-    // Without a watch, the container may always have printed.
+    // Without a watch, assume that the container has new output.
     if (file === '') return notify()
     try {
       watcher = watch(path.join(this.#root, file), { persistent: false, signal }, notify)

@@ -51,7 +51,7 @@ export const defaultDockerSocket = '/var/run/docker.sock'
 const parallelRequestsMax = 8
 /** The time limit from SIGKILL until the engine reports the container's exit. */
 const killTimeoutMs = 30_000
-/** The characters to keep of a health check's output. The engine has the same limit. */
+/** How many characters to keep from a health check's output. The engine has the same limit. */
 const healthOutputMax = 4096
 
 /**

@@ -22,7 +22,7 @@ import type { SimulatedCluster } from './cluster.ts'
 import type { SimulatedProcess } from './process.ts'
 import { unitFile } from './unit-helpers.ts'
 
-/** Runs `work` on the leader's machine, and the simulation until `work` has ended. */
+/** Runs `work` on the leader's machine, and advances the simulation until `work` ends. */
 export async function onLeader<T>(
   cluster: SimulatedCluster,
   work: (context: ReturnType<typeof contextOf>) => Promise<T>,

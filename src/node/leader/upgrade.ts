@@ -117,7 +117,7 @@ export class UpgradeController {
     }
   }
 
-  /** True while the interval after the last upgraded machine is still running, in which problems may yet surface. */
+  /** True during the pause after each upgraded machine. The pause gives problems time to appear. */
   #isTooEarly({ machine, intervalMs }: UpgradeRecord): boolean {
     const { clock } = this.#options.context
     return machine !== undefined && clock.monotonicMs() - this.#upgradedMs < intervalMs

@@ -1,4 +1,4 @@
-/** Functions that make options for yargs, and the options of tables. */
+/** Functions that make options for yargs, and the table output options. */
 import { parseBytes } from '../../core/units/docker-values.ts'
 
 const unitsMs: Readonly<Record<string, number>> = {

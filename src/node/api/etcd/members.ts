@@ -42,7 +42,7 @@ export async function listMembers(
       id === client.machineId ? client.url : machine && `https://${machine.address}:${port}`
     if (url === undefined) continue
     const name = machine?.name ?? id
-    // Clients avoid learners, because those of etcd refuse most requests. Every node here answers all of them.
+    // Clients avoid learners, because etcd learners refuse most requests. Every node here answers all requests.
     listed.push({ id: etcdId(id), name, peerUrls: [], clientUrls: [url], isLearner: false })
   }
   return listed

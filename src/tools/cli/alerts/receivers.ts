@@ -109,7 +109,7 @@ const columns = (nowMs: number): readonly Column<ReceiverRow>[] => [
 const ls = defineCommand({
   command: 'ls',
   describe: 'List the receivers, with the state of their deliveries',
-  // The command inherits the options of tables from `alerts`. Declaring them again would list them twice.
+  // The command inherits the table output options from `alerts`. Declaring them again would list them twice.
   builder: (yargs) => yargs as Argv<GlobalArguments & TableArguments>,
   handler: async (args) => {
     const { environment, json } = args

@@ -40,7 +40,7 @@ const columns: readonly Column<AutoscalerRow>[] = [
 const show = defineCommand({
   command: 'show <target>',
   describe: 'Explain the last decision of an autoscaler, metric by metric',
-  // The command inherits the options of tables from `autoscale`.
+  // The command inherits the table output options from `autoscale`.
   builder: (yargs) =>
     (yargs as Argv<GlobalArguments & TableArguments>)
       .positional('target', targetPositional)

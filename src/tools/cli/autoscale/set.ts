@@ -29,7 +29,7 @@ type SetArguments = Pick<GlobalArguments, 'environment'> & InferredOptionTypes<t
 export const set = defineCommand({
   command: 'set <target>',
   describe: 'Create an autoscaler, or replace all its settings',
-  // The command inherits the options of tables from `autoscale`.
+  // The command inherits the table output options from `autoscale`.
   builder: (yargs) =>
     (yargs as Argv<GlobalArguments & TableArguments>)
       .positional('target', targetPositional)
