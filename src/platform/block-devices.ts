@@ -64,7 +64,9 @@ export function systemBlockDevices({ names }: BlockDevicesOptions = {}): BlockDe
     mountReadOnly: async (name, directory) => {
       await makeDirectories(directory, 0o700)
       const device = partitionPath(name, dataPartition)
-      await runLocked(name, 'mount', '-t', 'ext4', '-o', 'ro,noload', device, directory)
+      // Even with `ro,noload`, ext4 releases the files that were deleted but still open at a power cut. The journal is
+      // later replayed over these writes, which damages the file system. A read-only loop device prevents them.
+      await runLocked(name, 'mount', '-t', 'ext4', '-o', 'ro,noload,loop', device, directory)
     },
     bind: async (from, to) => {
       await makeDirectories(from, 0o700)

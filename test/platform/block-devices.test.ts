@@ -1,9 +1,9 @@
 /** Prepares loop devices as disks, using the real system tools. */
-import { closeSync, openSync, writeSync } from 'node:fs'
+import { closeSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs'
 import t from 'tap'
 import type { BlockDevice } from '../../src/base/block-device.ts'
 import { isInStorageNetwork, systemBlockDevices } from '../../src/platform/block-devices.ts'
-import { diskBytes, makeEmptyDisk, run } from '../support/empty-disk.ts'
+import { copyDisk, diskBytes, makeEmptyDisk, run } from '../support/empty-disk.ts'
 
 const clusterId = 'c1'.repeat(16)
 const machineId = 'a1'.repeat(16)
@@ -109,4 +109,32 @@ t.test('a disk that a program uses is not prepared', async (t) => {
   run('blockdev', '--setro', `/dev/${name}`)
   t.match(await readDisk(name), { isReadOnly: true })
   run('blockdev', '--setrw', `/dev/${name}`)
+})
+
+/** See findings/read-only-mount-damages-ext4.sh. A node always has such a deleted file: the code of koffi. */
+t.test('a read-only mount after a power cut does not release deleted files', async (t) => {
+  const original = makeEmptyDisk(t)
+  const devices = systemBlockDevices()
+  const directory = t.testdir()
+  await devices.prepare(original.name, owner)
+  await devices.mount(original.name, directory)
+  const deleted = openSync(`${directory}/deleted`, 'w')
+  writeSync(deleted, Buffer.alloc(2 ** 20, 1))
+  rmSync(`${directory}/deleted`)
+  // This empties the journal. The next file is then only in the journal.
+  for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, directory)
+  writeFileSync(`${directory}/later`, 'synced', { flush: true })
+  const { name } = copyDisk(t, original)
+  closeSync(deleted)
+  await devices.unmount(directory)
+
+  const writtenSectors = () => readFileSync(`/sys/block/${name}/stat`, 'utf8').trim().split(/ +/)[6]
+  const before = writtenSectors()
+  await devices.mountReadOnly(name, directory)
+  await devices.unmount(directory)
+  t.equal(writtenSectors(), before, 'nothing is written')
+  await devices.mount(name, directory)
+  t.equal(readFileSync(`${directory}/later`, 'utf8'), 'synced')
+  await devices.unmount(directory)
+  t.doesNotThrow(() => run('e2fsck', '-fn', `/dev/${name}p3`), 'the file system is undamaged')
 })
