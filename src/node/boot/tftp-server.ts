@@ -46,10 +46,12 @@ export interface TftpServer {
  */
 export const transfersMax = 1024
 /**
- * The number of transfers whose client has not answered yet. Its address may be forged, and then takes up one of the
+ * The number of transfers whose client has acknowledged no block yet. Its address may be forged, and then takes up one of the
  * 1,024 entries of the kernel's ARP table. Real clients answer within milliseconds.
  */
 export const unansweredMax = 256
+/** The same for one address, so that one faulty client does not lock out the others. */
+export const unansweredPerAddressMax = 32
 /** Ethernet's MTU. For files of about a megabyte, a larger one would save almost no time. */
 const mtuBytesMax = 1500
 const serverPort = 69
@@ -137,7 +139,7 @@ class Server implements TftpServer {
     if (running?.isBegunBy(request) === true) return this.#countDropped('repeated-request')
     // The client was reset, or wants another file. It would take blocks of the old transfer for those of the new one.
     running?.close()
-    if (this.#isFull()) return this.#countDropped('too-many-transfers')
+    if (!this.#hasRoomFor(from)) return this.#countDropped('too-many-transfers')
     const content = assertPresent(files.get(name), 'a file of the allow-list')
     const transfer = new RunningTransfer(this.#options, request, name, content, from, () => {
       this.#transfers.delete(client)
@@ -146,10 +148,13 @@ class Server implements TftpServer {
     void transfer.run(this.#transfers.size)
   }
 
-  #isFull(): boolean {
-    let unanswered = 0
-    for (const { isAnswered } of this.#transfers.values()) if (!isAnswered) unanswered += 1
-    return this.#transfers.size >= transfersMax || unanswered >= unansweredMax
+  #hasRoomFor({ address }: Endpoint): boolean {
+    const unanswered = [...this.#transfers.values()].filter(({ isAnswered }) => !isAnswered)
+    return (
+      this.#transfers.size < transfersMax &&
+      unanswered.length < unansweredMax &&
+      unanswered.filter(({ client }) => client.address === address).length < unansweredPerAddressMax
+    )
   }
 
   #refuse(to: Endpoint, code: number, message: string): void {
@@ -170,7 +175,7 @@ class RunningTransfer {
   readonly #request: ReadRequest
   readonly #name: string
   readonly #content: Uint8Array
-  readonly #client: Endpoint
+  readonly client: Endpoint
   readonly #onEnd: () => void
   #transfer: Transfer | undefined
   #connection: DatagramConnection | undefined
@@ -191,7 +196,7 @@ class RunningTransfer {
     this.#request = request
     this.#name = name
     this.#content = content
-    this.#client = client
+    this.client = client
     this.#onEnd = onEnd
   }
 
@@ -207,7 +212,7 @@ class RunningTransfer {
     const { datagrams, link, clock, log } = this.#options
     try {
       const onMessage = (bytes: Uint8Array): void => this.#onMessage(bytes)
-      const connection = await datagrams.connect({ link: link.link, peer: this.#client, onMessage })
+      const connection = await datagrams.connect({ link: link.link, peer: this.client, onMessage })
       if (this.#ended) return connection.close()
       this.#connection = connection
     } catch (error) {
@@ -285,7 +290,7 @@ class RunningTransfer {
 
   #recordStep(step: BootStep): void {
     const { bindings, boots, clock, onBootStep } = this.#options
-    const address = parseIpv4(this.#client.address)
+    const address = parseIpv4(this.client.address)
     const machine = address === undefined ? undefined : boots.machineAt(address, bindings)
     if (machine !== undefined) onBootStep(machine.mac, step, clock.wallMs())
   }

@@ -1,7 +1,12 @@
 import t, { type Test } from 'tap'
 import { concat, utf8 } from '../../../src/base/bytes.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
-import { openTftpServer, transfersMax, unansweredMax } from '../../../src/node/boot/tftp-server.ts'
+import {
+  openTftpServer,
+  transfersMax,
+  unansweredMax,
+  unansweredPerAddressMax,
+} from '../../../src/node/boot/tftp-server.ts'
 import type { DatagramOptions, Datagrams } from '../../../src/ports/datagrams.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
 import { bootLink, quietLog, runLoopTurns } from './simulated-link.ts'
@@ -93,11 +98,19 @@ t.test('200 machines that are switched on together all get their first block', a
 t.test('further requests get no answer while many clients have not answered', async (t) => {
   const { connections, onRequest, request } = await startServer(t)
   for (let port = 1; port <= unansweredMax; port += 1) {
-    onRequest(readRequest('a', []), { ...client, port })
+    onRequest(readRequest('a', []), { address: `10.77.0.${20 + (port % 100)}`, port })
   }
   t.equal((await request('a')).length, unansweredMax)
   connections[0]?.receive(ack(1))
   t.equal((await request('a')).length, unansweredMax + 1, 'an answer makes room')
+})
+
+t.test('a client that never answers does not lock out the others', async (t) => {
+  const { onRequest, request } = await startServer(t)
+  for (let port = 1; port <= unansweredMax; port += 1) {
+    onRequest(readRequest('a', []), { address: '10.77.0.20', port })
+  }
+  t.equal((await request('a')).length, unansweredPerAddressMax + 1)
 })
 
 t.test('windows get smaller as more transfers run', async (t) => {
