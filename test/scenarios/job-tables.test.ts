@@ -79,7 +79,9 @@ await t.test('a full results store is reported, and no result is lost', async (t
   )
   const { message } = await waitForJob('large', 'is blocked', ({ isBlocked }) => isBlocked)
   t.match(message, /fill their quota of 1 MiB/)
-  t.match(await jangada(rack, host, 'events'), /the job large starts no more rows/)
+  await waitFor(rack, 'an event reports the blocked job', async () =>
+    (await jangada(rack, host, 'events')).includes('the job large starts no more rows'),
+  )
   await jangada(rack, host, 'settings', 'results-quota-mib=100')
   t.has(await waitUntilEnded('large'), { done: 2, failed: 1, retries: 0, isBlocked: false })
   const results = await resultsOf('large')
