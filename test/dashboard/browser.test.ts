@@ -195,6 +195,9 @@ t.test('a person stops, starts and scales units', async (t) => {
   await confirm(page, 'This stops 2 units.')
   await seeText(page, 'to 2 instances')
   t.same(await instances(), ['launched', 'inactive', 'inactive'])
+  // The button acts on the units that the page shows, and the page learns of each change after the response.
+  for (const at of [3, 4]) await seeText(page, `web@${at}.service was stopped and unloaded`)
+  await seeText(page, '3 running, 1 stopped')
   await press(page, 'Stop')
   await confirm(page, 'Stop 2 units?')
   await seeText(page, 'The cluster stops 2 units.')
