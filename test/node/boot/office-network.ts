@@ -42,7 +42,7 @@ export function makeOfficeNetwork(t: Test, directory: string): OfficeNetwork {
 /** The DHCP server of the office. It knows nothing about network boot. */
 export const dnsmasqCommand = (leaseFile: string): readonly string[] => [
   ...['dnsmasq', '--keep-in-foreground', '--conf-file=/dev/null', '--port=0', '--user=root'],
-  ...['--pid-file=', '--dhcp-range=10.77.0.40,10.77.0.60,1h', `--dhcp-leasefile=${leaseFile}`],
+  ...['--pid-file=', '--dhcp-range=10.77.0.40,10.77.0.59,1h', `--dhcp-leasefile=${leaseFile}`],
 ]
 
 interface VirtualMachine {
