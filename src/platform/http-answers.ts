@@ -37,6 +37,8 @@ export interface AnswerLimits {
 
 /** A longer answer, or piece of a stream, is passed to the socket in slices of this size. */
 const sliceBytes = 65_536
+/** The same for files. Each slice costs a system call and wakes the client (docs/bench/boot.md). */
+const fileSliceBytes = 262_144
 
 interface Answer {
   readonly raw: ServerResponse
@@ -49,12 +51,14 @@ interface Answer {
   progressMs: number
   /** The part of the answer that is in memory for this client alone, and not in its socket yet. */
   heldBytes: number
+  readonly isFile: boolean
 }
 
 interface TrackOptions {
   readonly stream?: Readable
   readonly heldBytes?: number
   readonly stalledMs?: number
+  readonly isFile?: boolean
 }
 
 export class HttpAnswers {
@@ -101,6 +105,7 @@ export class HttpAnswers {
         stream: payload,
         heldBytes,
         stalledMs: hasEnd ? stalledMs : stalledStreamMs,
+        isFile: isFileRequest(request),
       }
       this.#track(raw, address, options)
       return done(null, payload)
@@ -118,9 +123,15 @@ export class HttpAnswers {
   #track(
     raw: ServerResponse,
     address: string,
-    { stream, heldBytes = 0, stalledMs = this.#limits.stalledMs }: TrackOptions = {},
+    {
+      stream,
+      heldBytes = 0,
+      stalledMs = this.#limits.stalledMs,
+      isFile = false,
+    }: TrackOptions = {},
   ): void {
-    const answer: Answer = { raw, address, stalledMs, progressMs: performance.now(), heldBytes }
+    const progressMs = performance.now()
+    const answer: Answer = { raw, address, stalledMs, progressMs, heldBytes, isFile }
     stream?.on('data', ({ length }: { readonly length: number }) => {
       answer.progressMs = performance.now()
       answer.heldBytes = Math.max(0, answer.heldBytes - length)
@@ -180,8 +191,17 @@ export class HttpAnswers {
   }
 }
 
-const unreadBytes = ({ raw, heldBytes }: Answer): number =>
-  heldBytes + (raw.socket?.writableLength ?? 0)
+const isFileRequest = ({ routeOptions }: FastifyRequest): boolean =>
+  routeOptions.config.sendsFiles === true
+
+/**
+ * A download counts as one small slice, because downloads share their chunks. Otherwise 64 booting machines would leave
+ * no room for other answers.
+ */
+function unreadBytes({ raw, heldBytes, isFile }: Answer): number {
+  const queuedBytes = raw.socket?.writableLength ?? 0
+  return heldBytes + (isFile ? Math.min(queuedBytes, sliceBytes) : queuedBytes)
+}
 
 /**
  * The bytes in memory for this answer alone: its text, or what the handler declared for a stream. A
@@ -194,9 +214,9 @@ const isLong = (payload: unknown): payload is string | Uint8Array =>
   (typeof payload === 'string' || payload instanceof Uint8Array) && payload.length > sliceBytes
 
 /** A text is encoded slice by slice, so that it is not in memory twice. */
-function* slicesOf(payload: string | Uint8Array): Generator<Uint8Array> {
+function* slicesOf(payload: string | Uint8Array, bytes = sliceBytes): Generator<Uint8Array> {
   for (let at = 0; at < payload.length;) {
-    let end = at + sliceBytes
+    let end = at + bytes
     if (typeof payload === 'string') {
       if (isHighSurrogate(payload.charCodeAt(end - 1))) end -= 1
       yield utf8(payload.slice(at, end))
@@ -228,12 +248,14 @@ async function* sendInTurns(
 const isHighSurrogate = (unit: number): boolean => unit >= 0xd800 && unit <= 0xdbff
 
 /**
- * Divides `chunks` into chunks of at most `sliceBytes`. Calling `return` on the result also ends `chunks`,
+ * Divides `chunks` into slices for the answer to `request`. Calling `return` on the result also ends `chunks`,
  * even during a read.
  */
 export function toSlices(
   chunks: AsyncIterable<Uint8Array | string>,
+  request: FastifyRequest,
 ): AsyncIterableIterator<Uint8Array | string> {
+  const bytes = isFileRequest(request) ? fileSliceBytes : sliceBytes
   const source = chunks[Symbol.asyncIterator]()
   let slices: Iterator<Uint8Array> | undefined
   return {
@@ -243,7 +265,7 @@ export function toSlices(
       slices = undefined
       const chunk = await source.next()
       if (chunk.done === true || !isLong(chunk.value)) return chunk
-      slices = slicesOf(chunk.value)
+      slices = slicesOf(chunk.value, bytes)
       return slices.next()
     },
     return: async () => {

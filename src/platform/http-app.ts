@@ -26,6 +26,9 @@ declare module 'fastify' {
     /** The bytes of a streamed response that stay in memory until the client has read them. */
     heldBytes: number | undefined
   }
+  interface FastifyContextConfig {
+    sendsFiles?: boolean
+  }
   interface FastifyReply {
     stream: ApiReply['stream']
   }
@@ -135,11 +138,12 @@ function addRoute(
   { answersHead }: RouteGroup,
   route: Route,
 ): void {
-  const { method, url, schema, access } = route
+  const { method, url, schema, access, sendsFiles = false } = route
   scope.route({
     method,
     url,
     schema,
+    config: { sendsFiles },
     exposeHeadRoute: answersHead && method === 'GET',
     bodyLimit: access === 'open' ? openBodyBytesMax : bodyBytesMax,
     // Authorize before the body is read, so that nothing of an unauthorized request is buffered.
@@ -287,7 +291,7 @@ function streamOf(
   if (this.request.method !== 'HEAD') {
     this.request.isStreaming = true
     this.request.heldBytes = heldBytes
-    return Readable.from(toSlices(chunks), { objectMode: true, highWaterMark: 1 })
+    return Readable.from(toSlices(chunks, this.request), { objectMode: true, highWaterMark: 1 })
   }
   // A response to HEAD has no body, so no client would read the stream or end it.
   chunks[Symbol.asyncIterator]()

@@ -180,6 +180,8 @@ export interface Route<
   readonly isNeverForwarded?: true
   /** The response of this `open` route never ends, so a restricted worker cannot share it among its clients. */
   readonly isEndless?: true
+  /** The route streams large files without TLS, so the server passes larger slices to the socket. */
+  readonly sendsFiles?: true
   /** Whether the audit log records the requests. By default it records all except GET and HEAD. */
   readonly isAudited?: boolean
   /**

@@ -95,6 +95,7 @@ const bootFileRoutes = (context: ApiContext): Route[] =>
         method,
         url,
         isNeverForwarded: true,
+        sendsFiles: true,
         access: 'open',
         listeners: ['plain'],
         schema: { summary: 'Files for machines that boot over the network', hide: true },
