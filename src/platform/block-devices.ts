@@ -20,6 +20,7 @@ import { runCommand } from './commands.ts'
 import { makeDirectories } from './file-tree.ts'
 
 const mebibyte = 2 ** 20
+const sectorBytes = 512
 /** A check of a large file system takes minutes. */
 const commandMsMax = 10 * 60_000
 const dataPartition = 3
@@ -41,11 +42,12 @@ const copiesAt = [8 * mebibyte, 128 * mebibyte, 64 * mebibyte] as const
 const copyBytes = 64 * 1024
 
 /**
- * The MBR boot code that is used until GRUB replaces it, as text for `printf`. A BIOS boots any disk with a partition
+ * The MBR boot code that is used until GRUB replaces it. A BIOS boots any disk with a partition
  * table, and would hang without boot code. `int 0x18` tells the BIOS to try its next device, `int 0x19` restarts the
  * boot sequence, and a jump repeats both.
  */
-const nextDeviceProgram = String.raw`\315\030\315\031\353\372`
+const nextDeviceProgram = Buffer.alloc(440)
+nextDeviceProgram.write('cd18cd19ebfa', 'hex')
 
 export interface BlockDevicesOptions {
   /** Only these devices, of any type. Tests use loop devices. */
@@ -229,15 +231,40 @@ async function readUnfinishedLabel(
   bytes: number,
   signatures: readonly string[],
 ): Promise<DiskLabel | undefined> {
-  const isOurs =
-    signatures.length === 0
-      ? (await Promise.all(erasedRanges(bytes).map((range) => isZero(disk, ...range)))).every(
-          Boolean,
-        )
-      : signatures.every((type) => type === 'gpt' || type === 'PMBR') &&
-        (await hasOnlyOwnPartitions(name))
+  if (!signatures.every((type) => type === 'gpt' || type === 'PMBR')) return undefined
+  const hasTable = signatures.includes('gpt') && signatures.includes('PMBR')
+  const isOurs = hasTable
+    ? await hasOnlyOwnPartitions(name)
+    : await hasOnlyPartsOfOwnTable(disk, bytes)
   return isOurs ? { kind: 'unfinished' } : undefined
 }
+
+/** Whether both ends of the disk are blank, except for the sectors that `sgdisk` wrote before a power cut. */
+async function hasOnlyPartsOfOwnTable(disk: FileHandle, bytes: number): Promise<boolean> {
+  const blank = Buffer.alloc(sectorBytes)
+  for (const [at, length] of erasedRanges(bytes)) {
+    const range = await readBytes(disk, at, length)
+    for (let offset = 0; offset < length; offset += sectorBytes) {
+      const sector = range.subarray(offset, offset + sectorBytes)
+      if (!sector.equals(blank) && !isSectorOfOwnTable(sector)) return false
+    }
+  }
+  return true
+}
+
+/** A protective MBR, a GPT header, or the entries of our partitions (UEFI specification, sections 5.2.3 and 5.3). */
+function isSectorOfOwnTable(sector: Buffer): boolean {
+  const isProtectiveMbr = isBootSector(sector) && sector[450] === 0xee
+  const nameOf = (entry: number): string =>
+    sector.toString('utf16le', entry * 128 + 56, (entry + 1) * 128).replaceAll('\0', '')
+  return (
+    isProtectiveMbr ||
+    sector.toString('latin1', 0, 8) === 'EFI PART' ||
+    [...partitionNames, ''].every((name, entry) => nameOf(entry) === name)
+  )
+}
+
+const isBootSector = (sector: Buffer): boolean => sector[510] === 0x55 && sector[511] === 0xaa
 
 /** Whether the disk has exactly the partitions of `prepare`, and nobody has put anything into them. */
 async function hasOnlyOwnPartitions(name: string): Promise<boolean> {
@@ -309,7 +336,8 @@ async function prepare(
     `--partition-guid=3:${uuidText(machineId)}`,
     pathOf(name),
   )
-  const writeProgram = `printf '${nextDeviceProgram}' | dd of="$1" conv=notrunc,fsync status=none`
+  const escaped = [...nextDeviceProgram].map((byte) => `\\${byte.toString(8)}`).join('')
+  const writeProgram = `printf '${escaped}' | dd of="$1" conv=notrunc,fsync status=none`
   await runLocked(name, 'sh', '-c', writeProgram, 'sh', pathOf(name))
   // The kernel may have kept the old partitions if a program such as udev had the disk open.
   await runLocked(name, 'partx', '--update', pathOf(name))
@@ -325,24 +353,35 @@ async function prepare(
   )
 }
 
+/** Covers partition 1 and the beginning of partition 2. */
+const loadersRange = [markAt + mark.length, endBytes - markAt - mark.length] as const
+
 /**
  * The ranges that `prepare` zeroes: both ends of the disk, except for the mark. The partition table comes last, so
  * that a power failure at any point leaves the disk either with our partitions or blank.
  */
 const erasedRanges = (bytes: number): readonly (readonly [at: number, length: number])[] => [
-  [markAt + mark.length, endBytes - markAt - mark.length],
+  loadersRange,
   [bytes - endBytes, endBytes],
   [0, markAt],
 ]
 
-/** Writes the mark, and then zeros over all old signatures. */
+/**
+ * Writes the mark, and then zeros over all old signatures. A disk that was used before first loses its GRUB: with the
+ * mark, GRUB would count as somebody else's data, and the disk could be neither used nor erased after a power cut.
+ */
 async function eraseEnds(disk: FileHandle, bytes: number): Promise<void> {
-  await disk.write(mark, 0, mark.length, markAt)
-  await disk.sync()
-  for (const [at, length] of erasedRanges(bytes)) {
-    await disk.write(Buffer.alloc(length), 0, length, at)
+  const write = async (at: number, content: Buffer): Promise<void> => {
+    await disk.write(content, 0, content.length, at)
     await disk.sync()
   }
+  const erase = (at: number, length: number): Promise<void> => write(at, Buffer.alloc(length))
+  if (isBootSector(await readBytes(disk, 0, sectorBytes))) {
+    await write(0, nextDeviceProgram)
+    await erase(...loadersRange)
+  }
+  await write(markAt, mark)
+  for (const range of erasedRanges(bytes)) await erase(...range)
 }
 
 async function removeMark(disk: FileHandle): Promise<void> {

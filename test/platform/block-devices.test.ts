@@ -1,5 +1,6 @@
 /** Prepares loop devices as disks, using the real system tools. */
 import { closeSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs'
+import { type FileHandle, open } from 'node:fs/promises'
 import t from 'tap'
 import type { BlockDevice } from '../../src/base/block-device.ts'
 import { isInStorageNetwork, systemBlockDevices } from '../../src/platform/block-devices.ts'
@@ -137,4 +138,48 @@ t.test('a read-only mount after a power cut does not release deleted files', asy
   t.equal(readFileSync(`${directory}/later`, 'utf8'), 'synced')
   await devices.unmount(directory)
   t.doesNotThrow(() => run('e2fsck', '-fn', `/dev/${name}p3`), 'the file system is undamaged')
+})
+
+t.test('a disk with half of our partition table can be prepared again', async (t) => {
+  const { name, file } = makeEmptyDisk(t)
+  const devices = systemBlockDevices()
+  const unfinished = { label: { kind: 'unfinished' } }
+  await devices.prepare(name, owner)
+  // sgdisk writes the backup table, the main table, and then the protective MBR.
+  writeAt(file, 0, '\0'.repeat(512))
+  t.match(await readDisk(name), unfinished, 'without the MBR')
+  writeAt(file, 0, '\0'.repeat(34 * 512))
+  t.match(await readDisk(name), unfinished, 'with only the backup table')
+  writeAt(file, diskBytes - 512, '\0'.repeat(512))
+  t.match(await readDisk(name), unfinished, 'with only its entries')
+  await devices.prepare(name, owner)
+  run('sgdisk', '--change-name=3:root', `/dev/${name}`)
+  writeAt(file, 0, '\0'.repeat(512))
+  t.equal((await readDisk(name)).label, undefined, 'half of another table is left alone')
+})
+
+t.test('a disk with GRUB keeps a label at each step of its erasure', async (t) => {
+  const disk = makeEmptyDisk(t)
+  const devices = systemBlockDevices()
+  await devices.prepare(disk.name, owner)
+  await devices.finish(disk.name)
+  for (const mebibytes of [0, 1, 2]) writeAt(disk.file, mebibytes * 2 ** 20, 'GRUB')
+  const handle = await open(disk.file)
+  await handle.close()
+  const prototype = Object.getPrototypeOf(handle) as FileHandle
+  const sync = Reflect.get(prototype, 'sync')
+  const steps: string[] = []
+  t.capture(prototype, 'sync', async function (this: FileHandle) {
+    await sync.call(this)
+    const file = `${disk.file}.${steps.length}`
+    run('cp', '--sparse=always', disk.file, file)
+    steps.push(file)
+  })
+  await devices.prepare(disk.name, owner)
+  t.ok(steps.length > 1)
+  for (const [step, file] of steps.entries()) {
+    const { name } = copyDisk(t, { ...disk, file })
+    t.ok((await readDisk(name)).label, `step ${step} leaves a label`)
+    t.notMatch(run('head', '-c', '440', file), 'GRUB', 'the BIOS starts no half-erased GRUB')
+  }
 })

@@ -1,5 +1,5 @@
 /** Disks for tests: loop devices backed by sparse files in memory. */
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import type { Test } from 'tap'
@@ -29,7 +29,8 @@ function makeDisk(t: Test, source?: string): EmptyDisk {
     truncateSync(file, diskBytes)
   } else run('cp', '--sparse=always', source, file)
   const device = run('losetup', '--find', '--show', '--partscan', file)
-  if (source !== undefined) run('partx', '--update', device)
+  // This fails if the copy has no partition table.
+  if (source !== undefined) spawnSync('partx', ['--update', device])
   t.teardown(() => {
     run('losetup', '--detach', device)
     rmSync(directory, { recursive: true })
