@@ -4,7 +4,7 @@
  */
 import { isJangadaError, type JangadaError } from '../base/errors.ts'
 import { checkAndRecordHardware } from '../node/enrol/hardware.ts'
-import type { IdentityFiles } from '../node/enrol/identity-files.ts'
+import { finishIdentityChange, type IdentityFiles } from '../node/enrol/identity-files.ts'
 import { systemClock } from '../platform/clock.ts'
 import { exitInTime } from '../platform/exit-deadline.ts'
 import { raisePriority, nameProcess, systemHost } from '../platform/host.ts'
@@ -111,6 +111,7 @@ async function waitForIdentity(
 ): Promise<IdentityFiles | undefined> {
   const clock = systemClock()
   await waitForDiskRequest(clock)
+  await finishIdentityChange(await openStateDirectory(config))
   const stored = await storedIdentity(config)
   if (stored !== undefined) return stored
   if (config.join !== undefined) {

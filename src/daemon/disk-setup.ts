@@ -8,8 +8,9 @@
  *   can restart with its data on the disk.
  * - When the disk that holds this machine's state becomes ready after boot, while the node is waiting to join.
  */
-import type { BlockDevice } from '../base/block-device.ts'
+import { assert } from '../base/assert.ts'
 import { describeError, isJangadaError, JangadaError } from '../base/errors.ts'
+import { machineId as toMachineId } from '../base/ids.ts'
 import {
   decideDisk,
   describeDisks,
@@ -20,9 +21,14 @@ import type { DiskPermission, DiskRecord } from '../core/records/schemas.ts'
 import { hasCommonNetworkCard } from '../core/trust/hardware.ts'
 import { machineIdCandidates } from '../core/trust/machine-id.ts'
 import { checkAndRecordHardware, checkHardware, writeHardware } from '../node/enrol/hardware.ts'
-import { type IdentityFiles, readIdentity } from '../node/enrol/identity-files.ts'
+import {
+  finishIdentityChange,
+  type IdentityFiles,
+  readIdentity,
+} from '../node/enrol/identity-files.ts'
 import { runCommand } from '../platform/commands.ts'
 import { directoryDisk } from '../platform/disk.ts'
+import { fileExists } from '../platform/file-tree.ts'
 import type { BlockDevices } from '../ports/block-devices.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { Disk } from '../ports/disk.ts'
@@ -83,8 +89,7 @@ export async function setUpDisk(setup: DiskSetup): Promise<DiskReport> {
         await prepareDisk(setup, name)
         isGood = true
       } else {
-        const disk = input.disks.find((each) => each.name === name)
-        await requireOwnDisk(setup, name, hasLabelOf(disk, input.machineIds))
+        await requireOwnDisk(setup, name, input)
       }
       await devices.mount(name, paths.disk)
       isGood = true
@@ -156,27 +161,55 @@ async function prepareDisk(setup: DiskSetup, name: string): Promise<void> {
 
 const stateOn = (paths: DiskPaths): string => `${paths.disk}/state`
 
-async function copyState(paths: DiskPaths): Promise<void> {
-  const options = { timeoutMs: copyMsMax }
-  await runCommand('mkdir', ['-p', '-m', '700', stateOn(paths)], options)
-  await runCommand('cp', ['-a', `${paths.state}/.`, stateOn(paths)], options)
+/** Invariant: if this directory exists, it has a complete and durable copy of the state in memory. */
+const nextStateOn = (paths: DiskPaths): string => `${paths.disk}/state.next`
+const scratchOn = (paths: DiskPaths): string => `${paths.disk}/state.tmp`
+
+const run = (program: string, ...args: readonly string[]): Promise<string> =>
+  runCommand(program, args, { timeoutMs: copyMsMax })
+
+/** Renames a directory after all earlier writes are durable, and before any later write. */
+async function renameInOrder(paths: DiskPaths, from: string, to: string): Promise<void> {
+  await run('sync', '--file-system', paths.disk)
+  await run('mv', '--no-target-directory', from, to)
+  await run('sync', paths.disk)
 }
 
-const hasLabelOf = (disk: BlockDevice | undefined, machineIds: readonly string[]): boolean =>
-  disk?.label?.kind === 'complete' && machineIds.includes(disk.label.machineId)
+/**
+ * Copies the state in memory over the state on the disk. After a power cut, the disk has the old files, or
+ * `finishStateCopy` completes the new ones. A plain `cp` could leave an empty key, or one without its certificate.
+ */
+async function copyState(paths: DiskPaths): Promise<void> {
+  await run('rm', '-rf', scratchOn(paths))
+  await run('cp', '-a', `${paths.state}/.`, scratchOn(paths))
+  await renameInOrder(paths, scratchOn(paths), nextStateOn(paths))
+  await finishStateCopy(paths)
+}
+
+async function finishStateCopy(paths: DiskPaths): Promise<void> {
+  if (!(await fileExists(nextStateOn(paths)))) return
+  await run('cp', '-a', `${nextStateOn(paths)}/.`, stateOn(paths))
+  await renameInOrder(paths, nextStateOn(paths), scratchOn(paths))
+  await run('rm', '-rf', scratchOn(paths))
+}
 
 /**
  * Rejects with JGD_OTHER_HARDWARE when the disk was moved here from another machine, or when that machine uses it
- * at this moment. Nothing is written before this check. `hasOwnLabel`: the disk's label contains one of this
- * machine's ids.
+ * at this moment. Nothing is written before this check.
+ *
+ * The journal is not replayed yet, so a file that was replaced just before a power cut may be unreadable. Therefore the
+ * check reads only `hardware.json`, which rarely changes.
  */
-async function requireOwnDisk(setup: DiskSetup, name: string, hasOwnLabel: boolean): Promise<void> {
+async function requireOwnDisk(setup: DiskSetup, name: string, input: DiskInput): Promise<void> {
   const { devices, host, paths } = setup
+  const label = input.disks.find((each) => each.name === name)?.label
+  assert(label?.kind === 'complete', 'a disk with the state of a machine has a complete label')
+  const hasOwnLabel = input.machineIds.includes(label.machineId)
   try {
     await devices.mountReadOnly(name, paths.disk)
     try {
       const state = directoryDisk(stateOn(paths))
-      const { machineId } = await requireIdentity(state)
+      const machineId = toMachineId(label.machineId)
       const hardware = await host.facts()
       const recorded = await checkHardware(state, machineId, hardware)
       if (hasOwnLabel || (recorded !== undefined && hasCommonNetworkCard(recorded, hardware)))
@@ -200,8 +233,10 @@ async function requireIdentity(state: Disk): Promise<IdentityFiles> {
 /** Lets the node and the engine use the disk. Unmounts it when that fails. */
 async function useMountedDisk({ devices, host, paths, request, withoutEngine }: DiskSetup) {
   try {
-    // Also checks the hardware again, because the files may have been unreadable before the repair.
     const state = directoryDisk(stateOn(paths))
+    await finishStateCopy(paths)
+    await finishIdentityChange(state)
+    // Also checks the hardware again, because the files may have been unreadable before the repair.
     const { machineId } = await requireIdentity(state)
     await checkAndRecordHardware(state, machineId, await host.facts())
     const bindEngine = (): Promise<void> => devices.bind(`${paths.disk}/docker`, paths.engine)

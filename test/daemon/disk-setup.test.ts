@@ -10,10 +10,18 @@ import {
   hasLateDisk,
   setUpDisk,
 } from '../../src/daemon/disk-setup.ts'
+import {
+  readIdentity,
+  writeCertificate,
+  writeIdentity,
+} from '../../src/node/enrol/identity-files.ts'
 import { systemBlockDevices } from '../../src/platform/block-devices.ts'
+import { directoryDisk } from '../../src/platform/disk.ts'
 import { systemHost } from '../../src/platform/host.ts'
 import { copyDisk, type EmptyDisk, diskBytes, makeEmptyDisk, run } from '../support/empty-disk.ts'
 import { newCluster } from '../tools/offline/fixture.ts'
+
+t.setTimeout(300_000)
 
 class Machine {
   readonly directory = mkdtempSync(path.join(tmpdir(), 'jangada-machine-'))
@@ -253,4 +261,73 @@ t.test('a damaged disk is reported, and another one can replace it', async (t) =
   t.match(disks, [{ status: 'labelled' }, { name: empty.name, status: 'used' }])
   machine.cutPower()
   t.match((await machine.boot()).disks, [{ status: 'labelled' }, { status: 'used' }])
+})
+
+const identityOf = (machine: Machine) => readIdentity(directoryDisk(machine.at('state')))
+
+/** Unlike `cutPower` alone, this loses the writes that are not synced. The machine continues with the returned disk. */
+function crash(t: Test, machine: Machine, disk: EmptyDisk): EmptyDisk {
+  const copy = copyDisk(t, disk)
+  machine.cutPower()
+  machine.devices = systemBlockDevices({ names: [copy.name] })
+  return copy
+}
+
+t.test('a new key survives a power cut right after the admission', async (t) => {
+  const { machine, disk } = makeUsedDisk(t)
+  await machine.join(machine.member)
+  const identity = await identityOf(machine)
+  await machine.useOwnDisk()
+  crash(t, machine, disk)
+  t.match(await machine.boot(), { problem: undefined })
+  t.same(await identityOf(machine), identity)
+})
+
+t.test('the next boot completes an interrupted copy of a new key', async (t) => {
+  const { machine } = makeUsedDisk(t)
+  await machine.join(machine.member)
+  const identity = await identityOf(machine)
+  // A directory in the place of the key makes the copy fail after it has replaced other files.
+  const key = machine.at('disk/state/machine-key.pem')
+  machine.withoutEngine = async (work) => {
+    rmSync(key)
+    run('mkdir', key)
+    await work().finally(() => run('rmdir', key))
+  }
+  t.match(await machine.useOwnDisk(), { problem: /cannot be used/ })
+  machine.cutPower()
+  t.match(await machine.boot(), { problem: undefined })
+  t.same(await identityOf(machine), identity)
+})
+
+t.test('with a new mainboard, a power cut after a renewal does not lose the disk', async (t) => {
+  const { machine, disk } = makeUsedDisk(t)
+  const facts = await machine.host.facts()
+  const smbiosUuid = '4c4c4544-0000-1000-8000-000000000001'
+  const changed = { ...facts, smbiosUuid, macs: ['00:00:00:00:00:01', ...facts.macs] }
+  machine.host = { ...machine.host, facts: async () => changed }
+  await machine.boot()
+  for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, machine.at('disk'))
+  await writeCertificate(directoryDisk(machine.at('state')), 'renewed')
+  const copy = crash(t, machine, disk)
+  // The directory has reached its place on the disk, but the new file's inode is only in the journal.
+  const [from, to] = [`/dev/${disk.name}p3`, `/dev/${copy.name}p3`]
+  const block = run('debugfs', '-R', 'bmap /state 0', from)
+  run('dd', `if=${from}`, `of=${to}`, 'bs=4096', 'count=1', `skip=${block}`, `seek=${block}`)
+  t.match(await machine.boot(), { problem: undefined })
+  t.match(await identityOf(machine), { certificatePem: 'renewed' })
+})
+
+t.test('a power cut does not leave a new key with the old certificate', async (t) => {
+  const { machine } = makeUsedDisk(t)
+  await machine.boot()
+  const next = { ...(await identityOf(machine))!, privateKeyPem: 'key', certificatePem: 'new' }
+  const state = directoryDisk(machine.at('state'))
+  const rename = state.rename.bind(state)
+  state.rename = (from, to) =>
+    to === 'machine-cert.pem' ? Promise.reject(new Error('the power is cut')) : rename(from, to)
+  await t.rejects(writeIdentity(state, next), /the power is cut/)
+  machine.cutPower()
+  await machine.boot()
+  t.same(await identityOf(machine), next)
 })

@@ -28,6 +28,7 @@ export interface IdentityFiles {
 }
 
 const identityPath = 'identity.json'
+const nextIdentityPath = 'identity-next.json'
 const keyPath = 'machine-key.pem'
 const certificatePath = 'machine-cert.pem'
 const caCertificatePath = 'ca.pem'
@@ -42,15 +43,43 @@ const identitySchema = Type.Object({
   machineId: Type.String({ pattern: '^[0-9a-f]{32}$' }),
   roleCeiling: Type.Union([Type.Literal('worker'), Type.Literal('voter')]),
 })
+const nextIdentitySchema = Type.Object({
+  ...identitySchema.properties,
+  privateKeyPem: Type.String(),
+  certificatePem: Type.String(),
+  caCertificatePem: Type.String(),
+})
+type NextIdentity = Type.Static<typeof nextIdentitySchema>
 const peersSchema = Type.Object({
   v: Type.Literal(1),
   peers: Type.Array(peerSchema, { maxItems: peersMax }),
 })
 const isIdentity = compileLazily<Type.Static<typeof identitySchema>>(() => Compile(identitySchema))
+const isNextIdentity = compileLazily<NextIdentity>(() => Compile(nextIdentitySchema))
 const isPeersFile = compileLazily<Type.Static<typeof peersSchema>>(() => Compile(peersSchema))
 
-/** `identity.json` is written last: while it is absent, this machine belongs to no cluster. */
+/**
+ * An identity that replaces another one is first stored in a single file. Otherwise a power cut could leave the new key
+ * with the old certificate.
+ */
 export async function writeIdentity(disk: Disk, files: IdentityFiles): Promise<void> {
+  if (!(await disk.exists(identityPath))) return writeFiles(disk, files)
+  await replaceFile(disk, nextIdentityPath, json({ v: 1, ...files }))
+  await finishIdentityChange(disk)
+}
+
+/** Completes an interrupted `writeIdentity`, if there is one. Rejects with JGD_STATE_DIR when its file is damaged. */
+export async function finishIdentityChange(disk: Disk): Promise<void> {
+  if (!(await disk.exists(nextIdentityPath))) return
+  const next = await readJson(disk, nextIdentityPath)
+  if (!isNextIdentity(next)) throw damagedFileError(nextIdentityPath)
+  await writeFiles(disk, next)
+  await disk.remove(nextIdentityPath)
+  await disk.syncDirectory('')
+}
+
+/** `identity.json` is written last: while it is absent, this machine belongs to no cluster. */
+async function writeFiles(disk: Disk, files: Omit<NextIdentity, 'v'>): Promise<void> {
   await replaceFile(disk, keyPath, utf8(files.privateKeyPem))
   await replaceFile(disk, certificatePath, utf8(files.certificatePem))
   await replaceFile(disk, caCertificatePath, utf8(files.caCertificatePem))
