@@ -87,21 +87,22 @@ t.test('a boot node does not confuse machines that share a UUID or a card', asyn
   const known = admitted({ uuid, macs: [mac] })
   const other = waiting({ uuid: otherUuids[0]!, macs: [mac] }, 2)
   t.same(await decide(t, uuidInDhcp, known, other), recognised)
-  t.same(await decide(t, other.uuid, known, other), unknown)
+  t.same(await decide(t, other.uuid, known, other), recognised)
+  t.same(await decide(t, other.uuid, known, approve(other, 'sticky', 'worker', 3)), unknown)
   t.same(await decide(t, '', known, other), recognised, 'an admitted machine comes first')
 })
 
-t.test('after a change of the UUID, a MAC address names the new machine', async (t) => {
+t.test('after a change of the UUID, a MAC address names the newly admitted machine', async (t) => {
   for (const newUuid of otherUuids) {
-    const current = waiting({ uuid: newUuid, macs: [mac] }, 2000)
+    const current = approve(waiting({ uuid: newUuid, macs: [mac] }, 2000), 'sticky', 'worker', 2500)
     const records = [admitted({ uuid, macs: [mac] }), current].toSorted((a, b) =>
       a.machineId.localeCompare(b.machineId),
     )
     const boot = withStep(undefined, mac, { kind: 'discover', client: 'pxe' }, 1000)
     const rows = bootRows([assertPresent(boot, 'a boot')], records, [], 3000)
     t.same(
-      rows.map((row) => [row.machine, row.stage]),
-      [[current.machineId, 'waits for admission']],
+      rows.map((row) => row.machine),
+      [current.machineId],
     )
     const node = await makeNode()
     node.store.put(...records.map(putAdmission))

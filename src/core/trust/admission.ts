@@ -336,18 +336,18 @@ export const isWaiting = (admission: AdmissionRecord): boolean =>
   admission.state === 'pending' || admission.newKeyRequest !== undefined
 
 /**
- * The machine of each network card. After a change of its UUID, a machine has two admissions with the same card. The
- * card then belongs to the admission with the latest request to join. A refused machine takes no card from another one.
+ * The machine of each network card. A machine can report any MAC address, so admitted machines come first, then pending
+ * ones, then refused ones. After a change of its UUID, a machine has two admissions with the same card. Among equals, the
+ * card therefore belongs to the machine that asked last. A new key that still waits for approval does not count.
  */
 export function admissionsByMac(
   admissions: readonly AdmissionRecord[],
 ): ReadonlyMap<string, AdmissionRecord> {
-  const requestedMsOf = (admission: AdmissionRecord): number =>
-    (admission.newKeyRequest ?? admission).requestedMs
-  const rankOf = ({ state }: AdmissionRecord): number => (state === 'refused' ? 0 : 1)
+  const rankOf = (admission: AdmissionRecord): number =>
+    isApproved(admission) ? 2 : admission.state === 'pending' ? 1 : 0
   return new Map(
     admissions
-      .toSorted((a, b) => rankOf(a) - rankOf(b) || requestedMsOf(a) - requestedMsOf(b))
+      .toSorted((a, b) => rankOf(a) - rankOf(b) || a.requestedMs - b.requestedMs)
       .flatMap((admission) => admission.macs.map((mac) => [mac, admission] as const)),
   )
 }

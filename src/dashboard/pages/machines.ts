@@ -137,7 +137,7 @@ export const bootsPage = ({ pending, boots, silentNodes }: BootsPage, { scope }:
               '.',
             ),
           )
-        : listTable(boots.items, ({ mac }) => mac, [
+        : listTable(boots.items, rowKeyOf, [
             { title: 'Machine', cell: ({ name, mac }) => join(name !== '' && p(name), code(mac)) },
             { title: 'Stage', cell: stageOf },
             { title: 'For', style: 'number', cell: ({ sinceMs }) => age(sinceMs) },
@@ -146,6 +146,9 @@ export const bootsPage = ({ pending, boots, silentNodes }: BootsPage, { scope }:
       pager(boots),
     ),
   )
+
+/** A pending machine may report the MAC address of another one. */
+const rowKeyOf = ({ mac, name }: { mac: string; name: string }): string => `${mac} ${name}`
 
 const pendingCard = (pending: NonNullable<BootsPage['pending']>, mayAdmit: boolean): Markup =>
   card(

@@ -21,9 +21,12 @@ export function idsOfBootingMachine(
   const withCard = admissions.filter(
     ({ macs, admittedHardware }) => macs.includes(mac) || admittedHardware?.macs.includes(mac),
   )
+  // A machine that is not admitted may have reported the card of another one.
+  const admitted = withCard.filter(isApproved)
   const knownId =
-    derivedIds.find((id) => hasId(withCard, id)) ??
-    admissionsByMac(withCard.filter(isApproved)).get(mac)?.machineId
+    derivedIds.find((id) => hasId(admitted, id)) ??
+    admissionsByMac(admitted).get(mac)?.machineId ??
+    derivedIds.find((id) => hasId(withCard, id))
   // Some manufacturers give one UUID to many machines, so an admission without this card is another machine's.
   return knownId === undefined ? derivedIds.filter((id) => !hasId(admissions, id)) : [knownId]
 }

@@ -24,9 +24,11 @@ import { admissions, machines } from '../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'
 import type { AdmissionRecord, MachineRecord } from '../../core/records/schemas.ts'
 import type { KeyValue } from '../../core/store/types.ts'
+import { isApproved } from '../../core/trust/admission.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { follow, type RangeCopy } from '../cluster-state/follow.ts'
+import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { Bindings } from './bindings.ts'
 
@@ -66,20 +68,20 @@ export class BootsInProgress {
    * `foreignAddress`.
    */
   readonly #boots = new Map<Mac, Boot>()
-  /** The MAC addresses of each admitted machine, by its id. */
-  readonly #macs = new Map<string, readonly string[]>()
 
   constructor({ store, clock, log, signal }: BootsInProgressOptions) {
     this.#clock = clock
     const shared = { store, clock, log, signal }
+    const known = new RecordView(admissions, () => undefined)
     const enrolments = newValues(admissions, enrolmentOf, ({ value }) => {
-      this.#macs.set(value.machineId, value.macs)
-      this.#end(value.macs)
+      // A machine that is not admitted runs no containers, and may have reported the card of another one.
+      const others = isApproved(value) ? [] : known.values.filter(isApproved)
+      this.#end(value.macs.filter((mac) => !others.some(({ macs }) => macs.includes(mac))))
     })
     const registrations = newValues(machines, registrationOf, ({ value }) =>
-      this.#end(this.#macs.get(value.id) ?? []),
+      this.#end(known.get(value.id)?.value.macs ?? []),
     )
-    void follow({ ...shared, range: admissions.range, copy: enrolments })
+    void follow({ ...shared, range: admissions.range, copy: inOrder(known, enrolments) })
     void follow({ ...shared, range: machines.range, copy: registrations })
   }
 
@@ -177,6 +179,11 @@ export class BootsInProgress {
     for (const mac of macs) this.#boots.delete(mac as Mac)
   }
 }
+
+const inOrder = (...copies: readonly RangeCopy[]): RangeCopy => ({
+  reset: (...list) => copies.forEach((copy) => copy.reset(...list)),
+  change: (...events) => copies.forEach((copy) => copy.change(...events)),
+})
 
 /** Changes when a machine enrols with a new key, even if it has to wait for an operator. */
 const enrolmentOf = ({ keyHash, newKeyRequest }: AdmissionRecord): string =>

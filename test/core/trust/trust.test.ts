@@ -353,11 +353,12 @@ t.test('a certificate is renewed before it expires, and when the address changes
   t.equal(renewalReasonAfter(1, 'n1.example'), undefined, 'certificates hold no host names')
 })
 
-t.test('a card belongs to the machine that asked last, unless it was refused', async (t) => {
+t.test('a card belongs to the admitted machine that asked last', async (t) => {
   const ownersAfter = (state: AdmissionRecord['state']): string[] => {
     const later = joinedAdmission({ name: 'later', state, requestedMs: nowMs })
     return [...admissionsByMac([later, joinedAdmission()]).values()].map(({ name }) => name)
   }
-  t.same(ownersAfter('pending'), ['later'])
+  t.same(ownersAfter('approved'), ['later'])
+  t.same(ownersAfter('pending'), ['one'])
   t.same(ownersAfter('refused'), ['one'])
 })

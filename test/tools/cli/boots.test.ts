@@ -17,11 +17,12 @@ const n4 = machineId('4'.repeat(32))
 const admission = (
   state: AdmissionRecord['state'],
   atMs: number,
+  id = n4,
 ): ReturnType<typeof keyspace.admissions.put> =>
   keyspace.admissions.put(
     {
       v: 1,
-      machineId: n4,
+      machineId: id,
       state,
       keyHash: 'b'.repeat(64),
       publicKey: '',
@@ -36,7 +37,7 @@ const admission = (
       requestedMs: atMs,
       decidedMs: state === 'joined' ? atMs : 0,
     },
-    n4,
+    id,
   )
 
 function bootOf(mac: string, steps: readonly (readonly [number, BootStep])[]): Boot {
@@ -180,6 +181,23 @@ t.test('the output names a boot node that does not respond', async (t) => {
 })
 
 const noBoots = async (): Promise<BootsOfNode> => ({ wallMs: Date.now(), boots: [] })
+
+t.test('--follow does not repeat the lines of two machines with one MAC address', async (t) => {
+  const interrupt = new AbortController()
+  const boot = bootOf(macs.n4, [[Date.now(), { kind: 'discover', client: 'pxe' }]])
+  const { node, jangada } = await bootCluster(t, () => [boot])
+  node.store.put(admission('joined', 1), admission('pending', 2, machineId('5'.repeat(32))))
+  let polls = 0
+  const { out } = await jangada('boots --follow --no-legend', {
+    signal: interrupt.signal,
+    sleep: async () => {
+      polls += 1
+      if (polls === 2) interrupt.abort()
+    },
+  })
+  t.match(out, /waits for admission/)
+  t.notMatch(out, /^n4 waits for admission/m)
+})
 
 t.test('--follow prints a line for each new stage', async (t) => {
   const interrupt = new AbortController()

@@ -19,7 +19,7 @@ import { badRequest } from '../errors.ts'
 import { component, integer, list } from '../fields.ts'
 import { eventText } from '../kv/watch-output.ts'
 import { nextOrKeepAlive } from '../kv/watch.ts'
-import { findByIdOrName } from '../machines/find-machine.ts'
+import { findByIdOrName, namesOf } from '../machines/find-machine.ts'
 import { serverSentEvents, type Shape } from '../responses.ts'
 import { readVisibleEvents, type Rights, rightsOf } from '../rights.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
@@ -170,7 +170,7 @@ async function findMachineId(
   )
   const ids = new Set(records.map(({ id }) => id))
   const applicants = (limits === undefined ? await listRecords(store, admissions, 'local') : [])
-    .map(({ value }) => ({ id: value.machineId, name: value.name }))
+    .map(({ value }) => namesOf(value))
     .filter(({ id }) => !ids.has(id))
   const current = covered.filter(({ status }) => status !== 'left')
   const isCurrentName = current.some(({ name }) => name === text)

@@ -14,7 +14,7 @@ import { findProblem } from '../../../core/netboot/boots/problems.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { AdmissionRecord, MachineRecord } from '../../../core/records/schemas.ts'
-import { admissionsByMac, isWaiting } from '../../../core/trust/admission.ts'
+import { admissionsByMac, isApproved, isWaiting } from '../../../core/trust/admission.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { BootsOfNode } from '../../boot/boots-call.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
@@ -23,7 +23,7 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { type BootRow, type BootsAnswer, bootsAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
-import { findByIdOrName } from './find-machine.ts'
+import { findByIdOrName, isNamedBy, namesOf } from './find-machine.ts'
 
 /** How long a result is cached, so that many status readers cause only one request to each boot node. */
 const freshMs = 1000
@@ -53,12 +53,29 @@ export const bootRoutes = (context: ApiContext): Route[] => {
       handler: async ({ query: { machine } }): Promise<BootsAnswer> => {
         const records = await listRecords(timeSlicedReader(context), machines, 'local')
         const answer = await source.read(records.map(({ value }) => value))
-        return machine === undefined
-          ? answer
-          : { ...answer, boots: [findBoot(answer.boots, machine)] }
+        if (machine === undefined) return answer
+        const known = await listRecords(timeSlicedReader(context), admissions, 'local')
+        const admitted = known.map(({ value }) => value).filter(isApproved)
+        const isAdmitted =
+          records.some(({ value }) => value.status !== 'left' && value.name === machine) ||
+          admitted.some((each) => isMeant(each, machine))
+        const candidates = isAdmitted ? bootsOf(admitted, answer.boots) : answer.boots
+        return { ...answer, boots: [findBoot(candidates, machine)] }
       },
     }),
   ]
+}
+
+const isMeant = (admission: AdmissionRecord, text: string): boolean =>
+  isNamedBy(namesOf(admission), text) || admission.macs.includes(parseMac(text) ?? '')
+
+/** Leaves out pending machines, which may have reported the name or MAC address of an admitted one. */
+function bootsOf(
+  admitted: readonly AdmissionRecord[],
+  boots: readonly BootRow[],
+): readonly BootRow[] {
+  const ids = new Set(admitted.map(({ machineId }) => machineId))
+  return boots.filter(({ machine }) => machine === null || ids.has(machine))
 }
 
 function findBoot(boots: readonly BootRow[], text: string): BootRow {

@@ -1,10 +1,28 @@
 /** Finds a machine by its id, by a prefix of its id, or by its name. */
 import { JangadaError } from '../../../base/errors.ts'
-import type { MachineRecord } from '../../../core/records/schemas.ts'
+import type { AdmissionRecord, MachineRecord } from '../../../core/records/schemas.ts'
+import { isApproved } from '../../../core/trust/admission.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 
 /** An id may be shortened to this many digits if it stays unique. */
 const idDigitsMin = 4
+const idPrefixPattern = new RegExp(`^[0-9a-f]{${idDigitsMin},32}$`)
+
+interface MachineNames {
+  readonly id: string
+  readonly name: string
+  /** If false, the machine is found only when no admitted machine matches, because it chose its own name and id. */
+  readonly isAdmitted?: boolean
+}
+
+export const namesOf = (admission: AdmissionRecord): MachineNames => ({
+  id: admission.machineId,
+  name: admission.name,
+  isAdmitted: isApproved(admission),
+})
+
+export const isNamedBy = ({ id, name }: MachineNames, text: string): boolean =>
+  name === text || id === text || (idPrefixPattern.test(text) && id.startsWith(text))
 
 /** Ignores machines that have left. Throws JGD_NOT_FOUND or JGD_CONFLICT. */
 export function findMachine(
@@ -26,15 +44,12 @@ export function findMachine(
 export function findByIdOrName<T>(
   all: readonly T[],
   text: string,
-  identify: (item: T) => { readonly id: string; readonly name: string },
+  identify: (item: T) => MachineNames,
   { noMatch, hint }: { readonly noMatch: string; readonly hint: string },
 ): T {
-  const isIdPrefix = new RegExp(`^[0-9a-f]{${idDigitsMin},32}$`).test(text)
-  const matches = all.filter((item) => {
-    const { id, name } = identify(item)
-    return name === text || id === text || (isIdPrefix && id.startsWith(text))
-  })
-  const [first, second] = matches
+  const matches = all.filter((item) => isNamedBy(identify(item), text))
+  const admitted = matches.filter((item) => identify(item).isAdmitted !== false)
+  const [first, second] = admitted.length > 0 ? admitted : matches
   if (first === undefined) {
     throw new JangadaError('JGD_NOT_FOUND', noMatch, { hint })
   }

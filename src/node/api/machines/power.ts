@@ -12,7 +12,7 @@ import { readWakeTarget, readySenders, sendWake, type WakeTarget } from '../../p
 import { type PowerOnAnswer, powerOnAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type Caller, type Route, route } from '../route.ts'
-import { findByIdOrName } from './find-machine.ts'
+import { findByIdOrName, namesOf } from './find-machine.ts'
 import { cancelPowerOff } from './power-off.ts'
 
 export const powerRoutes = (context: ApiContext): Route[] => [
@@ -86,7 +86,7 @@ async function findTarget(
     findByIdOrName(
       admitted,
       text,
-      ({ machineId: id, name }) => ({ id, name: machinesById.get(id)?.name ?? name }),
+      (each) => ({ ...namesOf(each), name: machinesById.get(each.machineId)?.name ?? each.name }),
       { noMatch: `the cluster knows no machine ${text}`, hint: knownMachines },
     )
   const record = machinesById.get(machineId(found.machineId))

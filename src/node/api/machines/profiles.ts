@@ -48,7 +48,7 @@ import {
   profilesAnswerSchema,
 } from '../operation-answers.ts'
 import { type Route, route } from '../route.ts'
-import { findByIdOrName } from './find-machine.ts'
+import { findByIdOrName, namesOf } from './find-machine.ts'
 
 /** Bounded because all profiles are read every time a machine boots. */
 const profilesMax = 200
@@ -271,7 +271,7 @@ async function findHardware(
   }
   const found =
     byMac ??
-    findByIdOrName(all, uuid ?? text, ({ machineId: id, name }) => ({ id, name }), {
+    findByIdOrName(all, uuid ?? text, namesOf, {
       noMatch: `the cluster does not know a machine ${text}`,
       hint: 'use its MAC address, or a name from "jangada machines"',
     })

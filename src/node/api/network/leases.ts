@@ -85,10 +85,9 @@ async function readRows(context: ApiContext): Promise<readonly LeaseRow[]> {
   )
   const known = (await listRecords(store, admissions, 'local')).map(({ value }) => value)
   const admissionOf = admissionsByMac(known)
-  const admittedMacs = new Set(known.filter(isApproved).flatMap(({ macs }) => macs))
   const rows = bindings.map(({ value }): LeaseRow => {
     const admission = admissionOf.get(value.mac)
-    const isAdmitted = admittedMacs.has(value.mac)
+    const isAdmitted = admission !== undefined && isApproved(admission)
     const leaseSeconds = leaseSecondsOf.get(value.subnet) ?? defaultLeaseSeconds
     const state = bindingState(value, { leaseSeconds, isAdmitted, nowMs: clock.wallMs() })
     return {

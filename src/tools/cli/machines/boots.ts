@@ -130,15 +130,17 @@ async function followBoots(
 ): Promise<void> {
   const lineOf = (boot: BootRow): string =>
     `${nameOf(boot)} ${boot.stage}${boot.problem === null ? '' : `: ${boot.problem.cause}`}`
-  let known = new Map(first.boots.map((boot) => [boot.mac, lineOf(boot)]))
+  // A pending machine may report the MAC address of another one.
+  const keyOf = (boot: BootRow): string => boot.machine ?? boot.mac
+  let known = new Map(first.boots.map((boot) => [keyOf(boot), lineOf(boot)]))
   while (!environment.signal.aborted) {
     await environment.sleep(pollMs)
     const { boots: rows } = await readBoots(node, machine)
     for (const boot of rows) {
-      if (known.get(boot.mac) === lineOf(boot)) continue
+      if (known.get(keyOf(boot)) === lineOf(boot)) continue
       if (json) printJson(environment, boot)
       else environment.printLines(`${lineOf(boot)}\n`)
     }
-    known = new Map(rows.map((boot) => [boot.mac, lineOf(boot)]))
+    known = new Map(rows.map((boot) => [keyOf(boot), lineOf(boot)]))
   }
 }
