@@ -69,7 +69,15 @@ await t.test(
     await jangada(rack, 'n1', 'start', 'on@n{1..3}')
     const hostsOf = await client.runningHosts()
     for (const host of hosts) t.equal(hostsOf(`on@${host}.service`), host)
-    const start = [jangadaPath, 'start', 'on@nowhere', '--block-attempts', '2']
+    // Without --wait-for-machine, a late poll would find that no machine fits, and end the wait with another code.
+    const start = [
+      jangadaPath,
+      'start',
+      'on@nowhere',
+      '--wait-for-machine',
+      '--block-attempts',
+      '2',
+    ]
     const { code, stderr } = await rack.exec('n1', start)
     t.match({ code, stderr }, { code: 1, stderr: /it is not placed/ })
     const why = await jangada(rack, 'n1', 'why', 'on@nowhere')
