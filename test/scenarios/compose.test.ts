@@ -2,6 +2,7 @@
 import t from 'tap'
 import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
 import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
+import { readyMachines, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { image, pageAt, type Project, projectOn, wait } from './compose-fixture.ts'
 import { startRack } from './rack-fixture.ts'
@@ -29,6 +30,8 @@ const logsWith = ({ run }: Project, service: string, text: string): Promise<stri
     return logs.includes(text) ? logs : undefined
   })
 
+// A node answers before its machine has registered. Until then, the cluster does not know the machine's name.
+await waitForStatus(rack, 'n1', 'three machines', (status) => readyMachines(status).length === 3)
 await jangada('metadata', 'n2', 'zone=far')
 await jangada('metadata', 'n3', 'zone=far')
 const far = 'deploy: {placement: {constraints: [node.labels.zone == far]}}'
