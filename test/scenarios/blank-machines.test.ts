@@ -13,7 +13,7 @@ import type { PendingMachine } from '../../src/node/api/answers.ts'
 import { emulationArguments, serialLog } from '../../src/tools/rack/blank.ts'
 import { importImage } from '../../src/tools/rack/demo/blank-steps.ts'
 import { runScript } from '../../src/tools/rack/demo/scripts.ts'
-import { jangada, readyMachines } from '../../src/tools/rack/demo/expected-state.ts'
+import { jangada, readyMachines, retryJangada } from '../../src/tools/rack/demo/expected-state.ts'
 import { statusOf } from '../../src/tools/rack/demo/view.ts'
 import { bringUpCluster, jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { inNetwork, ip } from '../../src/tools/rack/network.ts'
@@ -85,7 +85,8 @@ await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', asy
       { what, ...boot },
       async () => /jangada-boot: .* kernel .* is up/.test(await consoleOf(name)) || undefined,
     )
-    const stages = await jangada(rack, 'n1', 'boots', mac)
+    // n1 waits only a second for the boot node, which is busy sending the root image. Then the command fails.
+    const stages = await retryJangada(rack, 'n1', 'boots', mac)
     t.match(stages, /firmware has an address[^]*has loaded grubx64\.efi[^]*has its boot script/)
     // From here on, the boot is the same as with BIOS, which the next test covers.
     await rack.blankDown(name)
