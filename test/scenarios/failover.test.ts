@@ -81,6 +81,10 @@ async function cutAndRestorePower(t: Test, victim: string): Promise<void> {
   const events = await jangada(rack, observer, 'events')
   t.match(events, new RegExp(`${victim} .*is lost: .*its operating system does not answer`))
   for (const host of others) {
+    // Each node reads the machine's status from its own copy of the store.
+    await waitForStatus(rack, host, `${host} knows that ${victim} is lost`, (report) => {
+      return !readyMachines(report).includes(victim)
+    })
     const { stdout, stderr } = await rack.exec(host, ['jangada', 'logs', speaker, '-n', '500'])
     t.match(stdout, lastWords, `${host} shows the last 100 lines from ${victim}`)
     t.match(stderr, `${victim} is lost: only a copy of the last lines of ${speaker}`)
