@@ -27,7 +27,7 @@ import {
   saveScreenshot,
 } from '../support/browser.ts'
 import { screens, setColorScheme, type Tab } from '../support/browser.ts'
-import { confirm, press, seeText, signIn } from './person.ts'
+import { confirm, fill, press, seeText, signIn } from './person.ts'
 
 t.setTimeout(600_000)
 
@@ -185,12 +185,12 @@ t.test('a person stops, starts and scales units', async (t) => {
 
   await page.goto(`${origin}/unit?name=web@.service`)
   const instances = () => Promise.all([2, 3, 4].map((at) => desiredOf(`web@${at}.service`)))
-  await page.locator('.scale input').fill('4')
+  await fill(page, '.scale input', '4')
   await press(page, 'Scale')
   await seeText(page, '1 waiting, 3 running')
   t.same(await instances(), ['launched', 'launched', 'launched'])
   await seeText(page, 'to 4 instances')
-  await page.locator('.scale input').fill('2')
+  await fill(page, '.scale input', '2')
   await press(page, 'Scale')
   await confirm(page, 'This stops 2 units.')
   await seeText(page, 'to 2 instances')
@@ -234,7 +234,7 @@ t.test('a person scales a Compose service, and rolls its project back', async (t
   const current = async () => (await node.ask('GET', '/v1/projects/shop/revision')).value
   await page.goto(`${origin}/unit?name=shop-api@.service`)
   await seeText(page, '2 (current)')
-  await page.locator('.scale input').fill('3')
+  await fill(page, '.scale input', '3')
   await press(page, 'Scale')
   await seeText(page, '3 (current)')
   t.match(await current(), { services: [{ replicas: 3, file: /shop:2/ }] })

@@ -24,6 +24,13 @@ export async function seeText(page: Page, text: string): Promise<void> {
 export const press = (page: Page, name: string): Promise<void> =>
   page.locator(`::-p-aria([name="${name}"][role="button"])`).setTimeout(timeout).click()
 
+/**
+ * Replaces the text of a field in one step. By default, Puppeteer first clears the field without an input event, so a
+ * live update would restore the old text before the first key.
+ */
+export const fill = (page: Page, selector: string, text: string): Promise<void> =>
+  page.locator(selector).setTimeout(timeout).fill(text, { typingThreshold: 0 })
+
 /** Confirms the dialog whose title has this text. */
 export async function confirm(page: Page, title: string): Promise<void> {
   await seeText(page, title)

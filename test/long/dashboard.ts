@@ -10,7 +10,7 @@ import { containersOn, isRunning, requestNode } from '../../src/tools/rack/demo/
 import { forwardPort } from '../../src/tools/rack/forward.ts'
 import { inNetwork } from '../../src/tools/rack/network.ts'
 import { buildBinary } from '../bench/rack.ts'
-import { confirm, press, seeText, signIn } from '../dashboard/person.ts'
+import { confirm, fill, press, seeText, signIn } from '../dashboard/person.ts'
 import { startRack, unitsOn, waitFor } from '../scenarios/rack-fixture.ts'
 import {
   accessibilityViolations,
@@ -59,7 +59,7 @@ const waitForRunning = (prefix: string, count: number, on = hosts) =>
 
 await t.test('a template is scaled, stopped and started, and shows its logs', async (t) => {
   await page.goto(`${origin}/unit?name=worker@.service`)
-  await page.locator('.scale input').fill('4')
+  await fill(page, '.scale input', '4')
   await press(page, 'Scale')
   await waitForRunning('worker@', 4)
   await seeText(page, 'worker@4 checked')
@@ -75,7 +75,7 @@ await t.test('a template is scaled, stopped and started, and shows its logs', as
 await t.test('a Compose service is scaled, and its project rolled back', async (t) => {
   await page.goto(`${origin}/unit?name=counter-store@.service`)
   await seeText(page, '1 (current)')
-  await page.locator('.scale input').fill('2')
+  await fill(page, '.scale input', '2')
   await press(page, 'Scale')
   await waitForRunning('counter-store@', 2)
   await press(page, 'Roll back to revision 1')
