@@ -239,6 +239,8 @@ t.test('a person scales a Compose service, and rolls its project back', async (t
   await seeText(page, '3 (current)')
   t.match(await current(), { services: [{ replicas: 3, file: /shop:2/ }] })
   await seeText(page, 'to 3 containers')
+  // The placement of the new instance arrives later, and moves the button.
+  await seeText(page, 'of shop-api@3.service')
   await press(page, 'Roll back to revision 1')
   await confirm(page, 'Roll shop back to revision 1?')
   await seeText(page, '4 (current)')
@@ -263,6 +265,8 @@ t.test('a person watches a job, stops it, reruns it and removes it', async (t) =
   await press(page, 'Rerun')
   await confirm(page, 'Rerun 1,000 rows of the job load?')
   await seeText(page, 'The job load runs again.')
+  // Until the page shows the new round, it has the buttons of the previous one.
+  await seeText(page, 'Time left')
   await change(end)
   await press(page, 'Remove')
   await confirm(page, 'Remove the job load?')
