@@ -9,8 +9,8 @@ field() { sed -n "s/^\"$1\" : //p" | head -1; }
 modrev() { etcdctl get "$1" -w fields | field ModRevision; }
 # Takes the compares and the two branches, and then options.
 txn() { for part in "$1" "$2" "$3"; do [ -z "$part" ] || printf '%b\n' "$part"; echo; done | etcdctl txn $4 $5; }
-# Prints the first N lines of a command that does not end by itself.
-first() { lines=$1; shift; exec 3< <(exec "$@" 2>&1); head -n $lines <&3; kill $! 2>/dev/null; true; }
+# Prints the first N lines of a command that does not end by itself. Waits for its exit, because "elect" deletes a key then.
+first() { lines=$1; shift; exec 3< <(exec "$@" 2>&1); head -n $lines <&3; { kill $!; wait $!; } 2>/dev/null; true; }
 grant() { etcdctl lease grant "$1" >granted; cat granted; cut -d' ' -f2 granted >lease; }
 post() { curl -sN -w ' [%{http_code}]\n' "127.0.0.1:2379/v3/$1" -d "$2"; }
 stream() { first "$1" curl -sN "127.0.0.1:2379/v3/$2" -d "$3"; }
