@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -30,11 +30,9 @@ function startProcess() {
   const waitForLine = async (line: string): Promise<void> => {
     while (!output.includes(line)) await once(child.stdout, 'data')
   }
-  return { child, waitForLine, outputLines: () => output.trim().split('\n') }
-}
-
-const ended = async (child: ChildProcess): Promise<void> => {
-  if (child.exitCode === null && child.signalCode === null) await once(child, 'exit')
+  // The event `exit` may come before the last output.
+  const closed = once(child, 'close')
+  return { child, closed, waitForLine, outputLines: () => output.trim().split('\n') }
 }
 
 t.test('a second process reports that it waits, and then runs', async (t) => {
@@ -44,10 +42,10 @@ t.test('a second process reports that it waits, and then runs', async (t) => {
   await second.waitForLine('waits')
   t.same(second.outputLines(), ['waits'], 'the second process has not started its work')
   first.child.stdin.end()
-  await ended(first.child)
+  await first.closed
   await second.waitForLine('works')
   second.child.stdin.end()
-  await ended(second.child)
+  await second.closed
   t.same(second.outputLines(), ['waits', 'works', 'is done'])
 })
 
@@ -58,6 +56,6 @@ t.test('a killed process releases the lock', async (t) => {
   const second = startProcess()
   await second.waitForLine('works')
   second.child.stdin.end()
-  await ended(second.child)
+  await second.closed
   t.equal(second.outputLines().at(-1), 'is done')
 })
