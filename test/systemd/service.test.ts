@@ -169,7 +169,8 @@ t.test('the node works as a hardened service', { skip: cannotRunSystemd }, async
   t.same(linesOf('probe'), expected, 'only the needed operations work')
   const { machines } = JSON.parse(results.get('machines') ?? '') as MachinesAnswer
   t.match(machines, [{ status: 'ready', conditions: [], units: 2 }])
-  t.match(results.get('sockets'), /:67 .*:69 /s, 'the node answers DHCP and TFTP')
+  t.match(results.get('sockets'), /:67 /, 'the node answers DHCP')
+  t.match(results.get('sockets'), /:69 /, 'the node answers TFTP')
   t.match(results.get('reserved-ports'), String(publishedPort))
   t.equal(results.get('secret'), 'hunter2', 'a non-root container reads its secret')
   t.match(results.get('priority'), /^\s*-14$/m, 'the node has a higher priority than containers')
