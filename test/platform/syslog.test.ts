@@ -43,7 +43,7 @@ await runOrThrow([
   certificate,
   ...subject,
 ])
-const [port, tlsPort] = [await freePort(), await freePort()]
+const [port, tlsPort] = await Promise.all([freePort(), freePort()])
 await writeFile(output, '')
 await writeFile(
   config,
