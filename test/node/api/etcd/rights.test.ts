@@ -2,7 +2,9 @@
 import { once } from 'node:events'
 import { request } from 'node:https'
 import { createInterface } from 'node:readline'
+import tls, { type ConnectionOptions } from 'node:tls'
 import t from 'tap'
+import { commonDnsName } from '../../../../src/core/trust/certificate.ts'
 import { base64, type ListeningNode, listeningNode, localClient, post } from './listening-node.ts'
 
 const createToken = async (node: ListeningNode, rights: object) =>
@@ -41,6 +43,11 @@ t.test('each scope allows what it allows on /v1/kv', async (t) => {
 })
 
 t.test('a token is the password, and the audit log names it', async (t) => {
+  // etcd3 ignores `grpcOptions` when it authenticates, and would send an address as the server's name.
+  const { connect } = tls
+  t.capture(tls, 'connect', (options: ConnectionOptions, onConnect: () => void) =>
+    connect({ ...options, servername: commonDnsName }, onConnect),
+  )
   const node = await listeningNode(t, 'tls')
   const { token, id } = await createToken(node, { role: 'deploy' })
   const client = node.connect({ auth: { username: 'any', password: token } })
