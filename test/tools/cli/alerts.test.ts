@@ -83,7 +83,8 @@ t.test('receivers that fail at first get the alert and then its resolution', asy
   const { jangada, node, add, notify } = await startLeader(t)
   t.match((await jangada('alerts receivers ls')).err, 'alerts are sent to nobody')
   const [webhook, slack] = [await startWebhook(t, [503, 0]), await startWebhook(t, [429])]
-  const smtp = await startMailServer(t, [451])
+  const { privateKeyPem: key, certificatePem: cert } = node.init.files
+  const smtp = await startMailServer(t, [451], { key, cert })
   await add('pager --type webhook', webhook.url)
   await add('chat --type slack', slack.url)
   await add(
