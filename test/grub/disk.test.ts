@@ -85,9 +85,9 @@ async function linesOf(
   return lines
 }
 
-/** Without `surroundings`, nobody answers on the network. */
+/** Without `surroundings`, the network has no DHCP server. */
 function networkOf(surroundings: Surroundings | undefined): string {
-  if (surroundings === undefined) return 'hubport,id=lan,hubid=0'
+  if (surroundings === undefined) return 'user,id=lan,restrict=on,ipv4=off'
   const served = path.join(directory, 'served')
   for (const [name, content] of Object.entries(surroundings.files)) {
     mkdirSync(path.dirname(path.join(served, name)), { recursive: true })
