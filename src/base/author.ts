@@ -7,7 +7,7 @@ export interface Author {
   readonly kind: (typeof authorKinds)[number]
   /**
    * The name of the user, the id of the token, or the name of the machine on which root, the leader or the node
-   * acted. Empty if the reader may not see the name of a user or token.
+   * acted. Empty if the reader is not allowed to see the name of a user or token.
    */
   readonly name: string
 }

@@ -75,7 +75,7 @@ export interface HostConfig {
   readonly Privileged?: boolean
   readonly ReadonlyRootfs?: boolean
   readonly SecurityOpt?: readonly string[]
-  /** `[]` with `--security-opt systempaths=unconfined`. Absent: the engine's own list. */
+  /** `[]` with `--security-opt systempaths=unconfined`. If absent, the engine uses its own list. */
   readonly MaskedPaths?: readonly string[]
   readonly ReadonlyPaths?: readonly string[]
   readonly CgroupnsMode?: string
@@ -124,9 +124,9 @@ export interface HostConfig {
 }
 
 export interface PortBinding {
-  /** Empty: all addresses of the host. */
+  /** Empty means all addresses of the host. */
   readonly HostIp: string
-  /** Empty: the engine picks a port. `8000-8010`: the engine picks one of these. */
+  /** If empty, the engine picks a port. With a range such as `8000-8010`, it picks one from the range. */
   readonly HostPort: string
 }
 

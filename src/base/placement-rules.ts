@@ -54,7 +54,7 @@ export interface PlacementRules {
    * and stops only when its replacement runs.
    */
   readonly minAvailable: number
-  /** The maximum number of the template's instances on one machine. Undefined: no limit. */
+  /** The maximum number of the template's instances on one machine. Undefined means no limit. */
   readonly maxPerMachine: number | undefined
   /** The units of one group are placed on one machine, and move together. */
   readonly group: string | undefined

@@ -24,7 +24,7 @@ export interface Needs extends Capacity {
 export interface HostPort {
   /** `8080/tcp` */
   readonly port: string
-  /** Empty: all addresses. */
+  /** Empty means all addresses. */
   readonly ip: string
 }
 

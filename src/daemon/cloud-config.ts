@@ -16,7 +16,7 @@ const unit = 'jangada-cloud-config.service'
 /** The node waits at most this long, and then starts even if a cloud-config command is still running. */
 const applyMsMax = 60_000
 
-/** Keeps `text` for the next start. Undefined: the profile has no cloud-config. */
+/** Keeps `text` for the next start. It is undefined if the profile has no cloud-config. */
 export async function storeCloudConfig(disk: Disk, text: string | undefined): Promise<void> {
   if (text !== undefined) return replaceFile(disk, storedFile, utf8(text))
   if (!(await disk.exists(storedFile))) return

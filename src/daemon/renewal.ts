@@ -67,7 +67,7 @@ export async function keepCertificateValid(options: RenewalOptions): Promise<voi
 }
 
 class CertificateKeeper implements RangeCopy {
-  /** Covers only the CA record, because a worker may not read the other records with the same prefix. */
+  /** Covers only the CA record, because a worker is not allowed to read the other records with the same prefix. */
   readonly range = caRange
   readonly #options: RenewalOptions
   #files: IdentityFiles

@@ -483,7 +483,7 @@ export class RunningNode {
 
   /**
    * Leaves the containers running; the next start adopts them. Cancels all other work. The process ends
-   * `exitMs` after SIGTERM (`platform/exit-deadline.ts`). The time limits of the steps leave enough of this
+   * `exitMs` after SIGTERM (`platform/exit-deadline.ts`). The earlier steps time out soon enough to leave
    * time to close the member's log.
    */
   async stop(): Promise<void> {
@@ -579,7 +579,7 @@ export class RunningNode {
       signal: this.#stopController.signal,
     })
     this.#images = images
-    // A machine that was admitted as a worker may not read the records of the images.
+    // A machine that was admitted as a worker is not allowed to read the records of the images.
     if (!core.isOnRestrictedWorker) void images.start()
     this.#maintainDiskBoot(core, assets)
     return images
@@ -746,8 +746,8 @@ export class RunningNode {
   }
 
   /**
-   * Repeats `open` while this machine is admitted only as a worker, which may not boot others. An operator may
-   * admit the machine as a voter later.
+   * Repeats `open` while this machine is admitted only as a worker, which is not allowed to boot others. An operator
+   * may admit the machine as a voter later.
    */
   async #openWhenPossible<T>(open: () => Promise<T>, signal: AbortSignal): Promise<T | undefined> {
     for (let isLogged = false; !signal.aborted; isLogged = true) {

@@ -156,7 +156,7 @@ export interface ClusterCoreOptions extends Pick<
   readonly upgradeOwnMachine?: (request: UpgradeRequest) => Promise<UpgradeAnswer>
   /** Like `upgradeOwnMachine`, for the system image. Set only on netbooted machines. */
   readonly upgradeOwnImage?: (request: ImageRequest) => Promise<MachineReport>
-  /** The calls by which the leader switches machines on and off. */
+  /** The calls that the leader uses to switch machines on and off. */
   readonly power: Pick<PowerControllerOptions, 'machinePower' | 'wakeFrom'>
   /** Further calls from other machines that this machine answers. */
   readonly methods: readonly CallMethods[]

@@ -159,7 +159,7 @@ async function createEntry(
   if (type === 'directory') await mkdir(file)
   else if (type === 'file') await writeDurably(file, content)
   else throw invalidArchive(`${name} has the type ${type ?? 'unknown'}`)
-  // Set the owner last: the node may not change the mode of another user's file.
+  // Set the owner last: the node is not allowed to change the mode of another user's file.
   await chmod(file, mode & permissionBits)
   return chown(file, uid, gid)
 }

@@ -28,7 +28,7 @@ const fileSystemLabel = 'JANGADA'
 const partitionNames = ['BIOS', 'EFI', fileSystemLabel] as const
 
 /**
- * This mark is on the disk while it is prepared. It is written first and removed last, so that a power cut
+ * This mark is on the disk while the disk is being prepared. It is written first and removed last, so that a power cut
  * leaves a disk that can be prepared again. It lies between the partition table and the first partition.
  */
 const mark = Buffer.alloc(4096)

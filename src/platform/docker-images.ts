@@ -210,7 +210,7 @@ const reasonOf = (error: unknown): string =>
 
 /**
  * True when the message may mean that a login is missing. Registries report an image as absent to clients
- * that may not see it.
+ * that are not allowed to see it.
  */
 const isRefusal = (message: string): boolean =>
   /no basic auth credentials|unauthorized|authentication required|access .*denied|forbidden/i.test(

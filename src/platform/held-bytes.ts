@@ -1,7 +1,7 @@
 /**
  * Limits the memory that the open requests of one port hold: bodies that have not arrived completely, and
  * responses that the client has not read. When the limit is exceeded, the address that holds the most loses its
- * largest request. So a client that floods the port cannot end the requests of other addresses.
+ * largest request. So a client that floods the port cannot end requests from other addresses.
  */
 
 /** The approximate memory of an open request without its data. It also limits the number of requests. */

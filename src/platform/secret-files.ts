@@ -49,7 +49,7 @@ export function directorySecretFiles(directory: string, root = '/'): SecretFiles
         await rm(temporary, { force: true })
         await writeFile(temporary, bytes, { mode: 0o600, flag: 'wx' })
         // Set the mode with `chmod`, because the process's umask restricts the mode of a new file. Set the
-        // owner last: the node may not change the mode of another user's file.
+        // owner last: the node is not allowed to change the mode of another user's file.
         await chmod(temporary, mode)
         await chown(temporary, uid, gid)
         await rename(temporary, file)

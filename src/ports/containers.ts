@@ -107,13 +107,13 @@ export interface VolumeFacts {
 
 export interface ExecOptions {
   readonly command: readonly string[]
-  /** The size of the command's terminal. Undefined: the command gets pipes instead of a terminal. */
+  /** The size of the command's terminal. If undefined, the command gets pipes instead of a terminal. */
   readonly terminal: TerminalSize | undefined
   /** Each as `NAME=VALUE`. The command gets them in addition to the variables of the container. */
   readonly variables?: readonly string[] | undefined
-  /** `USER[:GROUP]`. Undefined: the user of the container. */
+  /** `USER[:GROUP]`. Undefined means the user of the container. */
   readonly user?: string | undefined
-  /** An absolute path. Undefined: the working directory of the container. */
+  /** An absolute path. Undefined means the working directory of the container. */
   readonly directory?: string | undefined
 }
 

@@ -10,7 +10,7 @@ import { pullOptions } from '../support/pull-options.ts'
 
 export interface ContainersFixture {
   readonly engine: Containers
-  /** The clock by which `engine` measures grace periods. */
+  /** The clock that `engine` uses to measure grace periods. */
   readonly clock: Clock
   /** Lets time pass until `promise` settles. A real engine only needs to wait. */
   readonly run: <T>(promise: Promise<T>) => Promise<T>

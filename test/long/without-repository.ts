@@ -200,7 +200,7 @@ await t.test('the example units run', async (t) => {
   const units = await waitFor('the examples run', unitsMsMax, async () => {
     const rows = ((await readStatus())?.units ?? []).filter(({ desired }) => desired === 'launched')
     const active = rows.filter((row) => row.active === 'active')
-    // db-a and db-b may not run on the same machine, so one of them waits.
+    // db-a and db-b must not run on the same machine, so one of them waits.
     return active.length >= started.length - 1 ? rows : undefined
   })
   const names = (rows: readonly PublicUnitRow[]): string[] =>

@@ -41,19 +41,19 @@ export interface Call {
   /** Bytes, or a value that is sent as JSON. */
   readonly body?: object
   readonly token?: string
-  /** The status that the answer must have. By default, any status of success. */
+  /** The status that the answer must have. By default, any 2xx status. */
   readonly status?: number
   /** Ends an endless stream after the first complete line or event that matches. */
   readonly until?: RegExp
   readonly transport?: Transport
 }
 
-/** JSON of the shape that the document promises; the items of a stream; the text of anything else. */
+/** A response body: parsed JSON, an array of items for a stream, or text for any other media type. */
 export type Value = any // oxlint-disable-line typescript/no-explicit-any
 
 export class CheckedApi {
   readonly operations: readonly PlacedOperation[]
-  /** The operations that have answered with success. */
+  /** The operations that have succeeded. */
   readonly #succeeded = new Set<string>()
   readonly #transport: Transport
   readonly #ajv = new Ajv2020({ allErrors: true, allowUnionTypes: true, validateFormats: false })
@@ -66,12 +66,12 @@ export class CheckedApi {
     }
   }
 
-  /** The ids of the operations that have not answered with success yet. */
+  /** The ids of the operations that have not succeeded yet. */
   get withoutSuccess(): readonly string[] {
     return this.operations.flatMap(({ operationId: id }) => (this.#succeeded.has(id) ? [] : id))
   }
 
-  /** Rejects when the request or the answer differs from the document, or the status from `call.status`. */
+  /** Rejects when the request or the answer differs from the document, or when the status is not `call.status`. */
   async call(id: string, call: Call = {}): Promise<Value> {
     const operation = this.operations.find(({ operationId }) => operationId === id)
     if (operation === undefined) throw new Error(`the document has no operation ${id}`)

@@ -26,7 +26,7 @@ class ScriptedEngine {
   readonly signals: string[] = []
   /** The engine refuses every new container with this message and the status 404. */
   createError = ''
-  /** The result of the health checks of all containers. Undefined: they have no check. */
+  /** The result of the health checks of all containers. Undefined if they have no check. */
   health: 'starting' | 'healthy' | 'unhealthy' | undefined
   failedChecks = 1
   hostConfig: object = {}

@@ -51,7 +51,7 @@ t.test(
     for (const name of names) await startUnit(cluster, name, plainUnit)
     await startUnit(cluster, 'alone.service', unitFile('Fencing=stop'))
     await waitUntilEachRunsOnce(cluster, ...names, 'alone.service')
-    // Units that have just started may not have been reported yet.
+    // Units that have just started might not have been reported yet.
     await cluster.runFor(5000)
     const [machine] = nonLeaders(cluster)
     const before = runningContainers(cluster.machines)
@@ -112,7 +112,7 @@ t.test('an agent that starts while its engine hangs keeps its running units', as
   const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
   for (const name of names) await startUnit(cluster, name, plainUnit)
   await waitUntilEachRunsOnce(cluster, ...names)
-  // Units that have just started may not have been reported yet.
+  // Units that have just started might not have been reported yet.
   await cluster.runFor(5000)
   const [machine] = nonLeaders(cluster)
   const before = runningContainers(cluster.machines)

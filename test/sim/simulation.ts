@@ -198,7 +198,7 @@ async function runHistory(cluster: SimulatedCluster, actors: Actors): Promise<nu
       'liveness',
       `the cluster had recovered, and then had problems again: ${laterProblems.join('; ')}`,
     )
-  // The clients wrote until a moment ago, so some members may not have the newest changes yet.
+  // The clients wrote until a moment ago, so some members might not have the newest changes yet.
   if (!(await cluster.runUntil(() => membersBehind(cluster).length === 0, catchUpMs))) {
     throw new Violation('convergence', membersBehind(cluster).join('; '))
   }

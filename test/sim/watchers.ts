@@ -38,7 +38,7 @@ export class Watchers {
     if (this.#apiStartsSeen === this.#cluster.apiStarts) return
     this.#apiStartsSeen = this.#cluster.apiStarts
     for (const { name, process, spec } of this.#cluster.machines) {
-      // A restricted worker may not read the keys that clients write.
+      // A restricted worker is not allowed to read the keys that clients write.
       if (spec.roleCeiling === 'worker') continue
       if (process?.server === undefined || this.#watching.has(process)) continue
       this.#watching.add(process)

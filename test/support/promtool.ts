@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import path from 'node:path'
 import { debianPrograms } from '../bench/debian-programs.ts'
 
-/** Resolves with the complaints of `promtool`: an empty text if it succeeds. */
+/** Resolves with the complaints of `promtool`: an empty string if it succeeds. */
 export async function promtoolComplaints(args: readonly string[], input = ''): Promise<string> {
   const program = path.join(await debianPrograms(['prometheus']), 'usr/bin/promtool')
   const { status, stdout, stderr, error } = spawnSync(program, args, { input, encoding: 'utf8' })

@@ -15,7 +15,7 @@ export interface Reading {
   readonly metric: Metric
   /** For each instance: processors, bytes, or a share of the value read from the URL. */
   readonly target: number
-  /** Null: the metric has no data, and `note` says why. */
+  /** Null if the metric has no data, and `note` says why. */
   readonly result: {
     /** The mean of the measured instances, or the value read from the URL. */
     readonly value: number

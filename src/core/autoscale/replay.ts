@@ -5,7 +5,7 @@ import { type Bound, roundMs, Scaler, type Scaling, type ScalingRules } from './
 export interface RecordedUsage {
   readonly startMs: number
   readonly stepMs: number
-  /** The sums over all instances, one for each step. Null: not measured. */
+  /** The sums over all instances, one for each step. Null if not measured. */
   readonly metrics: readonly {
     readonly goal: UsageGoal
     readonly totals: readonly (number | null)[]

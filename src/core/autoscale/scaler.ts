@@ -43,7 +43,7 @@ export class Scaler {
   readonly #rules: ScalingRules
   /** The instance counts that were needed within the window, oldest first. `endMs`: when the need ended. */
   #window: { readonly count: number; readonly endMs: number }[] = []
-  /** The last round. `count` is the larger of its `from` and `to`, because its change may not have been committed. */
+  /** The last round. `count` is the larger of its `from` and `to`, because its change might not have been committed. */
   #last = { needed: 0, count: 0 }
 
   constructor(rules: ScalingRules) {

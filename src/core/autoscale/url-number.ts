@@ -5,7 +5,7 @@ export type UrlNumber =
   /** The reason never quotes the response. */
   | { readonly kind: 'failed'; readonly reason: string }
 
-/** `Number` would also accept an empty text as 0, which would remove instances. */
+/** `Number` would also accept an empty string as 0, which would remove instances. */
 const decimalPattern = /^\d{1,32}(?:\.\d{1,32})?(?:e[+-]?\d{1,3})?$/i
 
 const failed = (reason: string): UrlNumber => ({ kind: 'failed', reason })

@@ -9,9 +9,9 @@ import { parseYaml } from './yaml.ts'
 
 /** The options of the command line. Paths are relative to the working directory. */
 export interface LoadOptions {
-  /** Empty: `$COMPOSE_FILE`, or the usual file of the working directory or of a directory above it. */
+  /** Empty means `$COMPOSE_FILE`, or the usual file of the working directory or of a directory above it. */
   readonly files: readonly string[]
-  /** Empty: `.env` in the directory of the project, if it exists. */
+  /** Empty means `.env` in the directory of the project, if it exists. */
   readonly envFiles: readonly string[]
   readonly projectName?: string | undefined
   readonly projectDirectory?: string | undefined

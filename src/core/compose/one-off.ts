@@ -4,7 +4,7 @@ import { containerNameOf, type Flag, instanceTemplate, type ServicePlan } from '
 export interface OneOffOptions {
   /** Unique among the services and the other one-off containers of the project. */
   readonly name: string
-  /** Empty: the command of the service. */
+  /** Empty means the command of the service. */
   readonly command: readonly string[]
   /** These flags come after the flags of the service, so they take precedence. */
   readonly flags: readonly Flag[]

@@ -1,4 +1,4 @@
-/** POSIX paths. The core may not import `node:path`. */
+/** POSIX paths. The core must not import `node:path`. */
 
 /** The absolute path without `.` and `..`. `directory` must be absolute. It is ignored if `path` is absolute. */
 export function resolvePath(directory: string, path: string): string {

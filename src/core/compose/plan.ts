@@ -56,7 +56,7 @@ export interface ServicePlan {
     readonly attemptsMax?: number
   }
   stopTimeoutSeconds: number
-  /** From `update_config`, or the defaults of a spread project. Undefined: all containers are replaced at once. */
+  /** From `update_config`, or the defaults of a spread project. If undefined, all containers are replaced at once. */
   update?: {
     /** 0: all at once. */
     readonly parallelism: number
@@ -133,15 +133,17 @@ export interface Dependency {
 
 export interface PlanOptions {
   readonly profiles: readonly string[]
-  /** The services to plan, with their dependencies. Empty: all services of the active profiles. */
+  /** The services to plan, with their dependencies. Empty means all services of the active profiles. */
   readonly services: readonly string[]
   /** Paths that become volumes even if they exist, relative to the working directory. */
   readonly volumePaths: readonly string[]
   /** The volumes that the cluster has. A path that has become a volume remains a volume. */
   readonly existingVolumes: ReadonlySet<string>
-  /** The networks of the cluster's other projects, each with whether its project is spread. Undefined: there are none. */
+  /**
+   * The networks of the cluster's other projects, each with whether its project is spread. Undefined if there are none.
+   */
   readonly otherNetworks?: readonly { readonly name: string; readonly isSpread: boolean }[]
-  /** Whether to spread the project over machines. Undefined: the file decides. */
+  /** Whether to spread the project over machines. If undefined, the file decides. */
   readonly spread?: boolean | undefined
 }
 

@@ -32,7 +32,7 @@ export interface EngineProbe {
 
 export interface EngineState {
   readonly isReady: boolean
-  /** Since when every probe has contradicted `isReady`; undefined when the last probe agreed with it. */
+  /** The time since which every probe has contradicted `isReady`; undefined when the last probe agreed with it. */
   readonly changingSinceMs: number | undefined
   /** The number of consecutive outages, each of which began within `engineRelapseMs` of the previous recovery. */
   readonly failures: number

@@ -28,7 +28,7 @@ export interface Threshold {
 
 export interface LevelState {
   readonly isHigh: boolean
-  /** Since when the level has contradicted `isHigh`; undefined while it agrees. */
+  /** The time since which the level has contradicted `isHigh`; undefined while it agrees. */
   readonly changingSinceMs: number | undefined
 }
 

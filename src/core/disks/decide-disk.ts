@@ -22,7 +22,7 @@ export interface DiskInput {
   readonly machineIds: readonly string[]
   /** The cluster that booted this machine. Undefined when the machine started from its own disk. */
   readonly clusterId: string | undefined
-  /** Undefined when the machine may not use a new disk. */
+  /** Undefined when the machine is not allowed to use a new disk. */
   readonly permission: DiskPermission | undefined
   /**
    * Maps the name of each previously chosen disk to the reason why it could not be used. These disks are not chosen

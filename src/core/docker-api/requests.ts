@@ -1,4 +1,4 @@
-/** Answers requests of the Docker Engine API from the cluster's records. It never changes anything. */
+/** Answers Docker Engine API requests from the cluster's records. It never changes anything. */
 import { type DockerAnswer, dockerApiVersion, type DockerRequest } from '../../base/docker-api.ts'
 import {
   containerDetails,

@@ -25,7 +25,7 @@ export function startingStatus(
 export interface Ending {
   readonly state: Exclude<JobState, 'running'>
   readonly message: string
-  /** False: instances that have a machine may finish. */
+  /** If false, instances that have a machine may finish. */
   readonly stopsInstances: boolean
 }
 

@@ -28,7 +28,7 @@ export interface GuardedContainer {
 }
 
 export interface FencerRequest {
-  /** The deadline: the fencer stops nothing before it. Undefined: the deadline does not change. */
+  /** The deadline: the fencer stops nothing before it. If undefined, the deadline does not change. */
   readonly deadlineMs: number | undefined
   readonly guard: readonly GuardedContainer[]
   /** Containers that no longer exist, or will never run again. */

@@ -16,7 +16,7 @@ import {
 export interface Graph {
   readonly startMs: number
   readonly stepMs: number
-  /** Null: the cluster has no value for this step. */
+  /** Null if the cluster has no value for this step. */
   readonly series: Readonly<Record<string, readonly (number | null)[]>>
 }
 

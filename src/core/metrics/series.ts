@@ -28,7 +28,7 @@ export const clusterSeries = [
 export type UsageSeries = (typeof usageSeries)[number]
 export type ClusterSeries = (typeof clusterSeries)[number]
 
-/** A value for each series of a table, in the order of the series. Null: not measured. */
+/** A value for each series of a table, in the order of the series. Null if not measured. */
 export type Values = readonly (number | null)[]
 
 /**

@@ -10,7 +10,7 @@ import { nonceLifetimeSeconds } from './nonce.ts'
 export const otherBinariesMax = 3
 
 /**
- * A machine may still download a file that was replaced or deleted. No boot takes longer than its nonce is
+ * A machine may still download a file that was replaced or deleted. A boot must finish while its nonce is
  * valid. The additional minute is for a boot script that another node has just created.
  */
 export const keepUnusedMs = (nonceLifetimeSeconds + 60) * 1000

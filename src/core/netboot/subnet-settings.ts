@@ -97,9 +97,9 @@ export interface SubnetSetting {
   /** Describes the allowed values. */
   readonly values: string
   readonly isSet: (record: SubnetRecord) => boolean
-  /** Undefined when `text` is not an allowed value. An empty text removes the setting. */
+  /** Undefined when `text` is not an allowed value. An empty string removes the setting. */
   readonly withValue: (record: SubnetRecord, text: string) => SubnetRecord | undefined
-  /** The value in force, or an empty text. */
+  /** The value in force, or an empty string. */
   readonly format: (settings: SubnetSettings) => string
 }
 

@@ -80,7 +80,7 @@ export function assignSubnets(input: SubnetsInput): ReadonlyMap<string, string> 
   return assigned
 }
 
-/** The subnets of the overlay's size that contain these addresses. */
+/** The subnets that contain these addresses. Each is as large as a machine's overlay subnet. */
 export const subnetsAround = (addresses: readonly string[]): ReadonlySet<string> =>
   new Set(
     addresses

@@ -28,8 +28,8 @@ export interface Preemption {
 
 /**
  * Finds the preemption among `candidates` that removes the lowest priorities, and then the fewest units.
- * Undefined: no preemption would help. `waits`: capacity will become free without a preemption, or units that
- * cannot leave now may leave later. Global units are never preempted, because no other machine could run
+ * Returns undefined if no preemption would help. Returns `waits` if capacity will become free without a preemption, or
+ * if units that cannot leave now may leave later. Global units are never preempted, because no other machine could run
  * them. Nor are the units of a group, which cannot move one by one.
  */
 export function* preemptionFor(
@@ -57,8 +57,8 @@ export function* preemptionFor(
 }
 
 /**
- * The fewest units of the lowest priority whose removal makes room. Undefined: there would be no room even if
- * they were all removed. `waits`: some units that cannot leave now may leave later.
+ * The fewest units of the lowest priority whose removal makes room. Returns undefined if there would be no room even if
+ * they were all removed. Returns `waits` if some units that cannot leave now may leave later.
  */
 function victimsOn(
   unit: SchedulerUnit,
@@ -90,7 +90,7 @@ function victimsOn(
     leaving.push(other)
   }
   if (!fits(leaving)) return removable.length < lowerPriority.length ? 'waits' : undefined
-  // The first units in the list may not have to leave: the last one may free enough without them.
+  // Spare each victim if the remaining victims free enough capacity.
   for (const other of leaving.toReversed()) {
     const withoutOther = leaving.filter((unitToLeave) => unitToLeave !== other)
     if (fits(withoutOther)) leaving.splice(leaving.indexOf(other), 1)

@@ -44,7 +44,7 @@ export function bestFor(
 
 /**
  * For a unit with `MachineID=`, `MachineOf=` or `Group=`: the ready machines that this key allows. All other
- * machines refuse the unit, for that reason or because of their metadata. Undefined: any machine may be suitable.
+ * machines refuse the unit, for that reason or because of their metadata. Undefined if any machine may be suitable.
  */
 export function requestedMachines(
   unit: SchedulerUnit,

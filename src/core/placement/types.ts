@@ -93,7 +93,7 @@ export interface SchedulerPlacement {
   readonly isMoving?: boolean
   /**
    * The needs with which the unit was placed, if its file has changed since. Any additional needs of the new file are
-   * checked as for a new unit. Undefined: the file is the same.
+   * checked as for a new unit. Undefined if the file is the same.
    */
   readonly needsBeforeChange?: Needs
   /** Only for a unit that must never run twice; see `constraints/fencing.ts`. */
@@ -133,7 +133,7 @@ export interface Snapshot {
   readonly movesMax?: number
   /**
    * The plan ends after this many decisions, or a few more. The next plan makes the remaining decisions.
-   * Undefined: there is no limit.
+   * Undefined if there is no limit.
    */
   readonly decisionsMax?: number
   /** Units that were taken off a machine and have not been placed there again. */

@@ -14,11 +14,17 @@ import { schedulerStateInParts, type SchedulerState } from './scheduler-state.ts
 import type { MachineState } from './scheduler-view.ts'
 import { asWoken, type SchedulerUnit, type Snapshot } from './types.ts'
 
-/** The most machines that one plan wakes. Later plans wake the rest, so a large farm does not boot all at once. */
+/**
+ * The maximum number of machines that one plan wakes. Later plans wake the rest, so a large farm does not boot all at
+ * once.
+ */
 export const wakesMax = 32
-/** The most machines that one plan tries. Each try examines all waiting units. */
+/** The maximum number of machines that one plan tries. Each try examines all waiting units. */
 const triesMax = 4 * wakesMax
-/** The most kinds of waiting units that are compared with the machines. Units of one kind have equal rules and needs. */
+/**
+ * The maximum number of kinds of waiting units that are compared with the machines. Units of one kind have equal rules
+ * and needs.
+ */
 const kindsMax = 1024
 
 export interface WakeInput {
@@ -144,7 +150,7 @@ function* kindsOf(
   return [...kinds.values()]
 }
 
-/** Counts the waiting units that fit the machine. Each unit is checked alone, so they may not all fit together. */
+/** Counts the waiting units that fit the machine. Each unit is checked alone, so they might not all fit together. */
 function* countSuitable(
   kinds: readonly Kind[],
   state: MachineState,

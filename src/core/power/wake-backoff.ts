@@ -32,7 +32,10 @@ export class WakeBackoff {
     return lengthMs
   }
 
-  /** The most machines that may be waking at the same time. After a pause, a single machine tests whether the cause is gone. */
+  /**
+   * The maximum number of machines that may be waking at the same time. After a pause, a single machine tests whether
+   * the cause is gone.
+   */
   wakingMax(nowMs: number): number {
     if (this.#failures < failuresBeforePause) return Infinity
     return nowMs < this.#pause.untilMs ? 0 : 1

@@ -14,7 +14,7 @@ export const bootAddressesOf = ({
   bootAddresses = [],
 }: NodeAddresses): readonly string[] => (roleCeiling === 'voter' ? bootAddresses : [])
 
-/** The most nodes that are asked to send one packet. */
+/** The maximum number of nodes that are asked to send one packet. */
 export const sendersMax = 64
 
 /** The nodes that may send packets. Their addresses are parsed once, so the list can be reused for many targets. */

@@ -86,7 +86,7 @@ function simpleChange(config: ConfState, steps: readonly MemberStep[]): ChangeRe
   if (draft.voters.size === 0) return refusedChange('removed all voters')
   const oldVoters = new Set(config.voters)
   // If two configurations differ by one voter, their majorities always overlap. If they differ by
-  // two voters, their majorities may not overlap.
+  // two voters, their majorities might not overlap.
   if (oldVoters.symmetricDifference(draft.voters).size > 1) {
     return refusedChange('more than one voter changed without entering joint config')
   }

@@ -144,7 +144,7 @@ const describeRequest = (message: VoteRequest | PreVoteRequest): string =>
 
 /**
  * Answers a vote request even if this member is not a voter in its own configuration: a learner
- * that was just promoted may not know yet that its vote is needed. The candidate's configuration
+ * that was just promoted might not know yet that its vote is needed. The candidate's configuration
  * decides which members the candidate asks.
  */
 export function receiveVoteRequest(state: RaftState, message: VoteRequest | PreVoteRequest): void {

@@ -143,7 +143,7 @@ function sendHeartbeat(state: RaftState, progress: Progress): void {
   assert(state.role === 'leader', 'only a leader sends heartbeats')
   const { id: from, term, log, reads } = state
   const { id: to, session, match } = progress
-  // The member may not have all committed entries yet, and must not learn a commit index beyond its
+  // The member might not have all committed entries yet, and must not learn a commit index beyond its
   // log.
   const commit = Math.min(match, log.committed) as Index
   const readRound = reads.round

@@ -62,7 +62,7 @@ export interface HostUnitHistory {
   /** The number of starts in a row that followed each other soon. The delay before the next one grows with it. */
   readonly starts: number
   readonly lastStartMs: number
-  /** Since when the unit has not been running. Undefined while it runs. */
+  /** The time since which the unit has not been running. Undefined while it runs. */
   readonly downSinceMs: number | undefined
   /** The container engine did not answer at about the time when the unit ended. */
   readonly wasEngineDown: boolean
@@ -73,7 +73,7 @@ export interface HostFacts {
   readonly desired: ReadonlyMap<string, DesiredHostUnit>
   /** Only the units of this cluster. */
   readonly installed: ReadonlyMap<string, InstalledHostUnit>
-  /** Keyed by name, whether the machine has a unit of its own. A name is missing until systemd has been asked. */
+  /** Whether the machine has its own unit with each name. A name is missing until systemd has been asked. */
   readonly machineUnits: ReadonlyMap<string, boolean>
   /** The action that is under way for each unit. */
   readonly work: ReadonlyMap<string, HostUnitAction['kind']>

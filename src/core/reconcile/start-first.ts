@@ -26,7 +26,8 @@ export function earlierContainer(
   view: UnitView,
   rules: UnitRules | undefined,
 ): OwnedContainer | undefined {
-  // A restarted agent may not have read the unit's file yet. A hash in the container's name then indicates start-first.
+  // A restarted agent might not have read the unit's file yet. A hash in the container's name then indicates
+  // start-first.
   const startsFirst = rules === undefined ? hasHashInName(view.current) : rules.update?.startsFirst
   if (startsFirst !== true) return undefined
   const [oldest] = keptContainers(view)

@@ -13,9 +13,9 @@ export type RestartPolicy =
 export interface StopRule {
   /** Signals to send first, without waiting for their effect. */
   readonly before: readonly string[]
-  /** Undefined: the container's own stop signal. */
+  /** Undefined means the container's own stop signal. */
   readonly signal: string | undefined
-  /** Undefined: wait for ever. */
+  /** Undefined means no time limit. */
   readonly graceMs: number | undefined
 }
 
@@ -39,7 +39,7 @@ export interface UnitRules {
   readonly mayBeAbsent?: readonly string[]
   /** Conditions that must hold before the first start on this machine. */
   readonly startConditions?: readonly StartCondition[]
-  /** Undefined: all instances are replaced at once. */
+  /** If undefined, all instances are replaced at once. */
   readonly update?: UpdateRule | undefined
   /** With `cluster`, the leader applies `startConditions` and `update.parallelism`, and the unit needs a permit. */
   readonly orderScope?: OrderScope

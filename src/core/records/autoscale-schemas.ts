@@ -32,7 +32,7 @@ export type UsageTarget = Type.Static<typeof usageTargetSchema>
 export const urlMetricSchema = Type.Object({
   /** The scheme, host and port of the URL. */
   origin: text,
-  /** The path to the number in a JSON response, such as `queue.length`. Absent: the body is the number. */
+  /** The path to the number in a JSON response, such as `queue.length`. If absent, the body is the number. */
   field: Type.Optional(Type.String({ minLength: 1, maxLength: 256 })),
   /** The share of the value that one instance handles. */
   perInstance: positive,

@@ -32,18 +32,21 @@ export const jobSpecSchema = Type.Object({
   file: Type.String({ maxLength: jobLimits.fileBytes }),
   /** The blobs that `file` mounts or runs. The API sets this field, and the members keep these blobs. */
   blobs: Type.Optional(Type.Array(digest, { maxItems: 1024 })),
-  /** Absent: the job has one row without columns. */
+  /** If absent, the job has one row without columns. */
   table: Type.Optional(Type.Union([storedTableSchema, rangeSchema])),
-  /** Each instance gets up to this many rows, in `JANGADA_ROWS`. Absent: one row, with its columns as variables. */
+  /**
+   * Each instance gets up to this many rows, in `JANGADA_ROWS`. If absent, it gets one row, with its columns as
+   * variables.
+   */
   batch: Type.Optional(between(1, jobLimits.batchRows)),
-  /** The most instances at a time. Absent: one for each processor of the ready machines. */
+  /** The maximum number of instances at a time. Absent means one for each processor of the ready machines. */
   parallel: Type.Optional(between(1, jobLimits.parallel)),
-  /** The most instances that start in a second. */
+  /** The maximum number of instances that start in a second. */
   ratePerSecond: Type.Optional(Type.Number({ minimum: 1 / 86_400, maximum: 100_000 })),
   /** How often a row is tried before it has failed. An interruption does not count. */
   attempts: between(1, jobLimits.attempts),
   /**
-   * The job succeeds with up to this many failed rows, and starts no more rows once there are more. Absent: all rows
+   * The job succeeds with up to this many failed rows, and starts no more rows once there are more. If absent, all rows
    * run, and the job fails if any row fails.
    */
   failuresAllowed: Type.Optional(between(0, jobLimits.rows)),

@@ -52,7 +52,7 @@ export const scheduleStatusSchema = Type.Object({
   handledRanges: Type.Array(Type.Tuple([timeMs, timeMs])),
   /** The jobs that the schedule has created, oldest first. Some may have been removed since. */
   jobs: Type.Array(jobNameSchema),
-  /** The number of runs that were skipped since a job was last started. Absent: none. */
+  /** The number of runs that were skipped since a job was last started. Absent means none. */
   skips: Type.Optional(count),
   lastRun: Type.Optional(
     Type.Object({

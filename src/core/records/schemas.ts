@@ -167,7 +167,7 @@ export const machineSchema = Type.Object({
     Type.Object({
       sinceMs: timeMs,
       deadlineMs: Type.Optional(timeMs),
-      /** After this time, the instances of jobs move like other units. Absent: they stay until `deadlineMs`. */
+      /** After this time, the instances of jobs move like other units. If absent, they stay until `deadlineMs`. */
       jobsDeadlineMs: Type.Optional(timeMs),
       /** An upgrade has begun the drain, and will end it. An operator's drain replaces the field. */
       byUpgrade: Type.Optional(Type.Literal(true)),
@@ -194,7 +194,7 @@ export const machineSchema = Type.Object({
   /** The machine has stored a boot slot and GRUB on its disk. */
   hasBootSlot: Type.Optional(Type.Literal(true)),
   version: text,
-  /** The highest feature level that the machine's binary knows. Absent: the first level. */
+  /** The highest feature level that the machine's binary knows. Absent means the first level. */
   featureLevel: Type.Optional(count),
   liveRestore: Type.Boolean(),
   /** The agent can hand host units to the machine's systemd. */
@@ -444,7 +444,7 @@ export const subnetSchema = Type.Object({
   range: Type.Optional(Type.Object({ first: text, last: text })),
   /** An address, or `none`. */
   router: Type.Optional(text),
-  /** Empty: machines get no name server. */
+  /** If empty, machines get no name server. */
   nameServers: Type.Optional(Type.Array(text, { maxItems: 8 })),
   ntpServers: Type.Optional(Type.Array(text, { maxItems: 8 })),
   searchDomain: Type.Optional(text),
@@ -604,7 +604,7 @@ export const admissionSchema = Type.Object({
   sticky: Type.Boolean(),
   /** The disks that the machine had when it asked for admission. */
   disks: Type.Optional(disksSchema),
-  /** Absent when the machine may not use a disk. */
+  /** Absent when the machine is not allowed to use a disk. */
   diskPermission: Type.Optional(diskPermissionSchema),
   /** The labels of the machine's profile when it last booted over the network. */
   profileLabels: Type.Optional(labels),
@@ -787,7 +787,7 @@ export const secretSchema = Type.Object({
   v: version,
   name: text,
   changedMs: timeMs,
-  /** Patterns of the units that may use the secret, as in `tokenSchema`. Absent: every unit may use it. */
+  /** Patterns of the units that may use the secret, as in `tokenSchema`. If absent, every unit may use it. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),
   /** The project that has stored the secret. The secret is deleted when no revision of the project uses it. */
   project: Type.Optional(text),
@@ -851,13 +851,16 @@ export const clusterSettingsSchema = Type.Object({
    * their state on a disk. `linked`: only nodes with the option `--link`.
    */
   bootNodes: Type.Optional(Type.Union([Type.Literal('all'), Type.Literal('linked')])),
-  /** How every node serves etcd's APIs: see docs/etcd.md. Absent: not at all. */
+  /** How every node serves etcd's APIs: see docs/etcd.md. If absent, they are not served. */
   etcd: Type.Optional(Type.Union([Type.Literal('local'), Type.Literal('tls')])),
   /** The server to which every machine sends the output of its units: see `base/syslog.ts`. */
   syslog: Type.Optional(text),
   /** Host units may be submitted and started. */
   hostUnits: Type.Optional(Type.Literal(true)),
-  /** All machines that boot over the network may use an empty disk. Absent: only those that an operator chose. */
+  /**
+   * All machines that boot over the network may use an empty disk. If absent, only the machines that an operator chose
+   * may use one.
+   */
   netbootDisks: Type.Optional(Type.Literal('all')),
   /** The addresses of the overlay, such as `10.192.0.0/10`. */
   overlayRange: Type.Optional(text),
@@ -876,7 +879,7 @@ export const clusterSettingsSchema = Type.Object({
     Type.Union([Type.Literal('off'), Type.Integer({ minimum: 1, maximum: 99 })]),
   ),
   imageGcFloorPercent: Type.Optional(Type.Integer({ minimum: 0, maximum: 98 })),
-  /** A machine that is idle for this long is switched off. Absent: never. */
+  /** A machine that is idle for this long is switched off. If absent, idle machines stay on. */
   powerOffIdleSeconds: Type.Optional(count),
   /** The time in which a woken machine must become ready. */
   powerOnSeconds: Type.Optional(count),

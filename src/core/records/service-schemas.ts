@@ -104,7 +104,7 @@ export const permitSchema = Type.Object({
   machine: hexId,
   /** The hash of the unit file that the permit is for. */
   hash: text,
-  /** Absent: the unit may start. A granted permit is never withdrawn for the same `hash`. */
+  /** If absent, the unit may start. A granted permit is never withdrawn for the same `hash`. */
   wait: Type.Optional(
     Type.Object({
       /** `dependency`: waits because of `DependsOn=`. `turn`: waits for other instances in a rolling update. */

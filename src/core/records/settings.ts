@@ -39,7 +39,7 @@ export interface Setting {
   /** One line for `jangada settings`. */
   readonly description: string
   readonly read: (settings: ClusterSettingsRecord) => string
-  /** Undefined when `text` is not an allowed value. An empty text sets the default. */
+  /** Undefined when `text` is not an allowed value. An empty string sets the default. */
   readonly withValue: (
     settings: ClusterSettingsRecord,
     text: string,

@@ -48,7 +48,7 @@ const operationsMax = 8
 const recordBytesMax = 65_536
 
 /**
- * Whether a worker may watch this range. A watch continues after a unit has moved away, so a worker may not
+ * Whether a worker may watch this range. A watch continues after a unit has moved away, so a worker is not allowed to
  * watch unit files or descriptions.
  */
 export const mayWatch = (machine: MachineId, range: KeyRange, records: CurrentRecords): boolean =>

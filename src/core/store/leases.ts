@@ -40,7 +40,7 @@ export class Leases {
     this.#leases.delete(id)
   }
 
-  /** Moves `key` from one lease to another. Undefined: no lease. */
+  /** Moves `key` from one lease to another. Undefined means no lease. */
   move(key: string, from: LeaseId | undefined, to: LeaseId | undefined): void {
     if (from === to) return
     if (from !== undefined) this.#leases.get(from)?.keys.delete(key)

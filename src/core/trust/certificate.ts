@@ -11,7 +11,7 @@ const dayMs = 86_400_000
 
 /**
  * The CA's certificate never expires (RFC 5280, section 4.1.2.5). It is valid from a date before any cluster
- * existed, because the machine that creates it may not know the date yet.
+ * existed, because the machine that creates it might not know the date yet.
  */
 export const caLifetime: Lifetime = {
   notBeforeMs: Date.UTC(2020, 0, 1),

@@ -14,7 +14,7 @@ export interface TokenLimits {
   readonly machines?: Readonly<Record<string, readonly string[]>>
 }
 
-/** Undefined: the token has access to all units and machines. */
+/** Undefined if the token has access to all units and machines. */
 export const limitsOf = ({ units, machines }: TokenLimits): TokenLimits | undefined =>
   units === undefined && machines === undefined
     ? undefined

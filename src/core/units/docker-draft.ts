@@ -97,5 +97,5 @@ export interface RunContext {
   read(path: string): FileRead
 }
 
-/** Undefined: the value was applied. A string: the reason why the value is refused. */
+/** The reason why the value is refused, or undefined if it was applied. */
 export type Refusal = string | undefined

@@ -135,7 +135,7 @@ export interface PublishedPorts {
   readonly container: ContainerPorts
   readonly hostIp: string
   /**
-   * A number: the host port for the first container port; the other ports follow consecutively. Empty: the
+   * A number is the host port for the first container port; the other ports follow consecutively. If empty, the
    * engine picks a port for each. `8000-8010`: the engine picks one of these for a single container port.
    */
   readonly host: number | '' | `${string}-${string}`

@@ -116,7 +116,7 @@ export function readEnvironmentFiles(
   })
 }
 
-/** Undefined: no limit. As in systemd, 0 also means no limit. */
+/** Undefined means no limit. As in systemd, 0 also means no limit. */
 export function readTimeout(
   options: readonly LocatedOption[],
   key: 'TimeoutStartSec' | 'TimeoutStopSec',

@@ -108,7 +108,7 @@ export interface Step {
     /** With `ignoreFailure`, an existing network of this name is used even if it has other settings. */
     | { readonly kind: 'create-network'; readonly network: NetworkSpec }
     | { readonly kind: 'kill'; readonly signal: string }
-    /** Undefined: the container's stop timeout, or Docker's default of 10 s. */
+    /** Undefined means the container's stop timeout, or Docker's default of 10 s. */
     | { readonly kind: 'stop'; readonly graceMs: number | undefined }
     | { readonly kind: 'remove' }
 }
@@ -120,9 +120,9 @@ export interface Step {
 export interface StopRule {
   /** Signals that are sent first, without waiting for their effect. */
   readonly before: readonly string[]
-  /** Undefined: the container's own stop signal (from `--stop-signal` or the image, or else SIGTERM). */
+  /** Undefined means the container's own stop signal (from `--stop-signal` or the image, or else SIGTERM). */
   readonly signal: string | undefined
-  /** Undefined: wait without a limit (`TimeoutStopSec=infinity`). */
+  /** Undefined means no time limit (`TimeoutStopSec=infinity`). */
   readonly graceMs: number | undefined
 }
 
@@ -202,14 +202,14 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   /** The time between the end of a container and its restart. */
   readonly restartDelayMs: number
   readonly startLimit: StartLimit
-  /** Undefined: no limit. */
+  /** Undefined means no limit. */
   readonly timeoutStartMs: number | undefined
   /**
    * True only when the file sets `TimeoutStartSec=`. Otherwise a slow pull does not count as a failure of the
    * unit.
    */
   readonly timeoutCoversPulls: boolean
-  /** Undefined: no limit. */
+  /** Undefined means no limit. */
   readonly timeoutStopMs: number | undefined
   readonly killMode: KillMode
   /** `RemainAfterExit=`: after exit code 0 the unit counts as active and is not started again. */
@@ -293,7 +293,7 @@ export interface MachineFacts {
   readonly hostname: string
   /** The address at which other machines reach this machine. */
   readonly address: string
-  /** The text of files by absolute path. Null: the file does not exist. */
+  /** The text of files by absolute path. Null means that the file does not exist. */
   readonly files: ReadonlyMap<string, string | null>
 }
 

@@ -256,7 +256,7 @@ function specifier(letter: string | undefined, name: ParsedUnitName): SpecifierR
 }
 
 interface Variable {
-  /** Undefined: the dollar is an ordinary character. */
+  /** Undefined if the dollar is an ordinary character. */
   readonly part?: Part
   /** The number of characters that the variable takes in the word. */
   readonly length: number
@@ -310,8 +310,8 @@ export const placeholderReason =
   'the characters U+E000 to U+E002 have no meaning outside of fonts: remove them'
 
 /**
- * Returns the values of specifiers and variables. Undefined: not known yet. An unset variable is the empty
- * string.
+ * Returns the values of specifiers and variables. Returns undefined for a value that is not known yet. An unset
+ * variable is the empty string.
  */
 export interface Resolver {
   /** Limits the size of all expansions of one unit together. Callers check `exceeded` at the end. */

@@ -24,7 +24,7 @@ export interface VoterMachine {
   readonly domain: string
   readonly preference: VotingPreference
   /**
-   * The id of the member that the machine says it is running, or 0 for none. Undefined: the machine has not reported
+   * The id of the member that the machine says it is running, or 0 for none. Undefined if the machine has not reported
    * yet.
    */
   readonly reportedMemberId: number | undefined

@@ -105,7 +105,7 @@ export class EngineWatch {
     return this.#nextListing
   }
 
-  /** Called after a fresh listing, because the previous list may not contain the event's container. */
+  /** Called after a fresh listing, because the previous list might not contain the event's container. */
   #reportOutOfMemory(id: string): void {
     const container = this.#containers?.find((each) => each.id === id)
     if (container !== undefined) this.#options.onOutOfMemory(container)

@@ -60,7 +60,7 @@ export class Fence {
   /** Containers that the fencer guards or is about to guard. Invariant: none is fenced. */
   readonly #guarded = new Map<string, GuardedContainer>()
   readonly #fenced = new Map<string, FencedContainer>()
-  /** Containers that are being started. The engine's list may not contain them yet. */
+  /** Containers that are being started. The engine's list might not contain them yet. */
   readonly #starting = new Set<string>()
   /** Containers that have exited or are gone. The next request tells the fencer to forget them. */
   readonly #dropped = new Set<string>()
@@ -174,7 +174,7 @@ export class Fence {
 
   /**
    * Resolves when the fencer guards the container, which may then start. Rejects with `StartNotAllowed` when
-   * the container may not start. In both cases the caller must call `startEnded` afterwards.
+   * the container must not start. In both cases the caller must call `startEnded` afterwards.
    */
   async guard(permit: number, container: GuardedContainer): Promise<void> {
     const { id } = container
@@ -204,7 +204,7 @@ export class Fence {
 
   /**
    * Sends the first request to the fencer, if possible after the first acknowledged heartbeat, which sets a
-   * deadline. If the fencer died together with the previous agent, the new fencer knows no deadline, and a
+   * deadline. If the fencer died together with the previous agent, the new fencer has no deadline, and a
    * request without one would make it stop all containers.
    */
   #scheduleFirstRequest(): void {

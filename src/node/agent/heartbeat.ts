@@ -218,7 +218,7 @@ export class HeartbeatLoop {
         voter: machine,
         cause: describeError(error),
       })
-      // A voter that knows no leader has still received the heartbeat. Only a voter that does not answer is
+      // A voter that does not know of a leader has still received the heartbeat. Only a voter that does not answer is
       // avoided.
       const isReceived =
         isJangadaError(error, 'JGD_NOT_LEADER') || isJangadaError(error, 'JGD_NO_QUORUM')

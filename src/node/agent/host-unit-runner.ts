@@ -132,7 +132,7 @@ export class HostUnitRunner {
       const isPresent = installed.has(name) || this.#work.has(name)
       if (spec !== undefined) specs.set(name, spec)
       if (spec !== undefined || (isPresent && fileState.kind !== 'ready')) {
-        // The file that requires a started unit may not have been read yet.
+        // The file that requires a started unit might not have been read yet.
         const isRequired =
           required.has(name) || (isReading && installed.get(name)?.owner.start !== undefined)
         const desiredState = isRequired ? 'launched' : unit.desiredState

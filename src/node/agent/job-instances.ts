@@ -147,7 +147,7 @@ export class JobInstances {
     for (const { name: unit, hash } of desired) {
       const [spec, history] = [this.#options.specOf(unit, hash), histories.get(unit)]
       if (history?.hash !== hash) continue
-      // `reported` comes only once, and the unit's file may not have been read by then.
+      // `reported` comes only once, and the unit's file might not have been read by then.
       const mayBeInstance = spec === undefined || spec.job !== undefined
       if (mayBeInstance && hasLostContainer(history, containers, reported.get(unit))) {
         this.#restarted.set(unit, hash)

@@ -1,4 +1,4 @@
-/** Finds the container of a unit on this machine, for the requests of other machines and the API. */
+/** Finds the container of a unit on this machine, for requests from other machines and the API. */
 import { JangadaError } from '../../base/errors.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import type { ContainerFacts, Containers } from '../../ports/containers.ts'

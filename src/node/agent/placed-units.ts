@@ -36,7 +36,7 @@ export interface PlacedUnitsOptions {
   readonly log: Log
   readonly onChange: () => void
   /**
-   * Called after each full listing. `onPlacementRemoved` may not have been called for placements that were
+   * Called after each full listing. `onPlacementRemoved` might not have been called for placements that were
    * removed before the listing.
    */
   readonly onListed: () => void

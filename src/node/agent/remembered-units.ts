@@ -10,7 +10,7 @@ import type { StoreAccess } from '../replica/store-access.ts'
 
 /**
  * The last unit states that the previous agent reported. The read is linearizable, because the local replica
- * may not have them yet.
+ * might not have them yet.
  */
 export async function readReportedStates(
   store: StoreAccess,

@@ -40,7 +40,7 @@ export interface Rights {
   readonly isPrivileged: boolean
   /** The sender may submit host units. Invariant: only together with `isPrivileged`. */
   readonly mayUseHostUnits: boolean
-  /** Undefined: all units and machines. */
+  /** Undefined means all units and machines. */
   readonly limits: TokenLimits | undefined
   /**
    * The client is a dashboard. Responses to it omit any text that may quote a unit file or the output of a

@@ -80,7 +80,7 @@ const checkRead = checker(
   }),
 )
 
-/** The call by which other nodes read boot files of this node. `copies` is undefined while the node starts. */
+/** The call that other nodes use to read boot files from this node. `copies` is undefined while the node starts. */
 export const bootFileMethods = (copies: () => ImageCopies | undefined): CallMethods => ({
   calls: new Map(),
   streamingCalls: new Map([

@@ -95,8 +95,8 @@ export class Blobs {
   /** The stored blobs that are or were packs of results. */
   readonly #packs = new Set<string>()
   /**
-   * Keyed by digest, the machine that `copyToOneOf` is asking now. It may read that blob even if it is a restricted
-   * worker.
+   * Maps a digest to the machine that `copyToOneOf` is asking now. That machine may read that blob even if it is a
+   * restricted worker.
    */
   readonly #offers = new Map<string, string>()
   /** The machines whose `blob.listHeld` is in progress. */
@@ -279,7 +279,7 @@ export class Blobs {
     await this.#remove(expired, needed)
   }
 
-  /** A restricted worker may not read the records of packs, so it asks a member. */
+  /** A restricted worker is not allowed to read the records of packs, so it asks a member. */
   async #removeReleasedPacks(stored: readonly string[]): Promise<void> {
     const expired = stored.filter((digest) => this.#unusedMs(digest) >= heldPackCheckMs)
     if (expired.length === 0) return

@@ -2,7 +2,7 @@
  * `/boot/…` over plain HTTP: the boot script and the files that it names. A machine gets them only while its
  * boot is in progress, because later the containers on the machine could ask from the same address.
  *
- * A machine whose boot node has failed continues its downloads from another boot node, which may not have seen the
+ * A machine whose boot node has failed continues its downloads from another boot node, which might not have seen the
  * boot begin. The nonce in the URL then proves that the machine is booting, until the machine enrols with that nonce.
  */
 import { describeError, isJangadaError } from '../../base/errors.ts'

@@ -83,7 +83,7 @@ interface Claim {
   readonly previous: StoredBinding | undefined
 }
 
-/** Follows the store until `signal` aborts. Before the first list it knows no machine. */
+/** Follows the store until `signal` aborts. It has no bindings until the first listing arrives. */
 export class StoreBindings implements Bindings {
   readonly #options: StoreBindingsOptions
   readonly #copy = new BindingCopy()

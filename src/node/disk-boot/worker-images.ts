@@ -1,6 +1,6 @@
 /**
- * How a worker gets the system image for its boot slots. A worker has no copies of the images, and may not read their
- * records. It may read one image from other nodes: the image that a boot node would give it after a reboot.
+ * How a worker gets the system image for its boot slots. A worker has no copies of the images, and is not allowed to
+ * read their records. It may read one image from other nodes: the image that a boot node would give it after a reboot.
  */
 import * as Type from 'typebox'
 import { describeError, JangadaError } from '../../base/errors.ts'

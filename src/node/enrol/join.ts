@@ -56,7 +56,7 @@ export interface JoinInput {
 export interface JoinOutcome {
   readonly files: IdentityFiles
   readonly peers: readonly Peer[]
-  /** Undefined when this machine may not move its state to a disk. */
+  /** Undefined when this machine is not allowed to move its state to a disk. */
   readonly disk: DiskPermission | undefined
   /** The cloud-config of this machine's profile. */
   readonly cloudConfig: string | undefined

@@ -70,7 +70,7 @@ const admittedSchema = Type.Object({
   caCertificatePem: pem,
   roleCeiling: Type.Union([Type.Literal('worker'), Type.Literal('voter')]),
   peers: Type.Array(peerSchema, { maxItems: 64 }),
-  /** Absent when the machine may not use a disk. */
+  /** Absent when the machine is not allowed to use a disk. */
   disk: Type.Optional(diskPermissionSchema),
   /** The cloud-config of a machine that booted over the network. */
   cloudConfig: Type.Optional(Type.String()),

@@ -1,7 +1,7 @@
 /**
  * Limits the disk space of tables to the setting `tables-quota-mib`. The quota covers the tables of all jobs and
- * schedules, and the uploads of the last hour to this node. Every block counts as full, because records do not have
- * the sizes of blocks.
+ * schedules, and the blocks uploaded to this node in the last hour. Every block counts as full, because records do not
+ * have the sizes of blocks.
  */
 import { toHex } from '../../base/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -23,9 +23,11 @@ export interface TableQuotaContext {
 
 export class TableQuota {
   readonly #context: TableQuotaContext
-  /** Keyed by digest, the monotonic time of the block's last upload. */
+  /** The monotonic time of each block's last upload, keyed by digest. */
   readonly #uploadedMs = new Map<string, number>()
-  /** The blocks that count. Invariant: it has all keys of `#uploadedMs`. Concurrent uploads share it. */
+  /**
+   * The blocks that count towards the quota. Invariant: it has all keys of `#uploadedMs`. Concurrent uploads share it.
+   */
   #counted = new Set<string>()
 
   constructor(context: TableQuotaContext) {

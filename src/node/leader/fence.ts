@@ -11,7 +11,7 @@ import type { RecordView } from '../cluster-state/record-view.ts'
 
 /**
  * The `fence` field of a placement: present if the unit must never run twice. If `currentPlacement` exists and has no
- * fence or a longer grace period, the new fence is marked as `changed`, because the agent may not have seen it yet.
+ * fence or a longer grace period, the new fence is marked as `changed`, because the agent might not have seen it yet.
  */
 export function fenceOf(
   rules: PlacementRules | undefined,

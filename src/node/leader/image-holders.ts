@@ -20,7 +20,7 @@ export interface ImageSource {
 
 interface HeldImage {
   readonly id: string
-  /** Since when a container has run with this image, on the machine's wall clock. */
+  /** The time since which a container has run with this image, on the machine's wall clock. */
   readonly sinceMs: number
   /** On the leader's monotonic clock. */
   readonly reportedMs: number

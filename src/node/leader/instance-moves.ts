@@ -79,7 +79,7 @@ export class InstanceMoves {
     return nowMs < sinceMs + postponedMsMax
   }
 
-  /** Only a ready machine can report. A failover does not wait for a report that may not exist. */
+  /** Only a ready machine can report. A failover does not wait for a report that might not exist. */
   #awaitsReport(decision: Decision): boolean {
     const { records, updater } = this.#options
     const { unit, machine } = decision

@@ -20,7 +20,7 @@ export class LeaseController {
   readonly #leaderTerm: LeaderTerm
   readonly #deadlines = new LeaseDeadlines()
   /**
-   * Leases that are being revoked. The revocation may not be written yet, but keep-alives are already
+   * Leases that are being revoked. The revocation might not be written yet, but keep-alives are already
    * refused.
    */
   readonly #revoking = new Set<LeaseId>()

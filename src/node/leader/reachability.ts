@@ -14,7 +14,7 @@ import { type ControllerContext, type LeaderTerm, viewOf } from './context.ts'
 
 /** The pause between two checks, so that they do not keep a new leader of thousands of machines busy. */
 const checkEveryMs = 200
-/** A machine that has just started may not accept peer connections yet. */
+/** A machine that has just started might not accept peer connections yet. */
 const retryMs = 5000
 const attemptsMax = 3
 

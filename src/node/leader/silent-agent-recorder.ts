@@ -44,7 +44,7 @@ export class SilentAgentRecorder {
       electedMs: leaderTerm.electedMs,
       nowMs: context.clock.monotonicMs(),
     })
-    // Undefined: the leader was elected too recently to know.
+    // Undefined means that the leader was elected too recently to know.
     if (silent === undefined || silent === wasSilent) return undefined
     return { ...item, value: silent ? { ...record, silent } : record }
   }

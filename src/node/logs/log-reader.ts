@@ -193,7 +193,7 @@ class LogReader {
     return [...this.#sources.values()]
   }
 
-  /** Returns a new, active source. Undefined if it exists already, or the client may not read it. */
+  /** Returns a new, active source. Undefined if it exists already, or the client is not allowed to read it. */
   async #addSource(unit: SelectedUnit | undefined, id: string): Promise<LogSource | undefined> {
     const { machine: only = id, mayReadMachine } = this.#query
     if (unit === undefined || id !== only) return undefined

@@ -9,9 +9,9 @@ import {
 } from '../../base/output-lines.ts'
 import { checker } from '../replica/wire-schemas.ts'
 
-/** The most lines that a request gets from the past of one unit on one machine. */
+/** The maximum number of lines that a request gets from the past of one unit on one machine. */
 export const tailMax = 10_000
-/** The most pairs of a unit and a machine that one request reads. */
+/** The maximum number of pairs of a unit and a machine that one request reads. */
 export const sourcesMax = 1000
 /** The memory for the past lines of one request, as `sizeOfLines` counts it. Its sources get equal shares. */
 export const backlogSizeMax = 16 * 1024 * 1024

@@ -149,7 +149,7 @@ export class UnitSelection {
     )
   }
 
-  /** Undefined for a unit that does not exist, or that the client may not read. */
+  /** Undefined for a unit that does not exist, or that the client is not allowed to read. */
   async readUnit(name: string): Promise<SelectedUnit | undefined> {
     const unit = await readLocalRecord(this.#context.store, units, name)
     if (unit === undefined || !this.#options.mayRead(name, unit.value)) return undefined

@@ -68,7 +68,7 @@ export interface MetricsHistory {
   machineLoads(): Promise<MachineLoads>
 }
 
-/** Null: not measured. */
+/** Null if not measured. */
 export interface LatestUsage {
   readonly cpuCores: number | null
   readonly memoryBytes: number | null

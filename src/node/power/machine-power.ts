@@ -1,4 +1,4 @@
-/** The calls by which a machine is asked to switch off, and this machine's answers to them. */
+/** Sends and handles the calls that switch a machine off. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
@@ -79,7 +79,7 @@ export class MachinePower {
 
   /**
    * Asks another machine to shut down. The request may be repeated. Resolves with the reason why an earlier request has
-   * failed, or with an empty text. Rejects when the machine does not answer.
+   * failed, or with an empty string. Rejects when the machine does not answer.
    */
   readonly requestShutdown = async (machine: MachineId): Promise<string> =>
     checkShutdownAnswer(await this.#call(machine, shutDownMethod)).problem

@@ -29,7 +29,7 @@ const pausePerPlanTime = 10
  * end and other units start or stop.
  */
 const samePlanMs = 30_000
-/** The most machines whose steps run at the same time. */
+/** The maximum number of machines whose steps run at the same time. */
 const concurrentStepsMax = 32
 
 export interface PowerControllerOptions extends ShutdownsOptions, WakesOptions {
@@ -41,7 +41,7 @@ export class PowerController {
   readonly #shutdowns: Shutdowns
   readonly #wakes: Wakes
   #isRunning = false
-  /** Since when units have been waiting without a break; undefined while none waits. */
+  /** The time since which units have been waiting without a break; undefined while none waits. */
   #waitingSinceMs: number | undefined
   #lastPlan = {
     endMs: -Infinity,

@@ -20,9 +20,9 @@ import { findUnitOn, PowerFactsReader } from './facts.ts'
 import type { MachinePower } from './machine-power.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
 
-/** The most empty machines that one pass examines. Each costs a call, and a list of all machines. */
+/** The maximum number of empty machines that one pass examines. Each costs a call, and a list of all machines. */
 const idleChecksMax = 4
-/** The most placements that one transaction deletes. */
+/** The maximum number of placements that one transaction deletes. */
 const deletionsMax = 32
 
 export interface ShutdownsOptions {
@@ -112,8 +112,8 @@ export class Shutdowns {
   ): Promise<void> {
     const { machinePower } = this.#options
     const { id, name } = stored.value
-    // Every placement is guarded by the machine's record, which already has `power`. So no unit can be placed after
-    // these facts are read.
+    // A placement commits only if the machine's record is unchanged, and `power` is already set in that record. So no
+    // unit can be placed after these facts are read.
     const facts = dependsOnVolumes(power)
       ? await reader.readWithVolumes(stored.value)
       : await reader.readWithoutVolumes(stored.value)

@@ -141,7 +141,7 @@ export class HeartbeatRelay {
    * Call this when a machine closes the connection that carried its agent's heartbeats. The machine is then
    * alive, because a machine that loses power closes no connection. If the agent did not announce its stop,
    * this voter announces a planned silence for it, so that no unit is moved while the agent restarts. If the agent is
-   * still alive, its second heartbeat from now cancels the silence. The first may not, because it can have the same
+   * still alive, its second heartbeat from now cancels the silence. The first might not, because it can have the same
    * sequence number as the announcement.
    */
   onConnectionEnd(peer: PeerIdentity): void {

@@ -1,4 +1,4 @@
-/** The calls by which the leader upgrades a machine, and by which machines copy the binary from each other. */
+/** The calls that the leader uses to upgrade a machine, and that machines use to copy the binary from each other. */
 import * as Type from 'typebox'
 import { checker } from '../replica/wire-schemas.ts'
 
@@ -59,7 +59,7 @@ export const checkProgramRead = checker(Type.Object({ sha256: digest }))
 
 /** The leader repeats this call to the machine whose turn it is until the machine has the release. */
 export const upgradeMethod = 'upgrade.machine'
-/** The same for a system image. A machine that was admitted as a worker may not send it (`workerCalls`). */
+/** The same for a system image. A machine that was admitted as a worker is not allowed to send it (`workerCalls`). */
 export const imageUpgradeMethod = 'upgrade.image'
 /** Reads the new or the previous binary of the current upgrade. */
 export const readProgramMethod = 'upgrade.read'

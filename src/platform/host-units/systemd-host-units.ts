@@ -275,7 +275,7 @@ class RecentAnswers<T> {
     return known.answer
   }
 
-  /** Undefined: forgets all answers. */
+  /** Forgets all answers if the argument is undefined. */
   forget(name: string | undefined): void {
     if (name === undefined) this.#answers.clear()
     else this.#answers.delete(name)

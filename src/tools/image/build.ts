@@ -80,7 +80,7 @@ export interface BuiltImage {
 }
 
 /**
- * Builds the image and reuses cached results. It needs the programs of `neededPrograms`, and root, because
+ * Builds the image and reuses cached results. It needs the programs in `neededPrograms`. It must run as root, because
  * the files in the image belong to several users. Rejects with `JGD_NEEDS_LINUX`, `JGD_NEEDS_ROOT`,
  * `JGD_TOOL_MISSING` or `JGD_COMMAND_FAILED`.
  */

@@ -12,8 +12,8 @@ const attemptsMax = 6
 const pauseMs = 30_000
 
 /**
- * Fails when the new root has no `/proc`, for example because this machine may not mount it. mmdebstrap would only
- * warn, and some installation scripts, such as systemd's, would then skip part of their work.
+ * Fails when the new root has no `/proc`, for example because this machine is not allowed to mount it. mmdebstrap would
+ * only warn, and some installation scripts, such as systemd's, would then skip part of their work.
  */
 const procHook = `[ -e "$1/proc/self" ] || {
   echo "E: /proc cannot be mounted in the new root; use a machine where root may mount file systems" >&2

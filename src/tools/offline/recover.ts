@@ -160,7 +160,7 @@ async function loadLog(stateDirectory: string, logDirectory = walDirectory): Pro
 }
 
 /**
- * Restores the state from all entries of the log. The log may not know yet that its last entries were
+ * Restores the state from all entries of the log. The log might not know yet that its last entries were
  * committed and acknowledged.
  */
 async function restoreState(

@@ -14,7 +14,7 @@ const measurements: Readonly<Record<string, Measurement>> = {
 
 export interface DashboardBenchOptions {
   readonly runs: number
-  /** The names of the measurements to take. Undefined: all. */
+  /** The names of the measurements to take. Undefined means all. */
   readonly only: readonly string[] | undefined
 }
 

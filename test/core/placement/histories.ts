@@ -260,7 +260,7 @@ class Comparison {
   readonly #cluster = new Cluster()
   readonly #scheduler = new Scheduler()
   /**
-   * The scheduler assumes that these decisions took effect, but some may not have been committed.
+   * The scheduler assumes that these decisions took effect, but some might not have been committed.
    */
   #assumedDecisions: readonly Decision[] = []
   plans = 0

@@ -1,5 +1,5 @@
 /**
- * A small file may not expand into a large one, because every member reads it on its main thread.
+ * A small file must not expand into a large one, because every member reads it on its main thread.
  */
 import t from 'tap'
 import { expandedCharactersMax, fileCharactersMax } from '../../../src/core/units/budget.ts'

@@ -66,7 +66,7 @@ export class AgentFixture {
   /** The state directory. */
   readonly disk = new SimulatedDisk(new SeededRandom(8))
   readonly files = new Map<string, string>()
-  /** File systems of the machine. Undefined: the kernel does not report them. */
+  /** File systems of the machine. Undefined if the kernel does not report them. */
   mountPoints: readonly string[] | undefined
   readonly reservedPorts: number[] = []
   /** While true, every access to the disk of the container engine hangs. */
@@ -241,7 +241,7 @@ export interface PlaceOptions {
   readonly hash?: string
   /** Lines of `[Unit]`. */
   readonly unit?: readonly string[]
-  /** The feature level at which the unit was accepted. Absent: a release before level 5 accepted it. */
+  /** The feature level at which the unit was accepted. Absent if a release before level 5 accepted it. */
   readonly acceptedLevel?: number
 }
 

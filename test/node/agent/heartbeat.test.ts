@@ -121,7 +121,7 @@ t.test('an agent sends no heartbeat after it has announced its stop', async (t) 
 })
 
 t.test(
-  'an agent that stops with its machine announces its stop, without a planned silence',
+  'when its machine shuts down, an agent announces its stop but no planned silence',
   async (t) => {
     const fixture = new AgentFixture()
     fixture.agent.start()

@@ -211,7 +211,7 @@ await t.test('a command runs in the container of a unit', async (t) => {
 await t.test('the unit state shows a failing health check and a lack of memory', async (t) => {
   const check = "--health-cmd 'echo no answer; exit 1' --health-interval 1s --health-retries 1"
   place('sick.service', `${check} busybox:jangada sleep 1000`)
-  // If a container is OOM-killed right after it starts, the engine may not report the cause. So the next two units
+  // If a container is OOM-killed right after it starts, the engine might not report the cause. So the next two units
   // wait before they allocate memory.
   const whenReleased = (script: string): string =>
     `--memory 8m -v /run/gate:/gate busybox:jangada sh -c 'until [ -e /gate/open ]; do sleep 0.1; done; sleep 1; ${script}'`

@@ -33,7 +33,7 @@ t.test(
       const options = ['--input-type=module', '-e', send]
       return (await promisify(execFile)('nsenter', [...inNodeNamespace, ...options])).stdout
     }
-    // The receiver may not have opened its port yet.
+    // The receiver might not have opened its port yet.
     const results: string[] = []
     void received.then(({ output }) => results.push(output.trim()))
     while (results.length === 0) t.same(JSON.parse(await sendPackets()), [['eth0'], []])

@@ -45,7 +45,7 @@ export class Farm {
   workers: readonly MachineRecord[] | undefined
   /** The simulated time of each container start. */
   readonly starts: number[] = []
-  /** The most units that the store has had at a time. */
+  /** The maximum number of units that the store has had at a time. */
   mostUnits = 0
   runMs = (): number => this.random.integer(1000, 20_000)
   exitCodeOf = (_row: number): number => 0

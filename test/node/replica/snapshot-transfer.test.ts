@@ -89,7 +89,9 @@ async function createReceiver(applied = () => 0) {
     return calls.get(method)!(structuredClone(body), context)
   }
   const files = () => disk.list('wal/snapshots')
-  /** Opens connections one after the other. Each has its own break; the last one has none. */
+  /**
+   * Each new connection fails as the next entry of `breaks` specifies. Connections after the last entry do not fail.
+   */
   const dial = (breaks: readonly Break[], answer = arrive) => {
     const remainingBreaks = [...breaks]
     return async (): Promise<CallStream> => {

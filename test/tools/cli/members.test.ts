@@ -312,7 +312,7 @@ t.test(
     const inMemory = { roleCeiling: 'voter', durable: false } as const
     cluster.node.store.put(machine('4'.repeat(32) as never, 'n4', inMemory))
     t.match(await cluster.jangada('members promote n4'), { code: 1, err: /state in memory/ })
-    // The exit code is 1 because this node knows no leader. The setting is stored.
+    // The exit code is 1 because this node does not know of a leader. The setting is stored.
     t.match(await cluster.jangada('quorum --volatile'), { code: 1, out: /^3 voters/ })
     t.match((await cluster.jangada('events')).out, /machines without a disk may vote/)
     t.match(

@@ -35,7 +35,7 @@ const stageSchema = Type.Object({
    */
   subject: Type.String({ maxLength: 128 }),
   state: Type.Enum(['running', 'done', 'failed']),
-  /** Why the stage has failed: an error code, a word of the initramfs, or the reason to wait. */
+  /** Why the stage has failed: an error code, a status word from the initramfs, or the reason to wait. */
   detail: Type.String({ maxLength: 256 }),
   beganMs: timeMs,
   /** When a step of this stage was last observed. */
@@ -49,7 +49,7 @@ export type BootStage = Readonly<Type.Static<typeof stageSchema>>
 export const stagesMax = 32
 /** The number of earlier boots that are remembered, to detect a reboot loop. */
 export const earlierBootsMax = 8
-/** The next request of a machine that was silent for this long begins another boot. */
+/** After a machine has been silent for this long, its next request counts as a new boot. */
 export const silentMsMax = 600_000
 
 export const bootSchema = Type.Object({
@@ -187,7 +187,7 @@ function belongsToBoot(known: Boot | undefined, change: StageChange, atMs: numbe
     const script = known.stages.findLast(({ kind }) => kind === 'script')
     if (script?.state === 'failed') return false
   }
-  // Without a DISCOVER before it, this is the renewal of a running system.
+  // Without a DISCOVER before it, this is a running system that renews its DHCP lease.
   if (!isTry) {
     const stage = known?.stages.findLast((each) => isSameStage(each, change))
     return stage !== undefined && stage.state !== 'done'
@@ -205,7 +205,7 @@ export const lastMsOf = ({ stages }: Boot): number =>
   Math.max(...stages.map(({ lastMs }) => lastMs))
 
 /**
- * A request of the firmware begins a boot, unless the firmware only repeats it. A request from iPXE begins a new boot
+ * A DHCP request from the firmware begins a new boot, unless it is a retry. A request from iPXE begins a new boot
  * if the machine already has its boot script: then iPXE itself is the firmware, or could not load the files.
  */
 function beginsBoot(
@@ -365,11 +365,11 @@ export function currentStage({ stages }: Pick<Boot, 'stages'>): BootStage {
   )
 }
 
-/** Since when the machine is in `stage`. */
+/** The time at which `stage` ended if it is done, and otherwise the time at which it began. */
 export const sinceMsOf = ({ state, beganMs, lastMs }: BootStage): number =>
   state === 'done' ? lastMs : beganMs
 
-/** A stage as the rest of a sentence about the machine. */
+/** Describes a stage in a phrase such as "waits for admission". */
 export function stageText({ kind, subject, state, tries }: BootStage): string {
   const times = tries > 1 && state !== 'done' ? `, ${tries} times` : ''
   const texts = stageTexts(kind, subject)

@@ -16,7 +16,7 @@ export interface ProfileSetting {
   readonly defaultText: string
   /** Undefined when the profile does not have the setting. */
   readonly read: (record: ProfileRecord) => string | undefined
-  /** Undefined when `text` is not an allowed value. An empty text removes the setting. */
+  /** Undefined when `text` is not an allowed value. An empty string removes the setting. */
   readonly withValue: (record: ProfileRecord, text: string) => ProfileRecord | undefined
 }
 

@@ -11,7 +11,7 @@ import type { Uuid } from '../hardware.ts'
 /** The settings in force for a machine. */
 export interface Profile {
   readonly name: string
-  /** The name of the system image. Undefined: the machine starts the system on its own disk. */
+  /** The name of the system image. If undefined, the machine starts the system on its own disk. */
   readonly image: string | undefined
   /** Kernel arguments in addition to our own; see `isKernelArgument`. */
   readonly kernelArguments: readonly string[]
@@ -19,7 +19,7 @@ export interface Profile {
   readonly consoles: readonly string[]
   /** Whether a machine starts from its own disk if that has Jangada's system. */
   readonly bootFrom: 'network' | 'disk'
-  /** Whether the machine may use an empty disk. Undefined: as the setting `netboot-disks` says. */
+  /** Whether the machine may use an empty disk. If undefined, the setting `netboot-disks` decides. */
   readonly disk: boolean | undefined
   /** Whether the machine may vote, if it has a disk and an operator admits it. */
   readonly mayVote: boolean

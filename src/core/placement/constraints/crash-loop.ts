@@ -89,7 +89,7 @@ export function backoffLeftMs({ untilMs, startLimitHit }: CrashRecord, nowMs: nu
 export const isObsolete = (record: CrashRecord, nowMs: number): boolean =>
   backoffLeftMs(record, nowMs) === 0 && recentFailures(record, nowMs).length === 0
 
-/** Undefined: the record no longer affects the placement of the unit. */
+/** Undefined if the record no longer affects the placement of the unit. */
 export function crashesOf(
   record: CrashRecord | undefined,
   hash: string,

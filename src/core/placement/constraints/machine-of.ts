@@ -10,7 +10,7 @@ import type { Constraint } from './constraint.ts'
 interface PeerObstacle {
   readonly kind: 'peerElsewhere'
   readonly peer: string
-  /** Undefined: the peer is not placed. */
+  /** Undefined if the peer is not placed. */
   readonly where: MachineId | undefined
 }
 

@@ -126,7 +126,7 @@ export class MachineTable {
   }
 
   /**
-   * The positions of the machines that have changed since `since`, in ascending order. Undefined: any machine
+   * The positions of the machines that have changed since `since`, in ascending order. Undefined if any machine
    * may have changed.
    */
   changedSince(since: number): readonly number[] | undefined {

@@ -25,7 +25,7 @@ const requirementKeys: ReadonlySet<string> = new Set(['Requires', 'BindsTo', 'Bi
 /** These keys would keep the agent from starting and stopping the unit. */
 const refusalKeys: ReadonlySet<string> = new Set(['RefuseManualStart', 'RefuseManualStop'])
 
-/** The units that the file requires, and that systemd may not have. */
+/** The units that the file requires, and that systemd might not have. */
 export const requiredUnits = ({ dependencies }: HostUnitSpec): readonly string[] => [
   ...new Set([...dependencies.requires, ...dependencies.bindsTo]),
 ]

@@ -1,7 +1,7 @@
 /**
- * Keeps the overlay tables of this machine up to date, and answers the DNS queries of its containers. It does nothing
- * until the leader has given the machine a subnet. Without contact to the cluster, it keeps the last known tables and
- * names.
+ * Keeps the kernel's routing and firewall tables for the overlay up to date, and answers the DNS queries of its
+ * containers. It does nothing until the leader has given the machine a subnet. Without contact to the cluster, it keeps
+ * the last known tables and names.
  */
 import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
@@ -38,7 +38,7 @@ export interface MachineOverlayOptions {
   readonly entropy: Entropy
   readonly log: Log
   readonly signal: AbortSignal
-  /** The overlay networks of the container on this machine that has the address. */
+  /** The overlay networks of the local container with this address. */
   readonly networksOf: (address: string) => readonly string[]
   /** Configures the bridges that the engine has for the overlay. */
   readonly prepareBridges: () => void

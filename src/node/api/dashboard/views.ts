@@ -2,7 +2,8 @@
  * The data of the dashboard's pages. The node builds a view, and `src/dashboard` draws it: as HTML on the node, and
  * again in the browser after each change. A browser receives only the fields that are named here.
  *
- * Times are in milliseconds since 1970. A part that is `undefined` has not arrived, or the viewer may not see it.
+ * Times are in milliseconds since 1970. A part that is `undefined` has not arrived, or the viewer is not allowed to see
+ * it.
  */
 
 export const pagePaths = {

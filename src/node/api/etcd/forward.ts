@@ -1,7 +1,7 @@
 /**
- * Serves etcd's APIs on a restricted worker, whose own key may not read or write the keys of users. The worker
- * sends each request to a member. The member applies its own copy of the setting `etcd`, and checks the token. So a
- * stolen worker gets no more than any process on any machine gets.
+ * Serves etcd's APIs on a restricted worker, whose own key is not allowed to read or write the keys of users. The
+ * worker sends each request to a member. The member applies its own copy of the setting `etcd`, and checks the token.
+ * So a stolen worker gets no more than any process on any machine gets.
  */
 import * as Type from 'typebox'
 import { toHex } from '../../../base/bytes.ts'

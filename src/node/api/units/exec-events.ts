@@ -20,7 +20,7 @@ export interface ExecStarted {
   readonly unit: string
   readonly machine: string
   readonly hasTerminal: boolean
-  /** Undefined: the command runs as the user of the container. */
+  /** If undefined, the command runs as the user of the container. */
   readonly containerUser: string | undefined
 }
 

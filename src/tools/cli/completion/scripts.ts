@@ -1,6 +1,6 @@
 /**
- * The scripts that connect a shell to `complete.ts`. They know no command, so a saved script works with later
- * releases. They never evaluate a candidate.
+ * The scripts that connect a shell to `complete.ts`. They contain no list of commands, so a saved script works with
+ * later releases. They never evaluate a candidate.
  */
 
 /**

@@ -1,4 +1,4 @@
-/** `jangada run`: a job of one row, from the command line of `docker run`. */
+/** `jangada run` takes the arguments of `docker run`, and runs the container once, as a job with a single row. */
 import { isJangadaError } from '../../../base/errors.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import type { CliEnvironment } from '../environment.ts'
@@ -8,7 +8,7 @@ import { limitOptions, readNewJob, startJob } from './new-job.ts'
 import { dockerFlagOption, dockerFlagsOf, unitFileOf } from './run-arguments.ts'
 import { detachOption, impatientNode, waitUnlessDetached } from './wait.ts'
 
-/** The user has seen the output of an attached command, and a script may run thousands of them. */
+/** Attached jobs are kept only briefly: the user has seen their output, and a script may run thousands of them. */
 const attachedRetentionMs = 3_600_000
 
 export const run = defineCommand({
@@ -74,7 +74,7 @@ function requireLabel(label: string): string {
   throw usageError(`--machine-label ${label}: expected KEY=VALUE, without quotes and backslashes`)
 }
 
-/** The microseconds of this process tell apart the commands that a script starts in the same millisecond. */
+/** Includes microseconds from the monotonic clock, to distinguish jobs that start in the same millisecond. */
 function newName({ wallMs, monotonicMs }: Pick<CliEnvironment, 'wallMs' | 'monotonicMs'>): string {
   const microseconds = Math.floor(monotonicMs() * 1000) % 36 ** 3
   return `run-${Math.floor(wallMs()).toString(36)}${microseconds.toString(36)}`

@@ -67,7 +67,7 @@ class BootLog {
   async read(status: StatusReport): Promise<readonly string[]> {
     const boot = status.boots.find(({ mac }) => mac === this.#mac)
     const serial = await readFile(this.#serialFile, 'utf8').catch(() => '')
-    // The last line may not be complete yet, so it is left out. So are the lines in which systemd repeats how
+    // The last line might not be complete yet, so it is left out. So are the lines in which systemd repeats how
     // long it has waited for a job.
     const lines = stripVTControlCharacters(serial)
       .split(/[\r\n]+/)

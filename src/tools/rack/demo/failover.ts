@@ -105,7 +105,7 @@ async function waitForReplacements(
   let progressMs = clock.monotonicMs()
   const replaced = new Map<string, { machine: string; atMs: number }>()
   for (;;) {
-    // An engine on a busy computer may not answer in time. Then the request is repeated.
+    // An engine on a busy computer might not answer in time. Then the request is repeated.
     const running = (await orUndefined(containersOn(rack, hosts)))?.filter(isRunning) ?? []
     const atMs = clock.monotonicMs()
     for (const { unit, machine } of running) {

@@ -27,7 +27,7 @@ export interface KeysRequest {
   readonly ttl: number | undefined
   readonly refresh: boolean
   readonly prevExist: boolean | undefined
-  /** Empty: no condition. */
+  /** Empty means no condition. */
   readonly prevValue: string
   /** 0: no condition. */
   readonly prevIndex: number

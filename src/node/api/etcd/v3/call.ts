@@ -42,7 +42,7 @@ export class V3Node {
   #member = { machineId: '', id: 0n }
   #term = 0n
   #termReadAtMs = -Infinity
-  /** The newest revision that a client of this node has written. The node's own copy may not have it yet. */
+  /** The newest revision that a client of this node has written. The node's own copy might not have it yet. */
   #written: Revision = revision(0)
 
   constructor(context: EtcdContext, access: EtcdAccess) {
@@ -103,7 +103,7 @@ export class V3Node {
   }
 }
 
-/** Limits the memory of a response while it is built and encoded. */
+/** Limits the memory of a response while it is being built and encoded. */
 export class ResponseBudget {
   readonly #node: V3Node
   #bytes = 0
