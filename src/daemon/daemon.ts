@@ -53,7 +53,7 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
   const end = new AbortController()
   const signal = AbortSignal.any([stop, end.signal])
   let node: RunningNode | undefined
-  exitInTime(signal, { log, flush, step: () => node?.stopping ?? 'starting' })
+  exitInTime(signal, { log, flush, step: () => node?.shutdownStep ?? 'starting' })
   nameProcess('jangada')
   shortenCollectionsOfLargeHeap()
   if (!raisePriority())

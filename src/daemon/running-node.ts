@@ -129,9 +129,9 @@ export class RunningNode {
   readonly #etcdPorts = new EtcdPorts({
     entropy: this.#entropy,
     core: () => this.#startedCore(),
-    identity: () => this.#files,
+    identity: () => this.#identityFiles,
   })
-  #files: IdentityFiles
+  #identityFiles: IdentityFiles
   /** The name from `--name`, given now or when the machine joined; otherwise the host name. */
   #name = ''
   /** False on a machine that was booted over the network and keeps its state directory in memory. */
@@ -158,7 +158,7 @@ export class RunningNode {
   #bootService: Awaited<ReturnType<typeof openBootService>>
   #api: Api | undefined
   #metrics: MetricsRegistry | undefined
-  #stopping: string | undefined
+  #shutdownStep: string | undefined
   readonly #program: InstalledProgram | undefined
   #upgrade: MachineUpgrade | undefined
   /** The digest of the root image; undefined on a machine with an installed system. */
@@ -179,7 +179,7 @@ export class RunningNode {
     this.#program = program
     this.#config = config
     this.#bootLinks = config.bootLinks
-    this.#files = files
+    this.#identityFiles = files
     this.#initialAddress = address
     this.#log = logging.log
     this.#flush = logging.flush
@@ -200,7 +200,7 @@ export class RunningNode {
   }
 
   async start(): Promise<void> {
-    const key = await this.#crypto.importKey(this.#files.privateKeyPem)
+    const key = await this.#crypto.importKey(this.#identityFiles.privateKeyPem)
     const disk = await openStateDirectory(this.#config)
     await this.#reservePorts()
     await this.#readMachineFacts(disk)
@@ -215,7 +215,7 @@ export class RunningNode {
     const { blobs, engine } = this.#openEngine(disk, nodeForwarder)
     const nodeMetrics = this.#createNodeMetrics(disk, metricsRegistry)
     const core = new ClusterCore({
-      ...this.#identityAndPorts(nodeMetrics),
+      ...this.#identityAndDependencies(nodeMetrics),
       ...{ bootId, key, disk, streams, blobs },
       listen: { host: '0.0.0.0', port: this.#config.ports.peer },
       address: this.#addressSource(await readSavedAddress(disk)),
@@ -254,11 +254,11 @@ export class RunningNode {
     void this.#openBoot(service, assets, images)
     this.#watchLoad(core, metricsRegistry, nodeMetrics)
     void reportDisk({ ...context, signal: this.#stopController.signal })
-    this.#keepCertificate(core, key, disk, streams, nodeForwarder)
+    this.#startCertificateRenewal(core, key, disk, streams, nodeForwarder)
   }
 
-  #identityAndPorts({ history }: NodeMetrics) {
-    const { clusterId, machineId, roleCeiling } = this.#files
+  #identityAndDependencies({ history }: NodeMetrics) {
+    const { clusterId, machineId, roleCeiling } = this.#identityFiles
     const [clock, entropy, crypto, log] = [this.#clock, this.#entropy, this.#crypto, this.#log]
     const broadcasts = udpBroadcasts()
     const alerts = { notifier: networkNotifier(), webPort: this.#config.ports.plain }
@@ -272,7 +272,11 @@ export class RunningNode {
     { registryCredentials }: NodeForwarder,
   ): { blobs: Blobs; engine: EngineAccess } {
     const shared = { clock: this.#clock, log: this.#log, signal: this.#stopController.signal }
-    const node = { ...shared, machineId: this.#files.machineId, core: () => this.#startedCore() }
+    const node = {
+      ...shared,
+      machineId: this.#identityFiles.machineId,
+      core: () => this.#startedCore(),
+    }
     const blobs = openBlobs(node.core, { ...node, disk })
     const options = { ...node, entropy: this.#entropy, blobs, registryCredentials }
     return { blobs, engine: openEngine(this.#config, options) }
@@ -282,7 +286,7 @@ export class RunningNode {
     const ports = { clock: this.#clock, log: this.#log, host: this.#host, disk, newSha256, render }
     const parts = { core: () => this.#startedCore(), agent: () => this.#startedAgent() }
     const { signal } = this.#stopController
-    return new NodeMetrics({ ...ports, ...parts, machineId: this.#files.machineId, signal })
+    return new NodeMetrics({ ...ports, ...parts, machineId: this.#identityFiles.machineId, signal })
   }
 
   /** Creates the upgrade handlers for the system image and the binary. Returns the binary's handler. */
@@ -347,7 +351,7 @@ export class RunningNode {
       audit,
       core: () => this.#startedCore(),
       clock: this.#clock,
-      machineId: this.#files.machineId,
+      machineId: this.#identityFiles.machineId,
       entropy: this.#entropy,
       localExec: this.#localExec(),
       localUsage: () => this.#startedAgent().usage.units(),
@@ -361,14 +365,14 @@ export class RunningNode {
   }
 
   get #ownIdentity(): PeerIdentity {
-    const { machineId, clusterId, roleCeiling, certificatePem } = this.#files
+    const { machineId, clusterId, roleCeiling, certificatePem } = this.#identityFiles
     const keyHash = this.#crypto.keyHashOf(certificatePem)
     return { machineId, clusterId, roleCeiling, keyHash, remoteAddress: this.#address }
   }
 
   #createStreams({ metrics }: MetricsRegistry): TlsStreams {
     return tlsStreams({
-      identity: this.#files,
+      identity: this.#identityFiles,
       keyStatusOf: (peer) => this.#core?.keyStatusOf(peer) ?? 'unknown',
       onRefused: (refusal) => void this.#core?.enrol.refusals.refuse(refusal),
       isMachineAddress: (address) => this.#core?.isMachineAddress(address) ?? false,
@@ -435,7 +439,7 @@ export class RunningNode {
     }
   }
 
-  #keepCertificate(
+  #startCertificateRenewal(
     core: ClusterCore,
     key: KeyPair,
     disk: Disk,
@@ -443,7 +447,7 @@ export class RunningNode {
     nodeForwarder: NodeForwarder,
   ): void {
     void keepCertificateValid({
-      files: this.#files,
+      files: this.#identityFiles,
       key,
       address: () => this.#address,
       machineCount: () => core.machineCount,
@@ -456,7 +460,7 @@ export class RunningNode {
       signal: this.#stopController.signal,
       renew: (request) => nodeForwarder.renew(this.#ownIdentity, request),
       onChanged: (files) => {
-        this.#files = files
+        this.#identityFiles = files
         this.#agent?.factsChanged()
         streams.setIdentity(files)
         this.#etcdPorts.identityChanged()
@@ -468,7 +472,7 @@ export class RunningNode {
 
   /** For log messages. */
   get identity(): { readonly machine: string; readonly address: string } {
-    return { machine: this.#files.machineId, address: this.#address }
+    return { machine: this.#identityFiles.machineId, address: this.#address }
   }
 
   /** Writes the record of this machine again. */
@@ -477,8 +481,8 @@ export class RunningNode {
   }
 
   /** The current step of `stop`; undefined before `stop` is called. */
-  get stopping(): string | undefined {
-    return this.#stopping
+  get shutdownStep(): string | undefined {
+    return this.#shutdownStep
   }
 
   /**
@@ -487,7 +491,7 @@ export class RunningNode {
    * time to close the member's log.
    */
   async stop(): Promise<void> {
-    this.#stopping = 'closing the listeners'
+    this.#shutdownStep = 'closing the listeners'
     this.#etcdPorts.close()
     const closed = Promise.all(this.#listeners.map((listener) => listener.close()))
     await shutDown({
@@ -495,12 +499,12 @@ export class RunningNode {
       logs: this.#logs,
       isMachineShuttingDown: isShuttingDown,
       stopLoops: () => this.#stopController.abort(),
-      onStep: (step) => (this.#stopping = step),
+      onStep: (step) => (this.#shutdownStep = step),
     })
     this.#closeStreams()
-    this.#stopping = 'waiting for open connections'
+    this.#shutdownStep = 'waiting for open connections'
     await closed
-    this.#stopping = 'closing the audit log'
+    this.#shutdownStep = 'closing the audit log'
     await this.#audit?.close()
     this.#metrics?.close()
   }
@@ -512,7 +516,7 @@ export class RunningNode {
     disk: Disk,
     metricsRegistry: MetricsRegistry,
   ): void {
-    const { machineId, clusterId } = this.#files
+    const { machineId, clusterId } = this.#identityFiles
     const agent = new Agent({
       machineId,
       clusterId,
@@ -543,8 +547,8 @@ export class RunningNode {
       },
       address: () => core.address,
       hasBootSlot: () => this.#hasBootSlot,
-      caKeyHash: () => this.#crypto.issuerKeyHashes(this.#files.certificatePem)[0],
-      certificateExpiresMs: () => this.#crypto.expiryOf(this.#files.certificatePem),
+      caKeyHash: () => this.#crypto.issuerKeyHashes(this.#identityFiles.certificatePem)[0],
+      certificateExpiresMs: () => this.#crypto.expiryOf(this.#identityFiles.certificatePem),
       stateDiskSpace: () => readDiskSpace(this.#config.stateDirectory),
       foreignDhcpServer: () => this.#bootService?.foreignServer(),
       bootAddresses: () => this.#bootLinks.flatMap((name) => findLink(name)?.address ?? []),
@@ -569,7 +573,7 @@ export class RunningNode {
   /** Copies the system images from other nodes, and stores the running image in this machine's boot slots. */
   #startImageCopies(core: ClusterCore, assets: Assets): ImageCopies {
     const images = new ImageCopies({
-      machineId: this.#files.machineId,
+      machineId: this.#identityFiles.machineId,
       assets,
       store: core.store,
       connect: (machine) => core.connections.openTransferTo(machine),
@@ -587,7 +591,7 @@ export class RunningNode {
 
   #maintainDiskBoot(core: ClusterCore, assets: Assets): void {
     const shared = { clock: this.#clock, log: this.#log, signal: this.#stopController.signal }
-    const local = storedImages(this.#files.machineId, core.store, assets)
+    const local = storedImages(this.#identityFiles.machineId, core.store, assets)
     const remote = workerImages({
       connectToMember: () => core.connectToMember(),
       connect: (machine) => core.connections.openTransferTo(machine),
@@ -604,7 +608,7 @@ export class RunningNode {
         this.factsChanged()
       },
       stateDirectory: this.#config.stateDirectory,
-      clusterId: this.#files.clusterId,
+      clusterId: this.#identityFiles.clusterId,
       address: () => this.#address,
       networkOf: this.#networkOf,
     })
@@ -632,7 +636,7 @@ export class RunningNode {
     audit: AuditLog,
     nodeMetrics: NodeMetrics,
   ): ApiContext {
-    const { machineId, clusterId } = this.#files
+    const { machineId, clusterId } = this.#identityFiles
     return {
       clusterId,
       machineId,
@@ -699,9 +703,9 @@ export class RunningNode {
       timeline: this.#timeline,
       address: () => this.#address,
       networkOf: this.#networkOf,
-      caPin: () => this.#crypto.keyHashOf(this.#files.caCertificatePem),
-      clusterId: this.#files.clusterId,
-      machineId: this.#files.machineId,
+      caPin: () => this.#crypto.keyHashOf(this.#identityFiles.caCertificatePem),
+      clusterId: this.#identityFiles.clusterId,
+      machineId: this.#identityFiles.machineId,
       signal: this.#stopController.signal,
       createNonce: (machine) => nodeForwarder.bootNonce(machine),
       isUnusedNonce: (nonce) => nodeForwarder.isUnusedBootNonce(nonce),
@@ -767,7 +771,7 @@ export class RunningNode {
     const host = '0.0.0.0'
     const addresses: readonly ListenerAddress[] = [
       { kind: 'plain', host, port: ports.plain },
-      { kind: 'tls', host, port: ports.api, identity: this.#files },
+      { kind: 'tls', host, port: ports.api, identity: this.#identityFiles },
       { kind: 'socket', path: socketPath },
     ]
     for (const address of addresses)

@@ -46,8 +46,8 @@ const copyBytes = 64 * 1024
  * table, and would hang without boot code. `int 0x18` tells the BIOS to try its next device, `int 0x19` restarts the
  * boot sequence, and a jump repeats both.
  */
-const nextDeviceProgram = Buffer.alloc(440)
-nextDeviceProgram.write('cd18cd19ebfa', 'hex')
+const fallbackBootCode = Buffer.alloc(440)
+fallbackBootCode.write('cd18cd19ebfa', 'hex')
 
 export interface BlockDevicesOptions {
   /** Only these devices, of any type. Tests use loop devices. */
@@ -111,24 +111,24 @@ async function diskNames(): Promise<readonly string[]> {
   return found
 }
 
-const numberOf = async (name: string, file: string): Promise<number> =>
+const readSysfsNumber = async (name: string, file: string): Promise<number> =>
   Number(await readFile(path.join('/sys/block', name, file), 'utf8'))
 
 /** The kernel counts sectors of 512 bytes, whatever the disk's real sector size. */
-const sizeOf = async (name: string): Promise<number> => (await numberOf(name, 'size')) * 512
+const sizeOf = async (name: string): Promise<number> => (await readSysfsNumber(name, 'size')) * 512
 
 async function readDevice(name: string): Promise<BlockDevice> {
   const directory = await realpath(path.join('/sys/block', name))
   const bytes = await sizeOf(name)
   const isRemovable =
-    (await numberOf(name, 'removable')) === 1 || /\/(usb\d|mmc_host)/.test(directory)
+    (await readSysfsNumber(name, 'removable')) === 1 || /\/(usb\d|mmc_host)/.test(directory)
   return {
     name,
     bytes,
-    isReadOnly: (await numberOf(name, 'ro')) === 1,
+    isReadOnly: (await readSysfsNumber(name, 'ro')) === 1,
     isRemovable,
     isInStorageNetwork: isInStorageNetwork(directory, await nvmeTransports(name)),
-    isRotational: (await numberOf(name, 'queue/rotational')) === 1,
+    isRotational: (await readSysfsNumber(name, 'queue/rotational')) === 1,
     ...(await readContent(name, bytes)),
   }
 }
@@ -336,9 +336,9 @@ async function prepare(
     `--partition-guid=3:${uuidText(machineId)}`,
     pathOf(name),
   )
-  const escaped = [...nextDeviceProgram].map((byte) => `\\${byte.toString(8)}`).join('')
-  const writeProgram = `printf '${escaped}' | dd of="$1" conv=notrunc,fsync status=none`
-  await runLocked(name, 'sh', '-c', writeProgram, 'sh', pathOf(name))
+  const escaped = [...fallbackBootCode].map((byte) => `\\${byte.toString(8)}`).join('')
+  const writeBootCode = `printf '${escaped}' | dd of="$1" conv=notrunc,fsync status=none`
+  await runLocked(name, 'sh', '-c', writeBootCode, 'sh', pathOf(name))
   // The kernel may have kept the old partitions if a program such as udev had the disk open.
   await runLocked(name, 'partx', '--update', pathOf(name))
   // Without this check, mkfs.ext4 would create a file if the partition were missing.
@@ -377,7 +377,7 @@ async function eraseEnds(disk: FileHandle, bytes: number): Promise<void> {
   }
   const erase = (at: number, length: number): Promise<void> => write(at, Buffer.alloc(length))
   if (isBootSector(await readBytes(disk, 0, sectorBytes))) {
-    await write(0, nextDeviceProgram)
+    await write(0, fallbackBootCode)
     await erase(...loadersRange)
   }
   await write(markAt, mark)

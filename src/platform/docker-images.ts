@@ -163,14 +163,14 @@ export class DockerImages {
   async diskSpace(): Promise<DiskSpace> {
     const directories = await this.#readDataDirectories()
     const spaces = await Promise.all(directories.map((each) => this.#spaceAt(each)))
-    const [least, ...others] = spaces.filter((space) => space !== undefined)
-    if (least === undefined) {
+    const [first, ...others] = spaces.filter((space) => space !== undefined)
+    if (first === undefined) {
       throw new JangadaError(
         'JGD_NOT_FOUND',
         `the container engine has no data directory at ${directories.join(' or ')}`,
       )
     }
-    return others.reduce((a, b) => (freeShare(b) < freeShare(a) ? b : a), least)
+    return others.reduce((a, b) => (freeShare(b) < freeShare(a) ? b : a), first)
   }
 
   /** Undefined when the directory does not exist or its file system has no size. */

@@ -7,10 +7,10 @@ import type { MemberChange, MemberStep } from '../../src/core/raft/types.ts'
  */
 export function changeOf(
   steps: readonly MemberStep[],
-  isFirstFormat: boolean,
+  isV1: boolean,
   transition: string,
 ): MemberChange {
-  if (isFirstFormat) return { kind: 'simple', steps }
+  if (isV1) return { kind: 'simple', steps }
   if (transition === 'auto' && steps.length === 0) return { kind: 'leaveJoint' }
   if (transition === 'auto' && steps.length === 1) return { kind: 'simple', steps }
   return { kind: 'enterJoint', steps, autoLeave: transition !== 'explicit' }

@@ -37,7 +37,7 @@ export class InteractionSuite {
   /** The append and apply threads of each node that has etcd's option `AsyncStorageWrites`. */
   readonly #threads = new Map<ScriptNode, Threads>()
   /** Changes that were proposed in etcd's first format, `ConfChange`. Only their printed name differs. */
-  readonly #firstFormat = new WeakSet<MemberChange>()
+  readonly #v1Changes = new WeakSet<MemberChange>()
   /**
    * The member change that was proposed last, as etcd prints it. etcd includes this text in its log line when it
    * ignores the change.
@@ -103,8 +103,8 @@ export class InteractionSuite {
 
   readonly #entryText = (entry: Entry): string => {
     const text = describeEntry(entry)
-    const isFirstFormat = entry.kind === 'config' && this.#firstFormat.has(entry.change)
-    return isFirstFormat ? text.replace('EntryConfChangeV2', 'EntryConfChange') : text
+    const isV1 = entry.kind === 'config' && this.#v1Changes.has(entry.change)
+    return isV1 ? text.replace('EntryConfChangeV2', 'EntryConfChange') : text
   }
 
   // ---- nodes
@@ -219,11 +219,11 @@ export class InteractionSuite {
   }
 
   #proposeChange(command: Command): void {
-    const isFirstFormat = flagOf(command, 'v1')
+    const isV1 = flagOf(command, 'v1')
     const steps = stepsOf(command.input)
     const transition = valueOf(command, 'transition') ?? 'auto'
-    const change = changeOf(steps, isFirstFormat, transition)
-    if (isFirstFormat) this.#firstFormat.add(change)
+    const change = changeOf(steps, isV1, transition)
+    if (isV1) this.#v1Changes.add(change)
     this.#proposeMemberChange(
       this.#firstNode(command),
       change,

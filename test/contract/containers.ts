@@ -22,7 +22,7 @@ export interface ContainersFixture {
 }
 
 const image = 'busybox:jangada'
-/** Each test uses its own `value` for this label, so that it lists only its own containers. */
+/** Each test uses its own `labelValue` for this label, so that it lists only its own containers. */
 const label = 'jangada.test'
 
 type Run = ContainersFixture['run']
@@ -40,31 +40,31 @@ class EngineTester {
     this.run = fixture.run
   }
 
-  specOf(value: string, cmd: readonly string[]): ContainerSpec {
-    return { Image: image, Cmd: cmd, Labels: { [label]: value } }
+  specOf(labelValue: string, cmd: readonly string[]): ContainerSpec {
+    return { Image: image, Cmd: cmd, Labels: { [label]: labelValue } }
   }
 
-  create(value: string, cmd: readonly string[]): Promise<string> {
+  create(labelValue: string, cmd: readonly string[]): Promise<string> {
     this.nameCount += 1
-    return this.run(this.engine.create(`contract-${this.nameCount}`, this.specOf(value, cmd)))
+    return this.run(this.engine.create(`contract-${this.nameCount}`, this.specOf(labelValue, cmd)))
   }
 
-  async startContainer(value: string, cmd: readonly string[]): Promise<string> {
-    const id = await this.create(value, cmd)
+  async startContainer(labelValue: string, cmd: readonly string[]): Promise<string> {
+    const id = await this.create(labelValue, cmd)
     await this.run(this.engine.start(id))
     return id
   }
 
-  async facts(value: string, id: string): Promise<ContainerFacts | undefined> {
-    return (await this.run(this.engine.list(label, value))).find((each) => each.id === id)
+  async facts(labelValue: string, id: string): Promise<ContainerFacts | undefined> {
+    return (await this.run(this.engine.list(label, labelValue))).find((each) => each.id === id)
   }
 
   pause(ms: number): Promise<void> {
     return this.run(sleep(this.fixture.clock, ms))
   }
 
-  listen(value: string): Listener {
-    return new Listener(this.engine, value)
+  listen(labelValue: string): Listener {
+    return new Listener(this.engine, labelValue)
   }
 }
 
@@ -430,9 +430,9 @@ class Listener {
   readonly #waiting = new Set<() => void>()
   #read = 0
 
-  constructor(engine: Containers, value: string) {
+  constructor(engine: Containers, labelValue: string) {
     this.ended = (async () => {
-      for await (const event of engine.events(label, value, this.#stop.signal)) {
+      for await (const event of engine.events(label, labelValue, this.#stop.signal)) {
         this.events.push(event)
         for (const wake of this.#waiting) wake()
       }

@@ -3,13 +3,13 @@ import { Ajv2020 } from 'ajv/dist/2020.js'
 import type { JsonSchema } from '../../src/node/api/openapi/components.ts'
 import type { OpenApiDocument, Operation } from '../../src/node/api/openapi/document.ts'
 
-export interface PlacedOperation extends Operation {
+export interface OperationWithRoute extends Operation {
   readonly method: string
   /** For example `/v1/units/{name}`. */
   readonly path: string
 }
 
-export const operationsOf = ({ paths }: OpenApiDocument): readonly PlacedOperation[] =>
+export const operationsOf = ({ paths }: OpenApiDocument): readonly OperationWithRoute[] =>
   Object.entries(paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, each]) => ({
       ...each,
@@ -52,7 +52,7 @@ export interface Call {
 export type Value = any // oxlint-disable-line typescript/no-explicit-any
 
 export class CheckedApi {
-  readonly operations: readonly PlacedOperation[]
+  readonly operations: readonly OperationWithRoute[]
   /** The operations that have succeeded. */
   readonly #succeeded = new Set<string>()
   readonly #transport: Transport
@@ -134,7 +134,7 @@ const toStrict = (schema: JsonSchema): object =>
 const mediaTypeOf = (body: object): string =>
   body instanceof Uint8Array ? 'application/octet-stream' : 'application/json'
 
-function requestOf({ method, path }: PlacedOperation, call: Call): RawRequest {
+function requestOf({ method, path }: OperationWithRoute, call: Call): RawRequest {
   const { query = {}, body, token } = call
   const values = [...(call.path ?? [])]
   const filledPath = path.replaceAll(/\{\w+\}/g, () => encodeURIComponent(values.shift() ?? ''))

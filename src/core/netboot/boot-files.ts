@@ -61,7 +61,7 @@ export interface UnusedFile {
  * Decides which of the stored files that are not in `used` can be deleted (`expired`). `earlier` is the `kept` list
  * that the previous call returned.
  */
-export function sortUnusedFiles(
+export function partitionUnusedFiles(
   stored: readonly string[],
   used: ReadonlySet<string>,
   earlier: readonly UnusedFile[],

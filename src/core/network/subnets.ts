@@ -62,7 +62,7 @@ export function assignSubnets(input: SubnetsInput): ReadonlyMap<string, string> 
   const range = subnetOf(input.range)
   const machines = input.machines.filter(({ status, silent }) => status !== 'left' || !silent)
   // A subnet that contains the address of a machine would hide that machine from all others.
-  const subnetsWithMachines = subnetsAround(machines.map(({ address }) => address))
+  const subnetsWithMachines = subnetsContaining(machines.map(({ address }) => address))
   const assigned = new Map<string, string>()
   for (const { id, status } of machines) {
     const subnet = input.current.get(id)
@@ -81,7 +81,7 @@ export function assignSubnets(input: SubnetsInput): ReadonlyMap<string, string> 
 }
 
 /** The subnets that contain these addresses. Each is as large as a machine's overlay subnet. */
-export const subnetsAround = (addresses: readonly string[]): ReadonlySet<string> =>
+export const subnetsContaining = (addresses: readonly string[]): ReadonlySet<string> =>
   new Set(
     addresses
       .flatMap((each) => parseIpv4(each) ?? [])

@@ -8,7 +8,7 @@ import {
 } from '../../base/overlay.ts'
 import type { EndpointRecord, OverlaySubnetRecord } from '../records/service-schemas.ts'
 import { transportTo } from './encryption.ts'
-import { overlayAddressOf, subnetsAround } from './subnets.ts'
+import { overlayAddressOf, subnetsContaining } from './subnets.ts'
 
 export interface TablesInput {
   readonly own: OverlaySubnetRecord
@@ -34,7 +34,7 @@ export function findOverlaps(
   routes: readonly Subnet[],
   address: string,
 ): readonly OverlaySubnetRecord[] {
-  const aroundAddress = subnetsAround([address])
+  const aroundAddress = subnetsContaining([address])
   return subnets.filter(({ subnet }) => {
     const parsed = parseSubnet(subnet)
     return (
@@ -52,7 +52,7 @@ export function tablesFor(input: TablesInput): OverlayTables | undefined {
     const address = input.addressOf(machine) ?? ''
     if (!/^[\d.]+$/.test(address) || parseIpv4(address) === undefined) return undefined
     // The tunnel to such an address would lead into the overlay itself.
-    if (!subnetsAround([address]).isDisjointFrom(subnets)) return undefined
+    if (!subnetsContaining([address]).isDisjointFrom(subnets)) return undefined
     return { subnet, overlayAddress: overlayAddressOf(subnet), address }
   }
   const { publicKey } = input

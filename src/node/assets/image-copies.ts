@@ -12,7 +12,7 @@ import type { MachineId } from '../../base/ids.ts'
 import { type ImageFile, imageFileBytesMax } from '../../base/image-manifest.ts'
 import {
   hasFile,
-  sortUnusedFiles,
+  partitionUnusedFiles,
   type UnusedFile,
   wantedFiles,
 } from '../../core/netboot/boot-files.ts'
@@ -381,7 +381,7 @@ export class ImageCopies {
     const files = [...images.flatMap(({ manifest }) => manifest.files), ...this.#wantedFiles()]
     const used = new Set(files.map(({ sha256 }) => sha256))
     const nowMs = clock.monotonicMs()
-    const { expired, kept } = sortUnusedFiles(await assets.files(), used, this.#unused, nowMs)
+    const { expired, kept } = partitionUnusedFiles(await assets.files(), used, this.#unused, nowMs)
     this.#unused = kept
     await assets.removeFiles(expired, used)
   }

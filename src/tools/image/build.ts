@@ -99,7 +99,7 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
     packages.key,
     firmware.key,
     recipe.initramfsDrivers,
-    recipe.driversOfRootOnly,
+    recipe.rootImageOnlyDrivers,
   ]
   const findDiskConfig = options.readAsset('grub/find-disk.cfg')
   const loaders = await cache.step(

@@ -9,7 +9,7 @@ import {
   namesIn,
   readText,
 } from '../../platform/file-tree.ts'
-import { driversOfRootOnly, initramfsDrivers } from './recipe.ts'
+import { rootImageOnlyDrivers, initramfsDrivers } from './recipe.ts'
 
 const depmodMsMax = 5 * 60_000
 const modprobeMsMax = 60_000
@@ -81,7 +81,7 @@ export async function moduleFilesAt(
 
 /** The modules in the initramfs, as `moduleFiles` returns them. The root image does not repeat them. */
 export const initramfsModuleFiles = (kernel: KernelModules): Promise<readonly string[]> =>
-  moduleFilesAt(kernel, initramfsDrivers, driversOfRootOnly)
+  moduleFilesAt(kernel, initramfsDrivers, rootImageOnlyDrivers)
 
 /** Debian 13 compresses modules: `loop.ko.xz`. */
 const isModuleAt = (file: string, place: string): boolean => file.replace(/\.ko.*$/, '') === place

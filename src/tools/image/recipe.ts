@@ -227,7 +227,7 @@ export const initramfsDrivers = [
  * Drivers for storage network adapters, which are excluded from `initramfsDrivers` and are only in the root image.
  * They serve remote disks, and would make up a quarter of all drivers.
  */
-export const driversOfRootOnly = [
+export const rootImageOnlyDrivers = [
   'drivers/nvme/host/nvme-fc',
   'drivers/nvme/host/nvme-rdma',
   'drivers/nvme/host/nvme-tcp',

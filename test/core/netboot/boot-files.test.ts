@@ -3,7 +3,7 @@ import type { ImageFile, ImageManifest } from '../../../src/base/image-manifest.
 import {
   bytesOfImage,
   keepUnusedMs,
-  sortUnusedFiles,
+  partitionUnusedFiles,
   wantedFiles,
 } from '../../../src/core/netboot/boot-files.ts'
 import type { BootFilesRecord } from '../../../src/core/records/schemas.ts'
@@ -44,11 +44,11 @@ t.test('a boot node wants the files of all images, and the binaries of the other
 t.test('an unused file is kept until no boot can still need it', (t) => {
   const stored = ['1', '2', '3'].map((digit) => digit.repeat(64))
   const used = new Set(stored.slice(0, 1))
-  const first = sortUnusedFiles(stored, used, [], 1000)
+  const first = partitionUnusedFiles(stored, used, [], 1000)
   t.same(first.expired, [])
-  const second = sortUnusedFiles(stored, new Set(stored.slice(0, 2)), first.kept, 2000)
+  const second = partitionUnusedFiles(stored, new Set(stored.slice(0, 2)), first.kept, 2000)
   t.same(second.kept, [{ sha256: stored[2], sinceMs: 1000 }], 'one of the files is used again')
-  const third = sortUnusedFiles(stored, used, second.kept, 1000 + keepUnusedMs)
+  const third = partitionUnusedFiles(stored, used, second.kept, 1000 + keepUnusedMs)
   t.same(third.expired, [stored[2]])
   t.same(third.kept, [{ sha256: stored[1], sinceMs: 1000 + keepUnusedMs }])
   t.end()

@@ -68,13 +68,13 @@ async function createReceiver(applied = () => 0) {
       onFatal: (reason) => t.fail(reason),
     },
   )
-  const reports: unknown[] = []
+  const inbox: unknown[] = []
   const status = { term: term(0), leader: noMember, isRestoring: true }
   const member = {
     id: identity.memberId,
     snapshots,
     status: () => status,
-    receive: (all: unknown[]) => reports.push(...all),
+    receive: (all: unknown[]) => inbox.push(...all),
   }
   /** The machine of member 1 and of member 2. */
   const machinesByMember = ['', 'leader', 'another']
@@ -89,9 +89,7 @@ async function createReceiver(applied = () => 0) {
     return calls.get(method)!(structuredClone(body), context)
   }
   const files = () => disk.list('wal/snapshots')
-  /**
-   * Each new connection fails as the next entry of `breaks` specifies. Connections after the last entry do not fail.
-   */
+  /** Each new connection fails as the next entry of `breaks` specifies. Further connections do not fail. */
   const dial = (breaks: readonly Break[], answer = arrive) => {
     const remainingBreaks = [...breaks]
     return async (): Promise<CallStream> => {
@@ -114,7 +112,7 @@ async function createReceiver(applied = () => 0) {
     return concat(read)
   }
   const arrivedPieces = () => received.filter(({ method }) => method === 'snapshot.piece').length
-  return { wal, status, snapshots, arrive, dial, received, arrivedPieces, reports, readAll, files }
+  return { wal, status, snapshots, arrive, dial, received, arrivedPieces, inbox, readAll, files }
 }
 
 async function* piecesOf(list: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
@@ -150,7 +148,7 @@ t.test('after a broken connection, only the missing pieces are sent', async (t) 
       arrives ? 'only a response was lost' : 'a piece was lost',
     )
     t.same(await receiver.readAll(), concat(pieces))
-    t.match(receiver.reports, [{ kind: 'snapshot', from: 1, snapshot: { index: 40 } }])
+    t.match(receiver.inbox, [{ kind: 'snapshot', from: 1, snapshot: { index: 40 } }])
   }
 })
 
@@ -200,7 +198,7 @@ t.test('a snapshot with a wrong checksum is refused', async (t) => {
   await send(receiver.dial([{ call: 8, arrives: false }]), { isWanted: false })
   const end = { ...messageFields, whole: { bytes: 6000, crc: 1 } }
   await t.rejects(receiver.arrive('snapshot.end', end), { code: 'JGD_CONFLICT' })
-  t.same(receiver.reports, [])
+  t.same(receiver.inbox, [])
 })
 
 t.test('between different releases a snapshot is sent whole, from the start', async (t) => {
@@ -288,7 +286,7 @@ t.test('an invalid snapshot is refused, and the log stays usable', async (t) => 
     await t.rejects(answer, { code: 'JGD_BAD_REQUEST' })
   }
   t.equal(receiver.wal.failure, undefined)
-  t.same(receiver.reports, [])
+  t.same(receiver.inbox, [])
   t.equal(await send(receiver.dial([])), undefined)
   t.same(await receiver.readAll(), concat(pieces))
 })
@@ -313,10 +311,10 @@ t.test(
     await t.rejects(receiver.arrive('snapshot.end', end, 'another'), { code: 'JGD_FORBIDDEN' })
     const own = { ...end, from: 2 }
     await t.rejects(receiver.arrive('snapshot.end', own, 'another'), { code: 'JGD_CONFLICT' })
-    t.same(receiver.reports, [])
+    t.same(receiver.inbox, [])
     await receiver.arrive('snapshot.end', end)
     t.match(
-      receiver.reports,
+      receiver.inbox,
       [{ kind: 'snapshot', from: 1, term: 3 }],
       'the legitimate transfer is not affected',
     )
@@ -327,7 +325,7 @@ t.test(
     await otherReceiver.arrive('snapshot.piece', piece, 'new')
     await otherReceiver.arrive('snapshot.end', { ...fromUnknown, whole }, 'new')
     t.match(
-      otherReceiver.reports,
+      otherReceiver.inbox,
       [{ from: 9 }],
       'the receiver may not know the leader yet: the snapshot may be the first to name it',
     )
@@ -351,7 +349,7 @@ t.test(
     ]) {
       await t.rejects(receiver.arrive('snapshot.end', other), { code: 'JGD_CONFLICT' })
     }
-    t.same(receiver.reports, [])
+    t.same(receiver.inbox, [])
     t.equal(receiver.wal.failure, undefined)
 
     const changed = { ...messageFields, snapshot: { ...snapshot, config }, resume: true }
@@ -361,7 +359,7 @@ t.test(
       'a transfer is not resumed with a different membership',
     )
     t.equal(await send(receiver.dial([])), undefined)
-    t.match(receiver.reports, [{ term: 3, snapshot }])
+    t.match(receiver.inbox, [{ term: 3, snapshot }])
   },
 )
 
@@ -369,7 +367,7 @@ t.test('a snapshot that Raft does not accept is not kept', async (t) => {
   const receiver = await createReceiver()
   receiver.status.isRestoring = false
   t.equal(await send(receiver.dial([])), undefined)
-  t.equal(receiver.reports.length, 1)
+  t.equal(receiver.inbox.length, 1)
   t.same(await receiver.files(), [], 'the member had caught up from its log meanwhile')
 })
 

@@ -69,7 +69,7 @@ export interface Boot {
 type StageChange = Pick<BootStage, 'kind' | 'subject' | 'state'> & {
   readonly detail?: string
   /** The machine begins the stage, again or for the first time. */
-  readonly isTry: boolean
+  readonly startsAttempt: boolean
 }
 
 /**
@@ -137,33 +137,45 @@ function changeOf(step: BootStep): StageChange {
     case 'discover':
       return addressChange(step.client, 'running')
     case 'ack':
-      return { ...addressChange(step.client, 'done'), isTry: false }
+      return { ...addressChange(step.client, 'done'), startsAttempt: false }
     case 'no-offer':
       return { ...addressChange(step.client, 'failed'), detail: step.code }
     case 'other-server':
       return {
         ...addressChange(step.client, 'failed'),
         detail: 'JGD_FOREIGN_DHCP',
-        isTry: false,
+        startsAttempt: false,
       }
     case 'file-begin':
-      return { kind: 'file', subject: step.file, state: 'running', isTry: true }
+      return { kind: 'file', subject: step.file, state: 'running', startsAttempt: true }
     case 'file-end': {
       const state = step.complete ? 'done' : 'failed'
-      return { kind: 'file', subject: step.file, state, isTry: false }
+      return { kind: 'file', subject: step.file, state, startsAttempt: false }
     }
     case 'script':
-      return { kind: 'script', subject: step.otherSystem ?? '', state: 'done', isTry: true }
+      return { kind: 'script', subject: step.otherSystem ?? '', state: 'done', startsAttempt: true }
     case 'wait':
-      return { kind: 'script', subject: '', state: 'failed', detail: step.reason, isTry: true }
+      return {
+        kind: 'script',
+        subject: '',
+        state: 'failed',
+        detail: step.reason,
+        startsAttempt: true,
+      }
     case 'own-disk':
-      return { kind: 'disk', subject: '', state: 'done', isTry: true }
+      return { kind: 'disk', subject: '', state: 'done', startsAttempt: true }
     case 'report': {
       const state = step.word === 'system-starts' ? 'done' : 'failed'
-      return { kind: 'system', subject: '', state, detail: step.word, isTry: true }
+      return { kind: 'system', subject: '', state, detail: step.word, startsAttempt: true }
     }
     case 'refused':
-      return { kind: 'admission', subject: '', state: 'failed', detail: step.code, isTry: true }
+      return {
+        kind: 'admission',
+        subject: '',
+        state: 'failed',
+        detail: step.code,
+        startsAttempt: true,
+      }
     default:
       return assertNever(step)
   }
@@ -176,19 +188,19 @@ const addressChange = (
   kind: 'address',
   subject: clientNames[client],
   state,
-  isTry: true,
+  startsAttempt: true,
 })
 
 function belongsToBoot(known: Boot | undefined, change: StageChange, atMs: number): boolean {
   if (change.kind !== 'address') return true
-  const { subject, isTry } = change
+  const { subject, startsAttempt } = change
   // A machine that waits for its boot script requests an address before it asks for the script again.
   if (subject === 'iPXE' && known !== undefined && !isSilent(known, atMs)) {
     const script = known.stages.findLast(({ kind }) => kind === 'script')
     if (script?.state === 'failed') return false
   }
   // Without a DISCOVER before it, this is a running system that renews its DHCP lease.
-  if (!isTry) {
+  if (!startsAttempt) {
     const stage = known?.stages.findLast((each) => isSameStage(each, change))
     return stage !== undefined && stage.state !== 'done'
   }
@@ -210,10 +222,10 @@ export const lastMsOf = ({ stages }: Boot): number =>
  */
 function beginsBoot(
   boot: Boot,
-  { kind, subject, isTry }: Pick<StageChange, 'kind' | 'subject' | 'isTry'>,
+  { kind, subject, startsAttempt }: Pick<StageChange, 'kind' | 'subject' | 'startsAttempt'>,
   atMs: number,
 ): boolean {
-  if (kind !== 'address' || !isTry || subject === 'system') return false
+  if (kind !== 'address' || !startsAttempt || subject === 'system') return false
   if (isSilent(boot, atMs)) return true
   if (subject === 'iPXE') {
     return boot.stages.some((stage) => stage.kind === 'script' || stage.kind === 'disk')
@@ -228,10 +240,10 @@ function withChange(
 ): readonly BootStage[] {
   const at = stages.findLastIndex((stage) => isSameStage(stage, change))
   const stage = stages[at]
-  const isRepeated = stage !== undefined && (stage.state !== 'done' || !change.isTry)
+  const isRepeated = stage !== undefined && (stage.state !== 'done' || !change.startsAttempt)
   if (!isRepeated) return [...stages, newStage(change, atMs)].slice(-stagesMax)
-  const { state, detail = '', isTry } = change
-  const tries = stage.tries + (isTry ? 1 : 0)
+  const { state, detail = '', startsAttempt } = change
+  const tries = stage.tries + (startsAttempt ? 1 : 0)
   return stages.with(at, { ...stage, state, detail, lastMs: atMs, tries })
 }
 
@@ -241,7 +253,7 @@ const isSameStage = (
 ): boolean => a.kind === b.kind && a.subject === b.subject
 
 const newStage = (
-  { kind, subject, state, detail = '' }: Omit<StageChange, 'isTry'>,
+  { kind, subject, state, detail = '' }: Omit<StageChange, 'startsAttempt'>,
   atMs: number,
 ): BootStage => ({ kind, subject, state, detail, beganMs: atMs, lastMs: atMs, tries: 1 })
 
@@ -264,7 +276,7 @@ export function mergeBoots([first, ...others]: readonly [Boot, ...Boot[]]): Boot
     const known = merged?.stages[at]
     if (merged === undefined || known === undefined || stage.beganMs > known.lastMs + sameTimeMs) {
       const isNew =
-        merged === undefined || beginsBoot(merged, { ...stage, isTry: true }, stage.beganMs)
+        merged === undefined || beginsBoot(merged, { ...stage, startsAttempt: true }, stage.beganMs)
       merged = { mac, stages: [...(isNew ? [] : (merged?.stages ?? [])), stage], earlierEnds: [] }
     } else merged = { ...merged, stages: merged.stages.with(at, mergeStages(known, stage)) }
   }

@@ -13,7 +13,7 @@ import { UnplacedUnits } from '../unit-changes/unplaced-units.ts'
 import { runInContainer } from '../units/exec.ts'
 import { explainStall } from './problems.ts'
 import { readResults } from './result-stream.ts'
-import { followJob, impatientNode, isOutage, StallWatch } from './wait.ts'
+import { followJob, openNodeWithTimeout, isOutage, StallWatch } from './wait.ts'
 
 export interface AttachOptions {
   readonly hasTerminal: boolean
@@ -90,7 +90,7 @@ export class AttachedRun {
   /** Undefined while the instance does not exist, and while the node does not answer. */
   async #readState(): Promise<UnitRow | undefined> {
     try {
-      return (await impatientNode(this.#args).getUnit(this.#unit)).states[0]
+      return (await openNodeWithTimeout(this.#args).getUnit(this.#unit)).states[0]
     } catch (error) {
       if (isOutage(error) || isJangadaError(error, 'JGD_UNIT_UNKNOWN')) return undefined
       throw error

@@ -6,7 +6,7 @@ import { text, repeatableText } from '../options.ts'
 import { AttachedRun } from './attached-run.ts'
 import { limitOptions, readNewJob, startJob } from './new-job.ts'
 import { dockerFlagOption, dockerFlagsOf, unitFileOf } from './run-arguments.ts'
-import { detachOption, impatientNode, waitUnlessDetached } from './wait.ts'
+import { detachOption, openNodeWithTimeout, waitUnlessDetached } from './wait.ts'
 
 /** Attached jobs are kept only briefly: the user has seen their output, and a script may run thousands of them. */
 const attachedRetentionMs = 3_600_000
@@ -86,7 +86,7 @@ async function cleanUp(
   name: string,
 ): Promise<void> {
   const { signal } = new AbortController()
-  const node = impatientNode({ ...args, environment: { ...args.environment, signal } })
+  const node = openNodeWithTimeout({ ...args, environment: { ...args.environment, signal } })
   try {
     await (args.rm ? node.removeJob(name) : node.stopJob(name))
   } catch (error) {

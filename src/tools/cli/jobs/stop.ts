@@ -6,7 +6,7 @@ import { openNode } from '../node-client.ts'
 import { pollMs, timeoutMsOf, type WaitArguments, waitOptions } from '../unit-changes/options.ts'
 import { jobPositional } from './job-positional.ts'
 import { ProgressLine, progressText } from './progress.ts'
-import { followJob, impatientNode, isOutage, printJob, StallWatch } from './wait.ts'
+import { followJob, openNodeWithTimeout, isOutage, printJob, StallWatch } from './wait.ts'
 
 export const stop = defineCommand({
   command: 'stop <job>',
@@ -99,7 +99,7 @@ class StopWait {
   /** The instances that are still on a machine, without those of a rerun. Undefined if the node does not answer. */
   async #readRemovedInstances(job: string) {
     try {
-      const { units } = await impatientNode(this.#args).listUnits()
+      const { units } = await openNodeWithTimeout(this.#args).listUnits()
       return units.filter((row) => row.job === job && row.desired === 'inactive' && row.machine)
     } catch (error) {
       if (isOutage(error) || this.#args.environment.signal.aborted) return undefined

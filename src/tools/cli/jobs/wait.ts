@@ -23,7 +23,7 @@ export const isOutage = (error: unknown): boolean =>
   isJangadaError(error) && outageCodes.has(error.code)
 
 /** A client for a few short requests. It gives up after `answerMsMax`, and does not warn about stale answers. */
-export function impatientNode(args: GlobalArguments): NodeClient {
+export function openNodeWithTimeout(args: GlobalArguments): NodeClient {
   const { environment } = args
   const signal = AbortSignal.any([environment.signal, environment.timeout(answerMsMax)])
   return openNode({ ...args, environment: { ...environment, signal, stderr: () => undefined } })
@@ -59,7 +59,7 @@ export async function* followJob(
     await sleep(isNearEnd && update.outage === '' ? pollMs.short : pollMs.usual)
     if (signal.aborted) return
     try {
-      const { job, stale } = await impatientNode(args).getJob(first.name)
+      const { job, stale } = await openNodeWithTimeout(args).getJob(first.name)
       if (job.createdMs !== first.createdMs) throw replacedError(first.name)
       // A worker may forward this request to a member that has not seen the rerun yet.
       update = { job: job.round < first.round ? first : job, outage: stale ? 'no quorum' : '' }
@@ -115,7 +115,7 @@ export class StallWatch {
     if (job.state !== 'running' || (nowMs < this.#dueMs && !job.isBlocked)) return []
     this.#pauseMs = Math.min(stallMs.max, 2 * this.#pauseMs)
     this.#dueMs = nowMs + this.#pauseMs
-    const lines = await explainStall(impatientNode(this.#args), job)
+    const lines = await explainStall(openNodeWithTimeout(this.#args), job)
     if (lines.length === 0 || lines.join() === this.#explanation) return []
     this.#explanation = lines.join()
     return lines
@@ -165,7 +165,7 @@ export async function waitForSuccess(args: GlobalArguments, first: JobSummary): 
   if (job === undefined) return
   if (job.state !== 'succeeded') args.setExitCode(1)
   const { stderr } = args.environment
-  if (!args.json) stderr(failureLines(job, await readFailures(impatientNode(args), job)))
+  if (!args.json) stderr(failureLines(job, await readFailures(openNodeWithTimeout(args), job)))
   printJob(args, job)
   if (!args.json) stderr([nextStep(job)])
 }
