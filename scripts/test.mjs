@@ -97,6 +97,7 @@ const groups = [
       'test/contract/containers',
       'test/contract/docker-run',
       'test/platform/container-firewall',
+      'test/platform/private-registry',
       'test/scripts/set-up',
       'test/tools/cli/completion/real-shells',
     ],
