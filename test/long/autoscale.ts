@@ -9,13 +9,11 @@ import type { AutoscalerRow } from '../../src/node/api/autoscalers/answers.ts'
 import { jangada } from '../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { buildBinary } from '../bench/rack.ts'
 import { image, pageAt, projectOn } from '../scenarios/compose-fixture.ts'
 import { startRack } from '../scenarios/rack-fixture.ts'
 import { UnitClient, unitFile } from '../scenarios/unit-client.ts'
 
 t.setTimeout(1_800_000)
-await buildBinary()
 
 const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 3, cluster: {} })

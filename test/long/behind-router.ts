@@ -6,8 +6,6 @@
  * The results are in docs/bench/behind-router.md.
  */
 import { execFileSync, spawn } from 'node:child_process'
-import { existsSync } from 'node:fs'
-import path from 'node:path'
 import t from 'tap'
 import type { EventsAnswer, MachinesAnswer, PendingMachine } from '../../src/node/api/answers.ts'
 import { bringUpCluster } from '../../src/tools/rack/cluster.ts'
@@ -26,8 +24,7 @@ t.setTimeout(1_800_000)
 const wait = { timeoutMs: 900_000, pollMs: 500 }
 const subnet = '10.5.0.0/24'
 
-const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs')
+await runScript('build-image.mjs')
 
 const rack = await startRack(t, { hosts: 2, blanks: [{ memoryMb: 1536 }] })
 const [blank] = rack.spec.blanks

@@ -7,7 +7,6 @@
  * The results are in docs/bench/beside-dnsmasq.md.
  */
 import { spawn } from 'node:child_process'
-import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
@@ -25,8 +24,7 @@ import { startRack } from '../scenarios/rack-fixture.ts'
 t.setTimeout(1_800_000)
 const wait = { timeoutMs: 420_000, pollMs: 1000 }
 
-const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs')
+await runScript('build-image.mjs')
 
 const firmwares = ['bios', 'secure-boot', 'uefi-http'] as const
 const rack = await startRack(t, { hosts: 1, blanks: firmwares.map((firmware) => ({ firmware })) })

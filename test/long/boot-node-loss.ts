@@ -5,9 +5,7 @@
  *
  *     npm run test:long -- boot-node-loss      (as root)
  */
-import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import path from 'node:path'
 import t from 'tap'
 import type { ImageRow } from '../../src/node/api/answers.ts'
 import { serialLog } from '../../src/tools/rack/blank.ts'
@@ -22,8 +20,7 @@ import { startRack } from '../scenarios/rack-fixture.ts'
 t.setTimeout(1_800_000)
 const wait = { timeoutMs: 600_000, pollMs: 100 }
 
-const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs')
+await runScript('build-image.mjs')
 
 const rack = await startRack(t, { hosts: 3, blanks: 1 })
 const [blank] = rack.spec.blanks

@@ -4,7 +4,6 @@
  *
  *     npm run test:long -- cloud-config      (as root)
  */
-import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
@@ -19,8 +18,7 @@ import { startRack } from '../scenarios/rack-fixture.ts'
 t.setTimeout(2_400_000)
 const wait = { timeoutMs: 1_200_000, pollMs: 500 }
 
-const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs')
+await runScript('build-image.mjs')
 const cluster = { bootLink: 'eth0', admission: 'auto' } as const
 // Without the slowdown, cloud-init exceeds its one-minute timeout on an emulated machine.
 const rack = await startRack(t, { hosts: 1, blanks: 1, cluster, slowdown: 3 })

@@ -10,14 +10,12 @@ import t, { type Test } from 'tap'
 import { examplesDirectory, jangada } from '../../src/tools/rack/demo/expected-state.ts'
 import { inNetwork } from '../../src/tools/rack/network.ts'
 import { runOrThrow } from '../../src/tools/rack/processes.ts'
-import { buildBinary } from '../bench/rack.ts'
 import { confirm, press, seeText } from '../dashboard/person.ts'
 import { readHostFile, startRack, unitsOn, waitFor } from '../scenarios/rack-fixture.ts'
 import { openTab, type Tab } from '../support/browser.ts'
 import { launchChromium, unpackChromium } from '../support/full-chromium.ts'
 
 t.setTimeout(1_200_000)
-await buildBinary()
 
 const directory = await mkdtemp(path.join(tmpdir(), 'jangada-certificates-'))
 t.teardown(() => rm(directory, { recursive: true, force: true }))

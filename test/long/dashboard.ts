@@ -9,7 +9,6 @@ import { examplesDirectory, jangada } from '../../src/tools/rack/demo/expected-s
 import { containersOn, isRunning, requestNode } from '../../src/tools/rack/demo/view.ts'
 import { forwardPort } from '../../src/tools/rack/forward.ts'
 import { inNetwork } from '../../src/tools/rack/network.ts'
-import { buildBinary } from '../bench/rack.ts'
 import { confirm, fill, press, seeText, signIn } from '../dashboard/person.ts'
 import { startRack, unitsOn, waitFor } from '../scenarios/rack-fixture.ts'
 import {
@@ -21,7 +20,6 @@ import {
 import { screens, setColorScheme } from '../support/browser.ts'
 
 t.setTimeout(1_200_000)
-await buildBinary()
 
 const hosts = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6']
 const metadata = Object.fromEntries(

@@ -10,7 +10,6 @@ import t, { type Test } from 'tap'
 import { systemBlockDevices } from '../../src/platform/block-devices.ts'
 import { diskFile, emulationArguments, serialLog } from '../../src/tools/rack/blank.ts'
 import { bringUpCluster, jangadaPath } from '../../src/tools/rack/cluster.ts'
-import { runScript } from '../../src/tools/rack/demo/scripts.ts'
 import { openRack, rackDown, rackUp } from '../../src/tools/rack/lifecycle.ts'
 import { defaultRackName, defaultStateDir } from '../../src/tools/rack/names.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
@@ -203,7 +202,6 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
 
 const names = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(parts)
 t.setTimeout(partMsMax * names.length)
-await runScript('build.mjs')
 for (const name of names) {
   const part = parts[name]
   if (part === undefined) throw new Error(`the parts are ${Object.keys(parts).join(', ')}`)

@@ -12,7 +12,7 @@ import { hostNames, jangada, readyMachines } from '../../src/tools/rack/demo/exp
 import { containersOn, isRunning, statusOf } from '../../src/tools/rack/demo/view.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { buildBinary, withRack } from '../bench/rack.ts'
+import { withRack } from '../bench/rack.ts'
 import { UnitClient, unitFile } from '../scenarios/unit-client.ts'
 
 const { values: options } = parseArgs({
@@ -205,5 +205,4 @@ function printTotals(losses: readonly Loss[], settledMs: number, stuckCount: num
   )
 }
 
-await buildBinary()
 await withRack({ hosts: Number(options.hosts) }, main)

@@ -4,7 +4,6 @@
  *
  *     npm run test:long -- netbooted-voter      (as root)
  */
-import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
@@ -21,8 +20,7 @@ import { startRack } from '../scenarios/rack-fixture.ts'
 t.setTimeout(1_800_000)
 const wait = { timeoutMs: 600_000, pollMs: 500 }
 
-const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs')
+await runScript('build-image.mjs')
 
 const rack = await startRack(t, { hosts: 2, blanks: [{ diskBytes: 8 * 2 ** 30, memoryMb: 1536 }] })
 const [blank] = rack.spec.blanks

@@ -12,7 +12,6 @@ import t, { type Test } from 'tap'
 import { examplesDirectory, jangada } from '../../src/tools/rack/demo/expected-state.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { buildBinary } from '../bench/rack.ts'
 import { startRack, waitForLeader } from '../scenarios/rack-fixture.ts'
 import { debianWithPackages } from './machines/base-images.ts'
 
@@ -152,7 +151,6 @@ async function failOver(t: Test, debian: string, cutsLeader: boolean): Promise<v
 
 t.setTimeout(900_000 * (Number(runs) + 1))
 const debian = await debianWithPackages('postgresql', (what) => t.comment(what))
-await buildBinary()
 for (let run = 1; run <= Number(runs); run += 1) {
   const cutsLeader = run % 2 === 1
   const name = `run ${run}: the primary's host, ${cutsLeader ? 'the leader' : 'a follower'}, loses power`

@@ -6,12 +6,10 @@
 import t from 'tap'
 import { jangada, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { listenForWakeOnLan } from '../../src/tools/rack/wake-on-lan.ts'
-import { buildBinary } from '../bench/rack.ts'
 import { startRack, unitsOn, waitFor } from '../scenarios/rack-fixture.ts'
 import { UnitClient, unitFile } from '../scenarios/unit-client.ts'
 
 t.setTimeout(600_000)
-await buildBinary()
 
 const worker = 'n4'
 const rack = await startRack(t, { hosts: 4, cluster: { workers: [worker] } })

@@ -12,12 +12,10 @@ import {
   waitForNode,
 } from '../../src/tools/rack/cluster.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { buildBinary } from '../bench/rack.ts'
 import { image, machinesOf, pageAt, projectOn, wait } from '../scenarios/compose-fixture.ts'
 import { startRack } from '../scenarios/rack-fixture.ts'
 
 t.setTimeout(1_800_000)
-await buildBinary()
 
 const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 4, cluster: { clusterHosts: hosts } })

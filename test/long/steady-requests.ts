@@ -3,7 +3,7 @@
  * updated and scaled, and one host is drained. No request may fail.
  */
 import { sleep } from '../../src/ports/clock.ts'
-import { buildBinary, withRack } from '../bench/rack.ts'
+import { withRack } from '../bench/rack.ts'
 import { image, projectOn, underLoad } from '../scenarios/compose-fixture.ts'
 
 const [count, rate] = [10_000, 125]
@@ -22,7 +22,6 @@ const steps = [
 ]
 const print = (line: string): void => void process.stdout.write(`${line}\n`)
 
-await buildBinary()
 const { sent, answers, failures } = await withRack(
   { hosts: 4, clusterHosts: hosts },
   async (rack) => {

@@ -5,9 +5,7 @@
  *
  *     npm run test:long -- total-power-loss [--firmware bios|uefi|secure-boot]      (as root)
  */
-import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import path from 'node:path'
 import { parseArgs } from 'node:util'
 import t from 'tap'
 import { machines as machineRecords } from '../../src/core/records/keyspace.ts'
@@ -29,8 +27,7 @@ t.setTimeout(2_400_000)
 /** An emulated machine on a busy computer needs minutes to load 250 MB from its disk. */
 const wait = { timeoutMs: 900_000, pollMs: 500 }
 
-const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs')
+await runScript('build-image.mjs')
 
 const firmware = options.firmware as Firmware
 const rack = await startRack(t, {

@@ -8,7 +8,6 @@ import { execFileSync } from 'node:child_process'
 import path from 'node:path'
 import t from 'tap'
 import { until } from '../../src/tools/rack/until.ts'
-import { buildBinary } from '../bench/rack.ts'
 import { image, machinesOf, projectOn, wait } from '../scenarios/compose-fixture.ts'
 import { restartNode, startRack } from '../scenarios/rack-fixture.ts'
 
@@ -18,7 +17,6 @@ const version = /Version:\s+v?(\S+)/.exec(
   execFileSync(binary, ['version'], { encoding: 'utf8' }),
 )?.[1]
 t.comment(`Traefik ${version}`)
-await buildBinary()
 
 const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 3, cluster: {} })

@@ -7,7 +7,6 @@
  * The clocks of the rack run SLOWDOWN times slower than real time (default: 5), because four emulated machines share the
  * processors of one computer. See `src/tools/rack/slow-clock.ts`.
  */
-import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
@@ -28,8 +27,7 @@ t.setTimeout(3_600_000)
 const wait = { timeoutMs: 1_200_000, pollMs: 1000 }
 
 const slowdown = Number(process.argv[2] ?? 5)
-const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs')
+await runScript('build-image.mjs')
 
 const machineHardware = { diskBytes: 8 * 2 ** 30, memoryMb: 2048, cpus: 1 }
 const rack = await startRack(t, {

@@ -4,7 +4,6 @@
  *
  *     npm run test:long -- upgrade-image [--disk]      (as root)
  */
-import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
@@ -33,7 +32,7 @@ t.setTimeout(1_800_000)
 const wait = { timeoutMs: 600_000, pollMs: 1000 }
 
 const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs')
+await runScript('build-image.mjs')
 const manifest = assertPresent(await readImageManifest(image), 'the manifest of the image')
 
 const blanks = [{ memoryMb: 2048, ...(options.disk && { diskBytes: 8 * 2 ** 30 }) }]
