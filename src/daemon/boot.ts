@@ -83,7 +83,7 @@ export async function openBootService(
   options: BootServiceOptions,
   assets: Assets,
   images: Pick<ImageCopies, 'bootMachines'>,
-): Promise<Pick<Bootd, 'routes' | 'macAt' | 'foreignServer'> | undefined> {
+): Promise<Pick<Bootd, 'routes' | 'foreignServer'> | undefined> {
   const { config, core, clock, log, metrics, timeline, signal } = options
   if (config.bootLinks.length === 0) return undefined
   requireMayBootOthers(core)

@@ -2,8 +2,8 @@
 import path from 'node:path'
 import { assertPresent } from '../base/assert.ts'
 import { describeError, type ErrorCode, isJangadaError, JangadaError } from '../base/errors.ts'
-import { parseIpv4 } from '../base/ipv4.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
+import { parseMac } from '../core/netboot/hardware.ts'
 import { Agent } from '../node/agent/agent.ts'
 import { type Api, createApi } from '../node/api/api.ts'
 import type { ApiContext } from '../node/api/context.ts'
@@ -660,7 +660,7 @@ export class RunningNode {
         try {
           return await nodeForwarder.enrol(request, remoteAddress)
         } catch (error) {
-          if (isJangadaError(error)) this.#recordRefused(remoteAddress, error.code)
+          if (isJangadaError(error)) this.#recordRefused(request.facts.macs, error.code)
           throw error
         }
       },
@@ -778,15 +778,13 @@ export class RunningNode {
       this.#listeners.push(await openListener(api, address, this.#log, options))
   }
 
-  /**
-   * Records a refusal only if this node saw its sender boot. The MAC addresses in the request do not count, because
-   * anyone can send a join request with those of another machine.
-   */
-  #recordRefused(remoteAddress: string, code: ErrorCode): void {
-    const address = parseIpv4(remoteAddress)
-    const mac = address === undefined ? undefined : this.#bootService?.macAt(address)
-    if (mac === undefined || !this.#timeline.has(mac)) return
-    this.#timeline.record(mac, { kind: 'refused', code }, this.#clock.wallMs())
+  /** Records a refusal only if this node saw the machine boot, because anyone can send a join request. */
+  #recordRefused(macs: readonly string[], code: ErrorCode): void {
+    for (const text of macs) {
+      const mac = parseMac(text)
+      if (mac === undefined || !this.#timeline.has(mac)) continue
+      this.#timeline.record(mac, { kind: 'refused', code }, this.#clock.wallMs())
+    }
   }
 
   /** Methods that other machines call. */

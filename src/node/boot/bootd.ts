@@ -1,8 +1,6 @@
 /** Serves network boot on this node's boot links: DHCP, TFTP and the routes for plain HTTP. */
 import { utf8 } from '../../base/bytes.ts'
-import type { Ipv4 } from '../../base/ipv4.ts'
 import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
-import type { Mac } from '../../core/netboot/hardware.ts'
 import type { NonceRequest } from '../../core/netboot/nonce.ts'
 import { renderGrubConfig } from '../../core/netboot/scripts/grub.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -66,8 +64,6 @@ export interface Bootd {
    * open, no packet from the network can make bootd fail.
    */
   openLink(link: BootLink): Promise<OpenLink>
-  /** The network card that has this address. */
-  macAt(address: Ipv4): Mac | undefined
   /** A DHCP server that competes with this node on one of the open links. */
   foreignServer(): ForeignServer | undefined
 }
@@ -88,7 +84,6 @@ export function createBootd(options: BootdOptions): Bootd {
   }
   return {
     routes: bootRoutes({ ...options, loaders, links, downloads }),
-    macAt: (address) => options.boots.machineAt(address, options.bindings)?.mac,
     foreignServer: () =>
       dhcpServers
         .values()
