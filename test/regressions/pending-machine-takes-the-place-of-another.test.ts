@@ -100,3 +100,16 @@ t.test('a pending machine does not end the boot of an admitted machine', async (
   await write({ ...owner, keyHash: 'b'.repeat(64) })
   t.notOk(boots.isInProgress(mac), 'its own enrolment does')
 })
+
+t.test('a machine with a changed UUID ends its boot when it joins', async (t) => {
+  const { access, boots } = await simulatedLink(t)
+  const write = async (record: AdmissionRecord) => {
+    await access.transact({ compare: [], then: [put(record)], otherwise: [] })
+    await runLoopTurns()
+  }
+  await write(owner)
+  boots.begin(mac, 'full')
+  await write(impostor())
+  await write({ ...impostor(), state: 'joined' })
+  t.notOk(boots.isInProgress(mac), 'so its cloud-config cannot fetch a nonce')
+})

@@ -78,10 +78,11 @@ export class BootsInProgress {
       const others = isApproved(value) ? [] : known.values.filter(isApproved)
       this.#end(value.macs.filter((mac) => !others.some(({ macs }) => macs.includes(mac))))
     })
+    const joins = newValues(admissions, joinOf, ({ value }) => this.#end(value.macs))
     const registrations = newValues(machines, registrationOf, ({ value }) =>
       this.#end(known.get(value.id)?.value.macs ?? []),
     )
-    void follow({ ...shared, range: admissions.range, copy: inOrder(known, enrolments) })
+    void follow({ ...shared, range: admissions.range, copy: inOrder(known, enrolments, joins) })
     void follow({ ...shared, range: machines.range, copy: registrations })
   }
 
@@ -188,6 +189,10 @@ const inOrder = (...copies: readonly RangeCopy[]): RangeCopy => ({
 /** Changes when a machine enrols with a new key, even if it has to wait for an operator. */
 const enrolmentOf = ({ keyHash, newKeyRequest }: AdmissionRecord): string =>
   `${keyHash} ${newKeyRequest?.keyHash}`
+
+/** Changes when a machine gets the certificate for a new key, and with it its cloud-config. */
+const joinOf = ({ state, keyHash }: AdmissionRecord): string | undefined =>
+  state === 'joined' ? keyHash : undefined
 
 /** Changes when a machine registers after a restart or a silence. Undefined while it is not ready. */
 const registrationOf = ({ status, bootId, statusSinceMs }: MachineRecord): string | undefined =>
