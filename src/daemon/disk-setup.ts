@@ -188,7 +188,8 @@ async function copyState(paths: DiskPaths): Promise<void> {
 
 async function finishStateCopy(paths: DiskPaths): Promise<void> {
   if (!(await fileExists(nextStateOn(paths)))) return
-  await run('cp', '-a', `${nextStateOn(paths)}/.`, stateOn(paths))
+  // Hard links need no free blocks, so a disk that containers have filled can still be mounted.
+  await run('cp', '-a', '--link', '--remove-destination', `${nextStateOn(paths)}/.`, stateOn(paths))
   await renameInOrder(paths, nextStateOn(paths), scratchOn(paths))
   await run('rm', '-rf', scratchOn(paths))
 }
