@@ -1,10 +1,10 @@
 /** The `jangada` binary that this boot node serves to netbooting machines. */
 import { createReadStream } from 'node:fs'
 import path from 'node:path'
+import { Readable } from 'node:stream'
 import { describeError } from '../base/errors.ts'
 import { filePath } from '../node/assets/assets.ts'
 import type { FileContent, NodeBinary } from '../node/assets/image-copies.ts'
-import { chunkBytesMax } from '../node/assets/stream-file.ts'
 import { compressFile } from '../platform/archive.ts'
 import { isBinary } from '../platform/assets.ts'
 import { digestOfFile } from '../platform/digest.ts'
@@ -93,6 +93,5 @@ export async function compressedCopy(
 
 const contentOf = (file: string, size: number): FileContent => ({
   size,
-  open: ({ start, end }) =>
-    createReadStream(file, { start, end: end - 1, highWaterMark: chunkBytesMax }),
+  open: ({ start, end }) => Readable.from(createReadStream(file, { start, end: end - 1 })),
 })

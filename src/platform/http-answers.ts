@@ -195,8 +195,8 @@ const isFileRequest = ({ routeOptions }: FastifyRequest): boolean =>
   routeOptions.config.sendsFiles === true
 
 /**
- * A download counts as one small slice, because downloads share their chunks. Otherwise 64 booting machines would leave
- * no room for other answers.
+ * A download counts as one small slice, because otherwise 64 booting machines would leave no room for other answers.
+ * So downloads can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
  */
 function unreadBytes({ raw, heldBytes, isFile }: Answer): number {
   const queuedBytes = raw.socket?.writableLength ?? 0
