@@ -382,7 +382,6 @@ export const enabledUnits = [
   { unit: 'jangada.service', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
   { unit: 'jangada-disk.service', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
   { unit: 'jangada-disk.path', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
-  { unit: 'var-lib-docker.mount', wantedBy: 'local-fs.target', in: '/etc/systemd/system' },
   { unit: 'systemd-networkd.service', wantedBy: 'multi-user.target', in: '/lib/systemd/system' },
   { unit: 'docker.service', wantedBy: 'multi-user.target', in: '/lib/systemd/system' },
   { unit: 'docker.socket', wantedBy: 'sockets.target', in: '/lib/systemd/system' },

@@ -66,7 +66,7 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
     file(`${units}/jangada-disk.service`, 'systemd/image/jangada-disk.service'),
     file(`${units}/jangada-disk.path`, 'systemd/image/jangada-disk.path'),
     file(`${units}/jangada-late-disk.service`, 'systemd/image/jangada-late-disk.service'),
-    file(`${units}/var-lib-docker.mount`, 'systemd/image/var-lib-docker.mount'),
+    file(`${units}/docker.service.d/image.conf`, 'systemd/image/docker-image.conf'),
     file('etc/systemd/network/50-ethernet.network', 'systemd/image/ethernet.network'),
     file('etc/systemd/network/50-ethernet.link', 'systemd/image/ethernet.link'),
     file('etc/systemd/journald.conf.d/image.conf', 'systemd/image/journald.conf'),

@@ -94,6 +94,15 @@ t.test(
   },
 )
 
+t.test('the system image has no mount unit, which systemd would tie to the disk', async (t) => {
+  t.same(
+    rootEntries(readAsset).filter(
+      ({ path }) => path.endsWith('.mount') && !maskedUnits.some((unit) => path.endsWith(unit)),
+    ),
+    [],
+  )
+})
+
 t.test(
   'the system image skips the work for desktops and Kubernetes, but not that for servers',
   async (t) => {
