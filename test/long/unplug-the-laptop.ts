@@ -157,4 +157,13 @@ await t.test('after a power cut of all machines, the cluster is back by itself',
     say(what)
   }
   await waitForStatus('the unit runs on all three again', runsOnAll)
+  // This machine does not use its disk. Its firmware keeps trying until the three serve network boot again.
+  const what = 'the fourth machine has joined again'
+  await until(rack.clock, { what, ...wait }, async () => {
+    const boots = (await readFile(serialLog(rack.spec, fourth.name), 'utf8')).split(
+      'SeaBIOS (version',
+    )
+    return boots.at(-1)?.includes('this machine is registered as ready') || undefined
+  })
+  say(what)
 })

@@ -81,6 +81,8 @@ export function qemuArguments(blank: BlankSpec, serialFile: string): string[] {
     ['-serial', 'chardev:serial'],
     ['-netdev', `tap,id=lan,ifname=${portName(blank.name)},script=no,downscript=no`],
     ...firmwareArguments(blank.firmware ?? 'bios', { mac: blank.mac, serialFile }),
+    // If nothing boots, a BIOS tries again after this many milliseconds, as servers do with "boot retry".
+    ['-boot', 'reboot-timeout=5000'],
     ['-device', 'virtio-rng-pci'],
     ...(blank.diskBytes === undefined ? [] : diskArguments(diskFile(serialFile))),
   ]
