@@ -37,7 +37,7 @@ export interface AnswerLimits {
 
 /** A longer answer, or piece of a stream, is passed to the socket in slices of this size. */
 const sliceBytes = 65_536
-/** The same for files. Each slice costs a system call and wakes the client (docs/bench/boot.md). */
+/** The same for files. Each slice costs a system call and wakes the client. */
 const fileSliceBytes = 262_144
 
 interface Answer {

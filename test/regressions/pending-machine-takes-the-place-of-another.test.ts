@@ -2,7 +2,7 @@
  * A machine reports its own MAC addresses, UUID and name when it asks to join. Without being admitted, it could report
  * those of an admitted machine, and take that machine's place in lists, in commands and on boot nodes.
  */
-import t from 'tap'
+import t, { type Test } from 'tap'
 import type { MachineId } from '../../src/base/ids.ts'
 import { withStep } from '../../src/core/netboot/boots/boot.ts'
 import { parseUuid } from '../../src/core/netboot/hardware.ts'
@@ -87,7 +87,7 @@ t.test('a boot node still recognises the admitted machine', async (t) => {
   }
 })
 
-t.test('a pending machine does not end the boot of an admitted machine', async (t) => {
+async function beginBootOfOwner(t: Test) {
   const { access, boots } = await simulatedLink(t)
   const write = async (record: AdmissionRecord) => {
     await access.transact({ compare: [], then: [put(record)], otherwise: [] })
@@ -95,6 +95,11 @@ t.test('a pending machine does not end the boot of an admitted machine', async (
   }
   await write(owner)
   boots.begin(mac, 'full')
+  return { boots, write }
+}
+
+t.test('a pending machine does not end the boot of an admitted machine', async (t) => {
+  const { boots, write } = await beginBootOfOwner(t)
   await write(impostor())
   t.ok(boots.isInProgress(mac))
   await write({ ...owner, keyHash: 'b'.repeat(64) })
@@ -102,13 +107,7 @@ t.test('a pending machine does not end the boot of an admitted machine', async (
 })
 
 t.test('a machine with a changed UUID ends its boot when it joins', async (t) => {
-  const { access, boots } = await simulatedLink(t)
-  const write = async (record: AdmissionRecord) => {
-    await access.transact({ compare: [], then: [put(record)], otherwise: [] })
-    await runLoopTurns()
-  }
-  await write(owner)
-  boots.begin(mac, 'full')
+  const { boots, write } = await beginBootOfOwner(t)
   await write(impostor())
   await write({ ...impostor(), state: 'joined' })
   t.notOk(boots.isInProgress(mac), 'so its cloud-config cannot fetch a nonce')

@@ -5,7 +5,7 @@
 import { type Boot, type BootStage, currentStage, sinceMsOf } from './boot.ts'
 
 export interface BootProblem {
-  /** What the operator sees, as a phrase with the machine as its implied subject. */
+  /** The text for the operator. It follows the name of the machine. */
   readonly symptom: string
   readonly cause: string
   /** The operator's next step. Commands are in double quotes. */
