@@ -116,6 +116,21 @@ t.test('boot responses spell Content-Length with capitals, as GRUB requires', as
   }
 })
 
+t.test('a boot file is sent in slices of 256 KiB', async (t) => {
+  const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
+  const body = Readable.from([new Uint8Array(600 * 1024)])
+  const { listener } = await serve(t, () => address, {
+    // Without a length, each slice becomes an HTTP chunk that states its size.
+    bootRoutes: async () => ({ status: 200, headers: {}, body }),
+  })
+  const socket = connect(listener.port ?? 0, '127.0.0.1')
+  socket.write('GET /boot/file HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n')
+  let answer = ''
+  for await (const bytes of socket) answer += String(bytes)
+  const sizes = answer.match(/^[0-9a-f]+$/gm)?.map((hex) => Number.parseInt(hex, 16) / 1024)
+  t.same(sizes, [256, 256, 88, 0])
+})
+
 t.test('a request for a boot file may contain the whole URL', async (t) => {
   const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
   const { listener } = await serve(t, () => address, {

@@ -58,7 +58,7 @@ export const bootRoutes = (context: ApiContext): Route[] => {
         const admitted = known.map(({ value }) => value).filter(isApproved)
         const isAdmitted =
           records.some(({ value }) => value.status !== 'left' && value.name === machine) ||
-          admitted.some((each) => isMeant(each, machine))
+          admitted.some((each) => hasNameOrMac(each, machine))
         const candidates = isAdmitted ? bootsOf(admitted, answer.boots) : answer.boots
         return { ...answer, boots: [findBoot(candidates, machine)] }
       },
@@ -66,7 +66,7 @@ export const bootRoutes = (context: ApiContext): Route[] => {
   ]
 }
 
-const isMeant = (admission: AdmissionRecord, text: string): boolean =>
+const hasNameOrMac = (admission: AdmissionRecord, text: string): boolean =>
   isNamedBy(namesOf(admission), text) || admission.macs.includes(parseMac(text) ?? '')
 
 /** Leaves out pending machines, which may have reported the name or MAC address of an admitted one. */
