@@ -58,6 +58,15 @@ const waitForOutput = (host: string, argv: readonly string[], expected: RegExp):
 
 const runningNames = ['docker', 'ps', '--format', '{{.Names}}']
 
+/**
+ * Docker lists a dead container until its network is removed (findings/docker-lists-a-dead-container-as-running.sh).
+ * An inspection waits for that removal, but not for a container that still runs.
+ */
+async function readRunningNames(host: string): Promise<string> {
+  await rack.exec(host, ['sh', '-c', 'docker ps --quiet | xargs -r docker inspect'])
+  return rack.sh(host, runningNames)
+}
+
 await t.test("fleet's sidekick announces its container in etcd, and stops with it", async (t) => {
   await start({
     'web@1.service': `[Service]
@@ -169,9 +178,9 @@ await t.test(
     await jangada(rack, 'n1', 'destroy', 'linked')
     await restartNode(rack, host, 'TERM')
     t.match(await waitForRow('script.service', /^active/), { containerId }, 'the same run')
-    t.equal(await rack.sh(host, runningNames), 'attached\ndetached\n')
+    t.equal(await readRunningNames(host), 'attached\ndetached\n')
     await retryJangada(rack, 'n1', 'destroy', 'script')
-    t.equal(await rack.sh(host, runningNames), '')
+    t.equal(await readRunningNames(host), '')
     t.match(await rack.sh(host, [...runningNames, '--all']), 'detached', 'its data is kept')
   },
 )
@@ -211,7 +220,7 @@ await t.test(
       Math.max(...(await timesOn(old))) < Math.min(...(await timesOn(next))),
       'the two never overlapped',
     )
-    t.equal(await rack.sh(old, runningNames), '')
+    t.equal(await readRunningNames(old), '')
 
     await rack.powerOff(next)
     const [survivor = ''] = others.filter((host) => host !== next)
