@@ -5,7 +5,7 @@
 import { type Boot, type BootStage, currentStage, sinceMsOf } from './boot.ts'
 
 export interface BootProblem {
-  /** The text for the operator. It follows the name of the machine. */
+  /** The phrase that completes "the machine …" in the table of docs/boot.md. */
   readonly symptom: string
   readonly cause: string
   /** The operator's next step. Commands are in double quotes. */
