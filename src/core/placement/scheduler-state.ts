@@ -1,5 +1,5 @@
 /**
- * The scheduler's state of the cluster: where each unit is, which units need a machine, and what must be
+ * Tracks the cluster for the scheduler: where each unit is, which units need a machine, and what must be
  * checked again. It contains the records of the store and the decisions of the current plan.
  *
  * Invariants: a unit is listed on a machine exactly when the machine is listed for the unit; each set of
@@ -47,6 +47,7 @@ export class SchedulerState implements SchedulerView {
   readonly unresolvedPlacements = new Map<string, SchedulerPlacement>()
   /** Keyed by `machine/unit`: placements whose unit the agent must stop permanently. They no longer count as placed. */
   readonly stopping = new Map<string, SchedulerPlacement>()
+  /** Units that were taken off a machine while their container still exists there. */
   readonly leavingUnits = new LeavingUnits()
   readonly oldCopies = new OldCopies((id) => this.machines.get(id)?.machine.status === 'ready')
   /** `refusedNamePatterns` of all units. */
@@ -61,8 +62,10 @@ export class SchedulerState implements SchedulerView {
   /** Keyed by `machine/unit`: the placements with `SchedulerPlacement.needsBeforeChange`. */
   readonly changedPlacements = new Map<string, ChangedPlacement>()
   readonly volumes = new Volumes()
+  /** For each unit, its followers: the units that name it in `MachineOf=`. */
   readonly followers = new Followers()
   readonly groups = new Groups()
+  /** The `Replaces=` relations between units. Undefined until they are computed again. */
   #replacements: Replacements | undefined
 
   constructor() {
@@ -75,7 +78,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Like `replacements`, but yields where the caller can do other work: recomputing is slow after a unit with
+   * Like `replacements`, but yields between time slices, because recomputing is slow after a unit with
    * `Replaces=` has changed.
    */
   *replacementsInParts(): Generator<undefined, Replacements> {
@@ -121,7 +124,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   /** Whether any machine is draining or any unit is moving. */
-  get isAnyMoving(): boolean {
+  get hasDrainsOrMoves(): boolean {
     return this.drains.hasAny || this.movingPlacements.size > 0
   }
 
@@ -160,13 +163,13 @@ export class SchedulerState implements SchedulerView {
     const state = this.machines.get(machine.id)
     if (state === undefined) {
       const [units, refusingUnits] = [new Map<UnitName, SchedulerUnit>(), new Set<SchedulerUnit>()]
-      const onlyThisId = new Set([machine.id])
+      const singletonIdSet = new Set([machine.id])
       const added = {
         machine,
         units,
         refusingUnits,
         reserved: new Reservations(),
-        onlyThisId,
+        singletonIdSet,
         position: -1,
       }
       this.machines.set(machine.id, added)
@@ -180,9 +183,9 @@ export class SchedulerState implements SchedulerView {
     if (state.machine === machine) return
     this.table.updateMetadataIndex(state.machine, machine)
     this.#changeMachine(state, () => {
-      for (const unit of state.units.values()) this.#count(this.#unitState(unit), state, 'remove')
+      for (const unit of state.units.values()) this.#updateTemplateAndVolumeCounts(this.#unitState(unit), state, 'remove')
       state.machine = machine
-      for (const unit of state.units.values()) this.#count(this.#unitState(unit), state, 'put')
+      for (const unit of state.units.values()) this.#updateTemplateAndVolumeCounts(this.#unitState(unit), state, 'put')
     })
     this.drains.update(state)
     this.machinesToCheck.add(state)
@@ -218,7 +221,7 @@ export class SchedulerState implements SchedulerView {
     } else {
       const states = [...unitState.machineIds].map((id) => this.#stateOf(id))
       for (const state of states) this.#detach(unitState.unit, state, true)
-      this.#leaveSets(unitState)
+      this.#removeFromSets(unitState)
       for (const pattern of refusedNamePatterns(unitState.unit)) this.patterns.delete(pattern)
       unitState.unit = unit
       for (const state of states) this.#attach(unit, state)
@@ -234,11 +237,11 @@ export class SchedulerState implements SchedulerView {
     if (unitState === undefined) return
     this.#updateRelations(unitState.unit, undefined)
     for (const id of unitState.machineIds) {
-      this.#removePlaced(unitState.unit, this.#stateOf(id), true)
+      this.#detachAndRecheckMachine(unitState.unit, this.#stateOf(id), true)
       this.#reserveForLeaving(name, id)
       this.#addUnresolved(name, id)
     }
-    this.#leaveSets(unitState)
+    this.#removeFromSets(unitState)
     for (const pattern of refusedNamePatterns(unitState.unit)) this.patterns.delete(pattern)
     this.#units.delete(name)
     this.#instances.delete(name, unitState.template)
@@ -262,7 +265,7 @@ export class SchedulerState implements SchedulerView {
     const key = `${machine}/${name}`
     this.oldCopies.set(placement)
     if (fence?.isLeaving === true) {
-      this.#forgetPlacement(placement)
+      this.#forgetButKeepLeavingReservation(placement)
       this.stopping.set(key, placement)
       return
     }
@@ -288,13 +291,13 @@ export class SchedulerState implements SchedulerView {
 
   removePlacement(placement: SchedulerPlacement): void {
     this.oldCopies.delete(placement)
-    this.#forgetPlacement(placement)
+    this.#forgetButKeepLeavingReservation(placement)
   }
 
   /**
    * Removes the placement, but keeps the capacity that the unit still reserves there according to the store.
    */
-  #forgetPlacement({ unit, machine }: SchedulerPlacement): void {
+  #forgetButKeepLeavingReservation({ unit, machine }: SchedulerPlacement): void {
     this.forget(unit, machine, { freesCapacity: true })
     this.#reserveForLeaving(unit, machine)
   }
@@ -329,7 +332,7 @@ export class SchedulerState implements SchedulerView {
       this.#changeMachine(state, () => this.leavingUnits.reserve(name, state))
   }
 
-  /** The caller has checked that no rule forbids the placement. */
+  /** Places the unit on the machine. The caller has checked that no rule forbids it. */
   place(unit: SchedulerUnit, machine: MachineId): void {
     const state = this.#stateOf(machine)
     assert(!state.units.has(unit.name), 'a unit is placed on a machine once')
@@ -337,6 +340,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
+   * Takes a placed unit off the machine.
    * `freesCapacity`: the unit's capacity is free immediately, for the unit that replaces it. Otherwise it
    * stays reserved until the container of the unit is gone.
    */
@@ -349,11 +353,11 @@ export class SchedulerState implements SchedulerView {
     assert(state.units.has(unit.name), 'only a placed unit is removed')
     this.movingPlacements.set(unit.name, machine, false)
     const wasChanged = this.changedPlacements.delete(`${machine}/${unit.name}`)
-    this.#removePlaced(unit, state, freesCapacity)
+    this.#detachAndRecheckMachine(unit, state, freesCapacity)
     if (wasChanged) this.volumes.cancelUse(unit, machine)
   }
 
-  #removePlaced(unit: SchedulerUnit, state: MachineState, freesCapacity: boolean): void {
+  #detachAndRecheckMachine(unit: SchedulerUnit, state: MachineState, freesCapacity: boolean): void {
     this.#detach(unit, state, freesCapacity || state.machine.status === 'lost')
     this.machinesToCheck.add(state)
   }
@@ -370,8 +374,8 @@ export class SchedulerState implements SchedulerView {
     })
     this.leavingUnits.update(unit.name, state)
     const unitState = this.#unitState(unit)
-    this.#count(unitState, state, 'put')
-    unitState.add(state.machine.id, state.onlyThisId)
+    this.#updateTemplateAndVolumeCounts(unitState, state, 'put')
+    unitState.add(state.machine.id, state.singletonIdSet)
     this.#updateSets(unitState)
   }
 
@@ -384,7 +388,7 @@ export class SchedulerState implements SchedulerView {
     })
     if (!freesCapacity) this.leavingUnits.update(unit.name, state)
     const unitState = this.#unitState(unit)
-    this.#count(unitState, state, 'remove')
+    this.#updateTemplateAndVolumeCounts(unitState, state, 'remove')
     unitState.delete(state.machine.id)
     this.#updateSets(unitState)
   }
@@ -401,10 +405,11 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
+   * Adds the placement to the counts of template instances and volume users, or removes it from them.
    * Units on a lost machine are not counted. Its volumes count only if a record names them. An operator can
    * remove such a record (`jangada volumes forget`).
    */
-  #count(
+  #updateTemplateAndVolumeCounts(
     { unit, template }: UnitState,
     { machine }: MachineState,
     operation: 'put' | 'remove',
@@ -416,7 +421,7 @@ export class SchedulerState implements SchedulerView {
 
   /** Puts a unit into the sets that match its current state. */
   #updateSets(unitState: UnitState): void {
-    const { unit, machineIds, setFlags } = unitState
+    const { unit, machineIds, unitSetFlags } = unitState
     if (unit.rules.group !== undefined) {
       this.groups.set(
         unit,
@@ -427,13 +432,13 @@ export class SchedulerState implements SchedulerView {
       machineCount: machineIds.size,
       canStay: this.isFinished(unit) || this.#canStay(unit, machineIds),
     }
-    unitState.setFlags = this.unitSets.update(unit, current, setFlags)
+    unitState.unitSetFlags = this.unitSets.update(unit, current, unitSetFlags)
   }
 
-  #leaveSets(unitState: UnitState): void {
+  #removeFromSets(unitState: UnitState): void {
     this.unitSets.forget(unitState.unit)
     this.groups.delete(unitState.unit)
-    unitState.setFlags = 0
+    unitState.unitSetFlags = 0
   }
 
   #canStay(unit: SchedulerUnit, machineIds: ReadonlySet<MachineId>): boolean {
@@ -463,14 +468,15 @@ export class SchedulerState implements SchedulerView {
 
   #updateRelations(before: SchedulerUnit | undefined, after: SchedulerUnit | undefined): void {
     const { name } = assertPresent(after ?? before, 'a unit that changes')
-    const isVictim = this.#replacements?.isVictim(name) === true
+    const isReplaced = this.#replacements?.isReplaced(name) === true
     this.#updateReplacements(before, after)
     this.followers.update(before, after)
-    if (affectsPreemption(before, after, isVictim)) this.table.invalidateChecks()
+    if (affectsPreemption(before, after, isReplaced)) this.table.invalidateChecks()
   }
 
   /**
-   * The change may create or remove replacement cycles far from the unit. Then all machines are checked
+   * Discards the cached `Replaces=` relations if the change may create or remove a cycle among them.
+   * Such a cycle can involve units on any machine, so all machines are checked
    * again.
    */
   #updateReplacements(before: SchedulerUnit | undefined, after: SchedulerUnit | undefined): void {
@@ -479,11 +485,11 @@ export class SchedulerState implements SchedulerView {
     const unit = assertPresent(after ?? before, 'a unit that changes')
     const has = (what: 'replaces' | 'machineOf'): boolean =>
       [before, after].some((each) => (each?.rules[what].length ?? 0) > 0)
-    const isNewName = before === undefined || after === undefined
+    const isAddedOrRemoved = before === undefined || after === undefined
     const mayChangeCycles =
       has('replaces') ||
       (!replacements.isEmpty &&
-        (has('machineOf') || (isNewName && replacements.isVictim(unit.name))))
+        (has('machineOf') || (isAddedOrRemoved && replacements.isReplaced(unit.name))))
     if (!mayChangeCycles) return
     this.#replacements = undefined
     this.table.invalidateChecks()
@@ -499,10 +505,10 @@ export class SchedulerState implements SchedulerView {
 function affectsPreemption(
   before: SchedulerUnit | undefined,
   after: SchedulerUnit | undefined,
-  isVictim: boolean,
+  isReplaced: boolean,
 ): boolean {
   const affectsOthers = (unit: SchedulerUnit | undefined): boolean =>
-    unit?.wanted === true && (isVictim || unit.rules.machineOf.length > 0)
+    unit?.wanted === true && (isReplaced || unit.rules.machineOf.length > 0)
   if (!affectsOthers(before) && !affectsOthers(after)) return false
   return before?.wanted !== after?.wanted || before?.rules !== after?.rules
 }
@@ -532,7 +538,7 @@ class UnitState {
   /** The result of `templateOf` for the unit's name. */
   readonly template: string | undefined
   /** The result of the last `UnitSets.update`. */
-  setFlags = 0
+  unitSetFlags = 0
   /**
    * Most units are on one machine. They share that machine's set, because a set for each unit takes much
    * memory.
@@ -549,10 +555,10 @@ class UnitState {
     return this.#machineIds
   }
 
-  /** `onlyThisId`: a set that contains only `machine` and never changes. */
-  add(machine: MachineId, onlyThisId: ReadonlySet<MachineId>): void {
+  /** `singletonIdSet`: a set that contains only `machine` and never changes. */
+  add(machine: MachineId, singletonIdSet: ReadonlySet<MachineId>): void {
     if (this.#ownSet === undefined && this.#machineIds.size === 0) {
-      this.#machineIds = onlyThisId
+      this.#machineIds = singletonIdSet
       return
     }
     this.#ownSet ??= new Set(this.#machineIds)

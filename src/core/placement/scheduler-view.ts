@@ -50,7 +50,7 @@ export interface MachineState {
    * A set that contains only this machine's id. All units that are only on this machine share it, to save
    * memory.
    */
-  readonly onlyThisId: ReadonlySet<MachineId>
+  readonly singletonIdSet: ReadonlySet<MachineId>
   /** The machine's index in `MachineTable.sorted`. */
   position: number
 }

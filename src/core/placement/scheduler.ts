@@ -77,9 +77,9 @@ export class Scheduler {
    * - placements of units with `MinAvailable=`, while a unit moves or needs capacity
    */
   placementsToCheck(): readonly PlacementRef[] {
-    const { unitSets, stopping, isAnyMoving } = this.#cluster
+    const { unitSets, stopping, hasDrainsOrMoves } = this.#cluster
     const mayFreeCapacity =
-      isAnyMoving || unitSets.needingMachine.values().some((unit) => this.#mayLackCapacity(unit))
+      hasDrainsOrMoves || unitSets.needingMachine.values().some((unit) => this.#mayLackCapacity(unit))
     const units = new Set([
       ...unitSets.onSeveralMachines,
       ...(mayFreeCapacity ? unitSets.withMinAvailable : []),

@@ -10,7 +10,7 @@ import { engineDownError, type EngineContext } from './listed-containers.ts'
 /** Time between the two measurements from which a rate is calculated. */
 const measureIntervalMs = 1000
 /** How long a result is reused, so that many callers cause one measurement. */
-const freshMs = 2000
+const cacheTtlMs = 2000
 /** Maximum number of containers measured per machine. The rest are left out. */
 export const containersMax = 1024
 
@@ -60,7 +60,7 @@ export class Usage {
   units(): Promise<readonly UnitUsage[]> {
     const nowMs = this.#context.clock.monotonicMs()
     const last = this.#last
-    if (last !== undefined && nowMs - last.atMs < freshMs) return last.units
+    if (last !== undefined && nowMs - last.atMs < cacheTtlMs) return last.units
     const units = this.#measure()
     this.#last = { atMs: nowMs, units }
     // Do not reuse a failure: the next call asks the engine again.

@@ -133,7 +133,7 @@ export function requireMaySubmit(
  * Like `requireMaySubmit`, for a unit that is made from a stored file, with the rights that the file's `submitter` had.
  * `%i` and variables can give the unit settings that the check of the stored file did not see.
  */
-export function requireSubmitterMay(
+export function requireFileSubmitterMaySubmit(
   submitter: SenderRights | undefined,
   parsed: Parameters<typeof requireMaySubmit>[1],
   fileName: string,

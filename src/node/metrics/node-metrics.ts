@@ -27,7 +27,7 @@ import {
 } from './samples.ts'
 
 /** How long a measurement or a text is reused, so that any number of scrapes costs as much as one. */
-const freshMs = 1000
+const cacheTtlMs = 1000
 /** The first report comes sooner than the others, so that a new cluster soon has graphs. */
 const firstReportMs = 2000
 const scrapeTimeoutMs = 5000
@@ -157,7 +157,7 @@ export class NodeMetrics {
     const { clock, signal } = this.#options
     let before = await this.#measure()
     for (let delayMs = firstReportMs; ; delayMs = finestStepMs) {
-      await sleep(clock, Math.max(freshMs, before.atMs + delayMs - clock.monotonicMs()), signal)
+      await sleep(clock, Math.max(cacheTtlMs, before.atMs + delayMs - clock.monotonicMs()), signal)
       if (signal.aborted) return
       const now = await this.#measure()
       await this.history.report(reportOf(before, now))
@@ -166,14 +166,14 @@ export class NodeMetrics {
   }
 }
 
-/** Callers share the result of `work` while it runs, and for `freshMs` after that. */
+/** Callers share the result of `work` while it runs, and for `cacheTtlMs` after that. */
 function reusing<T>(clock: Clock, work: () => Promise<T>): () => Promise<T> {
   let result: Promise<T> | undefined
   let staleAtMs = Infinity
   return () => {
     if (result !== undefined && clock.monotonicMs() < staleAtMs) return result
     staleAtMs = Infinity
-    result = work().finally(() => (staleAtMs = clock.monotonicMs() + freshMs))
+    result = work().finally(() => (staleAtMs = clock.monotonicMs() + cacheTtlMs))
     return result
   }
 }

@@ -42,7 +42,7 @@ const retryMs = 25
 /** Longer than `proposalTimeoutMs` in `proposals.ts`, so that the leader's response arrives first. */
 const forwardTimeoutMs = 6000
 /** `view` reports a quorum only if the leader's last message is younger than this. */
-const freshMs = 1000
+const maxStaleForQuorumMs = 1000
 
 export interface MemberStoreOptions {
   readonly member: Member
@@ -146,7 +146,7 @@ export class MemberStore extends StoreWrites {
       term: leadership.term,
       leader,
       staleForMs,
-      hasQuorum: leader !== undefined && staleForMs < freshMs,
+      hasQuorum: leader !== undefined && staleForMs < maxStaleForQuorumMs,
       revision: store.revision,
       voters: [...new Set([...voters, ...outgoing])],
       leaderMachine: this.knownMembers().find((known) => known.id === leader)?.machineId,

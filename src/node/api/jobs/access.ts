@@ -3,7 +3,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import type { JobRecord, JobRights } from '../../../core/records/job-schemas.ts'
 import { noAccessProblem } from '../../../core/trust/token-limits.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
-import { hasJobAccess, requireMaySubmit, requireSubmitterMay, type Rights } from '../rights.ts'
+import { hasJobAccess, requireMaySubmit, requireFileSubmitterMaySubmit, type Rights } from '../rights.ts'
 
 /** Throws JGD_FORBIDDEN unless `hasJobAccess`. */
 export function requireJobAccess(
@@ -20,12 +20,12 @@ export function requireJobAccess(
 export function requireMayRerun(
   rights: Rights,
   kind: 'job' | 'schedule',
-  owned: Pick<JobRecord, 'name' | 'rights'>,
+  jobOrSchedule: Pick<JobRecord, 'name' | 'rights'>,
 ): void {
-  if (rights.isPrivileged || !owned.rights.isPrivileged) return
+  if (rights.isPrivileged || !jobOrSchedule.rights.isPrivileged) return
   throw new JangadaError(
     'JGD_FORBIDDEN',
-    `the ${kind} ${owned.name} runs with the rights of a privileged user, and you may not submit privileged units`,
+    `the ${kind} ${jobOrSchedule.name} runs with the rights of a privileged user, and you may not submit privileged units`,
     { hint: 'use a token that may: jangada token create --scope deploy --privileged' },
   )
 }
@@ -43,11 +43,11 @@ export function requireInstanceAllowed(owner: JobRights, parsed: ParsedFile): vo
     mayUseHostUnits: false,
     limits: submitterLimits,
   }
-  requireSubmitterMay(submitter, parsed, name)
-  const other = limits && used.find((each) => secrets?.includes(each) !== true)
-  if (other === undefined) return
+  requireFileSubmitterMaySubmit(submitter, parsed, name)
+  const forbiddenSecret = limits && used.find((each) => secrets?.includes(each) !== true)
+  if (forbiddenSecret === undefined) return
   throw new JangadaError(
     'JGD_FORBIDDEN',
-    `${name} may not use the secret ${other}: with a limited token, each row may use only the secrets of the first row`,
+    `${name} may not use the secret ${forbiddenSecret}: with a limited token, each row may use only the secrets of the first row`,
   )
 }

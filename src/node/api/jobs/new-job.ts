@@ -16,7 +16,7 @@ import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { blobsOf } from '../projects/blobs.ts'
-import { requireMaySubmit, requireSubmitterMay, restoreRights, type Rights } from '../rights.ts'
+import { requireMaySubmit, requireFileSubmitterMaySubmit, restoreRights, type Rights } from '../rights.ts'
 import {
   findUnit,
   refusalOf,
@@ -59,7 +59,7 @@ export async function checkNewJob(
   const parsed = parseSample(sampleInstance(name, given, firstRow), file, fileName)
   requireMaySubmit(sender, parsed, fileName)
   const submitter = await readSubmitter(context, sender, job)
-  requireSubmitterMay(submitter, parsed, fileName)
+  requireFileSubmitterMaySubmit(submitter, parsed, fileName)
   await requireFeaturesOf(context, parsed)
   await requireSecretAccess(context, sender, parsed.spec)
   if (submitter !== undefined)

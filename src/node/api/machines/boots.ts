@@ -26,7 +26,7 @@ import { type Route, route } from '../route.ts'
 import { findByIdOrName, isNamedBy, namesOf } from './find-machine.ts'
 
 /** How long a result is cached, so that many status readers cause only one request to each boot node. */
-const freshMs = 1000
+const cacheTtlMs = 1000
 /** A boot node that does not answer within this time is left out. */
 const answerTimeoutMs = 1000
 
@@ -104,7 +104,7 @@ export class BootsSource {
   /** Returns the cached result while it is fresh. */
   read(machineRecords: readonly MachineRecord[]): Promise<BootsAnswer> {
     const nowMs = this.#context.clock.monotonicMs()
-    if (this.#last !== undefined && nowMs - this.#last.atMs < freshMs) return this.#last.answer
+    if (this.#last !== undefined && nowMs - this.#last.atMs < cacheTtlMs) return this.#last.answer
     const answer = this.#read(machineRecords)
     this.#last = { atMs: nowMs, answer }
     // Do not reuse a failure.

@@ -33,7 +33,7 @@ import {
   describeHostUnit,
   requireAccess,
   requireMaySubmit,
-  requireSubmitterMay,
+  requireFileSubmitterMaySubmit,
   restoreRights,
   type Rights,
   storableRights,
@@ -197,7 +197,7 @@ export async function decideNew(
   const submitter = source.record
     ? source.record.submitter
     : await readSubmitterOfCopy(context, templateName, hash)
-  requireSubmitterMay(submitter, parsed, source.fileName)
+  requireFileSubmitterMaySubmit(submitter, parsed, source.fileName)
   await requireFeaturesOf(context, parsed)
   const areHostUnitsAllowed = await areHostUnitsOn(context)
   if (!areHostUnitsAllowed) refuseHostUnit(spec, source.fileName)

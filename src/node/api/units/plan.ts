@@ -43,7 +43,7 @@ import {
 import {
   requireAccess,
   requireMaySubmit,
-  requireSubmitterMay,
+  requireFileSubmitterMaySubmit,
   type Rights,
   rightsOf,
   visibleTo,
@@ -282,7 +282,7 @@ function recordOf(
     throw otherContentError(name.name, found.hash, hash)
   }
   requireMaySubmit(rights, parsed, fileName)
-  requireSubmitterMay(submitterOfCopy(template, hash), parsed, fileName)
+  requireFileSubmitterMaySubmit(submitterOfCopy(template, hash), parsed, fileName)
   if (!areHostUnitsOn) refuseHostUnit(parsed.spec, fileName)
   return {
     v: 1,
