@@ -8,7 +8,7 @@ import { gib, id, machine, threeMachines, unit } from './fixture.ts'
 const big = { memoryBytes: 3 * gib }
 
 t.test(
-  'units that stop before they move leave one at a time, so that enough are available',
+  'units that must stop before moving are moved one at a time, so that enough stay available',
   async (t) => {
     const dbUnit = (n: number) => unit(`db@${n}.service`, { fencing: 'stop', minAvailable: 2 })
     const units = [dbUnit(1), dbUnit(2), dbUnit(3)]

@@ -189,7 +189,7 @@ const escapes = [
   },
 ] as const
 
-/** With `Fencing=stop`, such a setting is an error: the fencer would miss what runs. */
+/** With `Fencing=stop`, such a setting is an error: the fencer could not find and kill all processes of the unit. */
 function checkEscapes(options: readonly LocatedOption[], report: Report): void {
   for (const { name, value, line } of options) {
     const found = escapes.find((each) => each.key.test(name) && each.value.test(value))

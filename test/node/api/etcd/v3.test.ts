@@ -169,7 +169,7 @@ t.test('a watch of all keys never shows those of the system', async (t) => {
   await watcher.cancel()
 })
 
-t.test('local clients cannot compact without a pause', async (t) => {
+t.test('compaction by local clients is rate-limited', async (t) => {
   const node = await listeningNode(t)
   fill(node.store, 20)
   const codes: unknown[] = []
