@@ -183,9 +183,11 @@ export class SchedulerState implements SchedulerView {
     if (state.machine === machine) return
     this.table.updateMetadataIndex(state.machine, machine)
     this.#changeMachine(state, () => {
-      for (const unit of state.units.values()) this.#updateTemplateAndVolumeCounts(this.#unitState(unit), state, 'remove')
+      for (const unit of state.units.values())
+        this.#updateTemplateAndVolumeCounts(this.#unitState(unit), state, 'remove')
       state.machine = machine
-      for (const unit of state.units.values()) this.#updateTemplateAndVolumeCounts(this.#unitState(unit), state, 'put')
+      for (const unit of state.units.values())
+        this.#updateTemplateAndVolumeCounts(this.#unitState(unit), state, 'put')
     })
     this.drains.update(state)
     this.machinesToCheck.add(state)

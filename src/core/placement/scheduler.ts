@@ -79,7 +79,8 @@ export class Scheduler {
   placementsToCheck(): readonly PlacementRef[] {
     const { unitSets, stopping, hasDrainsOrMoves } = this.#cluster
     const mayFreeCapacity =
-      hasDrainsOrMoves || unitSets.needingMachine.values().some((unit) => this.#mayLackCapacity(unit))
+      hasDrainsOrMoves ||
+      unitSets.needingMachine.values().some((unit) => this.#mayLackCapacity(unit))
     const units = new Set([
       ...unitSets.onSeveralMachines,
       ...(mayFreeCapacity ? unitSets.withMinAvailable : []),

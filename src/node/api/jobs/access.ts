@@ -3,7 +3,12 @@ import { JangadaError } from '../../../base/errors.ts'
 import type { JobRecord, JobRights } from '../../../core/records/job-schemas.ts'
 import { noAccessProblem } from '../../../core/trust/token-limits.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
-import { hasJobAccess, requireMaySubmit, requireFileSubmitterMaySubmit, type Rights } from '../rights.ts'
+import {
+  hasJobAccess,
+  requireMaySubmit,
+  requireFileSubmitterMaySubmit,
+  type Rights,
+} from '../rights.ts'
 
 /** Throws JGD_FORBIDDEN unless `hasJobAccess`. */
 export function requireJobAccess(

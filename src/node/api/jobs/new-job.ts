@@ -16,7 +16,12 @@ import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { blobsOf } from '../projects/blobs.ts'
-import { requireMaySubmit, requireFileSubmitterMaySubmit, restoreRights, type Rights } from '../rights.ts'
+import {
+  requireMaySubmit,
+  requireFileSubmitterMaySubmit,
+  restoreRights,
+  type Rights,
+} from '../rights.ts'
 import {
   findUnit,
   refusalOf,
