@@ -20,16 +20,16 @@ import type { Log } from '../ports/log.ts'
 
 const checkEveryMs = 1000
 /**
- * The pause before the next attempt for the same reason; it doubles. There may be no quorum yet, or a new
+ * The exponential backoff between attempts for the same reason. There may be no quorum yet, or a new
  * certificate may be no better because a clock is wrong.
  */
-const pauseMs = { first: 10_000, longest: 3_600_000 }
+const backoffMs = { first: 10_000, longest: 3_600_000 }
 const reasonAfterRotation = 'it is not from the current CA'
 /**
- * The longest pause between two attempts after a rotation. It is short because clients with credentials of
+ * The longest backoff between two attempts after a rotation. It is short because clients with credentials of
  * the new CA refuse this machine until it has a new certificate.
  */
-const pauseAfterRotationMsMax = 60_000
+const backoffAfterRotationMsMax = 60_000
 /**
  * After a rotation, all machines need new certificates. Each machine first waits for a random delay of up to this
  * value times the number of machines. So the voters sign about one certificate every `msPerRenewal` ms.
@@ -72,15 +72,15 @@ class CertificateKeeper implements RangeCopy {
   readonly #options: RenewalOptions
   #files: IdentityFiles
   /** The certificate that was read last: `facts` are undefined if the current CA has not signed it. */
-  #lastRead:
+  #parsedCertificate:
     { readonly files: IdentityFiles; readonly facts: CertificateFacts | undefined } | undefined
   /** The CA certificate that this machine last read from the store. Undefined until the record is read. */
-  #recorded: { readonly certificatePem: string; readonly revision: number } | undefined
+  #caFromStore: { readonly certificatePem: string; readonly revision: number } | undefined
   /** After a rotation, this machine asks for a new certificate at this time, and not earlier. */
   #renewAtMs = 0
   /** The latest attempt. */
   #lastAttempt:
-    { readonly reason: string; readonly pauseMs: number; readonly untilMs: number } | undefined
+    { readonly reason: string; readonly backoffMs: number; readonly untilMs: number } | undefined
 
   constructor(options: RenewalOptions) {
     this.#options = options
@@ -90,10 +90,10 @@ class CertificateKeeper implements RangeCopy {
   reset(items: Parameters<RangeCopy['reset']>[0]): void {
     for (const item of items) {
       const found = caCertificate.read(item)
-      // A list may come from a member that is behind.
-      if (found === undefined || found.modRevision < (this.#recorded?.revision ?? 0)) continue
+      // Ignore an older record: it comes from a member that is behind.
+      if (found === undefined || found.modRevision < (this.#caFromStore?.revision ?? 0)) continue
       const { certificatePem } = found.value
-      this.#recorded = { certificatePem, revision: found.modRevision }
+      this.#caFromStore = { certificatePem, revision: found.modRevision }
     }
   }
 
@@ -110,17 +110,18 @@ class CertificateKeeper implements RangeCopy {
       log.warn('cannot store the new CA certificate', { cause: describeError(error) })
       return
     }
-    if (this.#lastRead?.files !== this.#files) {
+    if (this.#parsedCertificate?.files !== this.#files) {
       const { certificatePem, caCertificatePem } = this.#files
       const facts = await crypto.readCertificate(certificatePem, caCertificatePem)
-      this.#lastRead = { files: this.#files, facts }
+      this.#parsedCertificate = { files: this.#files, facts }
     }
-    const { facts } = this.#lastRead
+    const { facts } = this.#parsedCertificate
     const reason =
       facts === undefined ? reasonAfterRotation : renewalReason(facts, address(), clock.wallMs())
     const nowMs = clock.monotonicMs()
     if (reason === undefined) this.#lastAttempt = undefined
-    else if (nowMs >= this.#renewAtMs && !this.#isPausing(reason, nowMs)) await this.#renew(reason)
+    else if (nowMs >= this.#renewAtMs && !this.#isBackingOff(reason, nowMs))
+      await this.#renew(reason)
   }
 
   /**
@@ -129,7 +130,7 @@ class CertificateKeeper implements RangeCopy {
    */
   async #adoptCa(): Promise<void> {
     const { crypto, clock, entropy, disk, log, machineCount } = this.#options
-    const caCertificatePem = this.#recorded?.certificatePem
+    const caCertificatePem = this.#caFromStore?.certificatePem
     if (caCertificatePem === undefined || caCertificatePem === this.#files.caCertificatePem) return
     const keyHash = crypto.keyHashOf(caCertificatePem)
     const issuers = crypto.issuerKeyHashes(this.#files.certificatePem)
@@ -153,18 +154,18 @@ class CertificateKeeper implements RangeCopy {
     this.#files = { ...this.#files, certificatePem }
   }
 
-  #isPausing(reason: string, nowMs: number): boolean {
+  #isBackingOff(reason: string, nowMs: number): boolean {
     return reason === this.#lastAttempt?.reason && nowMs < this.#lastAttempt.untilMs
   }
 
   async #renew(reason: string): Promise<void> {
     const { crypto, clock, disk, log, key, address, renew, onChanged } = this.#options
-    const longest = reason === reasonAfterRotation ? pauseAfterRotationMsMax : pauseMs.longest
+    const longest = reason === reasonAfterRotation ? backoffAfterRotationMsMax : backoffMs.longest
     const next =
       reason === this.#lastAttempt?.reason
-        ? Math.min(2 * this.#lastAttempt.pauseMs, longest)
-        : pauseMs.first
-    this.#lastAttempt = { reason, pauseMs: next, untilMs: clock.monotonicMs() + next }
+        ? Math.min(2 * this.#lastAttempt.backoffMs, longest)
+        : backoffMs.first
+    this.#lastAttempt = { reason, backoffMs: next, untilMs: clock.monotonicMs() + next }
     try {
       const csrPem = await crypto.createCsr(key, this.#files.machineId)
       const { certificatePem } = await renew({ csrPem, addresses: [address()] })

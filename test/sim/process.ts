@@ -1,5 +1,5 @@
 /**
- * One process of `jangada up` on a simulated machine: the cluster core, the agent and the API, connected as
+ * Simulates one process of `jangada up` on a machine: the cluster core, the agent and the API, connected as
  * in the daemon. After `kill`, none of its code runs.
  */
 import { assert } from '../../src/base/assert.ts'
@@ -128,13 +128,13 @@ export class SimulatedProcess {
   readonly #metrics: NodeMetrics
   readonly #peerImages: PeerImages
   #isAlive = true
-  /** This machine's certificate, followed by those of its issuers. */
+  /** This machine's certificate, followed by the certificates of its issuers. */
   #certificatePem = ''
   #streams: SimulatedStreams | undefined
   #core: ClusterCore | undefined
   #agent: Agent | undefined
   #server: HttpsServer | undefined
-  #images: ImageCopies | undefined
+  #systemImageCopies: ImageCopies | undefined
   readonly #upgrade: MachineUpgrade | undefined
   readonly #reboot: MachineReboot | undefined
   readonly #power: MachinePower
@@ -243,7 +243,10 @@ export class SimulatedProcess {
     this.#start().catch((error: unknown) => this.#end(describeError(error)))
   }
 
-  /** Resolves when the process has ended. `isShuttingDown` is systemd's answer, which may take time. */
+  /**
+   * Shuts the process down gracefully, and resolves when it has ended. `isShuttingDown` simulates the answer of
+   * systemd to whether the whole machine is shutting down, which may take time.
+   */
   stop({ isShuttingDown = false }: { isShuttingDown?: boolean | Promise<boolean> } = {}) {
     return shutDown({
       ...{ core: this.#core, agent: () => this.#agent, upgrade: this.#upgrade, clock: this.clock },
@@ -254,7 +257,7 @@ export class SimulatedProcess {
 
   /** Ends the process. The kernel resets its connections. */
   kill(): void {
-    this.#stop()
+    this.#markDeadAndStopClock()
     this.#streams?.kill()
   }
 
@@ -269,11 +272,11 @@ export class SimulatedProcess {
 
   /** Ends the process without resetting its connections, as at a power loss. */
   losePower(): void {
-    this.#stop()
+    this.#markDeadAndStopClock()
     this.#streams?.losePower()
   }
 
-  #stop(): void {
+  #markDeadAndStopClock(): void {
     this.#isAlive = false
     this.clock.stop()
   }
@@ -310,19 +313,19 @@ export class SimulatedProcess {
       pins: () => crypto.issuerKeyHashes(this.#certificatePem),
       isAlive: () => this.#isAlive,
     }
-    this.#keepCertificate(core, files, key, nodeForwarder)
+    this.#startCertificateRenewal(core, files, key, nodeForwarder)
     void this.#upgrade?.confirm()
     this.#options.onApiOpen()
   }
 
-  #keepCertificate(
+  #startCertificateRenewal(
     core: ClusterCore,
     files: IdentityFiles,
     key: KeyPair,
     nodeForwarder: NodeForwarder,
   ): void {
     const { clusterId, machineId, roleCeiling } = files
-    const own = { clusterId, machineId, roleCeiling, keyHash: key.keyHash }
+    const ownIdentity = { clusterId, machineId, roleCeiling, keyHash: key.keyHash }
     const { disk, entropy, crypto, address } = this.#options
     void keepCertificateValid({
       files,
@@ -336,7 +339,8 @@ export class SimulatedProcess {
       log: this.#log,
       signal: new AbortController().signal,
       machineCount: () => core.machineCount,
-      renew: (request) => nodeForwarder.renew({ ...own, remoteAddress: address() }, request),
+      renew: (request) =>
+        nodeForwarder.renew({ ...ownIdentity, remoteAddress: address() }, request),
       onChanged: (changed) => {
         this.#certificatePem = changed.certificatePem
         this.#streams?.setIdentity(changed)
@@ -414,10 +418,10 @@ export class SimulatedProcess {
       this.logs.methods(),
       this.#metrics.methods(),
       this.#power.methods(),
-      bootFileMethods(() => this.#images),
+      bootFileMethods(() => this.#systemImageCopies),
       ownImageMethods(
         () => this.#core!.store,
-        () => this.#images,
+        () => this.#systemImageCopies,
       ),
       ...[this.#upgrade, this.#reboot].flatMap((each) => each?.methods() ?? []),
     ]
@@ -509,7 +513,7 @@ export class SimulatedProcess {
 
   #makeApi(core: ClusterCore, files: IdentityFiles, nodeForwarder: NodeForwarder): Api {
     const { machine, clock, entropy, crypto } = this.#options
-    const images = this.#images
+    const images = this.#systemImageCopies
     return createApi({
       secretMatches: (request) => core.secretMatches(request),
       clusterId: files.clusterId,
@@ -555,7 +559,7 @@ export class SimulatedProcess {
   async #startImageCopies(core: ClusterCore, { machineId }: IdentityFiles): Promise<void> {
     const { bootBinary, disk, entropy } = this.#options
     if (bootBinary === undefined) return
-    this.#images = new ImageCopies({
+    this.#systemImageCopies = new ImageCopies({
       machineId,
       assets: await Assets.open({
         disk,
@@ -570,7 +574,7 @@ export class SimulatedProcess {
       log: this.#log,
       signal: new AbortController().signal,
     })
-    this.#images.bootMachines(nodeBinary(bootBinary))
+    this.#systemImageCopies.bootMachines(nodeBinary(bootBinary))
   }
 
   #host(): Host {

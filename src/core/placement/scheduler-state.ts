@@ -470,10 +470,10 @@ export class SchedulerState implements SchedulerView {
 
   #updateRelations(before: SchedulerUnit | undefined, after: SchedulerUnit | undefined): void {
     const { name } = assertPresent(after ?? before, 'a unit that changes')
-    const isReplaced = this.#replacements?.isReplaced(name) === true
+    const isReplacesTarget = this.#replacements?.isReplacesTarget(name) === true
     this.#updateReplacements(before, after)
     this.followers.update(before, after)
-    if (affectsPreemption(before, after, isReplaced)) this.table.invalidateChecks()
+    if (affectsPreemption(before, after, isReplacesTarget)) this.table.invalidateChecks()
   }
 
   /**
@@ -491,7 +491,7 @@ export class SchedulerState implements SchedulerView {
     const mayChangeCycles =
       has('replaces') ||
       (!replacements.isEmpty &&
-        (has('machineOf') || (isAddedOrRemoved && replacements.isReplaced(unit.name))))
+        (has('machineOf') || (isAddedOrRemoved && replacements.isReplacesTarget(unit.name))))
     if (!mayChangeCycles) return
     this.#replacements = undefined
     this.table.invalidateChecks()
@@ -507,10 +507,10 @@ export class SchedulerState implements SchedulerView {
 function affectsPreemption(
   before: SchedulerUnit | undefined,
   after: SchedulerUnit | undefined,
-  isReplaced: boolean,
+  isReplacesTarget: boolean,
 ): boolean {
   const affectsOthers = (unit: SchedulerUnit | undefined): boolean =>
-    unit?.wanted === true && (isReplaced || unit.rules.machineOf.length > 0)
+    unit?.wanted === true && (isReplacesTarget || unit.rules.machineOf.length > 0)
   if (!affectsOthers(before) && !affectsOthers(after)) return false
   return before?.wanted !== after?.wanted || before?.rules !== after?.rules
 }

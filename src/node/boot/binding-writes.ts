@@ -1,5 +1,6 @@
 /**
- * Writes bindings. When a whole rack is switched on, hundreds of machines need an address within a second. So all
+ * Writes DHCP bindings (the IP address of each network card) to the store.
+ * When a whole server rack is switched on, hundreds of machines need an address within a second. So all
  * pending writes are committed together, and one transaction is in progress at a time.
  */
 import { assert } from '../../base/assert.ts'
@@ -64,19 +65,19 @@ export function replaceBindings(
 
 /** Every key needs one write, and one read in case the transaction is refused. */
 const operationsPerKey = 2
-const keysMax = Math.floor(maxOperationsPerTransaction / operationsPerKey)
+const keysPerTransactionMax = Math.floor(maxOperationsPerTransaction / operationsPerKey)
 
 /**
  * Maximum number of pending writes; enough for a row of racks that boots at once. The queue needs a limit because it
  * does not drain without a quorum.
  */
-const waitingMax = 4096
+const waitingWritesMax = 4096
 
 /**
  * When writes arrive faster than they are committed, the next transaction collects them for this long. A transaction
  * costs the members much more than one further binding in it. A single write never waits.
  */
-const collectMs = 10
+const batchDelayMs = 10
 
 export interface BindingWriterOptions {
   readonly store: Pick<StoreAccess, 'transact'>
@@ -87,7 +88,7 @@ export interface BindingWriterOptions {
    * Called with each deleted key, and with each key of a refused transaction, before `write` resolves. `item` is
    * undefined for an absent key.
    */
-  readonly onRead: (key: string, item: KeyValue | undefined, at: Revision) => void
+  readonly onKeyState: (key: string, item: KeyValue | undefined, at: Revision) => void
 }
 
 interface WaitingWrite extends GuardedWrite {
@@ -109,8 +110,8 @@ export class BindingWriter {
    * when too many writes wait.
    */
   write(change: GuardedWrite): Promise<boolean> {
-    assert(change.revisions.size <= keysMax, 'a write fits into one transaction')
-    if (this.#waiting.length >= waitingMax) {
+    assert(change.revisions.size <= keysPerTransactionMax, 'a write fits into one transaction')
+    if (this.#waiting.length >= waitingWritesMax) {
       const message = 'too many DHCP leases wait to be recorded'
       return Promise.reject(new JangadaError('JGD_OVERLOADED', message))
     }
@@ -125,35 +126,36 @@ export class BindingWriter {
     // Everything that arrives in this turn of the event loop goes into the first transaction.
     await Promise.resolve()
     while (this.#waiting.length > 0) {
-      const group = this.#takeGroup()
+      const batch = this.#takeBatch()
       try {
-        await this.#commit(group)
+        await this.#commit(batch)
       } catch (error) {
-        for (const { reject } of group) reject(error)
+        for (const { reject } of batch) reject(error)
       }
-      if (this.#waiting.length > 0) await sleep(this.#options.clock, collectMs)
+      if (this.#waiting.length > 0) await sleep(this.#options.clock, batchDelayMs)
     }
     this.#isRunning = false
   }
 
   /** Takes the writes that fit into one transaction. A transaction may write each key only once. */
-  #takeGroup(): readonly WaitingWrite[] {
-    const group: WaitingWrite[] = []
+  #takeBatch(): readonly WaitingWrite[] {
+    const batch: WaitingWrite[] = []
     const later: WaitingWrite[] = []
     const keys = new Set<string>()
     for (const write of this.#waiting) {
       const newKeys = [...write.revisions.keys()]
-      const fits = keys.size + newKeys.length <= keysMax && !newKeys.some((key) => keys.has(key))
+      const fits =
+        keys.size + newKeys.length <= keysPerTransactionMax && !newKeys.some((key) => keys.has(key))
       if (fits) for (const key of newKeys) keys.add(key)
-      ;(fits ? group : later).push(write)
+      ;(fits ? batch : later).push(write)
     }
     this.#waiting = later
-    return group
+    return batch
   }
 
-  async #commit(group: readonly WaitingWrite[]): Promise<void> {
-    const { store, onRead } = this.#options
-    const revisions = new Map(group.flatMap((write) => [...write.revisions]))
+  async #commit(batch: readonly WaitingWrite[]): Promise<void> {
+    const { store, onKeyState } = this.#options
+    const revisions = new Map(batch.flatMap((write) => [...write.revisions]))
     const keys = [...revisions.keys()]
     const result = await store.transact({
       compare: keys.map((key) => ({
@@ -162,34 +164,34 @@ export class BindingWriter {
         is: '=',
         to: revisions.get(key) ?? 0,
       })),
-      then: group.flatMap(({ operations }) => operations),
+      then: batch.flatMap(({ operations }) => operations),
       otherwise: keys.map((key) => ({ kind: 'range', range: { key } })),
     })
     if (result.succeeded) {
-      for (const write of group) this.#onCommitted(write, result.revision)
+      for (const write of batch) this.#onCommitted(write, result.revision)
       return
     }
     const ranges = result.results.filter((each) => each.kind === 'range')
     assert(ranges.length === keys.length, 'every key was read')
-    const found = new Map<string, number>()
+    const currentRevisions = new Map<string, number>()
     for (const [index, key] of keys.entries()) {
       const [item] = ranges[index]?.result.items ?? []
-      found.set(key, item?.modRevision ?? 0)
-      onRead(key, item, result.revision)
+      currentRevisions.set(key, item?.modRevision ?? 0)
+      onKeyState(key, item, result.revision)
     }
     // A write with an outdated revision failed the whole transaction. The other writes are retried.
     const isUnchanged = ({ revisions: read }: GuardedWrite): boolean =>
-      [...read].every(([key, revision]) => found.get(key) === revision)
-    const unchanged = group.filter(isUnchanged)
-    assert(unchanged.length < group.length, 'a refused transaction has an outdated revision')
-    for (const write of group) if (!unchanged.includes(write)) write.resolve(false)
+      [...read].every(([key, revision]) => currentRevisions.get(key) === revision)
+    const unchanged = batch.filter(isUnchanged)
+    assert(unchanged.length < batch.length, 'a refused transaction has an outdated revision')
+    for (const write of batch) if (!unchanged.includes(write)) write.resolve(false)
     this.#waiting = [...unchanged, ...this.#waiting]
   }
 
   #onCommitted({ operations, record, resolve }: WaitingWrite, revision: Revision): void {
-    const { onRead, onWritten } = this.#options
+    const { onKeyState, onWritten } = this.#options
     for (const operation of operations) {
-      if (operation.kind === 'delete') onRead(operation.key, undefined, revision)
+      if (operation.kind === 'delete') onKeyState(operation.key, undefined, revision)
     }
     if (record !== undefined) onWritten({ value: record, modRevision: revision })
     resolve(true)

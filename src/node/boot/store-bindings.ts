@@ -116,7 +116,7 @@ export class StoreBindings implements Bindings {
       store,
       clock,
       onWritten: (binding) => this.#copy.put(binding),
-      onRead: (key, item, at) => {
+      onKeyState: (key, item, at) => {
         if (!key.startsWith(bindingsByAddress.prefix)) {
           const binding = item && bindingsByMachine.read(item)
           if (binding !== undefined) this.#copy.put(binding)

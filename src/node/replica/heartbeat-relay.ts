@@ -236,7 +236,7 @@ export class HeartbeatRelay {
     if (store === undefined) throw notMemberError()
     const { leader, role } = store.member.leadership
     if (role === 'leader') return this.#handleAsLeader(heartbeats)
-    const machine = leader === noMember ? undefined : store.machineOfLeader(leader)
+    const machine = leader === noMember ? undefined : store.cachedMachineOfLeader(leader)
     if (machine === undefined) throw new JangadaError('JGD_NOT_LEADER', 'no leader is known')
     const calls = await this.#options.connections().callStreamTo(machine)
     return (await calls.call('heartbeat.relay', { heartbeats }, relayTimeoutMs)) as RelayAnswer

@@ -1,5 +1,5 @@
 /**
- * `StoreAccess` on a member. Reads use the member's own store. Writes are proposed to the leader, on
+ * Implements `StoreAccess` on a member. Reads use the member's own store. Writes are proposed to the leader, on
  * whichever machine it runs.
  */
 import { JangadaError } from '../../base/errors.ts'
@@ -60,11 +60,11 @@ export interface LeaderLeases {
 }
 
 /** Parses the response to `lease.timeToLive`. */
-export const readTimeToLive = (answer: unknown): LeaseTimeToLive | undefined =>
+export const parseTimeToLiveResponse = (answer: unknown): LeaseTimeToLive | undefined =>
   (answer as { lease?: LeaseTimeToLive | null }).lease ?? undefined
 
 /** Parses the response to `lease.keepAlive`. */
-export const readAlive = (answer: unknown): boolean =>
+export const parseKeepAliveResponse = (answer: unknown): boolean =>
   (answer as { alive?: unknown } | null)?.alive === true
 
 export class MemberStore extends StoreWrites {
@@ -75,7 +75,7 @@ export class MemberStore extends StoreWrites {
   readonly #leaderLeases: MemberStoreOptions['leaderLeases']
   readonly #directory = new MemberDirectory()
   /** All reads of this member share these time slices. */
-  readonly #reads: TimeSlices
+  readonly #readTimeSlices: TimeSlices
   /** Aborted and replaced whenever the leader changes. */
   #leaderChange = new AbortController()
   #leader: KnownMember | undefined
@@ -85,7 +85,7 @@ export class MemberStore extends StoreWrites {
     this.#member = options.member
     this.#connections = options.connections
     this.#clock = options.clock
-    this.#reads = new TimeSlices(options.clock)
+    this.#readTimeSlices = new TimeSlices(options.clock)
     this.#leaderLeases = options.leaderLeases
     this.gate = new QuotaGate(() => this.#member.store, options.clock)
   }
@@ -102,7 +102,7 @@ export class MemberStore extends StoreWrites {
 
   async range(request: RangeRequest, consistency: Consistency): Promise<RangeResult> {
     if (consistency === 'linearizable') await this.#member.barrier()
-    return rangeInParts(() => this.#member.store, request, this.#reads)
+    return rangeInParts(() => this.#member.store, request, this.#readTimeSlices)
   }
 
   watch(request: WatchRequest, signal: AbortSignal): AsyncIterable<EventBatch> {
@@ -111,13 +111,16 @@ export class MemberStore extends StoreWrites {
 
   async leaseKeepAlive(id: LeaseId): Promise<boolean> {
     const leases = this.#leaderLeases()
-    return leases?.keepAlive(id) ?? readAlive(await this.#callLeader('lease.keepAlive', { id }))
+    return (
+      leases?.keepAlive(id) ??
+      parseKeepAliveResponse(await this.#callLeader('lease.keepAlive', { id }))
+    )
   }
 
   async leaseTimeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined> {
     const leases = this.#leaderLeases()
     if (leases !== undefined) return leases.timeToLive(query)
-    return readTimeToLive(await this.#callLeader('lease.timeToLive', query))
+    return parseTimeToLiveResponse(await this.#callLeader('lease.timeToLive', query))
   }
 
   async #callLeader(method: string, body: unknown): Promise<unknown> {
@@ -165,8 +168,11 @@ export class MemberStore extends StoreWrites {
     return item === undefined ? undefined : this.#directory.readOne(item)?.machineId
   }
 
-  /** Each forwarded write and heartbeat needs this. A member never moves to another machine, so the result is cached. */
-  machineOfLeader(id: MemberId): string | undefined {
+  /**
+   * Like `machineOf`, but caches the result, because each forwarded write and heartbeat needs it. A member never
+   * moves to another machine.
+   */
+  cachedMachineOfLeader(id: MemberId): string | undefined {
     if (this.#leader?.id !== id) {
       const machineId = this.machineOf(id)
       this.#leader = machineId === undefined ? undefined : { id, machineId }
@@ -213,7 +219,7 @@ export class MemberStore extends StoreWrites {
       if (result === undefined) throw new JangadaError('JGD_INTERNAL', 'the command has no result')
       return result
     }
-    const machine = leader === noMember ? undefined : this.machineOfLeader(leader)
+    const machine = leader === noMember ? undefined : this.cachedMachineOfLeader(leader)
     if (machine === undefined) throw new JangadaError('JGD_NOT_LEADER', 'no leader is known')
     const calls = await this.#connections().callStreamTo(machine)
     const body = { command: encodeCommand(command) }

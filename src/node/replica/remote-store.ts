@@ -21,7 +21,7 @@ import type { CallStream } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import { StoreWrites } from './store-writes.ts'
 import { withOutcomeUnknown } from './errors.ts'
-import { readAlive, readTimeToLive } from './member-store.ts'
+import { parseKeepAliveResponse, parseTimeToLiveResponse } from './member-store.ts'
 import type {
   Consistency,
   LeaseQuery,
@@ -115,11 +115,11 @@ export class RemoteStore extends StoreWrites {
   }
 
   async leaseKeepAlive(id: LeaseId): Promise<boolean> {
-    return readAlive(await this.#callMembers('lease.keepAlive', { id }))
+    return parseKeepAliveResponse(await this.#callMembers('lease.keepAlive', { id }))
   }
 
   async leaseTimeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined> {
-    return readTimeToLive(await this.#callMembers('lease.timeToLive', query))
+    return parseTimeToLiveResponse(await this.#callMembers('lease.timeToLive', query))
   }
 
   async leaseList(after: LeaseId): Promise<LeaseListing> {

@@ -17,7 +17,7 @@ t.test('a single write is committed at once, and a stream of writes is collected
       },
     },
     onWritten: ({ modRevision }) => revisions.push(modRevision),
-    onRead: () => {},
+    onKeyState: () => {},
   })
   const bind = (host: number): Promise<boolean> => {
     const machine = { mac: `52:54:00:00:00:${host}`, address: `10.77.0.${host}` }

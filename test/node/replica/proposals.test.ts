@@ -44,7 +44,7 @@ t.test('under load, a batch waits until it is as large as the proposals in fligh
   const { batchSizes, propose, commit } = leader()
   await propose(4)
   await propose(3)
-  t.strictSame(batchSizes, [4], 'three proposals wait for the fourth, and all form one batch')
+  t.strictSame(batchSizes, [4], 'three new proposals wait while four are in flight')
   await propose(1)
   t.strictSame(batchSizes, [4, 4], 'the batch has grown')
   await propose(2)

@@ -100,7 +100,7 @@ export class Replacements {
   }
 
   /** Whether `Replaces=` of some unit matches the name. */
-  isReplaced(name: UnitName): boolean {
+  isReplacesTarget(name: UnitName): boolean {
     return this.#index.matching(name).length > 0
   }
 

@@ -34,14 +34,14 @@ const sectionOf = (type: UnitType): string => type.charAt(0).toUpperCase() + typ
 
 export function readHostUnit(
   name: ParsedUnitName,
-  written: readonly LocatedOption[],
+  optionsAsWritten: readonly LocatedOption[],
   cause: HostUnitSpec['cause'],
   diagnostics: Diagnostics,
 ): HostUnitSpec {
   const report = diagnostics.error
   const type = unitTypeOf(name.name) ?? 'service'
-  for (const option of written) checkKey(option, type, diagnostics)
-  const options = withCurrentKeyNames(written)
+  for (const option of optionsAsWritten) checkKey(option, type, diagnostics)
+  const options = withCurrentKeyNames(optionsAsWritten)
   refuseImpossibleNames(options, diagnostics.errorIfNew)
   const rules = readPlacement(
     options.filter(({ section }) => section === 'X-Fleet'),
@@ -51,21 +51,24 @@ export function readHostUnit(
   const fencing = readFencing(options, rules, report)
   if (type === 'service') checkService(options, diagnostics)
   else checkOtherType(options, type, diagnostics)
-  checkEscapes(options, fencing.fencing === 'stop' ? diagnostics.errorIfNew : diagnostics.warn)
+  checkUntrackedProcesses(
+    options,
+    fencing.fencing === 'stop' ? diagnostics.errorIfNew : diagnostics.warn,
+  )
   if (name.name.length > nameLengthMax)
     report(0, `systemd allows at most ${nameLengthMax} characters in a name: shorten it`)
-  const last = (key: string): string | undefined =>
+  const lastServiceValue = (key: string): string | undefined =>
     valuesOfKey(options, 'Service', key).at(-1)?.value
   return {
     ...name,
     runsAs: 'host',
     cause,
-    options: written,
+    options: optionsAsWritten,
     description: readDescription(options, name),
-    restart: last('Restart') ?? 'no',
-    mayStayStopped: last('RestartPreventExitStatus') !== undefined,
-    remainsAfterExit: readBoolean(last('RemainAfterExit') ?? '') === true,
-    isOneshot: last('Type') === 'oneshot',
+    restart: lastServiceValue('Restart') ?? 'no',
+    mayStayStopped: lastServiceValue('RestartPreventExitStatus') !== undefined,
+    remainsAfterExit: readBoolean(lastServiceValue('RemainAfterExit') ?? '') === true,
+    isOneshot: lastServiceValue('Type') === 'oneshot',
     usesEngine: options.some(
       ({ name: key, value }) => key !== 'Description' && /\bdocker\b/.test(value),
     ),
@@ -156,7 +159,10 @@ function checkCommand(
     )
   }
   if (usesBashSyntax.test(value)) {
-    warn(line, `${name}=: the script needs bash, and only CoreOS has bash as sh. Write /bin/bash`)
+    warn(
+      line,
+      `${name}=: the script needs bash, but sh may be a different shell outside CoreOS: write /bin/bash`,
+    )
   }
 }
 
@@ -169,7 +175,7 @@ const unknownSpecifier = /%[\dekxzFKOQXZ]/
 const usesBashSyntax = /^[-@:+!]*(?:\S*\/)?sh\s.*(?:[\s"';]source\s|\[\[\s|<<<)/
 
 /** Settings with which processes or containers leave the agent's control. */
-const escapes = [
+const untrackedProcessSettings = [
   {
     key: /^Exec/,
     value:
@@ -189,10 +195,15 @@ const escapes = [
   },
 ] as const
 
-/** With `Fencing=stop`, such a setting is an error: the fencer could not find and kill all processes of the unit. */
-function checkEscapes(options: readonly LocatedOption[], report: Report): void {
+/**
+ * Reports each of the `untrackedProcessSettings`. With `Fencing=stop` they are errors, because the fencer could not
+ * find and kill all processes and containers of the unit.
+ */
+function checkUntrackedProcesses(options: readonly LocatedOption[], report: Report): void {
   for (const { name, value, line } of options) {
-    const found = escapes.find((each) => each.key.test(name) && each.value.test(value))
+    const found = untrackedProcessSettings.find(
+      (each) => each.key.test(name) && each.value.test(value),
+    )
     if (found !== undefined) report(line, `${name}=: ${found.reason}`)
   }
 }
@@ -211,7 +222,7 @@ function checkOtherType(
   if (accept !== undefined && readBoolean(accept.value) === true) {
     error(
       accept.line,
-      'Accept=yes needs a template on the machine, and templates are not placed: use Accept=no, and a service that accepts the connections',
+      'Accept=yes needs a template unit on the machine, but the cluster installs only instances of templates: use Accept=no, and a service that accepts the connections',
     )
   }
   const fencing = valuesOfKey(options, 'X-Fleet', 'Fencing').at(-1)
@@ -241,10 +252,10 @@ function readActivatedUnit(
   if (key === undefined) return undefined
   const given = valuesOfKey(options, sectionOf(type), key).at(-1)
   if (given === undefined) return `${stemOf(name.name)}.service`
-  const other = expandUnitName(given.value, name)
-  if (other === undefined || other.endsWith('.target')) return undefined
-  const parsed = parseUnitName(other)
-  if (parsed.ok && parsed.name.kind !== 'template') return other
+  const activatedName = expandUnitName(given.value, name)
+  if (activatedName === undefined || activatedName.endsWith('.target')) return undefined
+  const parsed = parseUnitName(activatedName)
+  if (parsed.ok && parsed.name.kind !== 'template') return activatedName
   report(
     given.line,
     `${key}=${given.value}: ${parsed.ok ? 'a template does not run; write one of its instances' : parsed.reason}`,
@@ -255,8 +266,8 @@ function readActivatedUnit(
 /** Expands the specifiers in the name of another unit. Undefined if only systemd can expand them. */
 export function expandUnitName(word: string, name: ParsedUnitName): string | undefined {
   const template = toTemplate(word, name, { variables: false })
-  const other = template.ok ? describeTemplate(template.template) : undefined
-  return other?.includes('%') === false ? other : undefined
+  const expanded = template.ok ? describeTemplate(template.template) : undefined
+  return expanded?.includes('%') === false ? expanded : undefined
 }
 
 /** Reads the dependencies that may be units of the cluster. systemd handles all others, such as targets. */
@@ -274,10 +285,10 @@ function readDependencies(
     }
     return names
       .flatMap((word) => expandUnitName(word, name) ?? [])
-      .filter((other) => {
-        const parsed = parseUnitName(other)
+      .filter((dependency) => {
+        const parsed = parseUnitName(dependency)
         const isUnit = parsed.ok && parsed.name.kind !== 'template'
-        return isUnit && other !== name.name && !servicesOnEveryMachine.has(other)
+        return isUnit && dependency !== name.name && !servicesOnEveryMachine.has(dependency)
       })
   }
   const [requires, bindsTo] = [read('Requires'), read('BindsTo')]
@@ -287,6 +298,6 @@ function readDependencies(
     wants: read('Wants'),
     requires,
     bindsTo,
-    hostServices: [...requires, ...bindsTo].filter((other) => coreosServices.has(other)),
+    hostServices: [...requires, ...bindsTo].filter((dependency) => coreosServices.has(dependency)),
   }
 }

@@ -84,7 +84,9 @@ function stateLines(row: UnitRow, nowMs: number): string[] {
   const since =
     row.sinceMs === undefined || row.sinceMs === 0 ? '' : `, ${agoText(row.sinceMs, nowMs)}`
   const lastExit =
-    row.outOfMemory === true && row.active === 'active' ? ', last after it ran out of memory' : ''
+    row.outOfMemory === true && row.active === 'active'
+      ? ', the last one after running out of memory'
+      : ''
   const restarts = row.restarts === 0 ? '' : `, ${countText(row.restarts, 'restart')}${lastExit}`
   const image = row.imageDigest === undefined ? row.image : `${row.image} (${row.imageDigest})`
   return [
