@@ -1,6 +1,7 @@
 /**
  * Splits long work into parts, so that it does not block the event loop. A generator yields after each part.
  * `ports/time-slices.ts` runs as many parts as fit into a few milliseconds, and then lets the event loop run.
+ * A function whose name ends in `Yielding` does its work in such parts.
  */
 
 /** The number of items in one part. */
@@ -16,7 +17,7 @@ export function runWithoutPause<T>(parts: Generator<undefined, T>): T {
   }
 }
 
-export function* forEachInParts<T>(
+export function* forEachYielding<T>(
   items: Iterable<T>,
   work: (item: T) => void,
 ): Generator<undefined> {
@@ -29,12 +30,12 @@ export function* forEachInParts<T>(
 }
 
 /** Like `filter`. */
-export function* filterInParts<T>(
+export function* filterYielding<T>(
   items: Iterable<T>,
   isKept: (item: T) => boolean,
 ): Generator<undefined, T[]> {
   const kept: T[] = []
-  yield* forEachInParts(items, (item) => {
+  yield* forEachYielding(items, (item) => {
     if (isKept(item)) kept.push(item)
   })
   return kept
@@ -43,7 +44,7 @@ export function* filterInParts<T>(
 type Compare<T> = (a: T, b: T) => number
 
 /** Like `toSorted`. */
-export function* sortInParts<T>(
+export function* sortYielding<T>(
   items: readonly T[],
   compare: Compare<T>,
 ): Generator<undefined, T[]> {
@@ -55,15 +56,15 @@ export function* sortInParts<T>(
   while (runs.length > 1) {
     const merged: T[][] = []
     for (let at = 0; at < runs.length; at += 2) {
-      merged.push(yield* mergeInParts(runs[at] ?? [], runs[at + 1] ?? [], compare))
+      merged.push(yield* mergeYielding(runs[at] ?? [], runs[at + 1] ?? [], compare))
     }
     runs = merged
   }
   return runs[0] ?? []
 }
 
-/** The first `count` items of `sortInParts`. Faster than sorting all items if `count` is small. */
-export function* firstInParts<T>(
+/** The first `count` items of `sortYielding`. Faster than sorting all items if `count` is small. */
+export function* firstYielding<T>(
   items: Iterable<T>,
   count: number,
   compare: Compare<T>,
@@ -77,16 +78,16 @@ export function* firstInParts<T>(
     if (last !== undefined && compare(item, last) > 0) continue
     found.push(item)
     if (found.length < 2 * count) continue
-    found = (yield* sortInParts(found, compare)).slice(0, count)
+    found = (yield* sortYielding(found, compare)).slice(0, count)
     last = found.at(-1)
   }
-  return (yield* sortInParts(found, compare)).slice(0, count)
+  return (yield* sortYielding(found, compare)).slice(0, count)
 }
 
 /**
  * Merges two sorted lists. On a tie, the item from `a` comes first. Needs few comparisons if `b` is short.
  */
-export function* mergeInParts<T>(
+export function* mergeYielding<T>(
   a: readonly T[],
   b: readonly T[],
   compare: Compare<T>,

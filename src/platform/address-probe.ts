@@ -12,7 +12,7 @@ import { LinkSocketError, openLinkSocket } from './link-sockets.ts'
 import { encodeSocketAddress, linux, loadSocketCalls, type SocketCalls } from './socket-calls.ts'
 
 /** Hosts on a wired link answer within a few milliseconds. */
-const answerMs = 100
+const responseWaitMs = 100
 /** The port of the discard protocol. Hosts ignore anything sent to it. */
 const discardPort = 9
 const payload = new Uint8Array(1)
@@ -42,7 +42,7 @@ export function arpProbe(codeDirectory: string): AddressProbe {
         if (earlier?.isPermanent === true) return earlier.mac
         if (earlier !== undefined) calls.ioctl(socket, linux.SIOCDARP, request)
         calls.send(socket, payload, payload.length, 0)
-        await sleep(answerMs)
+        await sleep(responseWaitMs)
         return readEntry(calls, socket, request)?.mac
       } finally {
         closeSync(socket)

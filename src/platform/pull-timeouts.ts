@@ -23,8 +23,8 @@ export interface PullReport {
 }
 
 const timeoutReasons: Readonly<Record<WaitKind, string>> = {
-  answerMs: 'the registry did not answer',
-  slotMs: 'the container engine was busy with other downloads',
+  registryResponseMs: 'the registry did not answer',
+  downloadQueueMs: 'the container engine was busy with other downloads',
   stallMs: 'the registry sent no more data',
 }
 
@@ -46,7 +46,7 @@ export class PullTimeouts {
       limits.totalMs,
       (seconds) => `the pull did not finish within ${seconds} s`,
     )
-    this.#startSilenceTimer('answerMs')
+    this.#startSilenceTimer('registryResponseMs')
   }
 
   /** Aborts when the pull must be cancelled. */
@@ -119,7 +119,7 @@ function currentWait(statuses: readonly string[]): WaitKind | undefined {
   const hasStatus = (pattern: RegExp): boolean => statuses.some((status) => pattern.test(status))
   if (hasStatus(/^(Pulling fs layer|Downloading)/)) return 'stallMs'
   if (hasStatus(/^(Extracting|Verifying)/)) return undefined
-  if (hasStatus(/^Waiting/)) return 'slotMs'
+  if (hasStatus(/^Waiting/)) return 'downloadQueueMs'
   if (hasStatus(/^Download complete/)) return undefined
   return 'stallMs'
 }

@@ -45,9 +45,9 @@ export interface PullLimits {
   /** For the whole pull. */
   readonly totalMs: number
   /** Until the registry answers. */
-  readonly answerMs: number
+  readonly registryResponseMs: number
   /** How long to wait for one of the engine's download slots. An engine has few slots for all of its pulls. */
-  readonly slotMs: number
+  readonly downloadQueueMs: number
   /** The longest gap without data while the engine is downloading a layer. */
   readonly stallMs: number
 }

@@ -307,11 +307,11 @@ t.test('a pull has a separate timeout for each phase', async (t) => {
     message: RegExp,
   ): Promise<unknown> =>
     t.rejects(engine.pull(image, pullOptions(limits)), { code: 'JGD_IMAGE_PULL', message })
-  await expectFailure('silent', { answerMs: 50 }, /the registry did not answer for 0 s/)
+  await expectFailure('silent', { registryResponseMs: 50 }, /the registry did not answer for 0 s/)
   scriptedEngine.pulls.set('queued', [{ id: 'a', status: 'Waiting' }])
   await expectFailure(
     'queued',
-    { slotMs: 50 },
+    { downloadQueueMs: 50 },
     /the container engine was busy with other downloads/,
   )
   scriptedEngine.pulls.set('stalled', [
@@ -324,11 +324,11 @@ t.test('a pull has a separate timeout for each phase', async (t) => {
     'pause',
     { status: 'Done' },
   ])
-  await engine.pull('unpacked', pullOptions({ slotMs: 50, stallMs: 50 }))
+  await engine.pull('unpacked', pullOptions({ downloadQueueMs: 50, stallMs: 50 }))
   scriptedEngine.pulls.set('large', [{ id: 'a', status: 'Extracting' }])
   await expectFailure(
     'large',
-    { slotMs: 50, stallMs: 50, totalMs: 100 },
+    { downloadQueueMs: 50, stallMs: 50, totalMs: 100 },
     /the pull did not finish within 0 s/,
   )
 })

@@ -61,7 +61,12 @@ await t.test('an image is pulled with the credentials of its registry', async (t
         return password === undefined ? undefined : { username: 'ci', password }
       },
     })
-    const limits = { totalMs: 60_000, answerMs: 30_000, slotMs: 30_000, stallMs: 30_000 }
+    const limits = {
+      totalMs: 60_000,
+      registryResponseMs: 30_000,
+      downloadQueueMs: 30_000,
+      stallMs: 30_000,
+    }
     const { signal } = new AbortController()
     return engine.pull(image, { limits, signal, onProgress: () => undefined })
   }

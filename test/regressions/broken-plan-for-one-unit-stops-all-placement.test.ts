@@ -2,7 +2,7 @@
 import t from 'tap'
 import { term } from '../../src/base/ids.ts'
 import { events, placements, units } from '../../src/core/records/keyspace.ts'
-import { violationsInParts } from '../../src/core/placement/verify.ts'
+import { violationsYielding } from '../../src/core/placement/verify.ts'
 import type { ControllerContext } from '../../src/node/leader/context.ts'
 import { PlacementController } from '../../src/node/leader/placement.ts'
 import type { MemberStore } from '../../src/node/replica/member-store.ts'
@@ -19,8 +19,8 @@ const unit = (name: string, hash: string) =>
  * A plan checker that reports a broken rule for `odd.service`, as if the scheduler had a bug, until `isFixed`
  * is true.
  */
-const checkerWithBug: typeof violationsInParts = function* (snapshot, decisions, replacements) {
-  const violations = yield* violationsInParts(snapshot, decisions, replacements)
+const checkerWithBug: typeof violationsYielding = function* (snapshot, decisions, replacements) {
+  const violations = yield* violationsYielding(snapshot, decisions, replacements)
   const injected = decisions.flatMap(({ unit: name, machine: machineId }) =>
     name === 'odd.service' && snapshot.units.some((each) => each.name === name && !isFixed)
       ? [

@@ -479,10 +479,10 @@ export class SimulatedEngine implements Containers {
       if (epoch !== this.#epoch || !this.#isUp) throw engineDownError()
       if (signal.aborted || ms > leftMs) throw pullError
     }
-    await waitWithin(times.firstProgressMs, limits.answerMs)
+    await waitWithin(times.firstProgressMs, limits.registryResponseMs)
     onProgress('0 of 1 layers')
     if (!this.imageStore.isUpToDate(reference)) {
-      const slotDeadlineMs = this.#time.nowMs + limits.slotMs
+      const slotDeadlineMs = this.#time.nowMs + limits.downloadQueueMs
       while (this.#downloads >= downloadsMax) {
         const leftMs = Math.min(slotDeadlineMs, endMs) - this.#time.nowMs
         await this.#waitUntil(() => this.#downloads < downloadsMax, leftMs, signal)

@@ -31,9 +31,10 @@ export class Totals {
     this.#simulatedMs += result.simulatedMs
     this.#events += result.eventCount
     const occurrences = { ...result.faults, ...result.effects }
-    for (const [kind, count] of Object.entries(occurrences)) addTo(this.#occurrences, kind, count)
+    for (const [kind, count] of Object.entries(occurrences))
+      addToCount(this.#occurrences, kind, count)
     for (const [kind, count] of Object.entries(result.operations)) {
-      addTo(this.#operations, kind, count)
+      addToCount(this.#operations, kind, count)
     }
   }
 
@@ -62,6 +63,6 @@ export class Totals {
   }
 }
 
-function addTo<K>(totals: Map<K, number>, key: K, count: number): void {
+function addToCount<K>(totals: Map<K, number>, key: K, count: number): void {
   totals.set(key, (totals.get(key) ?? 0) + count)
 }

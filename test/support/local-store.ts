@@ -10,7 +10,7 @@ import type { ApplyResult, Command, Operation } from '../../src/core/store/types
 import { refusedCommandError } from '../../src/node/replica/errors.ts'
 import type { MemberView, StoreAccess } from '../../src/node/replica/store-access.ts'
 import { QuotaGate } from '../../src/node/replica/quota-gate.ts'
-import { rangeInParts } from '../../src/node/replica/range-in-parts.ts'
+import { rangeYielding } from '../../src/node/replica/range-yielding.ts'
 import { TimeSlices } from '../../src/ports/time-slices.ts'
 import { WatchHub } from '../../src/node/replica/watch-hub.ts'
 import { systemClock } from '../../src/platform/clock.ts'
@@ -66,7 +66,7 @@ export class LocalStore implements StoreAccess {
   range: StoreAccess['range'] = async (request, consistency) => {
     if (consistency === 'linearizable') this.#requireQuorum()
     this.#requireReachable()
-    return rangeInParts(() => this.store, request, new TimeSlices(systemClock()))
+    return rangeYielding(() => this.store, request, new TimeSlices(systemClock()))
   }
 
   watch: StoreAccess['watch'] = (request, signal) => this.#hub.watch(request, signal)

@@ -7,8 +7,8 @@ export const pullOptions = (
 ): PullOptions => ({
   limits: {
     totalMs: Infinity,
-    answerMs: Infinity,
-    slotMs: Infinity,
+    registryResponseMs: Infinity,
+    downloadQueueMs: Infinity,
     stallMs: Infinity,
     ...limits,
   },

@@ -5,7 +5,7 @@
  * The alerts of a rule change in groups, and each group is one notification. The terms are those of Prometheus and
  * Alertmanager.
  */
-import { forEachInParts } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/parts.ts'
 import { cutText } from '../../base/text.ts'
 import type { AlertRecord } from '../records/alert-schemas.ts'
 import type { Problem, Rule } from './rule.ts'
@@ -62,7 +62,7 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
   const ongoing = new Map<string, Problem>()
   const due: Problem[] = []
   let longestDueMs = -Infinity
-  yield* forEachInParts(input.problems, (problem) => {
+  yield* forEachYielding(input.problems, (problem) => {
     if (problem === undefined || presentSinceMs.has(problem.subject)) return
     if (problem.isOutdated === true && !firing.has(problem.subject)) return
     const sinceMs = timers.presentSinceMs.get(problem.subject) ?? nowMs

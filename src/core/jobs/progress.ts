@@ -1,4 +1,4 @@
-/** The progress of a job: when it ends, its history, its rate and the time left. Times are on the wall clock. */
+/** Computes the progress of a job: when it ends, its history, its rate and the time left. Times are on the wall clock. */
 import type {
   JobHistoryRecord,
   JobRecord,
@@ -83,7 +83,7 @@ export interface Speed {
 }
 
 /** The rate is measured over at least this time and this many rows, or over the whole history if it is shorter. */
-const window = { ms: 30_000, rows: 20 }
+const rateWindow = { ms: 30_000, rows: 20 }
 
 export function speedOf(
   status: JobStatusRecord,
@@ -97,16 +97,16 @@ export function speedOf(
   const from =
     samples.findLast(
       ({ atMs, done, failed }) =>
-        isRunning && toMs - atMs >= window.ms && finished - done - failed >= window.rows,
+        isRunning && toMs - atMs >= rateWindow.ms && finished - done - failed >= rateWindow.rows,
     ) ?? samples[0]
   const rows = from === undefined ? 0 : finished - from.done - from.failed
   if (from === undefined || rows <= 0 || toMs <= from.atMs) {
     return { rowsPerSecond: null, leftMs: null }
   }
   const rowsPerMs = rows / (toMs - from.atMs)
-  const isMoving = isRunning && status.isBlocked === undefined
+  const isProgressing = isRunning && status.isBlocked === undefined
   return {
     rowsPerSecond: rowsPerMs * 1000,
-    leftMs: isMoving ? Math.round((status.total - finished) / rowsPerMs) : null,
+    leftMs: isProgressing ? Math.round((status.total - finished) / rowsPerMs) : null,
   }
 }

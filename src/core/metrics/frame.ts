@@ -5,7 +5,7 @@
  * The rows are sorted by key. A row is its key (float64) and a value for each series, all big-endian. A key is a
  * fingerprint of the subject's name, as in Prometheus, so that a frame needs no dictionary and has no long names.
  */
-import { forEachInParts, sortInParts } from '../../base/parts.ts'
+import { forEachYielding, sortYielding } from '../../base/parts.ts'
 import { type TableName, tables, type Values } from './series.ts'
 
 export interface Frame {
@@ -98,11 +98,11 @@ export class RowsBuilder {
 
   *build(): Generator<undefined, Uint8Array> {
     const { series, valueBytes } = tables[this.#table]
-    const keys = yield* sortInParts([...this.#positions.keys()], (a, b) => a - b)
+    const keys = yield* sortYielding([...this.#positions.keys()], (a, b) => a - b)
     const rows = new Uint8Array(keys.length * rowBytesOf(this.#table))
     const view = viewOf(rows)
     let at = 0
-    yield* forEachInParts(keys, (key) => {
+    yield* forEachYielding(keys, (key) => {
       view.setFloat64(at, key)
       at += keyBytes
       const position = this.#positions.get(key) ?? 0

@@ -7,7 +7,7 @@ import type { MachineId, UnitName } from '../../base/ids.ts'
 import { machineArgument } from '../../base/machine-argument.ts'
 import { staysForResultText, staysToFinishText } from '../../base/reasons-text.ts'
 import { rankingFor, describeRanking } from './ranking.ts'
-import { schedulerStateInParts, type SchedulerState } from './scheduler-state.ts'
+import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import { drainFor } from './constraints/drain.ts'
 import { engineReady } from './constraints/engine-ready.ts'
 import { machineOfOldCopy, withoutStoppingUnits } from './constraints/fencing.ts'
@@ -50,8 +50,8 @@ export class Explainer {
   }
 
   /** Yields often, so that the caller can do other work. `snapshot` must not change meanwhile. */
-  static *forEachInParts(snapshot: Snapshot): Generator<undefined, Explainer> {
-    return new Explainer(snapshot, yield* schedulerStateInParts(withoutStoppingUnits(snapshot)))
+  static *forEachYielding(snapshot: Snapshot): Generator<undefined, Explainer> {
+    return new Explainer(snapshot, yield* schedulerStateYielding(withoutStoppingUnits(snapshot)))
   }
 
   /**

@@ -3,7 +3,7 @@
  * last, because there may be thousands of them. Then units that are losing their machine come before units that have no
  * machine, and ties are broken by name.
  */
-import { filterInParts, forEachInParts, mergeInParts, sortInParts } from '../../base/parts.ts'
+import { filterYielding, forEachYielding, mergeYielding, sortYielding } from '../../base/parts.ts'
 import { templateOf } from './templates.ts'
 import type { SchedulerUnit } from './types.ts'
 
@@ -72,8 +72,8 @@ export class WaitingUnits {
     const added = this.#added
     this.#added = []
     if (added.length > 0) {
-      const sorted = yield* sortEntries(yield* filterInParts(added, isWaiting))
-      this.#sorted = yield* mergeInParts(this.#sorted.slice(this.#start), sorted, byQueueOrder)
+      const sorted = yield* sortEntries(yield* filterYielding(added, isWaiting))
+      this.#sorted = yield* mergeYielding(this.#sorted.slice(this.#start), sorted, byQueueOrder)
       this.#start = 0
     }
     this.#queue = new PlacementQueue(this.#sorted, this.#start, this.#added)
@@ -86,7 +86,7 @@ export class WaitingUnits {
    */
   *#dropPassed(): Generator<undefined> {
     const passedCount = Math.min(this.#queue?.position ?? 0, this.#sorted.length)
-    const waiting = yield* filterInParts(this.#sorted.slice(this.#start, passedCount), isWaiting)
+    const waiting = yield* filterYielding(this.#sorted.slice(this.#start, passedCount), isWaiting)
     this.#start = passedCount - waiting.length
     for (const [at, entry] of waiting.entries()) this.#sorted[this.#start + at] = entry
   }
@@ -99,7 +99,7 @@ export class WaitingUnits {
 function* sortEntries(entries: readonly QueueEntry[]): Generator<undefined, QueueEntry[]> {
   /** Keyed by `rankOf`, then by template. */
   const groups = new Map<number, Map<string, QueueEntry[]>>()
-  yield* forEachInParts(entries, (entry) => {
+  yield* forEachYielding(entries, (entry) => {
     const { name } = entry.unit
     const rank = rankOf(entry)
     let templates = groups.get(rank)
@@ -114,8 +114,8 @@ function* sortEntries(entries: readonly QueueEntry[]): Generator<undefined, Queu
   })
   const sorted: QueueEntry[] = []
   for (const [, templates] of [...groups].toSorted(([a], [b]) => a - b)) {
-    const names = yield* sortInParts([...templates.keys()], (a, b) => (a < b ? -1 : 1))
-    yield* forEachInParts(names, (template) => {
+    const names = yield* sortYielding([...templates.keys()], (a, b) => (a < b ? -1 : 1))
+    yield* forEachYielding(names, (template) => {
       const instances = templates.get(template) ?? []
       sorted.push(...(instances.length === 1 ? instances : instances.toSorted(byQueueOrder)))
     })

@@ -2,7 +2,7 @@
  * The placements that a plan checks before it places anything, in the order in which it checks them. There
  * may be very many, so they are sorted in parts.
  */
-import { firstInParts, forEachInParts, sortInParts } from '../../base/parts.ts'
+import { firstYielding, forEachYielding, sortYielding } from '../../base/parts.ts'
 import type { Needs } from '../../base/resources.ts'
 import type { MachineState } from './scheduler-view.ts'
 import type { SchedulerState } from './scheduler-state.ts'
@@ -23,7 +23,7 @@ export const unwantedPlacements = (
   cluster: SchedulerState,
   count: number,
 ): Generator<undefined, SchedulerPlacement[]> =>
-  firstInParts(removablePlacements(cluster), count, (a, b) =>
+  firstYielding(removablePlacements(cluster), count, (a, b) =>
     a.machine === b.machine ? (a.unit < b.unit ? -1 : 1) : a.machine < b.machine ? -1 : 1,
   )
 
@@ -48,11 +48,11 @@ export function* placementsPastDrainDeadline(
   cluster: SchedulerState,
 ): Generator<undefined, PlacedUnit[]> {
   const remaining: PlacedUnit[] = []
-  yield* forEachInParts(unitsOn(cluster.drains.pastDrainDeadline), (placed) => {
+  yield* forEachYielding(unitsOn(cluster.drains.pastDrainDeadline), (placed) => {
     const { unit } = placed
     if (unit.wanted && !unit.rules.global && !cluster.isFinished(unit)) remaining.push(placed)
   })
-  return yield* sortInParts(remaining, byPriority)
+  return yield* sortYielding(remaining, byPriority)
 }
 
 /**
@@ -63,7 +63,7 @@ export function* placementsUnderOlderFile(
   cluster: SchedulerState,
 ): Generator<undefined, (PlacedUnit & { readonly needsBeforeChange: Needs })[]> {
   const found: (PlacedUnit & { readonly needsBeforeChange: Needs })[] = []
-  yield* forEachInParts(
+  yield* forEachYielding(
     cluster.changedPlacements.values(),
     ({ unit: name, machine, needsBeforeChange }) => {
       const state = cluster.machines.get(machine)
@@ -72,14 +72,14 @@ export function* placementsUnderOlderFile(
       if (isThere) found.push({ unit, state, needsBeforeChange })
     },
   )
-  return yield* sortInParts(found, (a, b) => byPlacementOrder(b.unit, a.unit))
+  return yield* sortYielding(found, (a, b) => byPlacementOrder(b.unit, a.unit))
 }
 
 /** The units on these machines, those of lowest priority first. */
 export const placedUnitsLowestFirst = (
   states: Iterable<MachineState>,
 ): Generator<undefined, PlacedUnit[]> =>
-  sortInParts(unitsOn(states), (a, b) => byPlacementOrder(b.unit, a.unit) || byMachine(a, b))
+  sortYielding(unitsOn(states), (a, b) => byPlacementOrder(b.unit, a.unit) || byMachine(a, b))
 
 const byPriority = (a: PlacedUnit, b: PlacedUnit): number =>
   byPlacementOrder(a.unit, b.unit) || byMachine(a, b)

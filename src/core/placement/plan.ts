@@ -10,7 +10,7 @@
  */
 import { assert } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachInParts, runWithoutPause, sortInParts } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause, sortYielding } from '../../base/parts.ts'
 import { Availability } from './availability.ts'
 import {
   placementsPastDrainDeadline,
@@ -19,7 +19,7 @@ import {
   unwantedPlacements,
 } from './placements-to-check.ts'
 import type { MachineState } from './scheduler-view.ts'
-import { schedulerStateInParts, type SchedulerState } from './scheduler-state.ts'
+import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import { byPlacementOrder } from './order.ts'
 import { lacksCapacity } from './constraints/capacity.ts'
 import type { Preemption } from './preemption.ts'
@@ -45,11 +45,11 @@ const refusalsBeforeFullCheck = 16
  */
 const unwantedShare = 1 / 16
 
-export const plan = (snapshot: Snapshot): Plan => runWithoutPause(planInParts(snapshot))
+export const plan = (snapshot: Snapshot): Plan => runWithoutPause(planYielding(snapshot))
 
 /** Like `plan`, but yields where the caller can do other work. The snapshot must not change meanwhile. */
-export function* planInParts(snapshot: Snapshot): Generator<undefined, Plan> {
-  const cluster = yield* schedulerStateInParts(snapshot)
+export function* planYielding(snapshot: Snapshot): Generator<undefined, Plan> {
+  const cluster = yield* schedulerStateYielding(snapshot)
   const state = {
     cluster,
     obstacleCache: new ObstacleCache(cluster),
@@ -99,7 +99,7 @@ export interface PlanInput {
  */
 export function* planFrom(state: PlanningState, input: PlanInput): Generator<undefined, Plan> {
   state.cluster.volumes.startPlan()
-  yield* state.cluster.replacementsInParts()
+  yield* state.cluster.replacementsYielding()
   const builder = new PlanBuilder(state, input)
   yield* builder.removeInvalid()
   yield* builder.place()
@@ -149,21 +149,21 @@ class PlanBuilder {
     const removalsMax = Math.ceil(this.#decisionsMax * unwantedShare)
     const unwanted = yield* unwantedPlacements(this.#cluster, removalsMax + 1)
     this.#hasUnwantedLeft = unwanted.length > removalsMax
-    yield* forEachInParts(unwanted.slice(0, removalsMax), ({ unit: name, machine, fence }) => {
+    yield* forEachYielding(unwanted.slice(0, removalsMax), ({ unit: name, machine, fence }) => {
       const isWanted = this.#cluster.unit(name)?.wanted === true
       // `isLeaving`: the agent was told to stop the unit. The placement is removed once the unit has stopped.
       const kind = fence?.isLeaving === true ? 'stopped' : isWanted ? 'machineGone' : 'notWanted'
       if (this.#decideRemoval(name, machine, { kind })) this.#cluster.forget(name, machine)
     })
-    yield* forEachInParts(this.#cluster.groups.takeChanged(), (group) => {
+    yield* forEachYielding(this.#cluster.groups.takeChanged(), (group) => {
       const home = this.#retention.bestHome(group)
       if (home !== undefined) this.#reunite(group, home)
     })
-    const onSeveralMachines = yield* sortInParts(
+    const onSeveralMachines = yield* sortYielding(
       [...this.#cluster.unitSets.onSeveralMachines],
       byPlacementOrder,
     )
-    yield* forEachInParts(onSeveralMachines, (unit) => this.#removeDuplicates(unit))
+    yield* forEachYielding(onSeveralMachines, (unit) => this.#removeDuplicates(unit))
     yield* this.#removeDrained()
     yield* this.#removeAfterChange()
     yield* this.#removeAllBroken()
@@ -222,7 +222,7 @@ class PlanBuilder {
 
   /** Removes the units that remain on machines whose drain deadline has passed, except global units. */
   *#removeDrained(): Generator<undefined> {
-    yield* forEachInParts(yield* placementsPastDrainDeadline(this.#cluster), ({ unit, state }) =>
+    yield* forEachYielding(yield* placementsPastDrainDeadline(this.#cluster), ({ unit, state }) =>
       this.#unplace(unit, state.machine.id, { kind: 'drained' }),
     )
   }
@@ -233,7 +233,7 @@ class PlanBuilder {
    */
   *#removeAfterChange(): Generator<undefined> {
     const changedPlacements = yield* placementsUnderOlderFile(this.#cluster)
-    yield* forEachInParts(changedPlacements, ({ unit, state, needsBeforeChange }) => {
+    yield* forEachYielding(changedPlacements, ({ unit, state, needsBeforeChange }) => {
       const obstacle = obstacleAfterChange(unit, needsBeforeChange, state, this.#cluster)
       if (obstacle === undefined) return
       this.#unplace(unit, state.machine.id, { kind: 'obstacle', obstacle })
@@ -263,7 +263,7 @@ class PlanBuilder {
     // Units whose obstacle is not caused by another unit are removed first, which may clear the obstacles of the
     // remaining units.
     for (const isCausedByOthers of [false, true]) {
-      yield* forEachInParts(placedUnits, ({ unit, state }) => {
+      yield* forEachYielding(placedUnits, ({ unit, state }) => {
         const obstacle = state.units.has(unit.name) ? this.#obstacle(unit, state) : undefined
         if (obstacle === undefined || isCausedByNeighbours(obstacle) !== isCausedByOthers) return
         this.#unplace(unit, state.machine.id, { kind: 'obstacle', obstacle })
@@ -393,7 +393,7 @@ class PlanBuilder {
 
   *result(): Generator<undefined, Plan> {
     const { needingMachine, globals } = this.#cluster.unitSets
-    yield* forEachInParts(this.#unplaced.keys(), (name) => {
+    yield* forEachYielding(this.#unplaced.keys(), (name) => {
       const unit = this.#cluster.unit(name)
       const isWaiting = unit !== undefined && (needingMachine.has(unit) || globals.has(unit))
       if (!isWaiting) this.#unplaced.delete(name)

@@ -7,7 +7,7 @@ import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Capacity } from '../../base/resources.ts'
 import { describeRanking, scoreComparisonFor } from './ranking.ts'
 import type { MachineState } from './scheduler-view.ts'
-import { schedulerStateInParts, type SchedulerState } from './scheduler-state.ts'
+import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import { withoutStoppingUnits } from './constraints/fencing.ts'
 import { obstacleOf } from './constraints/list.ts'
 import { victimsOf } from './constraints/replaces.ts'
@@ -32,8 +32,8 @@ const machineChecksMax = 2_000_000
  * followed, units that must never run twice, and units that would have to replace another one. Yields where the caller
  * can do other work.
  */
-export function* rebalanceInParts(snapshot: Snapshot, max: number): Generator<undefined, Move[]> {
-  const cluster = yield* schedulerStateInParts(withoutStoppingUnits(snapshot))
+export function* rebalanceYielding(snapshot: Snapshot, max: number): Generator<undefined, Move[]> {
+  const cluster = yield* schedulerStateYielding(withoutStoppingUnits(snapshot))
   const moves: Move[] = []
   let checksLeft = machineChecksMax
   for (const unit of movableUnits(snapshot, cluster)) {

@@ -9,7 +9,7 @@
 import { spreadValueOf } from '../../base/placement-rules.ts'
 import { assert, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { Groups } from './constraints/group.ts'
 import { Followers } from './constraints/machine-of.ts'
@@ -73,7 +73,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   get replacements(): Replacements {
-    this.#replacements ??= runWithoutPause(this.replacementsInParts())
+    this.#replacements ??= runWithoutPause(this.replacementsYielding())
     return this.#replacements
   }
 
@@ -81,8 +81,8 @@ export class SchedulerState implements SchedulerView {
    * Like `replacements`, but yields between time slices, because recomputing is slow after a unit with
    * `Replaces=` has changed.
    */
-  *replacementsInParts(): Generator<undefined, Replacements> {
-    this.#replacements ??= yield* Replacements.forEachInParts(
+  *replacementsYielding(): Generator<undefined, Replacements> {
+    this.#replacements ??= yield* Replacements.forEachYielding(
       [...this.#units.values()].map(({ unit }) => unit),
     )
     return this.#replacements
@@ -519,16 +519,16 @@ function affectsPreemption(
  * The state of the cluster in `snapshot`, which must not change meanwhile. Units and machines are added
  * before placements, so that no placement has to wait for its unit or machine.
  */
-export function* schedulerStateInParts(snapshot: Snapshot): Generator<undefined, SchedulerState> {
+export function* schedulerStateYielding(snapshot: Snapshot): Generator<undefined, SchedulerState> {
   const cluster = new SchedulerState()
-  yield* forEachInParts(snapshot.units, (unit) => cluster.setUnit(unit))
-  yield* forEachInParts(snapshot.machines, (machine) => {
+  yield* forEachYielding(snapshot.units, (unit) => cluster.setUnit(unit))
+  yield* forEachYielding(snapshot.machines, (machine) => {
     assert(!cluster.machines.has(machine.id), 'a machine is listed once')
     cluster.setMachine(machine)
   })
-  yield* forEachInParts(snapshot.placements, (placement) => cluster.setPlacement(placement))
-  yield* forEachInParts(snapshot.volumes ?? [], (volume) => cluster.volumes.addRecord(volume))
-  yield* forEachInParts(snapshot.leaving ?? [], (leaving) => cluster.setLeaving(leaving))
+  yield* forEachYielding(snapshot.placements, (placement) => cluster.setPlacement(placement))
+  yield* forEachYielding(snapshot.volumes ?? [], (volume) => cluster.volumes.addRecord(volume))
+  yield* forEachYielding(snapshot.leaving ?? [], (leaving) => cluster.setLeaving(leaving))
   return cluster
 }
 

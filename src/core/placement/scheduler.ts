@@ -59,11 +59,11 @@ export class Scheduler {
    * map of the returned plan.
    */
   plan(input: PlanInput): Plan {
-    return runWithoutPause(this.planInParts(input))
+    return runWithoutPause(this.planYielding(input))
   }
 
   /** Like `plan`, but yields where the caller can do other work. Do not use the scheduler while it is paused. */
-  planInParts(input: PlanInput): Generator<undefined, Plan> {
+  planYielding(input: PlanInput): Generator<undefined, Plan> {
     return planFrom(
       { cluster: this.#cluster, obstacleCache: this.#obstacleCache, unplaced: this.#unplaced },
       input,

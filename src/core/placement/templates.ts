@@ -51,14 +51,14 @@ export class TemplateCounts {
 
   put(template: string, machine: SchedulerMachine): void {
     for (const [label, counts] of this.#counts.get(template) ?? nothing) {
-      addTo(counts, spreadValueOf(machine, label), 1)
+      addToCount(counts, spreadValueOf(machine, label), 1)
     }
   }
 
   remove(template: string, machine: SchedulerMachine): void {
     const labels = this.#counts.get(template)
     for (const [label, counts] of labels ?? nothing) {
-      addTo(counts, spreadValueOf(machine, label), -1)
+      addToCount(counts, spreadValueOf(machine, label), -1)
       // Nothing is kept for a template without placed instances. Once an instance is placed again, the
       // instances are counted anew.
       if (counts.size === 0) labels?.delete(label)
@@ -94,7 +94,7 @@ export function countByLabel(
   label: string,
 ): Map<string | undefined, number> {
   const counts = new Map<string | undefined, number>()
-  for (const machine of machines) addTo(counts, spreadValueOf(machine, label), 1)
+  for (const machine of machines) addToCount(counts, spreadValueOf(machine, label), 1)
   return counts
 }
 
@@ -104,11 +104,11 @@ export function subtract<K>(
   others: ReadonlyMap<K, number>,
 ): Map<K, number> {
   const difference = new Map(counts)
-  for (const [key, count] of others) addTo(difference, key, -count)
+  for (const [key, count] of others) addToCount(difference, key, -count)
   return difference
 }
 
-function addTo<K>(counts: Map<K, number>, key: K, by: number): void {
+function addToCount<K>(counts: Map<K, number>, key: K, by: number): void {
   const count = (counts.get(key) ?? 0) + by
   if (count === 0) counts.delete(key)
   else counts.set(key, count)

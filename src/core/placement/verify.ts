@@ -9,7 +9,7 @@
  */
 import { assertNever, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { oldCopiesIn, withoutStoppingUnits } from './constraints/fencing.ts'
 import { Replacements } from './constraints/replaces.ts'
@@ -35,7 +35,7 @@ export interface Violation {
 
 /** The rules that `decisions`, or the cluster after them, would break. */
 export const violationsOf = (snapshot: Snapshot, decisions: readonly Decision[]): Violation[] =>
-  runWithoutPause(violationsInParts(snapshot, decisions, Replacements.fromUnits(snapshot.units)))
+  runWithoutPause(violationsYielding(snapshot, decisions, Replacements.fromUnits(snapshot.units)))
 
 /** The rules that the placements in `snapshot` break. Placements on lost machines are not checked. */
 export const checkPlacements = (snapshot: Snapshot): Violation[] =>
@@ -47,16 +47,16 @@ export const checkPlan = (snapshot: Snapshot, decisions: readonly Decision[]): V
 
 /** The snapshot as it will be once `decisions` are committed. */
 export const afterPlan = (snapshot: Snapshot, decisions: readonly Decision[]): Snapshot =>
-  runWithoutPause(afterPlanInParts(snapshot, decisions))
+  runWithoutPause(afterPlanYielding(snapshot, decisions))
 
 /** Like `violationsOf`, but yields where the caller can do other work. */
-export function* violationsInParts(
+export function* violationsYielding(
   snapshot: Snapshot,
   decisions: readonly Decision[],
   replacements: Replacements,
 ): Generator<undefined, Violation[]> {
   const violations = yield* planViolations(snapshot, decisions, replacements)
-  const after = yield* afterPlanInParts(snapshot, decisions)
+  const after = yield* afterPlanYielding(snapshot, decisions)
   return [...violations, ...(yield* placementViolations(after, replacements))]
 }
 
@@ -71,9 +71,9 @@ function* clusterIn(snapshot: Snapshot): Generator<undefined, Cluster> {
   const machines = new Map<MachineId, SchedulerMachine>()
   const units = new Map<UnitName, SchedulerUnit>()
   const unitsByMachine: Cluster['unitsByMachine'] = new Map()
-  yield* forEachInParts(snapshot.machines, (machine) => machines.set(machine.id, machine))
-  yield* forEachInParts(snapshot.units, (unit) => units.set(unit.name, unit))
-  yield* forEachInParts(withoutStoppingUnits(snapshot).placements, ({ unit: name, machine }) => {
+  yield* forEachYielding(snapshot.machines, (machine) => machines.set(machine.id, machine))
+  yield* forEachYielding(snapshot.units, (unit) => units.set(unit.name, unit))
+  yield* forEachYielding(withoutStoppingUnits(snapshot).placements, ({ unit: name, machine }) => {
     const unit = units.get(name)
     if (unit !== undefined) put(unitsByMachine, machine, unit)
   })
@@ -112,7 +112,7 @@ function* placementViolations(
       violations.push(...violationsAt(contents, unit, { isNew: false }))
   }
   const placedUnits = new Set<UnitName>()
-  yield* forEachInParts(withoutStoppingUnits(snapshot).placements, (placement) => {
+  yield* forEachYielding(withoutStoppingUnits(snapshot).placements, (placement) => {
     const { unit, machine: id } = placement
     // A unit that has to leave a machine may stay there until its replacement runs.
     if (!canStay(placement, { machines, units }) || units.get(unit)?.rules.global !== false) return
@@ -134,7 +134,7 @@ function* planViolations(
   const violations = yield* checkOldCopies(snapshot, decisions)
   const leaving = new LeavingReservations()
   // A leaving unit that was placed on the same machine again counts as placed, not as leaving.
-  yield* forEachInParts(snapshot.leaving ?? [], ({ unit, machine, needs }) => {
+  yield* forEachYielding(snapshot.leaving ?? [], ({ unit, machine, needs }) => {
     if (unitsByMachine.get(machine)?.has(unit) !== true) leaving.add(machine, { name: unit, needs })
   })
   const volumes = yield* volumesIn(snapshot, cluster)
@@ -172,16 +172,16 @@ function* planViolations(
   return violations
 }
 
-function* afterPlanInParts(
+function* afterPlanYielding(
   snapshot: Snapshot,
   decisions: readonly Decision[],
 ): Generator<undefined, Snapshot> {
   const placements = new Map<string, SchedulerPlacement>()
   const keyOf = (unit: string, machine: string): string => `${machine}/${unit}`
-  yield* forEachInParts(snapshot.placements, (placement) =>
+  yield* forEachYielding(snapshot.placements, (placement) =>
     placements.set(keyOf(placement.unit, placement.machine), placement),
   )
-  yield* forEachInParts(decisions, (decision) => {
+  yield* forEachYielding(decisions, (decision) => {
     const { unit, machine } = decision
     switch (decision.kind) {
       case 'unplace':
@@ -208,7 +208,7 @@ function* afterPlanInParts(
   })
   const leaving: SchedulerLeavingUnit[] = []
   const removed = yield* newlyLeaving(snapshot, decisions)
-  yield* forEachInParts([...(snapshot.leaving ?? []), ...removed], (each) => {
+  yield* forEachYielding([...(snapshot.leaving ?? []), ...removed], (each) => {
     const placement = placements.get(keyOf(each.unit, each.machine))
     if (placement === undefined || placement.fence?.isLeaving === true) leaving.push(each)
   })
@@ -224,9 +224,9 @@ function* newlyLeaving(
   if (!decisions.some(isRemoval)) return []
   const ready = new Set(machines.flatMap(({ id, status }) => (status === 'ready' ? [id] : [])))
   const needsOf = new Map<UnitName, SchedulerUnit['needs']>()
-  yield* forEachInParts(units, ({ name, needs }) => needsOf.set(name, needs))
+  yield* forEachYielding(units, ({ name, needs }) => needsOf.set(name, needs))
   const leaving: SchedulerLeavingUnit[] = []
-  yield* forEachInParts(decisions, (decision) => {
+  yield* forEachYielding(decisions, (decision) => {
     const { unit, machine } = decision
     const needs = needsOf.get(unit)
     const isLeaving = isRemoval(decision) && needs !== undefined && ready.has(machine)
@@ -245,7 +245,7 @@ function* checkOldCopies(
 ): Generator<undefined, Violation[]> {
   const copies = oldCopiesIn(snapshot)
   const violations: Violation[] = []
-  yield* forEachInParts(decisions, (decision) => {
+  yield* forEachYielding(decisions, (decision) => {
     const { kind, unit } = decision
     if (kind === 'stopFirst') return
     const machine = kind === 'move' ? decision.from : decision.machine
@@ -396,10 +396,10 @@ class GroupLocations {
 
 function* groupsIn(snapshot: Snapshot, cluster: Cluster): Generator<undefined, GroupLocations> {
   const groups = new GroupLocations()
-  yield* forEachInParts(snapshot.units, (unit) => groups.add(unit))
+  yield* forEachYielding(snapshot.units, (unit) => groups.add(unit))
   if (groups.isEmpty) return groups
-  yield* forEachInParts(snapshot.volumes ?? [], ({ name }) => groups.recordedVolumes.add(name))
-  yield* forEachInParts(withoutStoppingUnits(snapshot).placements, (placement) => {
+  yield* forEachYielding(snapshot.volumes ?? [], ({ name }) => groups.recordedVolumes.add(name))
+  yield* forEachYielding(withoutStoppingUnits(snapshot).placements, (placement) => {
     if (canStay(placement, cluster)) groups.stay(placement.unit, placement.machine)
   })
   return groups
@@ -410,10 +410,10 @@ function* volumesIn(
   { machines, units }: Cluster,
 ): Generator<undefined, VolumeLocations> {
   const locations = new VolumeLocations()
-  yield* forEachInParts(snapshot.volumes ?? [], ({ name, machine }) =>
+  yield* forEachYielding(snapshot.volumes ?? [], ({ name, machine }) =>
     locations.create(name, machine),
   )
-  yield* forEachInParts(
+  yield* forEachYielding(
     withoutStoppingUnits(snapshot).placements,
     ({ unit: name, machine, needsBeforeChange }) => {
       const unit = units.get(name)

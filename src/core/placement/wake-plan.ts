@@ -4,13 +4,13 @@
  * units waiting.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachInParts } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/parts.ts'
 import { withoutStoppingUnits } from './constraints/fencing.ts'
 import { obstacleOf } from './constraints/list.ts'
 import type { ObstacleCounts, Plan } from './decisions.ts'
 import { ObstacleCache } from './index/obstacle-cache.ts'
 import { planFrom } from './plan.ts'
-import { schedulerStateInParts, type SchedulerState } from './scheduler-state.ts'
+import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import type { MachineState } from './scheduler-view.ts'
 import { asWoken, type SchedulerUnit, type Snapshot } from './types.ts'
 
@@ -42,11 +42,11 @@ export interface WakePlan {
 }
 
 /** Global units wake no machine. Yields where the caller can do other work; `snapshot` must not change meanwhile. */
-export function* wakePlanInParts(
+export function* wakePlanYielding(
   snapshot: Snapshot,
   { starting, unreachable }: WakeInput,
 ): Generator<undefined, WakePlan> {
-  const cluster = yield* schedulerStateInParts(withoutDelays(snapshot, starting))
+  const cluster = yield* schedulerStateYielding(withoutDelays(snapshot, starting))
   const unplaced = new Map<UnitName, ObstacleCounts>()
   const state = { cluster, obstacleCache: new ObstacleCache(cluster), unplaced }
   const planAgain = () => planFrom(state, { runStates: new Map(), movesMax: undefined })
@@ -138,7 +138,7 @@ function* kindsOf(
   cluster: SchedulerState,
 ): Generator<undefined, Kind[]> {
   const kinds = new Map<string, Kind>()
-  yield* forEachInParts(waiting, (name) => {
+  yield* forEachYielding(waiting, (name) => {
     const example = cluster.unit(name)
     if (example === undefined) return
     const { rules, needs, crashes } = example
@@ -158,7 +158,7 @@ function* countSuitable(
 ): Generator<undefined, number> {
   const woken = { ...state, machine: asWoken(state.machine) }
   let suitable = 0
-  yield* forEachInParts(kinds, ({ example, count }) => {
+  yield* forEachYielding(kinds, ({ example, count }) => {
     if (obstacleOf(example, woken, cluster) === undefined) suitable += count
   })
   yield undefined

@@ -34,7 +34,7 @@ export type CommandResult =
       readonly ok: true
       readonly line: CommandLine
       /** Why a newly submitted unit is refused. Stored units stay valid. */
-      readonly errorIfNew?: string
+      readonly errorOnSubmit?: string
     }
   | { readonly ok: false; readonly reason: string }
 
@@ -59,17 +59,17 @@ export function readCommandLine(value: string, name: ParsedUnitName): CommandRes
     return { ok: false, reason: `${program}: ${scriptRefusal(rest.join(' '), commands)}` }
   }
   const words: TextTemplate[] = []
-  let { errorIfNew } = split
+  let { errorOnSubmit } = split
   for (const word of rest) {
     const template = toTemplate(word, name, { variables: true })
     if (!template.ok) return template
-    errorIfNew ??= template.errorIfNew
+    errorOnSubmit ??= template.errorOnSubmit
     words.push(template.template)
   }
   const command = { program: baseName(program), words, joinedBy: undefined }
   const isPlain = !isEnv && plainDocker.includes(program) && !isManagementCommand(words)
   const line = { ignoreFailure, commands: [command], isPlain }
-  return { ok: true, line, ...(errorIfNew === undefined ? {} : { errorIfNew }) }
+  return { ok: true, line, ...(errorOnSubmit === undefined ? {} : { errorOnSubmit }) }
 }
 
 const baseName = (program: string): string => program.slice(program.lastIndexOf('/') + 1)

@@ -107,7 +107,7 @@ function parseWith(
     diagnostics.add(0, 'only a service can be a container', 'JGD_UNIT_NAME')
   }
   for (const { section, name, value, line } of written) {
-    if (placeholders.test(value)) diagnostics.errorIfNew(line, `${name}=: ${placeholderReason}`)
+    if (placeholders.test(value)) diagnostics.errorOnSubmit(line, `${name}=: ${placeholderReason}`)
     const refusal = keyRefusal(section, name)
     const ignored = reasonIgnored(section, name)
     const refuse = isSystemdKey(section, name) ? diagnostics.needsSystemd : diagnostics.error
@@ -120,8 +120,8 @@ function parseWith(
     diagnostics.error(overlong.line, `${overlong.name}=: ${wordBudget().reason}`)
     return { ok: false, problems: diagnostics.problems, warnings: [] }
   }
-  refuseQuadletFiles(options, diagnostics.errorIfNew)
-  refuseImpossibleNames(options, diagnostics.errorIfNew)
+  refuseQuadletFiles(options, diagnostics.errorOnSubmit)
+  refuseImpossibleNames(options, diagnostics.errorOnSubmit)
   const spec = parsed.ok ? readSpec(parsed.name, options, file, diagnostics) : undefined
   const { problems, warnings, features, firstNeedingSystemd: needsSystemd } = diagnostics
   if (spec === undefined || problems.length > 0) {
@@ -253,7 +253,7 @@ function reportRunLine(
   // `errorsIfNew` mainly refuses shell syntax such as `$(…)`. In a unit from a Compose file, that is plain text.
   const isFromCompose = options.some(({ section }) => section === 'X-Compose')
   for (const reason of [...(isFromCompose ? [] : run.errorsIfNew), ...run.unsafeEmptyVariables]) {
-    diagnostics.errorIfNew(plan.line, reason)
+    diagnostics.errorOnSubmit(plan.line, reason)
   }
   for (const text of run.warnings) {
     const { line, reason } = nameKeyOfFlag(text, plan)
@@ -313,8 +313,8 @@ function readContainer(
   const command = read.ok ? readContainerCommand(read.line) : read
   if (!command.ok) diagnostics.needsSystemd(start.line, `ExecStart=: ${command.reason}`)
   if (!command.ok || second !== undefined) return undefined
-  if (read.ok && read.errorIfNew !== undefined) {
-    diagnostics.errorIfNew(start.line, `ExecStart=: ${read.errorIfNew}`)
+  if (read.ok && read.errorOnSubmit !== undefined) {
+    diagnostics.errorOnSubmit(start.line, `ExecStart=: ${read.errorOnSubmit}`)
   }
   for (const warning of command.warnings) diagnostics.warn(start.line, `ExecStart=: ${warning}`)
   if (read.ok && !read.line.isPlain) diagnostics.requireFeature('fleetUnits')
@@ -350,7 +350,8 @@ function readAllSteps(
         diagnostics.needsSystemd(line, `${key}=: ${read.reason}`)
         continue
       }
-      if (read.errorIfNew !== undefined) diagnostics.errorIfNew(line, `${key}=: ${read.errorIfNew}`)
+      if (read.errorOnSubmit !== undefined)
+        diagnostics.errorOnSubmit(line, `${key}=: ${read.errorOnSubmit}`)
       const found = readSteps(phase, read.line, resolver, ownContainer)
       const { exceeded } = resolver.budget
       if (exceeded !== undefined) {

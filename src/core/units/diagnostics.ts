@@ -35,7 +35,7 @@ export class Diagnostics {
   /**
    * Refuses the unit only when it is being submitted. A unit that an earlier release accepted stays valid.
    */
-  readonly errorIfNew: Report = (line, reason) => {
+  readonly errorOnSubmit: Report = (line, reason) => {
     if (this.#isNew) this.error(line, reason)
   }
 

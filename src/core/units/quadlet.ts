@@ -321,10 +321,10 @@ class SectionReader {
 
   word(option: LocatedOption, text: string): TextTemplate {
     const result = toTemplate(text, this.#name, { variables: true })
-    if (result.ok && result.errorIfNew !== undefined) {
-      this.#diagnostics.errorIfNew(
+    if (result.ok && result.errorOnSubmit !== undefined) {
+      this.#diagnostics.errorOnSubmit(
         option.line,
-        `${option.name}=${option.value}: ${result.errorIfNew}`,
+        `${option.name}=${option.value}: ${result.errorOnSubmit}`,
       )
     }
     if (result.ok) return result.template.map((part) => this.#keepUnset(option, part))
@@ -343,7 +343,7 @@ class SectionReader {
     const ofJob = explainMissingColumn(this.#options, part.name)
     const advice =
       ofJob === undefined ? 'Set it there with Environment=, or write' : `${ofJob} Write`
-    this.#diagnostics.errorIfNew(
+    this.#diagnostics.errorOnSubmit(
       option.line,
       `${option.name}=${option.value}: ${text} is not set in [Service] and would be empty. ${advice} ` +
         `$${text} to pass it to the container`,

@@ -63,17 +63,17 @@ export function readDescription(options: readonly LocatedOption[], name: ParsedU
 export function readEnvironment(
   options: readonly LocatedOption[],
   name: ParsedUnitName,
-  { error: report, errorIfNew }: Diagnostics,
+  { error: report, errorOnSubmit }: Diagnostics,
 ): readonly { name: string; value: TextTemplate }[] {
   const environment: { name: string; value: TextTemplate }[] = []
   for (const option of valuesOfKey(options, 'Service', 'Environment')) {
     const split = splitWords(option.value)
     if (!split.ok) report(option.line, `Environment=: ${split.reason}`)
-    else if (split.errorIfNew !== undefined)
-      errorIfNew(option.line, `Environment=: ${split.errorIfNew}`)
+    else if (split.errorOnSubmit !== undefined)
+      errorOnSubmit(option.line, `Environment=: ${split.errorOnSubmit}`)
     else if (split.unknownEscape !== undefined) {
       const reason = `systemd does not support the escape ${split.unknownEscape}, and ignores the rest of the line`
-      errorIfNew(option.line, `Environment=: ${reason}; write \\\\ for a backslash`)
+      errorOnSubmit(option.line, `Environment=: ${reason}; write \\\\ for a backslash`)
     }
     for (const word of split.ok ? split.words : []) {
       const equals = word.indexOf('=')
@@ -93,7 +93,7 @@ export function readEnvironment(
 export function readEnvironmentFiles(
   options: readonly LocatedOption[],
   name: ParsedUnitName,
-  { needsSystemd, error: report, errorIfNew }: Diagnostics,
+  { needsSystemd, error: report, errorOnSubmit }: Diagnostics,
 ): readonly EnvironmentFile[] {
   return valuesOfKey(options, 'Service', 'EnvironmentFile').flatMap(({ value, line }) => {
     const optional = value.startsWith('-')
@@ -108,7 +108,7 @@ export function readEnvironmentFiles(
       const written = describeTemplate(path.template)
       if (written.includes('\\')) {
         const reason = 'systemd reads the path as a pattern and removes the backslash'
-        errorIfNew(line, `EnvironmentFile=${written}: ${reason}; use a name without one`)
+        errorOnSubmit(line, `EnvironmentFile=${written}: ${reason}; use a name without one`)
       }
       return [{ path: path.template, optional }]
     }
@@ -270,14 +270,14 @@ const optionalKeys: ReadonlySet<string> = new Set(['After', 'Before', 'Wants'])
 export function readDependencies(
   options: readonly LocatedOption[],
   name: ParsedUnitName,
-  { error: report, errorIfNew, needsSystemd, warn, requireFeature }: Diagnostics,
+  { error: report, errorOnSubmit, needsSystemd, warn, requireFeature }: Diagnostics,
 ): Dependencies {
   const read = (key: string): readonly string[] =>
     valuesOfKey(options, 'Unit', key).flatMap(({ value, line }) => {
       const split = splitWords(value, { hasEscapes: false })
       if (!split.ok) report(line, `${key}=${value}: ${split.reason}`)
       else if (/["']/.test(value))
-        errorIfNew(line, `${key}=${value}: write the names without quotes`)
+        errorOnSubmit(line, `${key}=${value}: write the names without quotes`)
       return (split.ok ? split.words : []).flatMap((word) => {
         const dependency = readDependency(word, name)
         if (typeof dependency !== 'string') {

@@ -23,7 +23,7 @@ export type WordsResult =
        */
       readonly unknownEscape?: string
       /** Why a newly submitted unit is refused. Stored units stay valid. */
-      readonly errorIfNew?: string
+      readonly errorOnSubmit?: string
     }
   | { readonly ok: false; readonly reason: string }
 
@@ -57,7 +57,7 @@ export function splitWords(
   { hasEscapes = true, isCommand = false }: WordSyntax = {},
 ): WordsResult {
   const words: string[] = []
-  const findings: { unknownEscape?: string; errorIfNew?: string } = {}
+  const findings: { unknownEscape?: string; errorOnSubmit?: string } = {}
   let word: string | undefined
   let quote: string | undefined
   for (let at = 0; at < text.length; at += 1) {
@@ -72,7 +72,7 @@ export function splitWords(
       const escaped = readEscape(text, at)
       if (typeof escaped === 'string') return { ok: false, reason: escaped }
       if (escaped.isUnknown === true) findings.unknownEscape ??= escaped.text
-      if (escaped.errorIfNew !== undefined) findings.errorIfNew ??= escaped.errorIfNew
+      if (escaped.errorOnSubmit !== undefined) findings.errorOnSubmit ??= escaped.errorOnSubmit
       word = (word ?? '') + escaped.text
       at = escaped.end
     } else if (character === quote) quote = undefined
@@ -103,7 +103,7 @@ interface Escape {
   /** The index of the escape's last character. */
   readonly end: number
   readonly isUnknown?: boolean
-  readonly errorIfNew?: string
+  readonly errorOnSubmit?: string
 }
 
 /** Reads the escape whose backslash is at `at`, or returns the reason for refusing the line. */
@@ -124,7 +124,7 @@ function readEscape(text: string, at: number): Escape | string {
   return {
     text: String.fromCodePoint(code),
     end: at + point[0].length - 1,
-    ...(isSurrogate ? { errorIfNew: `${point[0]} is only half of a character` } : {}),
+    ...(isSurrogate ? { errorOnSubmit: `${point[0]} is only half of a character` } : {}),
   }
 }
 
@@ -140,8 +140,8 @@ function readBytes(written: string, at: number): Escape | string {
   const length = first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4
   const code = codePointOf(written, length)
   if (code !== undefined) return { text: String.fromCodePoint(code), end: at + 4 * length - 1 }
-  const errorIfNew = `${written}: these bytes are not valid UTF-8`
-  return { text: String.fromCodePoint(first), end: at + 3, errorIfNew }
+  const errorOnSubmit = `${written}: these bytes are not valid UTF-8`
+  return { text: String.fromCodePoint(first), end: at + 3, errorOnSubmit }
 }
 
 /** Returns the byte of the escape at `index`, or NaN after the last escape. */
@@ -178,7 +178,7 @@ export type TemplateResult =
        * Why a newly submitted unit is refused for this word. Stored units stay valid. systemd accepts the
        * word, but hardly ever with the meaning that its author intended.
        */
-      readonly errorIfNew?: string
+      readonly errorOnSubmit?: string
     }
   | { readonly ok: false; readonly reason: string }
 
@@ -200,7 +200,7 @@ export function toTemplate(
   const hasBlank = /\s/.test(word)
   const parts: Part[] = []
   let text = ''
-  let errorIfNew: string | undefined
+  let errorOnSubmit: string | undefined
   const push = (part: Part): void => {
     if (text !== '') parts.push({ kind: 'text', text })
     text = ''
@@ -216,14 +216,14 @@ export function toTemplate(
       else return { ok: false, reason: found.reason }
     } else if (character === '$' && options.variables) {
       const found = variable(word, at, hasBlank)
-      errorIfNew ??= found.errorIfNew
+      errorOnSubmit ??= found.errorOnSubmit
       if (found.part === undefined) text += '$'
       else push(found.part)
       at += found.length - 1
     } else text += character
   }
   if (text !== '') parts.push({ kind: 'text', text })
-  return { ok: true, template: parts, ...(errorIfNew === undefined ? {} : { errorIfNew }) }
+  return { ok: true, template: parts, ...(errorOnSubmit === undefined ? {} : { errorOnSubmit }) }
 }
 
 type SpecifierResult =
@@ -260,7 +260,7 @@ interface Variable {
   readonly part?: Part
   /** The number of characters that the variable takes in the word. */
   readonly length: number
-  readonly errorIfNew?: string
+  readonly errorOnSubmit?: string
 }
 
 /**
@@ -280,7 +280,7 @@ function variable(word: string, at: number, hasBlank: boolean): Variable {
   if (hasBlank && /^\$\{[A-Za-z_]\w*:/.test(rest)) return { length: 1 }
   if (rest.startsWith('${')) {
     const advice = 'braces can only contain the name of a variable; write $${ to pass the text on'
-    return { length: 1, errorIfNew: `${word}: ${advice}` }
+    return { length: 1, errorOnSubmit: `${word}: ${advice}` }
   }
   const name = /^\$([A-Za-z_][A-Za-z0-9_]*)/.exec(rest)?.[1]
   if (at === 0 && name !== undefined && name.length + 1 === word.length) {
@@ -292,7 +292,7 @@ function variable(word: string, at: number, hasBlank: boolean): Variable {
     name === undefined
       ? 'systemd reads all of it as the name of a variable; write $$ for a dollar sign'
       : `inside a word write \${${name}}, or $$ for a dollar sign`
-  return { length: 1, errorIfNew: `${word}: ${advice}` }
+  return { length: 1, errorOnSubmit: `${word}: ${advice}` }
 }
 
 /** Longer names are not accepted. This limits the search, because a line may contain thousands of dollars. */

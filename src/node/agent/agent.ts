@@ -588,7 +588,9 @@ export class Agent {
     const nowMs = clock.monotonicMs()
     const work = actionRunner.inFlight
     const byKind = this.#hostUnits.split(
-      this.#keepsUnitsStopped ? desired.map(toStopped) : this.#resources.permits.addTo(desired),
+      this.#keepsUnitsStopped
+        ? desired.map(toStopped)
+        : this.#resources.permits.addToDesiredUnits(desired),
       ({ name, ended }) =>
         containers === undefined ||
         work.has(name) ||

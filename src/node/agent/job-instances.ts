@@ -113,7 +113,7 @@ export class JobInstances {
   }
 
   /** Gives the container of an instance its variables and an empty results directory. Other units stay as they are. */
-  async addTo(
+  async addToContainer(
     container: ContainerSpec,
     { job }: ContainerUnitSpec,
     hash: string,

@@ -44,7 +44,7 @@ export class KeptVolumes {
    * Adds a mount for each path that would get an anonymous volume. Call it when the image is present. Rejects with
    * `StartNotAllowed` while the unit's record is not known.
    */
-  async addTo(container: ContainerSpec, unit: UnitName): Promise<ContainerSpec> {
+  async addToContainer(container: ContainerSpec, unit: UnitName): Promise<ContainerSpec> {
     const { clusterId, volumes } = this.#options
     const declared = await volumes.declaredBy(container.Image)
     const paths = new Set(

@@ -21,7 +21,7 @@ export class Permits {
   }
 
   /** Returns the units with their permits. */
-  addTo(desired: readonly DesiredUnit[]): readonly DesiredUnit[] {
+  addToDesiredUnits(desired: readonly DesiredUnit[]): readonly DesiredUnit[] {
     return desired.map((unit) => {
       const { name, fileState, hash } = unit
       if (fileState.kind !== 'ready' || fileState.rules.orderScope !== 'cluster') return unit

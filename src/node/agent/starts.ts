@@ -46,17 +46,21 @@ const pullLimits: PullLimits = {
   /** For a unit that sets no limit. */
   totalMs: 3_600_000,
   /** Equal to the default start timeout. */
-  answerMs: defaultTimeoutMs,
+  registryResponseMs: defaultTimeoutMs,
   /**
    * The wait for one of the engine's few download slots. Long, because the pulls that occupy the slots may
    * have large images to download.
    */
-  slotMs: 600_000,
+  downloadQueueMs: 600_000,
   /** Matches kubelet's `--image-pull-progress-deadline`. */
   stallMs: 60_000,
 }
 /** For an optional pull of an image that is already present: the start need not wait for a newer image. */
-const optionalPullLimits: PullLimits = { ...pullLimits, answerMs: 5_000, slotMs: 5_000 }
+const optionalPullLimits: PullLimits = {
+  ...pullLimits,
+  registryResponseMs: 5_000,
+  downloadQueueMs: 5_000,
+}
 
 export interface StartsOptions extends ContainerContext {
   readonly containers: Omit<Containers, 'pull'>
@@ -77,13 +81,13 @@ export interface StartsOptions extends ContainerContext {
     report: (message: string) => void,
     signal: AbortSignal,
   ) => Promise<void>
-  readonly secrets: Pick<UnitSecrets, 'addTo' | 'findProblem' | 'hide'>
-  readonly blobs: Pick<UnitBlobs, 'addTo' | 'unpack'>
-  readonly jobInstances: Pick<JobInstances, 'addTo'>
+  readonly secrets: Pick<UnitSecrets, 'addToContainer' | 'findProblem' | 'hide'>
+  readonly blobs: Pick<UnitBlobs, 'addToContainer' | 'unpack'>
+  readonly jobInstances: Pick<JobInstances, 'addToContainer'>
   readonly networks: Pick<UnitNetworks, 'create'>
-  readonly keptVolumes: Pick<KeptVolumes, 'addTo'>
-  readonly clusterSocket: Pick<ClusterSocket, 'addTo' | 'link'>
-  readonly addresses: Pick<UnitAddresses, 'addTo' | 'waitUntilWithdrawn'>
+  readonly keptVolumes: Pick<KeptVolumes, 'addToContainer'>
+  readonly clusterSocket: Pick<ClusterSocket, 'addToContainer' | 'link'>
+  readonly addresses: Pick<UnitAddresses, 'addToContainer' | 'waitUntilWithdrawn'>
   /**
    * True while a container on this machine is being stopped. It may still hold a port or memory that is
    * already assigned to another unit.
@@ -265,10 +269,13 @@ export class Starts {
     await this.#prepare(ready.container, attempt)
     await rejectOnAbort(this.#options.requireStartAllowed(action.unit, ready.container), signal)
     if (!attempt.areImagesPulled) await this.#pullBeforeStart(ready, attempt)
-    const withFiles = this.#options.clusterSocket.addTo(await this.#addFiles(ready, attempt), spec)
+    const withFiles = this.#options.clusterSocket.addToContainer(
+      await this.#addFiles(ready, attempt),
+      spec,
+    )
     await rejectOnAbort(this.#options.networks.create(spec), signal)
     const container = await rejectOnAbort(
-      this.#options.addresses.addTo(withFiles, action.unit, spec),
+      this.#options.addresses.addToContainer(withFiles, action.unit, spec),
       signal,
     )
     if (spec.waitsForAttach) return this.#startAttached({ ...ready, container }, attempt)
@@ -320,9 +327,9 @@ export class Starts {
     const reportPreparing = (message: string): void => report('preparing', message)
     const unitSecrets = { unit, uses: secrets }
     const adding = this.#options.secrets
-      .addTo(container, unitSecrets, reportPreparing, signal)
-      .then((each) => this.#options.blobs.addTo(each, blobMounts, reportPreparing, signal))
-      .then((each) => this.#options.jobInstances.addTo(each, spec, hash))
+      .addToContainer(container, unitSecrets, reportPreparing, signal)
+      .then((each) => this.#options.blobs.addToContainer(each, blobMounts, reportPreparing, signal))
+      .then((each) => this.#options.jobInstances.addToContainer(each, spec, hash))
     const complete = await rejectOnAbort(adding, signal)
     timeout.resume()
     return complete
@@ -471,7 +478,7 @@ export class Starts {
       attempt.timeout.resume()
       attempt.report('starting', '')
       const container = attempt.spec.keepsAnonymousVolumes
-        ? await this.#options.keptVolumes.addTo(ready.container, action.unit)
+        ? await this.#options.keptVolumes.addToContainer(ready.container, action.unit)
         : ready.container
       const spec = await this.#withEngineLabel(container)
       const permit = await this.#permit(attempt)

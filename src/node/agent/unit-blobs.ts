@@ -49,7 +49,7 @@ export class UnitBlobs {
    * Adds the blob mounts to the spec of a container that is about to start. Waits while a blob cannot be unpacked, and
    * reports why. Rejects when `signal` aborts.
    */
-  async addTo(
+  async addToContainer(
     container: ContainerSpec,
     blobMounts: readonly BlobMount[],
     report: (message: string) => void,

@@ -69,7 +69,7 @@ export class UnitSecrets {
    * Adds the secrets to the container of a start. Waits while one of them cannot be read, and reports why.
    * Rejects when `signal` aborts.
    */
-  async addTo(
+  async addToContainer(
     container: ContainerSpec,
     { unit, uses }: { readonly unit: UnitName; readonly uses: readonly SecretUse[] },
     report: (message: string) => void,

@@ -2,7 +2,7 @@
 import { jobNameOf } from '../../base/jobs.ts'
 import { statusOf } from '../../base/machine-status.ts'
 import { plainReasons } from '../../base/overlay.ts'
-import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
 import { type Capacity, noNeeds } from '../../base/resources.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
@@ -200,9 +200,9 @@ const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 
  * rows, because they never run.
  */
 export const unitRows = (records: ClusterRecords, onlyUnit?: string): UnitRow[] =>
-  runWithoutPause(unitRowsInParts(records, onlyUnit))
+  runWithoutPause(unitRowsYielding(records, onlyUnit))
 
-export function* unitRowsInParts(
+export function* unitRowsYielding(
   records: ClusterRecords,
   onlyUnit?: string,
 ): Generator<undefined, UnitRow[]> {
@@ -216,7 +216,7 @@ export function* unitRowsInParts(
       (name) => ({ v: 1, name, file: '', hash: '', desired: 'inactive', submittedMs: 0 }) as const,
     )
   const rows: UnitRow[] = []
-  yield* forEachInParts([...records.units.values(), ...destroyed], (unit) => {
+  yield* forEachYielding([...records.units.values(), ...destroyed], (unit) => {
     if ((onlyUnit !== undefined && unit.name !== onlyUnit) || isTemplate(unit.name)) return
     const unitPlacements = placementsByUnit.get(unit.name) ?? []
     const rowsBefore = rows.length
@@ -306,7 +306,7 @@ function statesWithoutPlacement(records: ClusterRecords): UnitStateRecord[] {
  * has stopped.
  */
 function stoppingMachinesOf(records: ClusterRecords): ReadonlyMap<string, readonly string[]> {
-  // `unitRowsInParts` already makes a row for each of these units on these machines.
+  // `unitRowsYielding` already makes a row for each of these units on these machines.
   const unitsWithRows = [
     ...records.placements.map(({ value }) => value),
     ...statesWithoutPlacement(records),

@@ -1,6 +1,7 @@
 /**
+ * Shares chunks of a file between concurrent downloads.
  * Machines that are switched on together download the same files at the same time. Reading a chunk from the disk costs
- * several times as much processor time as sending it, so concurrent readers share the chunks that they read.
+ * several times as much CPU time as sending it, so concurrent readers share the chunks that they read.
  */
 import type { DiskFile } from '../../ports/disk.ts'
 
@@ -18,7 +19,7 @@ export class SharedChunks {
   open(path: string, file: Reader): Reader {
     this.#openFiles += 1
     return {
-      // A single reader would only fill the memory.
+      // Bypass the cache for a single reader: it would only fill the memory.
       read: (offset, length) =>
         this.#openFiles === 1
           ? file.read(offset, length)

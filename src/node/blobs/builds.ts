@@ -1,4 +1,4 @@
-/** Builds an image on this machine's engine, from a blob with the context, and stores the image as a blob. */
+/** Builds an image on this machine's engine, from a build context in a blob, and stores the image as a blob. */
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { BuildOptions, ImageArchives } from '../../ports/blobs.ts'
 import type { Images, PullLimits } from '../../ports/images.ts'
@@ -8,13 +8,13 @@ import type { Blobs } from './blobs.ts'
 const buildsMax = 2
 const pullLimits: PullLimits = {
   totalMs: 3_600_000,
-  answerMs: 90_000,
-  slotMs: 600_000,
+  registryResponseMs: 90_000,
+  downloadQueueMs: 600_000,
   stallMs: 60_000,
 }
 
 export interface BuildRequest extends BuildOptions {
-  /** The digest of the blob with the context. */
+  /** The digest of the blob that contains the build context. */
   readonly context: string
   /** The images that the Dockerfile names. They are pulled first, with the cluster's registry logins. */
   readonly baseImages: readonly string[]
@@ -38,7 +38,8 @@ export class Builds {
   }
 
   /**
-   * Resolves with the digest of the blob with the image. `print` gets each line of output, and the build waits for it.
+   * Builds the image, stores it as a blob, and resolves with the digest of that blob.
+   * `print` gets each line of output, and the build waits for it.
    * Rejects with JGD_BUILD_FAILED, JGD_ENGINE_DOWN, JGD_OVERLOADED, or like `Blobs.receive`.
    */
   async run(
@@ -67,7 +68,7 @@ export class Builds {
     }
   }
 
-  /** A failed pull is tolerated, because the image may belong to a stage that is not built. */
+  /** Pulls a base image. Tolerates a failure, because the image may belong to a stage that is not built. */
   async #pull(
     image: string,
     { pullsAlways }: BuildRequest,

@@ -22,7 +22,7 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import type { Consistency } from '../replica/store-access.ts'
 import { listAll, listRecords } from './follow.ts'
 import type { RecordReader } from './record-access.ts'
-import { snapshotInParts } from './scheduler-input.ts'
+import { snapshotYielding } from './scheduler-input.ts'
 import { parseUnitFiles } from './unit-files.ts'
 
 export interface ClusterRecords {
@@ -143,7 +143,7 @@ export const snapshotOf = (
   clock: Clock,
 ): Promise<Snapshot> =>
   new TimeSlices(clock).runToEnd(
-    snapshotInParts(
+    snapshotYielding(
       {
         machines: machines.values(),
         units: units.values(),

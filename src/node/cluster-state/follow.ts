@@ -23,7 +23,7 @@ export interface RangeCopy {
    * Like `reset`, but works in batches and yields between them, so that a large range does not block the
    * event loop. The old copy stays in use until the generator has finished.
    */
-  resetInParts?(items: readonly KeyValue[], at: Revision): Generator<undefined>
+  resetYielding?(items: readonly KeyValue[], at: Revision): Generator<undefined>
   /** Applies the changes of one revision. */
   change(events: readonly StoreEvent[], at: Revision): void
 }
@@ -70,8 +70,8 @@ export async function follow(options: FollowOptions): Promise<void> {
     try {
       const listed = await listAll(store, range, options.consistency ?? 'local')
       if (signal.aborted) return
-      if (copy.resetInParts === undefined) copy.reset(listed.items, listed.revision)
-      else await slices.runToEnd(copy.resetInParts(listed.items, listed.revision))
+      if (copy.resetYielding === undefined) copy.reset(listed.items, listed.revision)
+      else await slices.runToEnd(copy.resetYielding(listed.items, listed.revision))
       options.onListed?.()
       const fromRevision = revision(listed.revision + 1)
       for await (const batch of store.watch({ ...range, fromRevision }, signal)) {

@@ -1,6 +1,6 @@
 /** Records of one kind, kept up to date by `follow`. */
 import type { Revision } from '../../base/ids.ts'
-import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { RangeCopy } from './follow.ts'
@@ -31,12 +31,12 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
   }
 
   reset(items: readonly KeyValue[], at: Revision): void {
-    runWithoutPause(this.resetInParts(items, at))
+    runWithoutPause(this.resetYielding(items, at))
   }
 
-  *resetInParts(items: readonly KeyValue[], at: Revision): Generator<undefined> {
+  *resetYielding(items: readonly KeyValue[], at: Revision): Generator<undefined> {
     const records = new Map<string, Stored<T>>()
-    yield* forEachInParts(items, (item) => {
+    yield* forEachYielding(items, (item) => {
       const stored = this.kind.read(item)
       if (stored !== undefined) records.set(item.key, stored)
     })

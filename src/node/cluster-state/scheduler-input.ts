@@ -1,13 +1,13 @@
 /**
  * The machines, units and placements that the scheduler knows, converted from the records. The leader keeps
- * one `SchedulerInput` for its scheduler and reports each changed record to it. `snapshotInParts` creates a
+ * one `SchedulerInput` for its scheduler and reports each changed record to it. `snapshotYielding` creates a
  * new one and reports every record to it. So the same code converts the records for both.
  *
  * Invariant: the converted data differs from the records only where `#changed` lists a change.
  */
 import { machineId, unitName } from '../../base/ids.ts'
 import { Pairs } from '../../base/pairs.ts'
-import { forEachInParts } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/parts.ts'
 import type { Changes } from '../../core/placement/scheduler.ts'
 import type { Decision } from '../../core/placement/decisions.ts'
 import type {
@@ -299,23 +299,23 @@ export class SchedulerInput {
       new Set<string>(),
       new Set<string>(),
     ]
-    yield* forEachInParts(decisions, (decision) => {
+    yield* forEachYielding(decisions, (decision) => {
       unitNames.add(decision.unit)
       machineIds.add(decision.machine)
       if (decision.kind === 'move') machineIds.add(decision.from)
       const group = this.#units.get(decision.unit)?.rules.group
       if (group !== undefined) groups.add(group)
     })
-    yield* forEachInParts(groups, (group) => {
+    yield* forEachYielding(groups, (group) => {
       for (const member of this.#groupMembers.secondsOf(group)) unitNames.add(member)
     })
-    yield* forEachInParts(unitNames, (name) => {
+    yield* forEachYielding(unitNames, (name) => {
       for (const volume of this.#units.get(name)?.needs.volumes ?? []) volumeNames.add(volume)
     })
     for (const volume of volumeNames) {
       for (const user of this.#volumeUsers.secondsOf(volume)) unitNames.add(user)
     }
-    yield* forEachInParts(unitNames, (name) => {
+    yield* forEachYielding(unitNames, (name) => {
       if (this.#units.get(name)?.rules.global === true) return
       for (const id of this.machinesOf(name)) machineIds.add(id)
     })
@@ -332,7 +332,7 @@ export class SchedulerInput {
       }
     }
     const units: SchedulerUnit[] = []
-    yield* forEachInParts(unitNames, (name) => units.push(...list(this.#units.get(name))))
+    yield* forEachYielding(unitNames, (name) => units.push(...list(this.#units.get(name))))
     return {
       machines: [...machineIds].flatMap((id) => this.#machines.get(id) ?? []),
       units,
@@ -379,11 +379,11 @@ const partMax = 64
  * The whole cluster as the scheduler sees it. Yields where the caller may do other work; the records must not
  * change meanwhile.
  */
-export function* snapshotInParts(
+export function* snapshotYielding(
   records: PlacementRecords,
   wallMs: number,
 ): Generator<undefined, Snapshot> {
-  const input = yield* inputInParts(records)
+  const input = yield* inputYielding(records)
   const all = {
     machines: [] as SchedulerMachine[],
     units: [] as SchedulerUnit[],
@@ -404,7 +404,7 @@ export function* snapshotInParts(
 }
 
 /** A new `SchedulerInput` to which every record was reported as changed. */
-function* inputInParts(records: PlacementRecords): Generator<undefined, SchedulerInput> {
+function* inputYielding(records: PlacementRecords): Generator<undefined, SchedulerInput> {
   const machines = new Map<string, MachineRecord>()
   const units = new Map<string, UnitRecord>()
   const crashes = new Map<string, CrashRecord>()
@@ -419,27 +419,27 @@ function* inputInParts(records: PlacementRecords): Generator<undefined, Schedule
     leaving: (machine, unit) => leaving.get(placementKeyOf({ machine, unit })),
     volume: (name, machine) => volumes.get(volumeKey({ name, machine })),
   })
-  yield* forEachInParts(records.machines, (machine) => {
+  yield* forEachYielding(records.machines, (machine) => {
     machines.set(machine.id, machine)
     input.machineChanged(machine.id)
   })
-  yield* forEachInParts(records.units, (unit) => {
+  yield* forEachYielding(records.units, (unit) => {
     units.set(unit.name, unit)
     input.unitChanged(unit.name)
   })
-  yield* forEachInParts(records.crashes, (crash) => {
+  yield* forEachYielding(records.crashes, (crash) => {
     crashes.set(crash.unit, crash)
     input.unitChanged(crash.unit)
   })
-  yield* forEachInParts(records.placements, (placement) => {
+  yield* forEachYielding(records.placements, (placement) => {
     placements.set(placementKeyOf(placement), placement)
     input.placementChanged(placement.machine, placement.unit)
   })
-  yield* forEachInParts(records.leaving, (each) => {
+  yield* forEachYielding(records.leaving, (each) => {
     leaving.set(placementKeyOf(each), each)
     input.leavingChanged(each.machine, each.unit)
   })
-  yield* forEachInParts(records.volumes, (volume) => {
+  yield* forEachYielding(records.volumes, (volume) => {
     volumes.set(volumeKey(volume), volume)
     input.volumeChanged(volume.name, volume.machine)
   })

@@ -5,7 +5,7 @@
 import { describeError } from '../../base/errors.ts'
 import { revision, unitName } from '../../base/ids.ts'
 import type { OverlaySettings } from '../../base/overlay.ts'
-import { forEachInParts } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/parts.ts'
 import { type Needs, noNeeds } from '../../base/resources.ts'
 import type { PlacementRules } from '../../base/placement-rules.ts'
 import type { SchedulerUnit } from '../../core/placement/types.ts'
@@ -172,7 +172,7 @@ async function followUnitFiles(
     const unit = units.read(item)?.value
     if (unit !== undefined) records.set(unit.name, unit)
   }
-  await slices.runToEnd(forEachInParts(listed.items, read))
+  await slices.runToEnd(forEachYielding(listed.items, read))
   await parseUnitFiles(records, clock, signal)
   const fromRevision = revision(listed.revision + 1)
   for await (const { events } of store.watch({ ...units.range, fromRevision }, signal)) {

@@ -60,7 +60,7 @@ export async function readRemovedPlacements(
   const slices = new TimeSlices(clock)
   try {
     const { items } = await listAll(store, placements.range, 'local', { at })
-    await slices.runToEnd(earlier.resetInParts(items))
+    await slices.runToEnd(earlier.resetYielding(items))
   } catch (error) {
     if (!isJangadaError(error, 'JGD_COMPACTED')) throw error
   }

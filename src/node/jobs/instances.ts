@@ -1,7 +1,7 @@
 /** The instances of one job, by their phase, and the placements of the instances of all jobs. */
 import type { Revision } from '../../base/ids.ts'
 import { type JobInstance, jobNameOf } from '../../base/jobs.ts'
-import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
 import type { InstanceCounts } from '../../core/jobs/pace.ts'
 import { placements } from '../../core/records/keyspace.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
@@ -115,12 +115,12 @@ export class InstancePlacements implements RangeCopy {
   }
 
   reset(items: readonly KeyValue[]): void {
-    runWithoutPause(this.resetInParts(items))
+    runWithoutPause(this.resetYielding(items))
   }
 
-  *resetInParts(items: readonly KeyValue[]): Generator<undefined> {
+  *resetYielding(items: readonly KeyValue[]): Generator<undefined> {
     const [before, after] = [this.#byUnit, new Map<string, readonly InstancePlacement[]>()]
-    yield* forEachInParts(items, (item) => void this.#apply(after, item.key, item))
+    yield* forEachYielding(items, (item) => void this.#apply(after, item.key, item))
     this.#byUnit = after
     for (const unit of new Set([...before.keys(), ...after.keys()])) this.#report(unit)
   }

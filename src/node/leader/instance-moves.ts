@@ -2,7 +2,7 @@
  * Postpones the moves of job instances that may have ended, because their machines would delete the results. The rest
  * of the plan is committed at once.
  */
-import { forEachInParts } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/parts.ts'
 import type { Decision } from '../../core/placement/decisions.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
@@ -41,14 +41,14 @@ export class InstanceMoves {
     this.#refusedInLastPlan = this.#refusedSinceMs
     this.#refusedSinceMs = new Map()
     this.#failoverTargets.clear()
-    yield* forEachInParts(decisions, ({ kind, unit, machine }) => {
+    yield* forEachYielding(decisions, ({ kind, unit, machine }) => {
       if (kind === 'move' && !this.#isLaunchedInstance(unit)) this.#failoverTargets.add(machine)
     })
     const kept: Decision[] = []
     const [units, groups] = [new Set<string>(), new Set<string>()]
     /** The machines with a postponed removal. The plan counts on capacity there that is not free yet. */
     const occupied = new Set<string>()
-    yield* forEachInParts(decisions, (decision) => {
+    yield* forEachYielding(decisions, (decision) => {
       const { unit, machine } = decision
       const record = this.#options.records.units.get(unit)?.value
       const { group, machineOf = [] } = (record && unitFileOf(record).rules) ?? {}

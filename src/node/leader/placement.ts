@@ -3,7 +3,7 @@
  * store's records, and this controller checks the plan and commits it in guarded chunks.
  */
 import { describeError, type ErrorCode, isJangadaError } from '../../base/errors.ts'
-import { forEachInParts } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/parts.ts'
 import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { crashes, machines, placements, units } from '../../core/records/keyspace.ts'
 import type {
@@ -12,7 +12,7 @@ import type {
   PlacementRecord,
   UnitRecord,
 } from '../../core/records/schemas.ts'
-import { type Violation, violationsInParts } from '../../core/placement/verify.ts'
+import { type Violation, violationsYielding } from '../../core/placement/verify.ts'
 import type { Decision, Plan } from '../../core/placement/decisions.ts'
 import { type Compare, maxOperationsPerTransaction } from '../../core/store/types.ts'
 import { sleep, type Timer } from '../../ports/clock.ts'
@@ -122,7 +122,7 @@ export class PlacementController {
   readonly #planWrites: PlanWrites
   readonly #instanceMoves: InstanceMoves
   readonly #events: PlacementEvents
-  readonly #violations: typeof violationsInParts
+  readonly #violations: typeof violationsYielding
   /**
    * Contains the scheduler. Replaced after a plan that failed, because the scheduler already assumes the
    * results of that plan.
@@ -138,7 +138,7 @@ export class PlacementController {
     context: ControllerContext,
     leaderTerm: LeaderTerm,
     msUntilFenced: MsUntilFenced,
-    violations: typeof violationsInParts = violationsInParts,
+    violations: typeof violationsYielding = violationsYielding,
   ) {
     this.#violations = violations
     this.#context = context
@@ -347,7 +347,7 @@ export class PlacementController {
     guards: GuardedPlan['guards'],
   ): Generator<undefined, readonly GuardedWrites[] | undefined> {
     const writes: GuardedWrites[] = []
-    yield* forEachInParts(decisions, (decision) => {
+    yield* forEachYielding(decisions, (decision) => {
       const ownGuards = guards.get(decision) ?? []
       if (this.#planWrites.isOutdated(ownGuards) || this.#instanceMoves.mustWait(decision)) return
       writes.push(this.#planWrites.writesOf(decision, ownGuards))
@@ -368,7 +368,7 @@ export class PlacementController {
     decisions: readonly Decision[],
   ): Generator<undefined, readonly GuardedWrites[]> {
     const changedKeys = new Set<string>()
-    yield* forEachInParts(decisions, (decision) => changedKeys.add(placementKeyOf(decision)))
+    yield* forEachYielding(decisions, (decision) => changedKeys.add(placementKeyOf(decision)))
     return yield* this.#updater.placementUpdates((placement) =>
       this.#planWrites.updateOf(placement, changedKeys),
     )
@@ -383,13 +383,13 @@ export class PlacementController {
     const slices = new TimeSlices(this.#context.clock, this.#leaderTerm.signal)
     for (const view of views) view.pause()
     try {
-      return await slices.runToEnd(this.#makePlanInParts(unitStates))
+      return await slices.runToEnd(this.#makePlanYielding(unitStates))
     } finally {
       for (const view of views) await slices.runToEnd(view.resume())
     }
   }
 
-  *#makePlanInParts(unitStates: readonly PlacementState[]): Generator<undefined, GuardedPlan> {
+  *#makePlanYielding(unitStates: readonly PlacementState[]): Generator<undefined, GuardedPlan> {
     const { clock, metrics } = this.#context
     const updater = this.#updater
     const wallMs = clock.wallMs()
@@ -406,7 +406,7 @@ export class PlacementController {
       .filter(({ isDown }) => isDown)
       .map(({ placement }) => placementKeyOf(placement.value))
     const limits = { movesMax, decisionsMax: this.#decisionsMax }
-    const plan = yield* updater.scheduler.planInParts({
+    const plan = yield* updater.scheduler.planYielding({
       runStates,
       downPlacements: new Set(downPlacements),
       ...limits,
@@ -428,7 +428,7 @@ export class PlacementController {
       Math.min(rateLimitMs, postponedMs, waitsForCapacity ? capacityCheckMs : Infinity),
     )
     const guards = new Map<Decision, readonly Compare[]>()
-    yield* forEachInParts(decisions, (each) => guards.set(each, this.#planWrites.guardsOf(each)))
+    yield* forEachYielding(decisions, (each) => guards.set(each, this.#planWrites.guardsOf(each)))
     const firstWrites = yield* this.#planWrites.writesToMoveStuckUnits(decisions)
     // If all decisions are postponed, the next plan would be the same.
     const isAllPostponed = postponedMs < Infinity && decisions.length === 0

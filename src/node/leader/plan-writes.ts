@@ -1,7 +1,7 @@
 /** The writes of a plan, and the guards under which they are committed. */
 import { assert, assertNever, assertPresent } from '../../base/assert.ts'
 import { type MachineId, machineId, type UnitName, unitName } from '../../base/ids.ts'
-import { forEachInParts } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/parts.ts'
 import { type Needs, reservesNothing, needsOfEndedUnit, noNeeds } from '../../base/resources.ts'
 import { machines, placements, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -147,7 +147,7 @@ export class PlanWrites {
   ): Generator<undefined, readonly GuardedWrites[]> {
     const updater = this.#updater()
     const waitingUnits: { placement: Stored<PlacementRecord>; unit: UnitName; to: MachineId }[] = []
-    yield* forEachInParts(decisions, ({ kind, unit, machine: to }) => {
+    yield* forEachYielding(decisions, ({ kind, unit, machine: to }) => {
       // A waiting unit may also have a placement on a lost machine. The decision is then a move from there.
       if (kind !== 'place' && kind !== 'move') return
       for (const placement of updater.stuckElsewhere(unit, to))

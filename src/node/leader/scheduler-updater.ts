@@ -2,7 +2,7 @@
  * Keeps a scheduler up to date for a leader's whole term: with changes in the store, with the reports of
  * agents, and with changes that depend only on time.
  */
-import { forEachInParts } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/parts.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type {
   CrashRecord,
@@ -95,8 +95,8 @@ export class SchedulerUpdater {
     const states = new Map(unitStates.map((each) => [placementKeyOf(each.placement.value), each]))
     const keys = [...this.#unitStates.keys(), ...states.keys(), ...this.#timeDependent]
     this.#unitStates = states
-    yield* forEachInParts(keys, (key) => this.#input.placementChanged(...splitKey(key)))
-    yield* forEachInParts(this.#records.crashes.items.values(), ({ value }) => {
+    yield* forEachYielding(keys, (key) => this.#input.placementChanged(...splitKey(key)))
+    yield* forEachYielding(this.#records.crashes.items.values(), ({ value }) => {
       this.#input.unitChanged(value.unit)
     })
     for (const id of this.#draining) this.#input.machineChanged(id)
@@ -161,7 +161,7 @@ export class SchedulerUpdater {
    * scheduler learns the actual result.
    */
   recordDecisions(decisions: readonly Decision[]): Generator<undefined> {
-    return forEachInParts(decisions, (decision) => {
+    return forEachYielding(decisions, (decision) => {
       for (const key of placementKeysOf(decision)) this.#input.placementChanged(...splitKey(key))
     })
   }
@@ -174,7 +174,7 @@ export class SchedulerUpdater {
     updateOf: (placement: Stored<PlacementRecord>) => GuardedWrites | undefined,
   ): Generator<undefined, GuardedWrites[]> {
     const updates: GuardedWrites[] = []
-    yield* forEachInParts(this.#outdated, (key) => {
+    yield* forEachYielding(this.#outdated, (key) => {
       const placement = this.#records.placements.get(...splitKey(key))
       const update = placement === undefined ? undefined : updateOf(placement)
       if (update === undefined) this.#outdated.delete(key)

@@ -147,8 +147,8 @@ export class LogSource {
     }
     const { length } = found.lines
     const message = `only the last ${length} lines of ${this.#name} fit into one request`
-    const isCut = hasMore && (length < tail || tail === tailMax)
-    const notices = isCut ? [notice('missing', message, unit)] : []
+    const isTruncated = hasMore && (length < tail || tail === tailMax)
+    const notices = isTruncated ? [notice('missing', message, unit)] : []
     return { lines: this.#toRecords(found.lines), notices }
   }
 

@@ -3,7 +3,7 @@ import { JangadaError } from '../../base/errors.ts'
 import { globMatcher } from '../../base/glob.ts'
 import type { Revision } from '../../base/ids.ts'
 import { lastItems } from '../../base/output-lines.ts'
-import { filterInParts } from '../../base/parts.ts'
+import { filterYielding } from '../../base/parts.ts'
 import type { JobRecord } from '../../core/records/job-schemas.ts'
 import { jobInterruptions, jobs, placements, units } from '../../core/records/keyspace.ts'
 import type { PlacementRecord, UnitRecord } from '../../core/records/schemas.ts'
@@ -93,7 +93,7 @@ export class UnitSelection {
     const store = timeSlicedReader(this.#context)
     const slices = new TimeSlices(this.#context.clock)
     const { items, revision } = await listAll(store, placements.range, 'local')
-    await slices.runToEnd(this.#placements.resetInParts(items, revision))
+    await slices.runToEnd(this.#placements.resetYielding(items, revision))
     const placed = new Set(this.placements.map(({ unit }) => unit))
     const isWanted = ({ key }: KeyValue): boolean => {
       const [name] = units.partsOf(key)
@@ -104,7 +104,7 @@ export class UnitSelection {
         : placed.has(name)
     }
     const all = await listAll(store, units.range, 'local', { keysOnly: true })
-    const wanted = await slices.runToEnd(filterInParts(all.items, isWanted))
+    const wanted = await slices.runToEnd(filterYielding(all.items, isWanted))
     if (Math.max(wanted.length, this.placements.length) > sourcesMax) throw tooManySourcesError()
     const found: SelectedUnit[] = []
     for (const { key } of wanted) {
@@ -200,9 +200,9 @@ class SelectedPlacements extends RecordView<PlacementRecord, [string, string]> {
     this.#isWanted = isWanted
   }
 
-  override *resetInParts(items: readonly KeyValue[], at: Revision): Generator<undefined> {
-    const wanted = yield* filterInParts(items, ({ key }) => this.#isWanted(key))
-    yield* super.resetInParts(wanted, at)
+  override *resetYielding(items: readonly KeyValue[], at: Revision): Generator<undefined> {
+    const wanted = yield* filterYielding(items, ({ key }) => this.#isWanted(key))
+    yield* super.resetYielding(wanted, at)
   }
 
   override change(events: readonly StoreEvent[], at: Revision): void {

@@ -9,7 +9,7 @@
 import { assertNever } from '../../base/assert.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { type MemberId, noMember, type Term } from '../../base/ids.ts'
-import { forEachInParts } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/parts.ts'
 import { clusterKey, findRow, type Frame } from '../../core/metrics/frame.ts'
 import { type Graph, History } from '../../core/metrics/history.ts'
 import { finestStepMs, stepStart } from '../../core/metrics/series.ts'
@@ -193,7 +193,7 @@ export class HistoryKeeper implements MetricsHistory {
       const row = recent && findRow('units', recent, rowKeyOf(unit, newSha256))
       found.push({ cpuCores: row?.[0] ?? null, memoryBytes: row?.[1] ?? null })
     }
-    await new TimeSlices(clock).runToEnd(forEachInParts(units, add))
+    await new TimeSlices(clock).runToEnd(forEachYielding(units, add))
     return found
   }
 
@@ -233,7 +233,7 @@ export class HistoryKeeper implements MetricsHistory {
   *#loadsIn({ atMs, rows }: Frame): Generator<undefined, MachineLoads> {
     const { core, newSha256 } = this.#options
     const machines: MachineLoads['machines'] = []
-    yield* forEachInParts(core().machineRecords, ({ id }) => {
+    yield* forEachYielding(core().machineRecords, ({ id }) => {
       const [cpuCores, memoryBytes] = findRow('machines', rows, rowKeyOf(id, newSha256)) ?? []
       if (typeof cpuCores !== 'number' || typeof memoryBytes !== 'number') return
       machines.push({ machine: id, cpuCores, memoryBytes })

@@ -2,7 +2,7 @@
 import { utf8 } from '../../base/bytes.ts'
 import { jobNameOf } from '../../base/jobs.ts'
 import { type MachineStatus, statusOf } from '../../base/machine-status.ts'
-import { forEachInParts, runWithoutPause } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
 import { clusterKey, type Frame, type RowKey, RowsBuilder } from '../../core/metrics/frame.ts'
 import {
   type ClusterSeries,
@@ -128,7 +128,7 @@ export class Recorder {
       units: new RowsBuilder('units', 'sum'),
     }
     builders.cluster.add(clusterKey, this.#clusterValues(facts, reports, nowMs))
-    yield* forEachInParts(reports, ({ key, usage }) => {
+    yield* forEachYielding(reports, ({ key, usage }) => {
       // The first series of the cluster are those of a machine.
       builders.cluster.add(clusterKey, usage)
       builders.machines.add(key, usage)

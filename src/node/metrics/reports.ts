@@ -21,7 +21,7 @@ export function countUnits(states: readonly Pick<UnitStateRecord, 'active'>[]): 
   return counts
 }
 
-/** The counters of a container at its start. Its network may be that of an older container, so it has none here. */
+/** The counters of a container at its start. Network counters are omitted: an older container may share them. */
 const usageAtStart: ResourceUsage = {
   cpuMs: 0,
   memoryBytes: 0,
@@ -46,7 +46,7 @@ export function reportOf(before: Measurement, now: Measurement): Report {
   }
 }
 
-/** A rate is null without an earlier counter, and for a counter that has begun again. */
+/** Computes rates per second. A rate is null without an earlier counter, and after a counter reset. */
 function ratesOf(
   before: ResourceUsage | undefined,
   now: ResourceUsage,

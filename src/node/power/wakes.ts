@@ -2,7 +2,7 @@
 import { type MachineId, machineId, type UnitName } from '../../base/ids.ts'
 import { machineArgument } from '../../base/machine-argument.ts'
 import type { WakeSenders } from '../../core/power/wake-senders.ts'
-import { type WakePlan, wakePlanInParts } from '../../core/placement/wake-plan.ts'
+import { type WakePlan, wakePlanYielding } from '../../core/placement/wake-plan.ts'
 import { nextWakeStep } from '../../core/power/next-step.ts'
 import { WakeBackoff } from '../../core/power/wake-backoff.ts'
 import { admissions, machines } from '../../core/records/keyspace.ts'
@@ -72,7 +72,7 @@ export class Wakes {
       unreachable: unexpired(this.#unreachableUntilMs, clock.monotonicMs()),
     }
     const slices = new TimeSlices(clock, leaderTerm.signal)
-    const plan = await slices.runToEnd(wakePlanInParts(snapshot, input))
+    const plan = await slices.runToEnd(wakePlanYielding(snapshot, input))
     const waking = snapshot.machines.filter(({ power }) => power === 'waking').length
     const reasons = plan.wakes.map(({ machine, units }) => ({
       machine,

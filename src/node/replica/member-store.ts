@@ -26,7 +26,7 @@ import { requireLevelOf } from './feature-gate.ts'
 import type { Member } from './member.ts'
 import type { Committed } from './proposals.ts'
 import { QuotaGate } from './quota-gate.ts'
-import { rangeInParts } from './range-in-parts.ts'
+import { rangeYielding } from './range-yielding.ts'
 import type {
   Consistency,
   LeaseQuery,
@@ -102,7 +102,7 @@ export class MemberStore extends StoreWrites {
 
   async range(request: RangeRequest, consistency: Consistency): Promise<RangeResult> {
     if (consistency === 'linearizable') await this.#member.barrier()
-    return rangeInParts(() => this.#member.store, request, this.#readTimeSlices)
+    return rangeYielding(() => this.#member.store, request, this.#readTimeSlices)
   }
 
   watch(request: WatchRequest, signal: AbortSignal): AsyncIterable<EventBatch> {

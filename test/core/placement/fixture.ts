@@ -7,7 +7,7 @@ import { type MachineId, machineId, unitName } from '../../../src/base/ids.ts'
 import { runWithoutPause } from '../../../src/base/parts.ts'
 import { afterPlan, checkPlacements, checkPlan } from '../../../src/core/placement/verify.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
-import { type Move, rebalanceInParts } from '../../../src/core/placement/rebalance.ts'
+import { type Move, rebalanceYielding } from '../../../src/core/placement/rebalance.ts'
 import { noNeeds, type Needs } from '../../../src/base/resources.ts'
 import type {
   SchedulerMachine,
@@ -70,8 +70,8 @@ export const whyUnit = (
   snapshot: Snapshot,
   target: SchedulerUnit,
   nameOf?: (machine: MachineId) => string,
-): MachineReason[] => runWithoutPause(Explainer.forEachInParts(snapshot)).why(target, nameOf)
+): MachineReason[] => runWithoutPause(Explainer.forEachYielding(snapshot)).why(target, nameOf)
 
 /** The result of `jangada rebalance`, computed without yielding. */
 export const rebalance = (snapshot: Snapshot, max: number): Move[] =>
-  runWithoutPause(rebalanceInParts(snapshot, max))
+  runWithoutPause(rebalanceYielding(snapshot, max))

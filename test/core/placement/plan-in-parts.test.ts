@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import type { PlacementRules } from '../../../src/base/placement-rules.ts'
-import { plan, planInParts } from '../../../src/core/placement/plan.ts'
+import { plan, planYielding } from '../../../src/core/placement/plan.ts'
 import type { SchedulerUnit, Snapshot } from '../../../src/core/placement/types.ts'
 import { gib, id, machine, unit } from './fixture.ts'
 
@@ -68,7 +68,7 @@ const cases: Record<string, Snapshot> = {
 
 for (const [what, snapshot] of Object.entries(cases)) {
   t.test(`the parts of a plan are short when ${what}`, (t) => {
-    const parts = planInParts({ ...snapshot, units: snapshot.units.map(countReads) })
+    const parts = planYielding({ ...snapshot, units: snapshot.units.map(countReads) })
     let readsOfLongestPart = 0
     let totalReads = 0
     let part

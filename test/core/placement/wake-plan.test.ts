@@ -1,7 +1,11 @@
 import t from 'tap'
 import { runWithoutPause } from '../../../src/base/parts.ts'
 import type { SchedulerMachine, Snapshot } from '../../../src/core/placement/types.ts'
-import { type WakeInput, wakePlanInParts, wakesMax } from '../../../src/core/placement/wake-plan.ts'
+import {
+  type WakeInput,
+  wakePlanYielding,
+  wakesMax,
+} from '../../../src/core/placement/wake-plan.ts'
 import { gib, id, machine, unit } from './fixture.ts'
 
 const off = (n: number, changes: Partial<SchedulerMachine> = {}): SchedulerMachine => ({
@@ -15,7 +19,7 @@ const needing = (gibs: number, count: number) =>
 
 const planOf = (snapshot: Partial<Snapshot>, input: Partial<WakeInput> = {}) =>
   runWithoutPause(
-    wakePlanInParts(
+    wakePlanYielding(
       { machines: [], units: [], placements: [], ...snapshot },
       { starting: new Set(), unreachable: new Set(), ...input },
     ),

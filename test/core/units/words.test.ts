@@ -33,7 +33,8 @@ t.test('escaped bytes are read as a UTF-8 decoder reads them', async (t) => {
         const bytes = [first, second, last, last].slice(0, length)
         const written = bytes.map((byte) => `\\x${byte.toString(16)}`).join('')
         const read = splitWords(written)
-        const parsedWords = read.ok && read.errorIfNew === undefined ? read.words.join() : undefined
+        const parsedWords =
+          read.ok && read.errorOnSubmit === undefined ? read.words.join() : undefined
         if (parsedWords !== decoded(bytes)) differ.push(written)
       }
     }

@@ -41,7 +41,10 @@ t.test('only paths without a mount get a kept volume', async (t) => {
     Mounts: [{ Type: 'bind', Source: '/srv', Target: '/mounted' }],
     Tmpfs: { '/memory': '' },
   } as const
-  const container = await kept.addTo({ Image: 'db', Volumes: { '/own': {} }, HostConfig }, unit)
+  const container = await kept.addToContainer(
+    { Image: 'db', Volumes: { '/own': {} }, HostConfig },
+    unit,
+  )
   t.same(
     container.HostConfig?.Mounts?.map(({ Target }) => Target),
     ['/mounted', '/data', '/own'],
@@ -50,7 +53,7 @@ t.test('only paths without a mount get a kept volume', async (t) => {
 
 t.test('a volume is removed only a day after its unit has left', async (t) => {
   const { kept, state } = setUp(['/data'])
-  const [mount] = (await kept.addTo({ Image: 'db' }, unit)).HostConfig?.Mounts ?? []
+  const [mount] = (await kept.addToContainer({ Image: 'db' }, unit)).HostConfig?.Mounts ?? []
   const labels = mount?.VolumeOptions?.Labels ?? {}
   const ofUser = { name: 'data-of-a-user', labels }
   state.volumes = [{ name: mount?.Source ?? '', labels }, ofUser]

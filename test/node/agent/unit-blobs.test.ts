@@ -39,11 +39,16 @@ function setUp(...unpacked: string[]) {
   return { blobs, machine, time }
 }
 
-t.test('a start waits for its files, says why, and then mounts them', async (t) => {
+t.test('a starting unit reports that it waits for its files, and then mounts them', async (t) => {
   const { blobs, machine, time } = setUp()
   machine.download = () => Promise.reject(new Error('no member answers'))
   const reports: string[] = []
-  const adding = blobs.addTo({ Image: 'a' }, mountOf('a'), (text) => reports.push(text), signal)
+  const adding = blobs.addToContainer(
+    { Image: 'a' },
+    mountOf('a'),
+    (text) => reports.push(text),
+    signal,
+  )
   await time.runFor(500)
   t.match(reports, [/waits for its files: .*no member answers/])
   machine.download = async () => undefined

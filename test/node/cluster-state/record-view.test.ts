@@ -31,7 +31,7 @@ const put = (n: number, at: number): StoreEvent => ({ kind: 'put', item: crashIt
 t.test('a view keeps its records until the new list is read completely', (t) => {
   const view = new RecordView(crashes, ignore)
   view.reset(items(1, 1), revision(1))
-  const parts = view.resetInParts(items(1000, 2), revision(2))
+  const parts = view.resetYielding(items(1000, 2), revision(2))
   let pauses = 0
   while (parts.next().done !== true) {
     pauses += 1

@@ -9,7 +9,10 @@ import type {
 } from '../../../src/core/records/schemas.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import { runWithoutPause } from '../../../src/base/parts.ts'
-import { SchedulerInput, snapshotInParts } from '../../../src/node/cluster-state/scheduler-input.ts'
+import {
+  SchedulerInput,
+  snapshotYielding,
+} from '../../../src/node/cluster-state/scheduler-input.ts'
 
 const id = 'a'.repeat(32)
 const machine: MachineRecord = {
@@ -50,7 +53,7 @@ t.test('a unit that only a newer release can read stays where it is', async (t) 
   const plain = '[Service]\nExecStart=/usr/bin/docker run busybox\n'
   const newerFile = '[Pod]\nImage=busybox\n'
   const snapshot = runWithoutPause(
-    snapshotInParts(
+    snapshotYielding(
       {
         machines: [machine],
         units: [

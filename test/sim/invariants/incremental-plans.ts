@@ -60,7 +60,7 @@ let failure: string | undefined
 
 const methods = Scheduler.prototype
 const update = Reflect.get(methods, 'update')
-const planInParts = Reflect.get(methods, 'planInParts')
+const planYielding = Reflect.get(methods, 'planYielding')
 
 methods.update = function (changes) {
   const all = inputs.get(this) ?? new SchedulerInput()
@@ -69,9 +69,9 @@ methods.update = function (changes) {
   update.call(this, changes)
 }
 
-methods.planInParts = function* (planInput) {
+methods.planYielding = function* (planInput) {
   const snapshot = (inputs.get(this) ?? new SchedulerInput()).snapshot(planInput)
-  const result = yield* planInParts.call(this, planInput)
+  const result = yield* planYielding.call(this, planInput)
   const expected = textOf(planFromScratch(snapshot))
   if (textOf(result) !== expected) failure ??= `${textOf(result)} is not ${expected}`
   const [violation] = violationsOf(snapshot, result.decisions)

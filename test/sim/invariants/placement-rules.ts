@@ -5,7 +5,7 @@ import { checkPlacements } from '../../../src/core/placement/verify.ts'
 import type { Snapshot } from '../../../src/core/placement/types.ts'
 import { runWithoutPause } from '../../../src/base/parts.ts'
 import { placementKeyOf } from '../../../src/node/cluster-state/placement-keys.ts'
-import { snapshotInParts } from '../../../src/node/cluster-state/scheduler-input.ts'
+import { snapshotYielding } from '../../../src/node/cluster-state/scheduler-input.ts'
 import type { EventBatch } from '../../../src/core/store/types.ts'
 import { type CommittedRecords, keyOf } from '../committed-records.ts'
 import type { SimulatedCluster } from '../cluster.ts'
@@ -44,7 +44,7 @@ const createSnapshot = ({
   crashes,
 }: CommittedRecords): Snapshot =>
   runWithoutPause(
-    snapshotInParts(
+    snapshotYielding(
       {
         machines: machineRecords.values.map(withJobsDeadlinePassed),
         units: unitRecords.values,

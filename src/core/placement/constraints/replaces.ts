@@ -5,7 +5,7 @@
  * would replace the unit that it follows (`MachineOf=`).
  */
 import type { UnitName } from '../../../base/ids.ts'
-import { forEachInParts, runWithoutPause } from '../../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../../base/parts.ts'
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import { firstMatch, PatternIndex } from '../index/patterns.ts'
 import type { SchedulerUnit } from '../types.ts'
@@ -63,13 +63,13 @@ export class Replacements {
   cycles: ReadonlyMap<UnitName, UnitName> = new Map()
 
   static fromUnits(units: readonly SchedulerUnit[]): Replacements {
-    return runWithoutPause(Replacements.forEachInParts(units))
+    return runWithoutPause(Replacements.forEachYielding(units))
   }
 
   /** Like `fromUnits`, but yields often, so that the caller can do other work. */
-  static *forEachInParts(units: readonly SchedulerUnit[]): Generator<undefined, Replacements> {
+  static *forEachYielding(units: readonly SchedulerUnit[]): Generator<undefined, Replacements> {
     const replacements = new Replacements()
-    yield* forEachInParts(units, ({ name, rules }) => {
+    yield* forEachYielding(units, ({ name, rules }) => {
       if (rules.replaces.length === 0) return
       replacements.#patterns.set(name, rules.replaces)
       for (const pattern of rules.replaces) replacements.#index.add(pattern)
@@ -113,7 +113,7 @@ export class Replacements {
     units: readonly SchedulerUnit[],
   ): Generator<undefined, ReadonlyMap<UnitName, UnitName>> {
     const followers = new Map<string, string[]>()
-    yield* forEachInParts(units, ({ name, rules }) => {
+    yield* forEachYielding(units, ({ name, rules }) => {
       for (const peer of rules.machineOf) append(followers, unitNode(peer), unitNode(name))
       for (const pattern of this.#index.matching(name)) append(this.#matches, pattern, name)
     })

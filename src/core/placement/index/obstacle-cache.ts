@@ -6,7 +6,7 @@
  *
  * Invariant: results are correct for all machines that have not changed since `CachedResults.version`.
  */
-import { forEachInParts } from '../../../base/parts.ts'
+import { forEachYielding } from '../../../base/parts.ts'
 import type { PlacementRules } from '../../../base/placement-rules.ts'
 import type { Availability } from '../availability.ts'
 import type { MachineState } from '../scheduler-view.ts'
@@ -193,7 +193,7 @@ export class ObstacleCache {
     const changed = table.changedSince(cached.version)
     cached.version = table.version
     const results = cached
-    yield* forEachInParts(changed ?? table.sorted.keys(), (position) => {
+    yield* forEachYielding(changed ?? table.sorted.keys(), (position) => {
       const state = table.at(position)
       results.set(position, isReady(state) ? codeOf(visit(state)) : notReady)
     })
@@ -213,7 +213,7 @@ export class ObstacleCache {
     const { table } = this.#cluster
     const changed = table.changedSince(cached.version)
     if (changed?.length === 0) return
-    yield* forEachInParts(changed ?? table.sorted.keys(), (position) => {
+    yield* forEachYielding(changed ?? table.sorted.keys(), (position) => {
       const state = table.at(position)
       cached.set(position, isReady(state) ? codeOf(this.#obstacleKind(unit, state)) : notReady)
     })

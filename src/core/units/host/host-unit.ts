@@ -42,7 +42,7 @@ export function readHostUnit(
   const type = unitTypeOf(name.name) ?? 'service'
   for (const option of optionsAsWritten) checkKey(option, type, diagnostics)
   const options = withCurrentKeyNames(optionsAsWritten)
-  refuseImpossibleNames(options, diagnostics.errorIfNew)
+  refuseImpossibleNames(options, diagnostics.errorOnSubmit)
   const rules = readPlacement(
     options.filter(({ section }) => section === 'X-Fleet'),
     name,
@@ -53,7 +53,7 @@ export function readHostUnit(
   else checkOtherType(options, type, diagnostics)
   checkUntrackedProcesses(
     options,
-    fencing.fencing === 'stop' ? diagnostics.errorIfNew : diagnostics.warn,
+    fencing.fencing === 'stop' ? diagnostics.errorOnSubmit : diagnostics.warn,
   )
   if (name.name.length > nameLengthMax)
     report(0, `systemd allows at most ${nameLengthMax} characters in a name: shorten it`)
@@ -142,18 +142,18 @@ function checkService(options: readonly LocatedOption[], diagnostics: Diagnostic
 
 function checkCommand(
   { name, value, line, written = value }: LocatedOption,
-  { errorIfNew, warn }: Diagnostics,
+  { errorOnSubmit, warn }: Diagnostics,
 ): void {
   const split = splitWords(value)
   if (!split.ok && value.endsWith('\\')) {
     const lastLine = line + written.split('\n').length - 1
-    errorIfNew(lastLine, `${name}=: ${split.reason}: remove the spaces after it`)
+    errorOnSubmit(lastLine, `${name}=: ${split.reason}: remove the spaces after it`)
   } else if (!split.ok) {
-    errorIfNew(line, `${name}=: ${split.reason}: correct the quotes and escapes`)
+    errorOnSubmit(line, `${name}=: ${split.reason}: correct the quotes and escapes`)
   }
   const specifier = unknownSpecifier.exec(value.replaceAll('%%', ''))?.[0]
   if (specifier !== undefined) {
-    errorIfNew(
+    errorOnSubmit(
       line,
       `${name}=: systemd does not know the specifier ${specifier}: write %% for each percent sign that the command should get`,
     )

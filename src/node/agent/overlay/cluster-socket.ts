@@ -61,7 +61,7 @@ export class ClusterSocket {
   }
 
   /** Adds the mount of the socket. Throws `StartNotAllowed` while the socket cannot answer. */
-  addTo(container: ContainerSpec, spec: ContainerUnitSpec): ContainerSpec {
+  addToContainer(container: ContainerSpec, spec: ContainerUnitSpec): ContainerSpec {
     if (spec.clusterSocket === undefined) return container
     if (this.#served.get(spec.name)?.socket.isReady !== true)
       throw new StartNotAllowed(

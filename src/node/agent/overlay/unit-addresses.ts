@@ -93,7 +93,7 @@ export class UnitAddresses {
    * Returns the container with its address. Rejects with `StartNotAllowed` while the overlay is not ready or has no
    * free address.
    */
-  async addTo(
+  async addToContainer(
     container: ContainerSpec,
     unit: UnitName,
     { overlay }: ContainerUnitSpec,

@@ -1,5 +1,5 @@
 /** Finds out which instances run and are ready, and whose measurements an autoscaler may use. */
-import { forEachInParts } from '../../../base/parts.ts'
+import { forEachYielding } from '../../../base/parts.ts'
 import type { Sample, UsageGoal } from '../../../core/autoscale/formula.ts'
 import { finestStepMs } from '../../../core/metrics/series.ts'
 import { machines, placements, states } from '../../../core/records/keyspace.ts'
@@ -57,7 +57,7 @@ export class RunningStates {
       const [machine, unit] = placements.partsOf(key)
       machinesByUnit.set(unit, [...(machinesByUnit.get(unit) ?? []), machine])
     }
-    await new TimeSlices(this.#context.clock).runToEnd(forEachInParts(items, add))
+    await new TimeSlices(this.#context.clock).runToEnd(forEachYielding(items, add))
     return machinesByUnit
   }
 }

@@ -4,7 +4,7 @@
  */
 import { CoalescedTask } from '../../../base/coalesced-task.ts'
 import { revision } from '../../../base/ids.ts'
-import { forEachInParts, runWithoutPause } from '../../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../../base/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
 import type { KeyValue } from '../../../core/store/types.ts'
@@ -126,15 +126,15 @@ export class LiveCluster {
   #copyForUnits(kind: UnitKind): RangeCopy {
     const [units, listed, update] = [this.units, this.#listedKinds, this.#update]
     const put = (item: KeyValue): void => units.set(kind, item.key, unitKinds[kind].read(item))
-    function* resetInParts(items: readonly KeyValue[]): Generator<undefined> {
+    function* resetYielding(items: readonly KeyValue[]): Generator<undefined> {
       if (listed.delete(kind)) yield* units.clear(kind)
-      yield* forEachInParts(items, put)
+      yield* forEachYielding(items, put)
       listed.add(kind)
       update.request()
     }
     return {
-      resetInParts,
-      reset: (items) => runWithoutPause(resetInParts(items)),
+      resetYielding,
+      reset: (items) => runWithoutPause(resetYielding(items)),
       change: (events) => {
         for (const event of events) {
           if (event.kind === 'put') put(event.item)

@@ -1,6 +1,11 @@
 /** The records of each unit, and the rows that they give. A change builds only the rows of the units that it concerns. */
 import { jobNameOf } from '../../../base/jobs.ts'
-import { filterInParts, forEachInParts, mergeInParts, sortInParts } from '../../../base/parts.ts'
+import {
+  filterYielding,
+  forEachYielding,
+  mergeYielding,
+  sortYielding,
+} from '../../../base/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../../core/records/record.ts'
 import type { CrashRecord, LeavingRecord, PlacementRecord } from '../../../core/records/schemas.ts'
@@ -105,7 +110,7 @@ export class LiveUnits {
   }
 
   *clear(kind: UnitKind): Generator<undefined> {
-    yield* forEachInParts(this.#byName.values(), (unit) => {
+    yield* forEachYielding(this.#byName.values(), (unit) => {
       unit.own[kind] = none
       this.#changed.add(unit)
     })
@@ -115,7 +120,7 @@ export class LiveUnits {
   *noteChanged(machines: ReadonlySet<string>): Generator<undefined> {
     const isConcerned = ({ value }: Stored<{ machine: string }>): boolean =>
       machines.has(value.machine)
-    yield* forEachInParts(this.#byName.values(), (unit) => {
+    yield* forEachYielding(this.#byName.values(), (unit) => {
       const { own, record } = unit
       if (
         [own.placements, own.states, own.leaving].some((records) => records.some(isConcerned)) ||
@@ -146,8 +151,8 @@ export class LiveUnits {
       yield undefined
     }
     if (added.length === 0 && !hasRemoved) return
-    const kept = yield* filterInParts(this.#sorted, ({ isListed }) => isListed)
-    this.#sorted = yield* mergeInParts(kept, yield* sortInParts(added, byName), byName)
+    const kept = yield* filterYielding(this.#sorted, ({ isListed }) => isListed)
+    this.#sorted = yield* mergeYielding(kept, yield* sortYielding(added, byName), byName)
     yield* this.groups.regroup(this.#sorted)
   }
 

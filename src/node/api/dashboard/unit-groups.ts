@@ -1,5 +1,5 @@
 /** Units by service, and the counts of their rows by service and by machine. */
-import { forEachInParts } from '../../../base/parts.ts'
+import { forEachYielding } from '../../../base/parts.ts'
 import type { UnitRecord } from '../../../core/records/schemas.ts'
 import type { UnitRow } from '../answers.ts'
 import { healthOf, noCounts } from './health.ts'
@@ -55,9 +55,9 @@ export class UnitGroups {
     for (const row of rows) {
       const health = healthOf(row)
       this.#total = added(this.#total, health, by)
-      addTo(this.#byService, service, health, by)
+      addToCount(this.#byService, service, health, by)
       if (row.machine === null) continue
-      addTo(this.#byMachine, row.machine, health, by)
+      addToCount(this.#byMachine, row.machine, health, by)
       const onMachine = this.#rowsByMachine.get(row.machine) ?? new Set()
       if (by === 1) this.#rowsByMachine.set(row.machine, onMachine.add(row))
       else onMachine.delete(row)
@@ -67,7 +67,7 @@ export class UnitGroups {
   /** Call this when units have appeared or disappeared. */
   *regroup(sorted: readonly ListedUnit[]): Generator<undefined> {
     const services = new Map<string, ListedUnit[]>()
-    yield* forEachInParts(sorted, (unit) => {
+    yield* forEachYielding(sorted, (unit) => {
       const units = services.get(unit.service)
       if (units === undefined) services.set(unit.service, [unit])
       else units.push(unit)
@@ -83,7 +83,7 @@ function added(counts: HealthCounts, health: Health, by: number): HealthCounts {
   return sums
 }
 
-function addTo(all: Map<string, HealthCounts>, key: string, health: Health, by: number): void {
+function addToCount(all: Map<string, HealthCounts>, key: string, health: Health, by: number): void {
   const counts = added(all.get(key) ?? noCounts, health, by)
   if (counts.good + counts.waiting + counts.bad + counts.off === 0) all.delete(key)
   else all.set(key, counts)

@@ -89,7 +89,7 @@ type DocumentedRoute = Route & { readonly schema: RouteSchema }
 const isDocumented = (route: Route): route is DocumentedRoute => !('hide' in route.schema)
 
 /** Yields after each operation, because the whole takes longer than the interval of heartbeats. */
-export function* documentInParts(
+export function* documentYielding(
   groups: readonly RouteGroup[],
   version: string,
 ): Generator<undefined, OpenApiDocument> {

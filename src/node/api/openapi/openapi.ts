@@ -12,8 +12,8 @@ export function openApiRoute(
 ): Route {
   let rendered: Promise<Uint8Array> | undefined
   const render = async (): Promise<Uint8Array> => {
-    const { documentInParts } = await import('./document.ts')
-    const document = await new TimeSlices(clock).runToEnd(documentInParts(groups(), version))
+    const { documentYielding } = await import('./document.ts')
+    const document = await new TimeSlices(clock).runToEnd(documentYielding(groups(), version))
     return utf8(JSON.stringify(document))
   }
   return route({

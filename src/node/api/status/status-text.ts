@@ -4,13 +4,19 @@
  * is rendered for each request. If neither part has changed, the previous response is reused.
  */
 import { utf8 } from '../../../base/bytes.ts'
-import { forEachInParts } from '../../../base/parts.ts'
+import { forEachYielding } from '../../../base/parts.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { BootRow } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { BootsSource } from '../machines/boots.ts'
-import { machineRows, memberRows, publicEventRow, publicUnitRow, unitRowsInParts } from '../rows.ts'
+import {
+  machineRows,
+  memberRows,
+  publicEventRow,
+  publicUnitRow,
+  unitRowsYielding,
+} from '../rows.ts'
 import { countRows, statusHead, type StatusSnapshot, storeStatus } from './status.ts'
 
 /**
@@ -56,7 +62,7 @@ export class StatusText {
   /** The status for a token that sees only some units. It is rendered for each request. */
   async filteredJson(snapshot: StatusSnapshot, audience: Audience): Promise<Uint8Array> {
     const slices = new TimeSlices(this.#context.clock)
-    const lists = await slices.runToEnd(listsInParts(snapshot, audience))
+    const lists = await slices.runToEnd(listsYielding(snapshot, audience))
     return utf8(`{${this.#headOf(snapshot, audience, '[]')},${lists}}`)
   }
 
@@ -79,7 +85,7 @@ export class StatusText {
     const cached = this.#lists[audience].get(snapshot.records)
     if (cached !== undefined) return cached
     const slices = new TimeSlices(this.#context.clock)
-    const lists = slices.runToEnd(listsInParts(snapshot, audience))
+    const lists = slices.runToEnd(listsYielding(snapshot, audience))
     this.#lists[audience].set(snapshot.records, lists)
     return lists
   }
@@ -90,13 +96,16 @@ const showsCounts = ({ setting }: StatusSnapshot, audience: Audience): boolean =
   audience === 'public' && setting === 'counts'
 
 /** The part of the status that depends only on the records, as the fields of a JSON object. */
-function* listsInParts(snapshot: StatusSnapshot, audience: Audience): Generator<undefined, string> {
+function* listsYielding(
+  snapshot: StatusSnapshot,
+  audience: Audience,
+): Generator<undefined, string> {
   const { records, events } = snapshot
-  const rows = yield* unitRowsInParts(records)
+  const rows = yield* unitRowsYielding(records)
   if (showsCounts(snapshot, audience)) return fieldsOf({ counts: countRows(records, rows) })
   const hidesMessages = audience !== 'readers'
   const units: string[] = []
-  yield* forEachInParts(rows, (row) => {
+  yield* forEachYielding(rows, (row) => {
     units.push(JSON.stringify(hidesMessages ? publicUnitRow(row) : row))
   })
   const machines = machineRows(records)

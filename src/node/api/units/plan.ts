@@ -13,7 +13,7 @@ import {
   describeUnplace,
   Explainer,
 } from '../../../core/placement/explain.ts'
-import { planInParts } from '../../../core/placement/plan.ts'
+import { planYielding } from '../../../core/placement/plan.ts'
 import type { Decision, Plan } from '../../../core/placement/decisions.ts'
 import type { Snapshot } from '../../../core/placement/types.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
@@ -136,7 +136,7 @@ async function rowsOf(
     refused,
   } = await withUnits(rights, records, request, slices)
   const snapshot = await snapshotOf({ ...records, units }, clock)
-  const plan = await slices.runToEnd(planInParts(snapshot))
+  const plan = await slices.runToEnd(planYielding(snapshot))
   const placedUnits = new Set(records.placements.map(({ value }) => value.unit))
   // Leave out units that were waiting already and that the caller did not ask for: these files are not the
   // cause.
@@ -176,7 +176,7 @@ async function withReasons(
     remaining -= 1
     const unit = after.units.find(({ name }) => name === each.unit)
     if (unit === undefined) continue
-    explainer ??= await slices.runToEnd(Explainer.forEachInParts(after))
+    explainer ??= await slices.runToEnd(Explainer.forEachYielding(after))
     const reasons = explainer.why(unit, nameOf)
     if (slices.isSliceOver) await slices.yieldToEventLoop()
     // A machine may run the unit, so something else holds the unit back. The plan's own reason names it.

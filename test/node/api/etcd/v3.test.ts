@@ -101,7 +101,7 @@ t.test('a compare that the node evaluates is repeated when its key changes', asy
   t.equal(node.store.store.get('b'), undefined)
 })
 
-t.test('deleting all keys takes several revisions, and spares those of the system', async (t) => {
+t.test('deleting all keys takes several revisions, and keeps the system keys', async (t) => {
   const node = await listeningNode(t)
   const systemKeys = node.store.store.size.liveKeys
   fill(node.store, 6000)
@@ -120,7 +120,7 @@ t.test('an oversized response is refused, and can be read in pages', async (t) =
   t.match(await post(node.etcd, 'kv/range', { ...allKeys, limit: 1 }), { count: '33', more: true })
 })
 
-t.test('a serializable read sees the write that a follower has just answered', async (t) => {
+t.test('a serializable read sees the write that a follower has just acknowledged', async (t) => {
   const { store, context } = await makeNode()
   const { range } = store
   let applied = store.store.revision
@@ -159,7 +159,7 @@ t.test('a watch has filters, and reports progress only after the events before i
   }
 })
 
-t.test('a watch of all keys never shows those of the system', async (t) => {
+t.test('a watch of all keys never shows the system keys', async (t) => {
   const node = await listeningNode(t)
   const watcher = await node.connect().watch().prefix('').withPreviousKV().create()
   await node.ask('POST', '/v1/tokens', { role: 'read' })
@@ -180,7 +180,7 @@ t.test('compaction by local clients is rate-limited', async (t) => {
   t.ok(node.store.store.floor < revision(20))
 })
 
-t.test('the leases of /v1/kv are not those of etcd', async (t) => {
+t.test('leases of /v1/kv are separate from leases of the etcd API', async (t) => {
   const node = await listeningNode(t)
   const { id } = (await node.ask('POST', '/v1/kv/leases', { ttlMs: 60_000 })).value
   await node.ask('PUT', '/v1/kv?key=a', { value: '', lease: id })

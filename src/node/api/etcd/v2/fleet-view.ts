@@ -3,7 +3,7 @@
  * (`registry/*.go` of fleet 1.0).
  */
 import { fromHex } from '../../../../base/bytes.ts'
-import { forEachInParts } from '../../../../base/parts.ts'
+import { forEachYielding } from '../../../../base/parts.ts'
 import { isWithin, type Path, pathText } from '../../../../core/records/etcd-v2-keys.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
 import {
@@ -53,7 +53,7 @@ export async function readFleetView(
     throw new V2Error('unauthorized', cause)
   }
   const nodes = await new TimeSlices(context.clock).runToEnd(
-    nodesInParts(records, isPublic, path, recursive),
+    nodesYielding(records, isPublic, path, recursive),
   )
   const pathToTop = path.map((_, depth) => pathText(path.slice(0, depth + 1)))
   const missing = pathToTop.find((key) => !nodes.has(key))
@@ -64,7 +64,7 @@ export async function readFleetView(
 }
 
 /** The nodes on the way to `top`, and those that its list shows, by `pathText`. All have the current revision. */
-function* nodesInParts(
+function* nodesYielding(
   records: ClusterRecords,
   isPublic: boolean,
   top: Path,
@@ -73,7 +73,7 @@ function* nodesInParts(
   const nodes = new Map<string, TreeNode>()
   const indexes = { createdIndex: records.revision, modifiedIndex: records.revision }
   const depthMax = isRecursive ? Infinity : top.length + 1
-  yield* forEachInParts(entriesOf(records, isPublic), ([below, value]) => {
+  yield* forEachYielding(entriesOf(records, isPublic), ([below, value]) => {
     const full = [...registry, ...below]
     for (let depth = 1; depth <= Math.min(full.length, depthMax); depth += 1) {
       const path = full.slice(0, depth)

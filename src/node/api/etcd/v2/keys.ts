@@ -7,7 +7,7 @@ import type { StoreContext } from '../../context.ts'
 import type { AuthorizedRequest, HttpResponse } from '../exchange.ts'
 import { timeoutError, V2Error } from './errors.ts'
 import { isInFleetView, readFleetView } from './fleet-view.ts'
-import { isDirectory, jsonLine, type Listing, listInParts, root, type V2Event } from './nodes.ts'
+import { isDirectory, jsonLine, type Listing, listYielding, root, type V2Event } from './nodes.ts'
 import { type KeysRequest, parseKeysRequest } from './request.ts'
 import { Tree } from './tree.ts'
 import { startOfWait, Waits } from './wait.ts'
@@ -60,7 +60,7 @@ export class Keys {
 
   async #list(listing: Listing): Promise<Answer> {
     const { clock } = this.#context
-    const body = await new TimeSlices(clock).runToEnd(listInParts(listing, clock.wallMs()))
+    const body = await new TimeSlices(clock).runToEnd(listYielding(listing, clock.wallMs()))
     return { status: 200, revision: listing.revision, body }
   }
 }

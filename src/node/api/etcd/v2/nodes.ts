@@ -1,7 +1,7 @@
 /** The files and directories of the v2 tree, and their JSON. */
 import { JangadaError } from '../../../../base/errors.ts'
 import type { Revision } from '../../../../base/ids.ts'
-import { forEachInParts, sortInParts } from '../../../../base/parts.ts'
+import { forEachYielding, sortYielding } from '../../../../base/parts.ts'
 import {
   parentOf,
   type Path,
@@ -90,12 +90,12 @@ function expiryJson({ seconds, writtenMs }: NonNullable<TreeNode['ttl']>, nowMs:
 }
 
 /** The body of a GET: `top`, with those of `contents` that are connected to it and not hidden, sorted by name. */
-export function* listInParts(
+export function* listYielding(
   { top, contents }: Listing,
   nowMs: number,
 ): Generator<undefined, string> {
   const byParent = new Map<string, TreeNode[]>()
-  yield* forEachInParts(contents, (node) => {
+  yield* forEachYielding(contents, (node) => {
     if (isHidden(nameOf(node.path))) return
     const parent = pathText(parentOf(node.path))
     const siblings = byParent.get(parent)
@@ -108,7 +108,7 @@ export function* listInParts(
     yield undefined
     if (children === undefined) return JSON.stringify(json)
     let nodes = ''
-    for (const child of yield* sortInParts(children, byName)) {
+    for (const child of yield* sortYielding(children, byName)) {
       nodes += `${nodes === '' ? '' : ','}${yield* render(child)}`
     }
     const { modifiedIndex, createdIndex, ...head } = json

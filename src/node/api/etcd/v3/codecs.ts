@@ -139,7 +139,7 @@ export function encode<Output>(
     (field) => field.fieldKind === 'list' && itemsOf(field).length > itemsAtOnceMax,
   )
   if (list === undefined) return codec.encode(message, fields)
-  const encodeInParts = function* (): Generator<undefined, Output> {
+  const encodeYielding = function* (): Generator<undefined, Output> {
     const items: Output[] = []
     for (const item of itemsOf(list).slice(0, -1)) {
       items.push(codec.encode(message, { [list.localName]: [item] }))
@@ -148,5 +148,5 @@ export function encode<Output>(
     const withLastItem = { ...fields, [list.localName]: itemsOf(list).slice(-1) }
     return codec.prepend(items, list, codec.encode(message, withLastItem))
   }
-  return new TimeSlices(clock).runToEnd(encodeInParts())
+  return new TimeSlices(clock).runToEnd(encodeYielding())
 }

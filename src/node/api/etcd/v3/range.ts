@@ -1,7 +1,7 @@
 /** `Range` and `Compact`. The store reads keys in order; counting, filtering and sorting happen here. */
 import { compareBytes } from '../../../../base/bytes.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
-import { forEachInParts, sortInParts } from '../../../../base/parts.ts'
+import { forEachYielding, sortYielding } from '../../../../base/parts.ts'
 import { type KeyValue, maxRowsPerRange } from '../../../../core/store/types.ts'
 import type { Clock } from '../../../../ports/clock.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
@@ -157,13 +157,13 @@ export class RangeRows implements RowSink {
 
   /** Works in time slices, because a response may have more than 100,000 rows. */
   toResponse(clock: Clock): Promise<RangeResponse> {
-    return new TimeSlices(clock).runToEnd(this.#responseInParts())
+    return new TimeSlices(clock).runToEnd(this.#responseYielding())
   }
 
-  *#responseInParts(): Generator<undefined, RangeResponse> {
+  *#responseYielding(): Generator<undefined, RangeResponse> {
     const order = this.#order
-    const rows = order === undefined ? this.#rows : yield* sortInParts(this.#rows, order)
-    const kvs = yield* keyValuesInParts(rows.slice(0, this.#limit), this.#request.keysOnly)
+    const rows = order === undefined ? this.#rows : yield* sortYielding(this.#rows, order)
+    const kvs = yield* keyValuesYielding(rows.slice(0, this.#limit), this.#request.keysOnly)
     return { kvs, more: this.#matches > kvs.length, count: BigInt(this.#count) }
   }
 
@@ -174,12 +174,12 @@ export class RangeRows implements RowSink {
   }
 }
 
-function* keyValuesInParts(
+function* keyValuesYielding(
   items: readonly KeyValue[],
   keysOnly: boolean,
 ): Generator<undefined, Decoded<typeof messages.KeyValue>[]> {
   const converted: Decoded<typeof messages.KeyValue>[] = []
-  yield* forEachInParts(items, (item) => {
+  yield* forEachYielding(items, (item) => {
     converted.push(toKeyValue(keysOnly ? { ...item, value: noBytes } : item))
   })
   return converted

@@ -13,7 +13,7 @@ import { refusedCommandError } from './errors.ts'
  * All parts are read at one revision. `store` is called for each part, because a snapshot from the
  * leader replaces the store. Rejects with JGD_COMPACTED or JGD_FUTURE_REVISION.
  */
-export async function rangeInParts(
+export async function rangeYielding(
   store: () => Store,
   request: RangeRequest,
   slices: TimeSlices,
