@@ -132,14 +132,15 @@ await t.test('every engine runs containers, without a registry', async (t) => {
 })
 
 await t.test('a service keeps running until it is stopped', async (t) => {
-  await rack.startService('n1', 'agent', ['sh', '-c', "echo started; echo 'a $word'; sleep 1000"])
+  // The program prints one line, because systemd's message "Started …" may appear between two lines.
+  await rack.startService('n1', 'agent', ['sh', '-c', "echo 'started with a $word'; sleep 1000"])
   const first = await rack.servicePid('n1', 'agent')
   t.ok(first)
   const waitForLog = (words: RegExp): Promise<true> =>
     waitUntil(`its log contains ${words.source}`, async () =>
       words.test(await rack.logs('n1', 'agent')),
     )
-  await waitForLog(/started\na \$word/)
+  await waitForLog(/^started with a \$word$/m)
   await rack.signalService('n1', 'agent', 'KILL')
   await waitUntil('it has another process', async () => {
     const pid = await rack.servicePid('n1', 'agent')
