@@ -10,18 +10,9 @@ import { SimulatedEngine } from '../sim/engine.ts'
 
 const file = '[Service]\nExecStart=/usr/bin/docker run --pull always busybox:jangada\n'
 
-/**
- * A start was cancelled just as it began to wait. The resulting promise rejection was unhandled, so the process exited.
- */
-t.test('cancelling a start just as it begins to wait causes no unhandled rejection', async (t) => {
-  const rejected: unknown[] = []
-  const record = (reason: unknown): void => void rejected.push(reason)
-  process.on('unhandledRejection', record)
-  t.teardown(() => process.off('unhandledRejection', record))
-  const random = new SeededRandom(1)
-  const time = new SimulatedTime(random.fork())
+function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
   const containers = new SimulatedEngine({ time, random: random.fork() })
-  const starts = new Starts({
+  return new Starts({
     clusterId: clusterId('c'.repeat(32)),
     machineId: machineId('a'.repeat(32)),
     bootId: 'boot',
@@ -57,6 +48,19 @@ t.test('cancelling a start just as it begins to wait causes no unhandled rejecti
     beforeRemoval: () => Promise.resolve(),
     requireStartAllowed: () => Promise.resolve(),
   })
+}
+
+/**
+ * A start was cancelled just as it began to wait. The resulting promise rejection was unhandled, so the process exited.
+ */
+t.test('cancelling a start just as it begins to wait causes no unhandled rejection', async (t) => {
+  const rejected: unknown[] = []
+  const record = (reason: unknown): void => void rejected.push(reason)
+  process.on('unhandledRejection', record)
+  t.teardown(() => process.off('unhandledRejection', record))
+  const random = new SeededRandom(1)
+  const time = new SimulatedTime(random.fork())
+  const starts = createStarts(time, random)
   const parsed = parseContainerUnit('web.service', file)
   assert(parsed.ok, 'the unit file is valid')
   const cancel = new AbortController()
