@@ -172,7 +172,10 @@ await t.test('the node’s hardened service sees the identity of its host', asyn
   const script = `grep NoNewPrivs /proc/self/status; cat ${files.join(' ')}; echo end; exec sleep 1000`
   await rack.startService('n2', 'jangada', ['sh', '-c', script])
   await waitUntil('it has printed', async () => /^end$/m.test(await rack.logs('n2')))
-  t.match(await rack.logs('n2'), `NoNewPrivs:\t1\n${await rack.sh('n2', ['cat', ...files])}`)
+  // systemd's message "Started …" may appear between the lines of the service.
+  const log = await rack.logs('n2')
+  const identity = (await rack.sh('n2', ['cat', ...files])).trimEnd().split('\n')
+  for (const line of ['NoNewPrivs:\t1', ...identity]) t.match(log, line)
   await rack.stopService('n2', 'jangada')
 })
 
