@@ -76,14 +76,18 @@ export async function announceRouter(
   switchPid: number,
 ): Promise<void> {
   const config = path.join(directory, 'radvd.conf')
-  const options =
-    'AdvSendAdvert on; AdvDefaultLifetime 0; MinRtrAdvInterval 3; MaxRtrAdvInterval 4;'
-  await writeFile(config, `interface ${bridgeName} { ${options} };\n`)
+  await writeFile(config, radvdConfig(bridgeName))
   const files = ['--config', config, '--pidfile', path.join(directory, 'radvd.pid')]
   const radvd = [...inNetwork(switchPid), 'radvd', '--nodaemon', '--logmethod', 'stderr', ...files]
   const dirs = cgroupDirs(layout, cgroupName(rack, switchName))
   await startDetached(withCgroups(dirs, radvd), path.join(directory, 'radvd.log'))
 }
+
+const radvdOptions =
+  'AdvSendAdvert on; AdvDefaultLifetime 0; MinRtrAdvInterval 3; MaxRtrAdvInterval 4;'
+
+/** The text of radvd.conf(5) with which `announceRouter` advertises on `link`. */
+export const radvdConfig = (link: string): string => `interface ${link} { ${radvdOptions} };\n`
 
 /** Runs `ip` commands in the network namespace of `pid`. Stops at the first one that fails. */
 export async function ip(pid: number, lines: readonly string[]): Promise<void> {

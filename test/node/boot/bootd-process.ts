@@ -180,7 +180,7 @@ const bootd = createBootd({
   },
   binary: files.find(({ name }) => name === 'jangada') ?? emptyFile,
   loaders: readBootLoaders(),
-  templates: readScriptTemplates(),
+  templates: templatesWithShortPause(),
   httpPort,
   onBootStep: (mac, step, atMs) => writeLine({ mac, atMs, ...step }),
   onModeChange: ({ mode, server }) => writeLine({ mode, server: formatIpv4(server) }),
@@ -234,3 +234,9 @@ process.stdin.on('end', () => {
   server.closeAllConnections()
 })
 writeLine({ ready: process.pid })
+
+/** Shortens the pause between two attempts of iPXE to one second. During the pause, QEMU uses a whole processor. */
+function templatesWithShortPause(): ReturnType<typeof readScriptTemplates> {
+  const { ipxe, grub } = readScriptTemplates()
+  return { grub, ipxe: { ...ipxe, retry: ipxe.retry.replace('sleep 10', 'sleep 1') } }
+}
