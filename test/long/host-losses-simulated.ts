@@ -1,5 +1,5 @@
 /**
- * Same as host-losses.ts, but with a simulated cluster and all invariants: every 30 s one of five machines
+ * Same as host-losses.ts, but on a simulated cluster, checking all invariants: every 30 s one of five machines
  * loses its power or its network for 15 s. At the end each of two hundred units must run exactly once.
  *
  *     npm run test:long -- host-losses-simulated [--units 200] [--minutes 10] [--seed N]
@@ -91,6 +91,6 @@ if (runningContainers(cluster.machines).join() !== before.join())
 const stuckMessages = await eventMessages(cluster, 'placement.stuck')
 if (stuckMessages.length > 0) throw new Error(stuckMessages.join('\n'))
 say(
-  `seed ${options.seed}: ${losses} machines lost with ${lostUnits} units; each unit ran once ${seconds(settledMs)} s after ` +
+  `seed ${options.seed}: ${losses} machines lost with ${lostUnits} units; each unit had one running copy ${seconds(settledMs)} s after ` +
     `the last outage; no unit moved in ${stableMs / 1000} s without a fault; no invariant was violated`,
 )

@@ -200,7 +200,7 @@ function printTotals(losses: readonly Loss[], settledMs: number, stuckCount: num
   say(
     `seed ${options.seed}: ${losses.length} hosts lost with ${units} units; after ${durations.length} of these losses ` +
       `all units started elsewhere within ${outageMs / 1000} s, median ${seconds(durations[durations.length >> 1] ?? 0)} s, ` +
-      `longest ${seconds(durations.at(-1) ?? 0)} s; each unit ran once ${seconds(settledMs)} s after the last loss; ` +
+      `longest ${seconds(durations.at(-1) ?? 0)} s; each unit had one running copy ${seconds(settledMs)} s after the last loss; ` +
       `no unit moved in ${stableMs / 1000} s without a fault; ${stuckCount} plans could not be carried out`,
   )
 }

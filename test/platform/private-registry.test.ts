@@ -1,6 +1,6 @@
 /**
- * A real engine pulls from a real registry with a password. The registry is not called localhost,
- * because for localhost the engine falls back to plain HTTP after a refusal, and reports that failure instead.
+ * A real engine pulls from a real registry with a password. The registry's host name is not localhost: for
+ * localhost, the engine retries a rejected login over plain HTTP, and that error hides the login error.
  */
 import t from 'tap'
 import { dockerContainers } from '../../src/platform/docker.ts'

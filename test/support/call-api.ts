@@ -12,7 +12,7 @@ export interface ApiCall {
   readonly url: string
   readonly headers?: ApiRequest['headers']
   readonly body?: unknown
-  /** The default is root on the same machine, over the Unix socket. */
+  /** The default is the local root user, over the Unix socket. */
   readonly client?: Partial<ApiClient>
 }
 

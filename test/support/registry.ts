@@ -3,7 +3,7 @@
  * plain HTTP for a registry at 127.0.0.1.
  *
  * It serves a busybox image under any name. The prefix of the name sets how the layers are sent: `whole/…`
- * normally; `stalled/…` stops in the middle of each layer and keeps the connection open.
+ * sends complete layers; `stalled/…` stops in the middle of each layer and keeps the connection open.
  */
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'

@@ -1,4 +1,4 @@
-/** The pages that show one list, and the notice that takes the place of a page. */
+/** The pages that show one list, and the message that appears when a page cannot be shown. */
 import { h } from 'preact'
 import { useContext } from 'preact/hooks'
 import type { EventsPage, KeysPage, NoticePage } from '../../node/api/dashboard/views.ts'

@@ -7,7 +7,7 @@ import type { DiskFile } from '../../ports/disk.ts'
 
 type Reader = Pick<DiskFile, 'read' | 'close'>
 
-/** 32 MiB, with the chunks of `stream-file.ts`. A reader that is further behind the others reads the disk itself. */
+/** 128 chunks of 256 KiB are 32 MiB. A reader that is further behind the others reads the disk itself. */
 export const sharedChunksMax = 128
 
 export class SharedChunks {

@@ -60,7 +60,7 @@ export class Builds {
       try {
         return await blobs.receive(archives.save(id, signal))
       } finally {
-        // BuildKit's cache stays. The engine keeps an image that has a name or a container.
+        // The removal leaves BuildKit's cache, and does nothing if the image is tagged or in use.
         await images.removeImage(id, []).catch(() => undefined)
       }
     } finally {

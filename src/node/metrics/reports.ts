@@ -1,4 +1,4 @@
-/** Measures this machine and its containers, and turns two measurements into a report of rates. */
+/** Turns two measurements of this machine and its containers into a report of rates. */
 import { type UsageSeries, usageSeries } from '../../core/metrics/series.ts'
 import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import type { MachineUsage, ResourceUsage } from '../../ports/usage.ts'

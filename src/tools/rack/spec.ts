@@ -21,6 +21,7 @@ export interface HostSpec {
   readonly uuid: string
 }
 
+/** A blank machine: a virtual machine without an operating system. */
 export interface BlankSpec {
   readonly kind: 'blank'
   readonly name: string

@@ -66,10 +66,14 @@ t.test('a disk that may contain data is never written', async (t) => {
     const input = diskInput([{ ...empty, ...facts }])
     t.same(decideDisk(input), none, reason)
     t.match(describeDisks(input, undefined), [{ status: 'unusable', reason }])
-    // Not even an interrupted preparation allows a write to a disk that is in use or removable.
+    // A half-prepared disk may be overwritten, unless it is unusable for a reason other than its content.
     const unfinished = { ...empty, ...facts, label: { kind: 'unfinished' } as const }
-    const isOnlyContent = facts.signatures !== undefined || 'hasUnknownData' in facts
-    t.equal(decideDisk(diskInput([unfinished])).kind, isOnlyContent ? 'prepare' : 'none', reason)
+    const isRejectedForContent = facts.signatures !== undefined || 'hasUnknownData' in facts
+    t.equal(
+      decideDisk(diskInput([unfinished])).kind,
+      isRejectedForContent ? 'prepare' : 'none',
+      reason,
+    )
   }
 })
 
@@ -83,8 +87,12 @@ t.test('a machine needs no permission to keep using its own disk', async (t) => 
   const disks = [empty, labelled('sdb')]
   t.same(decideDisk(diskInput(disks)), { kind: 'use', name: 'sdb' })
   t.same(decideDisk(diskInput(disks, { permission: undefined })), { kind: 'use', name: 'sdb' })
-  const fromDisk = diskInput(disks, { permission: undefined, clusterId: undefined })
-  t.same(decideDisk(fromDisk), { kind: 'use', name: 'sdb' }, 'no cluster has booted the machine')
+  const bootedFromDisk = diskInput(disks, { permission: undefined, clusterId: undefined })
+  t.same(
+    decideDisk(bootedFromDisk),
+    { kind: 'use', name: 'sdb' },
+    'booted from its disk, so the cluster id is unknown',
+  )
 })
 
 t.test('a disk of another cluster is reported and left alone', async (t) => {
@@ -158,7 +166,7 @@ t.test('the advice never suggests erasing a disk with the state of this machine'
   const failures = new Map([['sdb', `cannot be used: e2fsck ended with 4: ${'x'.repeat(2000)}`]])
   const reports = describeDisks(diskInput([foreign, labelled('sdb')], { failures }), undefined)
   t.match(reports[1]?.reason, /^has the data of this machine, but cannot be used: e2fsck/)
-  t.ok((reports[1]?.reason.length ?? 0) < 1024, 'the record has room for it')
+  t.ok((reports[1]?.reason.length ?? 0) < 1024, 'the reason is truncated')
   t.match(adviseOnDisks(reports, machineId), /^keep sdb: .*e2fsck -f/)
   t.notMatch(adviseOnDisks(reports, machineId), /erase/)
   const erase = 'jangada admit a1a1a1a1 --erase-disk f0f0f0f0'
@@ -169,7 +177,7 @@ t.test('the advice never suggests erasing a disk with the state of this machine'
   t.equal(adviseOnDisks(describeDisks(diskInput([empty]), undefined), machineId), undefined)
 })
 
-t.test('without a new permission, a machine prepares no second disk', async (t) => {
+t.test('with ownDiskOnly, a machine uses its own disk but prepares no empty one', async (t) => {
   const permission = { ownDiskOnly: true } as const
   t.same(decideDisk(diskInput([empty], { permission })), none)
   t.same(decideDisk(diskInput([empty, labelled('sdb')], { permission })), {

@@ -46,7 +46,7 @@ t.test(
   },
 )
 
-t.test('run states are requested only while a unit needs a machine', (t) => {
+t.test('the scheduler asks which instances run only while a unit needs a machine', (t) => {
   const scheduler = new Scheduler()
   const instances = [1, 2, 3].map((n) =>
     unit(`w@${n}.service`, { minAvailable: 2, priority: 10 }, true, big),

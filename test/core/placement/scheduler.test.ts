@@ -1,10 +1,10 @@
-/** A scheduler that keeps its state makes the same plans as a new scheduler. */
+/** An incrementally updated scheduler makes the same plans as a new scheduler. */
 import * as fc from 'fast-check'
 import t from 'tap'
 import { compareSchedulers, histories } from './histories.ts'
 
 t.test(
-  'after any history, a scheduler that keeps its state makes the same plan as a new one',
+  'after any history, an incrementally updated scheduler makes the same plan as a new one',
   (t) => {
     let plans = 0
     let decisions = 0

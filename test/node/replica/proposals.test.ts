@@ -33,7 +33,7 @@ function leader() {
   return { time, batchSizes, propose, commit }
 }
 
-t.test('two writers never wait for each other', async (t) => {
+t.test('with one proposal in flight, the next is appended at once', async (t) => {
   const { batchSizes, propose } = leader()
   await propose(1)
   await propose(1)
@@ -49,7 +49,7 @@ t.test('under load, a batch waits until it is as large as the proposals in fligh
   t.strictSame(batchSizes, [4, 4], 'the batch has grown')
   await propose(2)
   await commit(5)
-  t.strictSame(batchSizes, [4, 4], 'two wait for three')
+  t.strictSame(batchSizes, [4, 4], 'two new proposals wait while three are in flight')
   await commit(1)
   t.strictSame(batchSizes, [4, 4, 2], 'fewer are in flight')
 })

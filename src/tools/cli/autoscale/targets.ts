@@ -1,4 +1,4 @@
-/** The target of an autoscaler as an argument, and its metrics in tables. */
+/** Parses the argument that names the template or service to scale, and formats an autoscaler's metrics. */
 import { templateOfService } from '../../../base/projects.ts'
 import { withServiceSuffix } from '../../../core/units/names.ts'
 import type { AutoscalerRow, MetricReading } from '../../../node/api/autoscalers/answers.ts'
@@ -14,13 +14,13 @@ export const targetPositional = {
   ...completes('units'),
 } as const
 
-/** The name of the autoscaler for `web@`, `web@.service` or `shop/web`. Throws JGD_USAGE. */
+/** The template for `web@`, `web@.service` or `shop/web`. Its autoscaler has the same name. Throws JGD_USAGE. */
 export function templateOf(target: string): string {
   const [, project, service] = /^([\w-]+)\/([\w.-]+)$/.exec(target) ?? []
   if (project !== undefined && service !== undefined) return templateOfService(project, service)
   const name = withServiceSuffix(target)
   if (/^[^/@]+@\.service$/.test(name)) return name
-  // The text is not quoted: it may be a URL with a password in the wrong place.
+  // The error does not repeat the argument: it may be a URL with a password, passed here by mistake.
   throw usageError('the target must be a template such as web@, or PROJECT/SERVICE')
 }
 

@@ -36,7 +36,7 @@ export const top = defineCommand({
         ['$0 top n2 --full', 'With reserved processors'],
       ])
       .epilogue(
-        'Shows the processors that each unit used during the last second, its memory, and the memory that it ' +
+        'Shows the CPU usage of each unit during the last second, its memory, and the memory that it ' +
           'reserves. The exit code is 1 if a machine does not answer.',
       ),
   handler: async (args) => {

@@ -1,5 +1,5 @@
 /**
- * `/_coreos.com/fleet`: a read-only view of the cluster's records, at the keys and in the JSON of fleet's registry
+ * `/_coreos.com/fleet`: a read-only view of the cluster's records, with the key layout and JSON format of fleet's registry
  * (`registry/*.go` of fleet 1.0).
  */
 import { fromHex } from '../../../../base/bytes.ts'
@@ -55,15 +55,15 @@ export async function readFleetView(
   const nodes = await new TimeSlices(context.clock).runToEnd(
     nodesYielding(records, isPublic, path, recursive),
   )
-  const pathToTop = path.map((_, depth) => pathText(path.slice(0, depth + 1)))
-  const missing = pathToTop.find((key) => !nodes.has(key))
+  const requestedAndAncestors = path.map((_, depth) => pathText(path.slice(0, depth + 1)))
+  const missing = requestedAndAncestors.find((key) => !nodes.has(key))
   const top = nodes.get(pathText(path))
   if (top === undefined) throw new V2Error('keyNotFound', missing ?? '', revision)
   if (nodes.size > listedNodesMax) throw tooLargeListError(path, revision)
   return { top, contents: nodes.values(), revision }
 }
 
-/** The nodes on the way to `top`, and those that its list shows, by `pathText`. All have the current revision. */
+/** The requested node `top`, its ancestors and its listed descendants, by `pathText`. All have the current revision. */
 function* nodesYielding(
   records: ClusterRecords,
   isPublic: boolean,
