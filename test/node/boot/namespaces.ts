@@ -1,10 +1,12 @@
 /** Two network namespaces with a cable between them: one for a boot node, one for its client. */
 import { execFileSync, spawn } from 'node:child_process'
 import type { ChildProcessWithoutNullStreams } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { setTimeout as pause } from 'node:timers/promises'
 import path from 'node:path'
 import type { Test } from 'tap'
+import { radvdConfig } from '../../../src/tools/rack/network.ts'
 import type { DhcpSetting } from '../../../src/core/netboot/subnet-settings.ts'
 
 export const serverAddress = '10.77.0.10'
@@ -160,3 +162,16 @@ async function finish(
 /** The reason to skip tests that need network namespaces, or false if they can run. */
 export const cannotMakeNamespaces: string | false =
   process.getuid?.() === 0 ? false : 'network namespaces need root'
+
+/**
+ * Sends IPv6 router advertisements on `link` until the test ends. Without them, iPXE waits 13 s in every `dhcp`
+ * command. radvd keeps its files in `directory`.
+ */
+export function announceRouter(t: Test, namespace: string, link: string, directory: string): void {
+  const config = path.join(directory, 'radvd.conf')
+  writeFileSync(config, radvdConfig(link))
+  const files = ['--config', config, '--pidfile', path.join(directory, 'radvd.pid')]
+  const radvd = ['radvd', '--nodaemon', '--logmethod', 'stderr', ...files]
+  const child = spawn('ip', ['netns', 'exec', namespace, ...radvd], { stdio: 'ignore' })
+  t.teardown(() => child.kill())
+}

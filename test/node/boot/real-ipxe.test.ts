@@ -1,10 +1,8 @@
 /** A BIOS machine that runs iPXE, and its boot nodes, on one virtual link. */
 import { execFileSync, spawn } from 'node:child_process'
-import path from 'node:path'
 import t from 'tap'
 import type { Test } from 'tap'
-import { radvdConfig } from '../../../src/tools/rack/network.ts'
-import { cannotMakeNamespaces, serverAddress, startNode } from './namespaces.ts'
+import { announceRouter, cannotMakeNamespaces, serverAddress, startNode } from './namespaces.ts'
 
 t.setTimeout(300_000)
 
@@ -33,15 +31,6 @@ function makeLink(t: Test): { readonly name: string; readonly otherName: string 
   return { name, otherName }
 }
 
-/** Without an IPv6 router advertisement, iPXE waits 13 s in every `dhcp` command. */
-function announceRouter(t: Test, namespace: string, directory: string): void {
-  const file = (name: string): string => path.join(directory, name)
-  const files = ['--config', file('radvd.conf'), '--pidfile', file('radvd.pid')]
-  const radvd = ['radvd', '--nodaemon', '--logmethod', 'stderr', ...files]
-  const child = spawn('ip', ['netns', 'exec', namespace, ...radvd], { stdio: 'ignore' })
-  t.teardown(() => child.kill())
-}
-
 t.test(
   'a machine in iPXE continues when its boot node restarts, and when another one replaces it',
   {
@@ -54,11 +43,10 @@ t.test(
       'initrd.img': 'the initramfs',
       'root.squashfs': 'the root image',
       jangada: 'the agent',
-      'radvd.conf': radvdConfig('eth0'),
     })
     const { name, otherName } = makeLink(t)
     const first = await startNode(t, name, [])
-    announceRouter(t, name, directory)
+    announceRouter(t, name, 'eth0', directory)
     const network = ['-netdev', 'tap,id=n,ifname=tap0,script=no,downscript=no']
     const card = ['-device', `virtio-net-pci,netdev=n,mac=${mac}`]
     const machine = [

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
-import { cannotMakeNamespaces, runIn, startNode } from './namespaces.ts'
+import { announceRouter, cannotMakeNamespaces, runIn, startNode } from './namespaces.ts'
 import { untilOnScreen } from './office-network.ts'
 import { imageFiles, makeOfficeNetwork, officeServer, startMachine } from './office-network.ts'
 
@@ -19,6 +19,7 @@ t.test(
   async (t) => {
     const directory = t.testdir(imageFiles)
     const { network, node, laptop } = makeOfficeNetwork(t, directory)
+    announceRouter(t, network, 'switch', directory)
     const boot = await startNode(t, node, [directory], ['eth0'], 'auto')
     t.match(await boot.line((line) => 'mode' in line), { mode: 'proxy', server: officeServer })
 
