@@ -126,10 +126,10 @@ export class CommittedRecords {
     while (from <= store.revision) {
       const answer = store.history(revision(from), '', afterAllKeys)
       if (answer.kind === 'compacted') {
-        // The store was restored from a snapshot and lacks the revisions below its floor. These were already read from
-        // the stores of other members.
-        assert(answer.floor > from, 'compaction removes only earlier revisions')
-        from = answer.floor
+        // The store was restored from a snapshot and lacks the revisions below its compact revision. These were
+        // already read from the stores of other members.
+        assert(answer.compactRevision > from, 'compaction removes only earlier revisions')
+        from = answer.compactRevision
         continue
       }
       for (const batch of answer.batches) {

@@ -27,7 +27,7 @@ const reserveBytesMax = 64 * 1_048_576
 const smallGrowthBytes = 8192
 
 /** The bytes that stay free for the system's own keys when users' writes are already refused. */
-export const reserveOf = (quotaBytes: number): number =>
+export const systemReserveBytes = (quotaBytes: number): number =>
   Math.min(reserveBytesMax, Math.floor(quotaBytes / 8))
 
 /** The bytes that count against the quota. They are the same on every member at one revision. */
@@ -48,9 +48,9 @@ export interface QuotaInput {
  * Returns whether a command may be proposed. These are always admitted: commands that do not grow the store, small
  * system writes (`smallGrowthBytes`), and the leader's own decisions, which carry its term.
  */
-export function isAdmitted({ store, command, quotaBytes, isUserData }: QuotaInput): boolean {
+export function quotaAllows({ store, command, quotaBytes, isUserData }: QuotaInput): boolean {
   const used = usedBytes(store)
-  const userQuotaBytes = quotaBytes - reserveOf(quotaBytes)
+  const userQuotaBytes = quotaBytes - systemReserveBytes(quotaBytes)
   if (command.kind === 'leaseGrant') return used + leaseOverheadBytes <= userQuotaBytes
   if (command.kind !== 'transaction' || command.transaction.term !== undefined) return true
   const branches = [command.transaction.then, command.transaction.otherwise]

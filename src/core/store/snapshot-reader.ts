@@ -3,7 +3,7 @@
  * This needs no copy of the keys: later writes are newer than the revision that is read, and are
  * skipped. Leases have no versions, so their list is copied at the start.
  *
- * The floor is the oldest revision that can still be read (see `versions.ts`).
+ * The compact revision is the oldest revision that can still be read (see `versions.ts`).
  */
 import { ByteWriter } from '../../base/byte-writer.ts'
 import type { Revision } from '../../base/ids.ts'
@@ -19,7 +19,7 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
   readonly position: LogPosition
   readonly revision: Revision
   readonly #versions: Versions
-  readonly #pin: { readonly floor: Revision }
+  readonly #pin: { readonly compactRevision: Revision }
   readonly #leases: { id: LeaseId; ttlMs: number; revoking: boolean }[] = []
   readonly #chunkBytes: number
   readonly #chunk: ByteWriter
@@ -93,7 +93,7 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
     this.#begin(recordKinds.header)
     this.#record.uint8(snapshotFormat)
     this.#record.varint(this.revision)
-    this.#record.varint(this.#pin.floor)
+    this.#record.varint(this.#pin.compactRevision)
     this.#record.varint(this.position.index)
     this.#record.varint(this.position.term)
     this.#finish()
@@ -147,12 +147,12 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
     writeVersion(this.#record, version)
     this.#finish()
     this.#versionCount += 1
-    this.#older = version.revision >= this.#pin.floor ? version.older : undefined
+    this.#older = version.revision >= this.#pin.compactRevision ? version.older : undefined
   }
 
-  /** Returns false for a deletion below the floor, because it means the same as a missing key. */
+  /** Returns false for a deletion below the compact revision, because it means the same as a missing key. */
   #isKept(version: Version): boolean {
-    return version.revision >= this.#pin.floor || version.item !== undefined
+    return version.revision >= this.#pin.compactRevision || version.item !== undefined
   }
 
   #begin(kind: number): void {

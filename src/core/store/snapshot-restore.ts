@@ -37,7 +37,7 @@ class NewerFormatError extends Error {}
 interface Header {
   readonly revision: Revision
   /** The oldest revision that can still be read. */
-  readonly floor: Revision
+  readonly compactRevision: Revision
   readonly position: LogPosition
 }
 
@@ -139,13 +139,13 @@ export class SnapshotRestore {
       )
     }
     const revision = toRevision(reader.varint())
-    const floor = toRevision(reader.varint())
+    const compactRevision = toRevision(reader.varint())
     const position = { index: toIndex(reader.varint()), term: toTerm(reader.varint()) }
-    require(floor <= revision, 'the compacted revision is above the current one')
-    const historyLength = Math.max(0, revision - Math.max(floor, 1) + 1)
+    require(compactRevision <= revision, 'the compacted revision is above the current one')
+    const historyLength = Math.max(0, revision - Math.max(compactRevision, 1) + 1)
     require(historyLength <= this.#limits.maxRevisions, 'the history is too long')
     this.#history = Array.from({ length: historyLength }, () => ({ changes: [], bytesUpTo: 0 }))
-    this.#header = { revision, floor, position }
+    this.#header = { revision, compactRevision, position }
   }
 
   #readLease(reader: ByteReader): void {
@@ -181,17 +181,17 @@ export class SnapshotRestore {
   }
 
   #readVersion(reader: ByteReader, key: string): Version {
-    const { revision, floor } = this.#header as Header
+    const { revision, compactRevision } = this.#header as Header
     const version = format.readVersion(reader, key)
     require(version.revision >= 1 &&
       version.revision <= revision, 'a version is newer than the snapshot')
     const newer = this.#oldest
     if (newer !== undefined) {
       require(version.revision < newer.revision &&
-        newer.revision >= floor, 'versions are out of order')
+        newer.revision >= compactRevision, 'versions are out of order')
     }
-    if (version.revision >= floor) {
-      const changes = this.#history[version.revision - Math.max(floor, 1)]?.changes
+    if (version.revision >= compactRevision) {
+      const changes = this.#history[version.revision - Math.max(compactRevision, 1)]?.changes
       require(changes !== undefined, 'a version is outside the history')
       changes.push({ key, version })
     } else require(version.item !== undefined, 'a deletion is older than the compacted revision')

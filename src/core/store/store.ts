@@ -49,7 +49,7 @@ export interface StoreParts {
 
 export interface StoreStats {
   readonly revision: Revision
-  readonly floor: Revision
+  readonly compactRevision: Revision
   readonly liveKeys: number
   /** The bytes of keys and values, without the overhead of the data structures. */
   readonly liveBytes: number
@@ -75,8 +75,8 @@ export class Store {
   }
 
   /** The oldest revision that can be read or watched; 0 when nothing was compacted. */
-  get floor(): Revision {
-    return this.#versions.floor
+  get compactRevision(): Revision {
+    return this.#versions.compactRevision
   }
 
   get appliedIndex(): Index {
@@ -88,8 +88,15 @@ export class Store {
   }
 
   stats(): StoreStats {
-    const { revision, floor, liveKeys, liveBytes, historyBytes } = this.#versions
-    return { revision, floor, liveKeys, liveBytes, historyBytes, leases: this.#leases.size }
+    const { revision, compactRevision, liveKeys, liveBytes, historyBytes } = this.#versions
+    return {
+      revision,
+      compactRevision,
+      liveKeys,
+      liveBytes,
+      historyBytes,
+      leases: this.#leases.size,
+    }
   }
 
   /** The sizes that the quota counts. Cheap, unlike `stats`. */
@@ -143,7 +150,7 @@ export class Store {
 
   range(request: RangeRequest): RangeAnswer {
     const fault = this.#faultOfRevision(request.revision)
-    if (fault === 'compacted') return { kind: 'compacted', floor: this.floor }
+    if (fault === 'compacted') return { kind: 'compacted', compactRevision: this.compactRevision }
     if (fault === 'futureRevision') return { kind: 'futureRevision', revision: this.revision }
     const reading = new RangeReading(request, bounds.maxRangeBytes)
     reading.readMore(this.#versions, { left: Infinity })
@@ -162,7 +169,7 @@ export class Store {
 
   /**
    * Returns the changes in the range from revision `from` on: whole revisions in order, a bounded part at a
-   * time. Returns `compacted` when `from` is below the floor. While nothing was compacted, 0 means the first
+   * time. Returns `compacted` when `from` is below the compact revision. While nothing was compacted, 0 means the first
    * revision.
    */
   history(from: Revision, key: string, rangeEnd: string | undefined): HistoryAnswer {
@@ -330,11 +337,11 @@ export class Store {
     return { result: { kind: 'leaseRevoked', id, left, revision: this.revision }, batch }
   }
 
-  /** Compacting to a revision below the floor changes nothing. */
+  /** Compacting to a revision below the compact revision changes nothing. */
   #compact(revision: Revision): AppliedCommand {
     if (revision > this.revision) return this.#refuse('futureRevision')
     this.#versions.compact(revision)
-    return { result: { kind: 'compacted', revision: this.floor }, batch: undefined }
+    return { result: { kind: 'compacted', revision: this.compactRevision }, batch: undefined }
   }
 
   #refuse(reason: RefusalReason): AppliedCommand {
@@ -343,7 +350,7 @@ export class Store {
 
   #faultOfRevision(revision: Revision | undefined): 'compacted' | 'futureRevision' | undefined {
     if (revision === undefined) return undefined
-    if (revision < this.floor) return 'compacted'
+    if (revision < this.compactRevision) return 'compacted'
     return revision > this.revision ? 'futureRevision' : undefined
   }
 }

@@ -218,8 +218,8 @@ export type RefusalReason =
 
 export type RangeAnswer =
   | { readonly kind: 'range'; readonly result: RangeResult }
-  /** `floor` is the oldest revision that can still be read. */
-  | { readonly kind: 'compacted'; readonly floor: Revision }
+  /** `compactRevision` is the oldest revision that can still be read. */
+  | { readonly kind: 'compacted'; readonly compactRevision: Revision }
   | { readonly kind: 'futureRevision'; readonly revision: Revision }
 
 /** A part of the history, for a watch that is catching up. */
@@ -230,7 +230,7 @@ export type HistoryAnswer =
       /** The revision to ask from next. It is beyond the store's revision when the watch has caught up. */
       readonly next: Revision
     }
-  | { readonly kind: 'compacted'; readonly floor: Revision }
+  | { readonly kind: 'compacted'; readonly compactRevision: Revision }
 
 /** One change, as watches deliver it. Events of one revision are always delivered together. */
 export type StoreEvent =

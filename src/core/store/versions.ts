@@ -1,13 +1,13 @@
 /**
- * All versions of all keys, back to the floor: the oldest revision that can still be read.
+ * All versions of all keys, back to the compact revision: the oldest revision that can still be read.
  *
  * Each key has a list of its versions, newest first. In addition, each revision has a list of its changes.
  * Watches read that list forwards, and compaction walks it to find the versions to delete. Compaction has two
- * steps, so that no single apply is slow. First the floor rises, and earlier revisions can no longer be read.
- * Later, `sweep` deletes the versions that no reader needs, a few at a time.
+ * steps, so that no single apply is slow. First the compact revision rises, and earlier revisions can no longer be
+ * read. Later, `sweep` deletes the versions that no reader needs, a few at a time.
  *
- * A reader may need these versions of a key: those from the floor on, and the newest one below the floor,
- * unless it is a deletion. This set depends only on the log, so every member returns the same results.
+ * A reader may need these versions of a key: those from the compact revision on, and the newest one below the compact
+ * revision, unless it is a deletion. This set depends only on the log, so every member returns the same results.
  */
 import { assert } from '../../base/assert.ts'
 import { type Revision, revision as toRevision } from '../../base/ids.ts'
@@ -47,7 +47,7 @@ export interface RevisionChanges {
 }
 
 /**
- * The floor rises when the history exceeds one of these limits. They must be equal on every member, so that
+ * The compact revision rises when the history exceeds one of these limits. They must be equal on every member, so that
  * all members can read the same old revisions.
  */
 export interface HistoryLimits {
@@ -78,8 +78,8 @@ export class Versions {
   readonly #heads: OrderedMap<Version>
   #revision: Revision
   /** The oldest readable revision; 0 until something is compacted. Invariant: at most `#revision`. */
-  #floor: Revision
-  /** The revision of `#history[#historyStart]`. Invariant: from 1 to max(`#floor`, 1). */
+  #compactRevision: Revision
+  /** The revision of `#history[#historyStart]`. Invariant: from 1 to max(`#compactRevision`, 1). */
   #sweptTo: Revision
   #history: RevisionChanges[]
   #historyStart = 0
@@ -89,21 +89,21 @@ export class Versions {
   #liveBytes = 0
   /** The changes that the current transaction has written. */
   #pending: Change[] = []
-  /** The floors of the snapshots that are being read. The sweep stays below them. */
-  readonly #pins: Set<{ readonly floor: Revision }> = new Set()
+  /** The compact revisions of the snapshots that are being read. The sweep stays below them. */
+  readonly #pins: Set<{ readonly compactRevision: Revision }> = new Set()
 
   constructor(limits: HistoryLimits, restored?: RestoredVersions) {
     this.#limits = limits
     this.#heads = restored?.heads ?? new OrderedMap()
     this.#revision = restored?.revision ?? toRevision(0)
-    this.#floor = restored?.floor ?? toRevision(0)
+    this.#compactRevision = restored?.compactRevision ?? toRevision(0)
     this.#history = restored?.history ?? []
-    this.#sweptTo = toRevision(Math.max(this.#floor, 1))
+    this.#sweptTo = toRevision(Math.max(this.#compactRevision, 1))
     this.#liveKeys = restored?.liveKeys ?? 0
     this.#liveBytes = restored?.liveBytes ?? 0
     assert(
       this.#history.length === Math.max(0, this.#revision - this.#sweptTo + 1),
-      'the history has one element for each revision from the floor on',
+      'the history has one element for each revision from the compact revision on',
     )
   }
 
@@ -111,8 +111,8 @@ export class Versions {
     return this.#revision
   }
 
-  get floor(): Revision {
-    return this.#floor
+  get compactRevision(): Revision {
+    return this.#compactRevision
   }
 
   get liveKeys(): number {
@@ -129,7 +129,7 @@ export class Versions {
   }
 
   get historyBytes(): number {
-    const first = this.#changesOf(toRevision(Math.max(this.#floor, 1)))
+    const first = this.#changesOf(toRevision(Math.max(this.#compactRevision, 1)))
     const last = this.#history.at(-1)
     if (first === undefined || last === undefined) return 0
     return last.bytesUpTo - first.bytesUpTo + bytesOfChanges(first.changes)
@@ -170,7 +170,8 @@ export class Versions {
     this.#revision = toRevision(this.#revision + 1)
     const previousBytes = this.#history.at(-1)?.bytesUpTo ?? 0
     this.#history.push({ changes, bytesUpTo: previousBytes + bytesOfChanges(changes) })
-    while (this.#isTooLong()) this.#floor = toRevision(Math.max(this.#floor, 1) + 1)
+    while (this.#isTooLong())
+      this.#compactRevision = toRevision(Math.max(this.#compactRevision, 1) + 1)
     const events = changes.map((change) => toEvent(change))
     this.sweep(sweptPerCommit + sweptPerChange * changes.length)
     return { revision: this.#revision, events }
@@ -211,7 +212,7 @@ export class Versions {
     let resumeKey: string | undefined
     const deletedKeys: string[] = []
     this.#heads.scan(key, end, (at, head) => {
-      if (head.item === undefined && head.revision < this.#floor) {
+      if (head.item === undefined && head.revision < this.#compactRevision) {
         if (deletedKeys.length < sweptPerScan) deletedKeys.push(at)
         return true
       }
@@ -245,7 +246,8 @@ export class Versions {
 
   /** The changes in the range from revision `from` on: whole revisions in order, a bounded part at a time. */
   read(from: Revision, key: string, end: string | undefined): HistoryAnswer {
-    if (from < this.#floor) return { kind: 'compacted', floor: this.#floor }
+    if (from < this.#compactRevision)
+      return { kind: 'compacted', compactRevision: this.#compactRevision }
     const batches: EventBatch[] = []
     let at = Math.max(from, 1)
     let bytes = 0
@@ -261,10 +263,10 @@ export class Versions {
     return { kind: 'history', batches, next: toRevision(at) }
   }
 
-  /** Raises the floor to `revision`, which is at most the current revision. */
+  /** Raises the compact revision to `revision`, which is at most the current revision. */
   compact(revision: Revision): void {
     assert(revision <= this.#revision, 'only earlier revisions are compacted')
-    if (revision > this.#floor) this.#floor = revision
+    if (revision > this.#compactRevision) this.#compactRevision = revision
   }
 
   /**
@@ -274,26 +276,26 @@ export class Versions {
   skipTo(revision: Revision): void {
     assert(this.#pending.length === 0 && this.#pins.size === 0, 'no read or write is in progress')
     assert(revision > this.#revision, 'revisions never go back')
-    this.#floor = this.#revision
+    this.#compactRevision = this.#revision
     while (this.sweep(sweptPerScan));
     const last = this.#revision === 0 ? undefined : this.#changesOf(this.#revision)
     for (const change of last?.changes.slice(this.#sweptInFirst) ?? []) this.#sweepChange(change)
     this.#revision = revision
-    this.#floor = revision
+    this.#compactRevision = revision
     this.#sweptTo = revision
     this.#history = [{ changes: [], bytesUpTo: 0 }]
     this.#historyStart = 0
     this.#sweptInFirst = 0
   }
 
-  /** Keeps the versions that a reader at the current floor needs, until `unpin`. */
-  pin(): { readonly floor: Revision } {
-    const pin = { floor: this.#floor }
+  /** Keeps the versions that a reader at the current compact revision needs, until `unpin`. */
+  pin(): { readonly compactRevision: Revision } {
+    const pin = { compactRevision: this.#compactRevision }
     this.#pins.add(pin)
     return pin
   }
 
-  unpin(pin: { readonly floor: Revision }): void {
+  unpin(pin: { readonly compactRevision: Revision }): void {
     this.#pins.delete(pin)
   }
 
@@ -314,8 +316,8 @@ export class Versions {
 
   /** The lowest revision that a reader may need. The sweep stops there. */
   #sweepLimit(): number {
-    let limit: number = this.#floor
-    for (const pin of this.#pins) limit = Math.min(limit, pin.floor)
+    let limit: number = this.#compactRevision
+    for (const pin of this.#pins) limit = Math.min(limit, pin.compactRevision)
     return limit
   }
 
@@ -337,7 +339,7 @@ export class Versions {
   }
 
   #isTooLong(): boolean {
-    const first = Math.max(this.#floor, 1)
+    const first = Math.max(this.#compactRevision, 1)
     if (first >= this.#revision) return false
     return (
       this.#revision - first + 1 > this.#limits.maxRevisions ||
@@ -354,10 +356,10 @@ export class Versions {
 /** The versions that were read from a snapshot; see `SnapshotRestore`. */
 export interface RestoredVersions {
   readonly revision: Revision
-  readonly floor: Revision
+  readonly compactRevision: Revision
   /** Keyed by key: the newest version. */
   readonly heads: OrderedMap<Version>
-  /** One element for each revision from max(floor, 1) to `revision`. */
+  /** One element for each revision from max(`compactRevision`, 1) to `revision`. */
   readonly history: RevisionChanges[]
   readonly liveKeys: number
   readonly liveBytes: number

@@ -172,6 +172,6 @@ export class Housekeeping {
     this.#revisions.push(store.member.store.revision)
     if (this.#revisions.length <= historyRounds) return
     const oldest = this.#revisions.shift() ?? revision(0)
-    if (oldest > store.member.store.floor) await store.compact(oldest)
+    if (oldest > store.member.store.compactRevision) await store.compact(oldest)
   }
 }

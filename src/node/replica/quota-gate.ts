@@ -4,9 +4,9 @@ import type { Revision } from '../../base/ids.ts'
 import { quotaLimit, isUserData } from '../../core/records/keyspace.ts'
 import {
   defaultQuotaBytes,
-  isAdmitted,
+  quotaAllows,
   maxLeases,
-  reserveOf,
+  systemReserveBytes,
   usedBytes,
 } from '../../core/store/quota.ts'
 import type { Store } from '../../core/store/store.ts'
@@ -45,7 +45,7 @@ export class QuotaGate {
       )
     }
     const { quotaBytes } = this
-    if (isAdmitted({ store, command, quotaBytes, isUserData })) return
+    if (quotaAllows({ store, command, quotaBytes, isUserData })) return
     this.#refusedAtMs = this.#clock.monotonicMs()
     const { used, available } = quotaInMiB(this.usage())
     throw new JangadaError(
@@ -70,7 +70,7 @@ export class QuotaGate {
 
   usage(): QuotaUsage {
     const { quotaBytes } = this
-    const reserveBytes = reserveOf(quotaBytes)
+    const reserveBytes = systemReserveBytes(quotaBytes)
     return { usedBytes: usedBytes(this.#store()), quotaBytes, reserveBytes }
   }
 

@@ -48,7 +48,7 @@ interface ProgressRound {
 export interface StoreHistory {
   readonly revision: Revision
   /** The oldest revision that can still be read. Compaction raises it. */
-  readonly floor: Revision
+  readonly compactRevision: Revision
   history(from: Revision, key: string, rangeEnd: string | undefined): HistoryAnswer
 }
 
@@ -91,20 +91,21 @@ export class WatchHub {
   }
 
   /**
-   * Call this when the floor may have risen. Watchers of rarely changing keys get a progress notification before
-   * their last received revision is compacted. They can therefore always resume from that revision on another member.
+   * Call this when the compact revision may have risen. Watchers of rarely changing keys get a progress notification
+   * before their last received revision is compacted. They can therefore always resume from that revision on another
+   * member.
    *
    * A large cluster has thousands of watchers. So they are notified in rounds, a few of them in each call. A
-   * round begins when half of the history is newer than `#progress`, and ends before the floor gets there.
+   * round begins when half of the history is newer than `#progress`, and ends before the compact revision gets there.
    */
   onCompacted(): void {
-    const { floor } = this.#history()
-    // The floor usually rises by one revision with each call.
-    const callsLeft = this.#progress - floor
+    const { compactRevision } = this.#history()
+    // The compact revision usually rises by one revision with each call.
+    const callsLeft = this.#progress - compactRevision
     if (this.#round === undefined && callsLeft > this.#published - this.#progress) return
     this.#continueRound(Math.max(1, callsLeft))
-    // The floor has risen far, beyond the revision at which this round began.
-    if (floor >= this.#progress) this.#continueRound(1)
+    // The compact revision has risen far, beyond the revision at which this round began.
+    if (compactRevision >= this.#progress) this.#continueRound(1)
   }
 
   /** Notifies as many watchers as necessary to end the round after `callsLeft` calls, including this one. */
@@ -215,7 +216,7 @@ export class WatchHub {
     const history = this.#history()
     const { key, rangeEnd } = watcher.request
     const answer = history.history(watcher.next, key, rangeEnd)
-    if (answer.kind === 'compacted') throw compactedError(watcher.next, answer.floor)
+    if (answer.kind === 'compacted') throw compactedError(watcher.next, answer.compactRevision)
     watcher.next = answer.next
     // This runs in the same turn as the read of the history, so nothing is published in between.
     watcher.isBehind = answer.next <= history.revision
@@ -331,8 +332,8 @@ function bytesOf({ events }: EventBatch): number {
   return bytes
 }
 
-const compactedError = (from: Revision, floor: Revision): JangadaError =>
+const compactedError = (from: Revision, compactRevision: Revision): JangadaError =>
   new JangadaError('JGD_COMPACTED', `the store no longer has revision ${from}`, {
     hint: 'list the range again and watch from the revision of that list',
-    details: { floor },
+    details: { floor: compactRevision },
   })

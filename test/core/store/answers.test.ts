@@ -155,11 +155,14 @@ t.test('the store gives the same answers as the plain model', async (t) => {
           t.same(log.store.range(step.range), model.range(step.range))
         } else {
           const events = readAll(log, step.from, step.range)
-          if (events === 'compacted') t.ok(step.from < model.floor)
+          if (events === 'compacted') t.ok(step.from < model.compactRevision)
           else t.same(events, model.events(step.from, step.range))
           count(events === 'compacted' ? 'watch too late' : 'watch')
         }
-        t.same([log.store.revision, log.store.floor], [model.revision, model.floor])
+        t.same(
+          [log.store.revision, log.store.compactRevision],
+          [model.revision, model.compactRevision],
+        )
       }
       t.same(
         log.store.leaseRows('').leases,

@@ -120,11 +120,15 @@ t.test('a sweep of compacted revisions changes no answer', async (t) => {
     const pinned = log.store.snapshotChunks()
     if (n !== 1) pinned.return()
     for (let at = 0; at < 5; at += 1) log.write(deletion(keyAt(at * 5000), keyAt(at * 5000 + 5000)))
-    const floor = log.store.revision - 2
-    log.apply(compact(floor))
+    const compactRevision = log.store.revision - 2
+    log.apply(compact(compactRevision))
     if (n === 2) while (log.store.sweep(1000));
-    const gets = [get('a', 'z'), get('a', 'z', floor), get(keyAt(5), keyAt(24_999))]
-    return [readIn(log, ...gets), readIn(log, get('k', 'l')), readIn(log, get('k', 'l', floor))]
+    const gets = [get('a', 'z'), get('a', 'z', compactRevision), get(keyAt(5), keyAt(24_999))]
+    return [
+      readIn(log, ...gets),
+      readIn(log, get('k', 'l')),
+      readIn(log, get('k', 'l', compactRevision)),
+    ]
   })
   t.same(answers[1], answers[0], 'a snapshot holds the sweep back')
   t.same(answers[2], answers[0], 'the sweep is complete')

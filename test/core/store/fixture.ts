@@ -85,13 +85,13 @@ export function eventsOf(batches: readonly EventBatch[]): string[] {
 /** The complete observable state of a store, for comparing two stores. */
 export function readableStateOf(store: Store): unknown {
   const pastStates: unknown[] = []
-  for (let at = Math.max(1, store.floor); at <= store.revision; at += 1) {
+  for (let at = Math.max(1, store.compactRevision); at <= store.revision; at += 1) {
     pastStates.push(store.range({ key: '\0', rangeEnd: '\uffff', revision: revision(at) }))
   }
   const batches: EventBatch[] = []
-  for (let from = store.floor; ;) {
+  for (let from = store.compactRevision; ;) {
     const answer = store.history(from, '\0', '\uffff')
-    if (answer.kind === 'compacted') throw new Error('cannot read from the floor on')
+    if (answer.kind === 'compacted') throw new Error('cannot read from the compact revision on')
     batches.push(...answer.batches)
     if (answer.next > store.revision) break
     from = answer.next

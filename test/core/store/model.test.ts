@@ -58,7 +58,7 @@ class Model {
   readonly states: Map<string, ModelItem>[] = [new Map()]
   readonly leases = new Set<string>()
   /** The oldest revision that can be read; 0 until something is compacted. */
-  floor = 0
+  compactRevision = 0
 
   get now(): Map<string, ModelItem> {
     return this.states.at(-1) as Map<string, ModelItem>
@@ -67,7 +67,8 @@ class Model {
   apply(command: Command): void {
     if (command.kind === 'leaseGrant') this.leases.add(command.id)
     else if (command.kind === 'compact') {
-      if (command.revision < this.states.length) this.floor = Math.max(this.floor, command.revision)
+      if (command.revision < this.states.length)
+        this.compactRevision = Math.max(this.compactRevision, command.revision)
     } else if (command.kind === 'leaseRevoke') {
       const keys = [...this.now].filter(([, item]) => item.lease === command.id).map(([at]) => at)
       if (this.leases.delete(command.id)) this.#run(keys.map((at) => deletion(at)))
@@ -128,15 +129,15 @@ t.test('the store equals the plain model at every revision that can be read', as
         model.apply(command)
       }
       t.equal(log.store.revision, model.states.length - 1)
-      t.equal(log.store.floor, model.floor)
+      t.equal(log.store.compactRevision, model.compactRevision)
       for (let at = 1; at < model.states.length; at += 1) {
-        const expected = at < model.floor ? 'compacted' : show(model.states[at]!)
+        const expected = at < model.compactRevision ? 'compacted' : show(model.states[at]!)
         t.same(read(log.store, '\0', '\uffff', at), expected)
       }
-      // Replaying the retained events on the state just before the floor must produce the current state.
-      const replayed = new Map(model.states[Math.max(0, model.floor - 1)])
-      const answer = log.store.history(revision(model.floor), '\0', '\uffff')
-      if (answer.kind !== 'history') throw new Error('cannot read from the floor on')
+      // Replaying the retained events on the state just before the compact revision must produce the current state.
+      const replayed = new Map(model.states[Math.max(0, model.compactRevision - 1)])
+      const answer = log.store.history(revision(model.compactRevision), '\0', '\uffff')
+      if (answer.kind !== 'history') throw new Error('cannot read from the compact revision on')
       for (const { events } of answer.batches) {
         for (const event of events) {
           const at = event.kind === 'put' ? event.item.key : event.key

@@ -26,7 +26,7 @@ export class PlainModel {
   readonly states: Items[] = [new Map()]
   readonly leases = new Map<string, number>()
   readonly #maxRevisions: number
-  floor = 0
+  compactRevision = 0
 
   constructor(maxRevisions: number) {
     this.#maxRevisions = maxRevisions
@@ -62,8 +62,8 @@ export class PlainModel {
         if (command.revision > this.revision) {
           return { kind: 'refused', reason: 'futureRevision', revision }
         }
-        this.floor = Math.max(this.floor, command.revision)
-        return { kind: 'compacted', revision: toRevision(this.floor) }
+        this.compactRevision = Math.max(this.compactRevision, command.revision)
+        return { kind: 'compacted', revision: toRevision(this.compactRevision) }
       default:
         return this.#transact(command.transaction, term)
     }
@@ -71,7 +71,8 @@ export class PlainModel {
 
   range(request: RangeRequest): RangeAnswer {
     const fault = this.#faultOf(request)
-    if (fault === 'compacted') return { kind: 'compacted', floor: toRevision(this.floor) }
+    if (fault === 'compacted')
+      return { kind: 'compacted', compactRevision: toRevision(this.compactRevision) }
     const revision = toRevision(this.revision)
     if (fault === 'futureRevision') return { kind: 'futureRevision', revision }
     return { kind: 'range', result: this.#readRange(request, this.currentItems, this.revision) }
@@ -155,7 +156,7 @@ export class PlainModel {
   #commit(next: Items): void {
     this.states.push(next)
     const oldestKept = this.revision - this.#maxRevisions + 1
-    if (oldestKept > Math.max(this.floor, 1)) this.floor = oldestKept
+    if (oldestKept > Math.max(this.compactRevision, 1)) this.compactRevision = oldestKept
   }
 
   #readRange(request: RangeRequest, now: Items, at: number): RangeResult {
@@ -171,7 +172,7 @@ export class PlainModel {
 
   #faultOf({ revision }: RangeRequest): 'compacted' | 'futureRevision' | undefined {
     if (revision === undefined) return undefined
-    if (revision < this.floor) return 'compacted'
+    if (revision < this.compactRevision) return 'compacted'
     return revision > this.revision ? 'futureRevision' : undefined
   }
 }

@@ -2,9 +2,9 @@
 import t from 'tap'
 import { term } from '../../../src/base/ids.ts'
 import {
-  isAdmitted,
+  quotaAllows,
   keyOverheadBytes,
-  reserveOf,
+  systemReserveBytes,
   usedBytes,
 } from '../../../src/core/store/quota.ts'
 import type { Command, Operation } from '../../../src/core/store/types.ts'
@@ -16,7 +16,7 @@ const isUserData = (key: string): boolean => !key.startsWith('/sys/')
 
 function admits(log: Log, command: Command | readonly Operation[]): boolean {
   const submitted = 'kind' in command ? command : transaction(command)
-  return isAdmitted({ store: log.store, command: submitted, quotaBytes, isUserData })
+  return quotaAllows({ store: log.store, command: submitted, quotaBytes, isUserData })
 }
 const value = (bytes: number): string => 'x'.repeat(bytes)
 
@@ -36,7 +36,7 @@ t.test('used bytes follow the live keys, and history is not counted', async (t) 
 
 t.test('users can fill all but the reserve, and the system can still write', async (t) => {
   const log = new Log()
-  t.equal(reserveOf(quotaBytes), 10_000)
+  t.equal(systemReserveBytes(quotaBytes), 10_000)
   log.write(put('a', value(69_000)))
   t.ok(admits(log, [put('b', value(400))]))
   t.notOk(admits(log, [put('b', value(600))]), 'beyond what users may use')

@@ -29,7 +29,10 @@ for (const writes of [0, 1, 300]) {
       const newRevision = log.store.revision + 1000
       log.store.skipTo(revision(newRevision))
       t.same(read(log.store, 'a', 'z'), before)
-      t.same(log.store.history(revision(1), 'a', 'z'), { kind: 'compacted', floor: newRevision })
+      t.same(log.store.history(revision(1), 'a', 'z'), {
+        kind: 'compacted',
+        compactRevision: newRevision,
+      })
       log.write(put('new'))
       t.equal(log.store.get('new')?.createRevision, newRevision + 1)
       log.apply(compact(log.store.revision))

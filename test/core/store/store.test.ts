@@ -137,10 +137,10 @@ t.test('past revisions can be read until they are compacted', async (t) => {
   t.match(log.apply(compact(3)).result, { kind: 'compacted', revision: 3 })
   t.equal(read(log.store, 'a', undefined, 2), 'compacted')
   t.same(read(log.store, 'a', undefined, 3), ['a=3'])
-  t.match(log.apply(compact(1)).result, { revision: 3 }, 'the floor never goes back')
+  t.match(log.apply(compact(1)).result, { revision: 3 }, 'the compact revision never goes back')
   const watch = log.store.history(revision(3), 'a', 'z')
   t.same(watch.kind === 'history' && eventsOf(watch.batches), ['3: a=3', '4: -a', '5: b=b'])
-  t.match(log.store.history(revision(2), 'a', 'z'), { kind: 'compacted', floor: 3 })
+  t.match(log.store.history(revision(2), 'a', 'z'), { kind: 'compacted', compactRevision: 3 })
 })
 
 t.test('compaction frees memory in small steps', async (t) => {
@@ -170,7 +170,7 @@ t.test('a key that is deleted and created again survives the sweep', async (t) =
   t.same(read(log.store, 'a'), ['a=2'])
 })
 
-t.test('a deletion below the floor is not in a snapshot, swept or not', async (t) => {
+t.test('a deletion below the compact revision is not in a snapshot, swept or not', async (t) => {
   const log = new Log()
   log.write(put('a'))
   log.write(deletion('a'))
@@ -186,12 +186,12 @@ t.test('a deletion below the floor is not in a snapshot, swept or not', async (t
 t.test('history is bounded by revisions and by bytes', async (t) => {
   const byRevisions = new Log({ maxRevisions: 10, maxBytes: 1_000_000 })
   for (let at = 1; at <= 25; at += 1) byRevisions.write(put('a', String(at)))
-  t.equal(byRevisions.store.floor, 16)
+  t.equal(byRevisions.store.compactRevision, 16)
   t.same(read(byRevisions.store, 'a', undefined, 16), ['a=16'])
   const byBytes = new Log({ maxRevisions: 1000, maxBytes: 10_000 })
   for (let at = 1; at <= 25; at += 1) byBytes.write(put('a', 'x'.repeat(1000)))
   t.ok(byBytes.store.stats().historyBytes <= 10_000)
-  t.ok(byBytes.store.floor > 10 && byBytes.store.floor < 25)
+  t.ok(byBytes.store.compactRevision > 10 && byBytes.store.compactRevision < 25)
 })
 
 t.test('a watch catches up in parts, without gaps or repeats', async (t) => {

@@ -193,13 +193,16 @@ t.test('each reader gets every change once and in order, or a compaction error',
             'no gap before the end',
           )
           t.ok(
-            reader.reached + 1 < fixture.store.floor,
+            reader.reached + 1 < fixture.store.compactRevision,
             'its next revision has really been compacted',
           )
         } else {
           whole += 1
           t.same(reader.received, expected)
-          t.ok(reader.reached + 1 >= fixture.store.floor, 'it can resume on another member')
+          t.ok(
+            reader.reached + 1 >= fixture.store.compactRevision,
+            'it can resume on another member',
+          )
         }
       }
     }),
@@ -234,8 +237,8 @@ t.test(
     const error = await (async () => {
       for await (const { revision: at } of watch) reached = at
     })().catch((cause: unknown) => cause)
-    t.match(error, { code: 'JGD_COMPACTED', details: { floor: fixture.store.floor } })
-    t.ok(reached > 1 && reached < fixture.store.floor, `it got changes up to ${reached}`)
+    t.match(error, { code: 'JGD_COMPACTED', details: { floor: fixture.store.compactRevision } })
+    t.ok(reached > 1 && reached < fixture.store.compactRevision, `it got changes up to ${reached}`)
   },
 )
 
@@ -246,7 +249,10 @@ t.test('watchers of unchanged keys learn the current revision of the store', asy
     fixture.apply(transaction([put('loud', String(n))]))
     await reader.read()
     await reader.read()
-    t.ok(reader.reached + 1 >= fixture.store.floor, `at revision ${fixture.store.revision}`)
+    t.ok(
+      reader.reached + 1 >= fixture.store.compactRevision,
+      `at revision ${fixture.store.revision}`,
+    )
     if (n % 10 === 0) reader.break()
   }
   fixture.apply(compact(fixture.store.revision))
@@ -275,7 +281,8 @@ t.test('progress notifications for idle watchers are staggered', async (t) => {
     await nextLoopTurn()
     // The history is full from here on.
     if (n > limits.maxRevisions) most = Math.max(most, notified)
-    if (Math.min(...reached) + 1 < fixture.store.floor) t.fail(`a watcher is late at ${n}`)
+    if (Math.min(...reached) + 1 < fixture.store.compactRevision)
+      t.fail(`a watcher is late at ${n}`)
   }
   t.ok(most < count / 4, `${most} of ${count} at the same time`)
   t.ok(Math.min(...reached) > 80)

@@ -177,7 +177,7 @@ t.test('compaction by local clients is rate-limited', async (t) => {
     codes.push((await post(node.etcd, 'kv/compaction', { revision: at })).code)
   }
   t.same([codes[9], codes.at(-1)], [undefined, 8])
-  t.ok(node.store.store.floor < revision(20))
+  t.ok(node.store.store.compactRevision < revision(20))
 })
 
 t.test('leases of /v1/kv are separate from leases of the etcd API', async (t) => {
