@@ -14,7 +14,7 @@ import { machineOfOldCopy, withoutStoppingUnits } from './constraints/fencing.ts
 import {
   describeObstacle,
   isTemporary,
-  obstacleLabels,
+  obstacleTitles,
   obstacleOf,
   remedyFor,
   type Obstacle,
@@ -50,7 +50,7 @@ export class Explainer {
   }
 
   /** Yields often, so that the caller can do other work. `snapshot` must not change meanwhile. */
-  static *forEachYielding(snapshot: Snapshot): Generator<undefined, Explainer> {
+  static *fromSnapshotYielding(snapshot: Snapshot): Generator<undefined, Explainer> {
     return new Explainer(snapshot, yield* schedulerStateYielding(withoutStoppingUnits(snapshot)))
   }
 
@@ -240,6 +240,6 @@ export function describeUnplace(
 export function describeObstacleCounts(counts: ObstacleCounts): string {
   const parts = Object.entries(counts)
     .toSorted(([, a], [, b]) => b - a)
-    .map(([kind, count]) => `${count} ${obstacleLabels.get(kind as ObstacleKind)}`)
+    .map(([kind, count]) => `${count} ${obstacleTitles.get(kind as ObstacleKind)}`)
   return parts.length === 0 ? 'the cluster has no machine' : `no machine fits: ${parts.join(', ')}`
 }

@@ -28,11 +28,11 @@ export const unwantedPlacements = (
   )
 
 function* removablePlacements(cluster: SchedulerState): Generator<SchedulerPlacement> {
-  const { unresolvedPlacements, stopping, unitSets, oldCopies } = cluster
+  const { unresolvedPlacements, stoppingPlacements, unitSets, oldCopies } = cluster
   const canLeave = (placement: SchedulerPlacement): boolean =>
     oldCopies.leaveAction(placement) !== 'wait'
   yield* unresolvedPlacements.values().filter(canLeave)
-  yield* stopping.values().filter(canLeave)
+  yield* stoppingPlacements.values().filter(canLeave)
   for (const { name: unit } of unitSets.unwanted) {
     for (const machine of cluster.machinesOf(unit)) {
       if (canLeave({ unit, machine })) yield { unit, machine }

@@ -26,7 +26,7 @@ import type { Preemption } from './preemption.ts'
 import { ObstacleCache } from './index/obstacle-cache.ts'
 import { isCausedByNeighbours, obstacleAfterChange, obstacleOf } from './constraints/list.ts'
 import { victimsOf } from './constraints/replaces.ts'
-import { bestFor, lostMachineOf, newHomeAtVolume } from './search.ts'
+import { bestMachineFor, lostMachineOf, newHomeAtVolume } from './search.ts'
 import { Retention } from './retention.ts'
 import type { Decision, ObstacleCounts, Plan, UnplaceReason } from './decisions.ts'
 import type { SchedulerUnit, Snapshot } from './types.ts'
@@ -99,7 +99,7 @@ export interface PlanInput {
  */
 export function* planFrom(state: PlanningState, input: PlanInput): Generator<undefined, Plan> {
   state.cluster.volumes.startPlan()
-  yield* state.cluster.replacementsYielding()
+  yield* state.cluster.replacesRelationYielding()
   const builder = new PlanBuilder(state, input)
   yield* builder.removeInvalid()
   yield* builder.place()
@@ -191,16 +191,17 @@ class PlanBuilder {
       return
     }
     const suitable = machineIds.filter((id) => this.#retention.canStay(unit, id))
-    const target = suitable.find((id) => this.#retention.isRunning(unit, id)) ?? suitable[0]
-    const keptMachine = target ?? this.#retention.bestLeavingPlacement(unit, machineIds)
+    const destination = suitable.find((id) => this.#retention.isRunning(unit, id)) ?? suitable[0]
+    const keptMachine = destination ?? this.#retention.bestLeavingPlacement(unit, machineIds)
     const beingReplaced =
-      target === undefined
+      destination === undefined
         ? undefined
-        : this.#retention.placementToReplace(unit, target, machineIds)
-    const runsOnTarget = target !== undefined && this.#retention.isRunning(unit, target)
+        : this.#retention.placementToReplace(unit, destination, machineIds)
+    const runsOnDestination =
+      destination !== undefined && this.#retention.isRunning(unit, destination)
     for (const machine of machineIds) {
       // The unit may run on a lost machine, and that machine may come back.
-      const mayComeBack = !runsOnTarget && this.#retention.statusOf(machine) === 'lost'
+      const mayComeBack = !runsOnDestination && this.#retention.statusOf(machine) === 'lost'
       if (machine === keptMachine || machine === beingReplaced || mayComeBack) continue
       this.#unplace(unit, machine, { kind: this.#retention.removalReason(unit, machine) })
     }
@@ -241,7 +242,7 @@ class PlanBuilder {
   }
 
   /**
-   * When a peer leaves, its followers leave too, transitively. Each round removes at least
+   * When a peer leaves, its dependents leave too, transitively. Each round removes at least
    * one unit.
    */
   *#removeAllBroken(): Generator<undefined> {
@@ -428,7 +429,7 @@ class PlanBuilder {
     if (!stopsFirst) this.#place(unit, best)
     else {
       this.#unplace(unit, oldMachine, { kind: this.#retention.removalReason(unit, oldMachine) })
-      // The followers of the unit cannot stay there without it.
+      // The dependents of the unit cannot stay there without it.
       yield* this.#removeAllBroken()
     }
     return true
@@ -453,7 +454,7 @@ class PlanBuilder {
     const accepts = (state: MachineState): boolean =>
       !state.units.has(unit.name) && this.#obstacle(unit, state) === undefined
     let refused = 0
-    const found = bestFor(unit, this.#cluster, (state) => {
+    const found = bestMachineFor(unit, this.#cluster, (state) => {
       if (refused >= refusalsBeforeFullCheck) return false
       if (accepts(state)) return true
       refused += 1
@@ -463,7 +464,7 @@ class PlanBuilder {
     if (refused < refusalsBeforeFullCheck) return found
     yield undefined
     if (yield* this.#obstacleCache.isKnownToFitNowhere(unit)) return undefined
-    return bestFor(unit, this.#cluster, accepts)
+    return bestMachineFor(unit, this.#cluster, accepts)
   }
 
   /**

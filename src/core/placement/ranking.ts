@@ -54,7 +54,7 @@ export function scoreComparisonFor(unit: SchedulerUnit, cluster: SchedulerView):
     const preference = preferenceWeight(prefer, b.machine) - preferenceWeight(prefer, a.machine)
     if (preference !== 0) return preference
     if (strategy === 'pack') {
-      const shareDifference = shareOf(b) - shareOf(a)
+      const shareDifference = reservedShareOf(b) - reservedShareOf(a)
       if (shareDifference !== 0) return shareDifference
       return b.units.size - a.units.size
     }
@@ -73,7 +73,7 @@ const failuresOn = ({ crashes }: SchedulerUnit, { machine }: MachineState): numb
   crashes?.failedOn.get(machine.id) ?? 0
 
 /** The reserved share of the machine's scarcest resource. */
-export function shareOf({ machine: { capacity }, reserved }: MachineState): number {
+export function reservedShareOf({ machine: { capacity }, reserved }: MachineState): number {
   const share = (used: number, total: number): number => (total === 0 ? 0 : used / total)
   return Math.max(
     share(reserved.memoryBytes, capacity.memoryBytes),
@@ -98,7 +98,7 @@ export function describeRanking(
   })
   const weight = preferenceWeight(unit.rules.prefer, state.machine)
   const reservedShare =
-    unit.rules.strategy === 'pack' ? [`${Math.round(shareOf(state) * 100)} % reserved`] : []
+    unit.rules.strategy === 'pack' ? [`${Math.round(reservedShareOf(state) * 100)} % reserved`] : []
   const failures = failuresOn(unit, state)
   return [
     ...(failures === 0

@@ -40,26 +40,27 @@ export class Retention {
   }
 
   /**
-   * The machine that the unit leaves once it runs on `target`. Undefined if the unit runs on `target`
-   * already, or no longer runs on the machine that it leaves. A group leaves when all its units run on `target`.
+   * The machine that the unit leaves once it runs on `destination`. Undefined if the unit runs on `destination`
+   * already, or no longer runs on the machine that it leaves. A group leaves when all its units run on `destination`.
    */
   placementToReplace(
     unit: SchedulerUnit,
-    target: MachineId,
+    destination: MachineId,
     machineIds: readonly MachineId[],
   ): MachineId | undefined {
-    if (this.isRunning(unit, target) && this.#hasGroupArrived(unit, target)) return undefined
+    if (this.isRunning(unit, destination) && this.#hasGroupArrived(unit, destination))
+      return undefined
     return this.#awaitsReplacementOn(unit, machineIds)
   }
 
-  /** False while any unit of the group is waiting on its old machine and is not yet running on `target`. */
-  #hasGroupArrived({ rules: { group } }: SchedulerUnit, target: MachineId): boolean {
+  /** False while any unit of the group is waiting on its old machine and is not yet running on `destination`. */
+  #hasGroupArrived({ rules: { group } }: SchedulerUnit, destination: MachineId): boolean {
     if (group === undefined) return true
     return this.#cluster.groups
       .membersOf(group)
       .every(
         (member) =>
-          this.isRunning(member, target) ||
+          this.isRunning(member, destination) ||
           this.#awaitsReplacementOn(member, [...this.#cluster.machinesOf(member.name)]) ===
             undefined,
       )

@@ -12,7 +12,7 @@ import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { Groups } from './constraints/group.ts'
-import { Followers } from './constraints/machine-of.ts'
+import { MachineOfDependents } from './constraints/machine-of.ts'
 import {
   countByLabel,
   TemplateInstances,
@@ -26,7 +26,7 @@ import { MachineTable } from './index/machine-table.ts'
 import { OldCopies } from './constraints/fencing.ts'
 import { PatternIndex } from './index/patterns.ts'
 import { refusedNamePatterns } from './constraints/list.ts'
-import { Replacements } from './constraints/replaces.ts'
+import { ReplacesRelation } from './constraints/replaces.ts'
 import { UnitSets } from './index/unit-sets.ts'
 import type {
   ChangedPlacement,
@@ -40,13 +40,13 @@ import { Volumes } from './constraints/volumes.ts'
 
 export class SchedulerState implements SchedulerView {
   readonly machines = new Map<MachineId, MachineState>()
-  readonly table: MachineTable
+  readonly machineTable: MachineTable
   readonly unitSets = new UnitSets()
   readonly drains = new Drains()
   /** Keyed by `machine/unit`: placements whose unit or machine is unknown. */
   readonly unresolvedPlacements = new Map<string, SchedulerPlacement>()
   /** Keyed by `machine/unit`: placements whose unit the agent must stop permanently. They no longer count as placed. */
-  readonly stopping = new Map<string, SchedulerPlacement>()
+  readonly stoppingPlacements = new Map<string, SchedulerPlacement>()
   /** Units that were taken off a machine while their container still exists there. */
   readonly leavingUnits = new LeavingUnits()
   readonly oldCopies = new OldCopies((id) => this.machines.get(id)?.machine.status === 'ready')
@@ -62,35 +62,35 @@ export class SchedulerState implements SchedulerView {
   /** Keyed by `machine/unit`: the placements with `SchedulerPlacement.needsBeforeChange`. */
   readonly changedPlacements = new Map<string, ChangedPlacement>()
   readonly volumes = new Volumes()
-  /** For each unit, its followers: the units that name it in `MachineOf=`. */
-  readonly followers = new Followers()
+  /** For each unit, the units that name it in `MachineOf=`. */
+  readonly machineOfDependents = new MachineOfDependents()
   readonly groups = new Groups()
   /** The `Replaces=` relations between units. Undefined until they are computed again. */
-  #replacements: Replacements | undefined
+  #replacesRelation: ReplacesRelation | undefined
 
   constructor() {
-    this.table = new MachineTable(this.machines)
+    this.machineTable = new MachineTable(this.machines)
   }
 
-  get replacements(): Replacements {
-    this.#replacements ??= runWithoutPause(this.replacementsYielding())
-    return this.#replacements
+  get replacesRelation(): ReplacesRelation {
+    this.#replacesRelation ??= runWithoutPause(this.replacesRelationYielding())
+    return this.#replacesRelation
   }
 
   /**
-   * Like `replacements`, but yields between time slices, because recomputing is slow after a unit with
+   * Like `replacesRelation`, but yields between time slices, because recomputing is slow after a unit with
    * `Replaces=` has changed.
    */
-  *replacementsYielding(): Generator<undefined, Replacements> {
-    this.#replacements ??= yield* Replacements.forEachYielding(
+  *replacesRelationYielding(): Generator<undefined, ReplacesRelation> {
+    this.#replacesRelation ??= yield* ReplacesRelation.fromUnitsYielding(
       [...this.#units.values()].map(({ unit }) => unit),
     )
-    return this.#replacements
+    return this.#replacesRelation
   }
 
   /** The ready machines, in the order in which the scheduler tries them. */
   get candidates(): readonly MachineState[] {
-    return this.table.readyByLoad()
+    return this.machineTable.readyByLoad()
   }
 
   unit(name: UnitName): SchedulerUnit | undefined {
@@ -109,8 +109,8 @@ export class SchedulerState implements SchedulerView {
     if (endedOn === undefined) return false
     if (isJobInstance === true) return true
     if (rules.group !== undefined && this.groups.isActive(rules.group)) return false
-    return ![...this.followers.followersOf(name)].some(
-      (follower) => this.unit(follower)?.wanted === true,
+    return ![...this.machineOfDependents.dependentsOf(name)].some(
+      (dependent) => this.unit(dependent)?.wanted === true,
     )
   }
 
@@ -173,7 +173,7 @@ export class SchedulerState implements SchedulerView {
         position: -1,
       }
       this.machines.set(machine.id, added)
-      this.table.forgetPositions()
+      this.machineTable.forgetPositions()
       this.drains.update(added)
       for (const name of this.leavingUnits.unitsOn(machine.id))
         this.leavingUnits.reserve(name, added)
@@ -181,7 +181,7 @@ export class SchedulerState implements SchedulerView {
       return
     }
     if (state.machine === machine) return
-    this.table.updateMetadataIndex(state.machine, machine)
+    this.machineTable.updateMetadataIndex(state.machine, machine)
     this.#changeMachine(state, () => {
       for (const unit of state.units.values())
         this.#updateTemplateAndVolumeCounts(this.#unitState(unit), state, 'remove')
@@ -205,7 +205,7 @@ export class SchedulerState implements SchedulerView {
     this.machinesToCheck.delete(state)
     this.drains.forget(state)
     this.leavingUnits.forgetMachine(state)
-    this.table.forgetPositions()
+    this.machineTable.forgetPositions()
   }
 
   setUnit(unit: SchedulerUnit): void {
@@ -251,7 +251,8 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Call this when a unit changes. The followers and the group of an ended unit determine whether it stays where it is.
+   * Call this when a unit changes. The dependents and the group of an ended unit determine whether it stays where it
+   * is.
    */
   #updateSetsOfEnded({ rules: { machineOf, group } }: SchedulerUnit): void {
     const names = group === undefined ? machineOf : this.groups.endedMembersOf(group)
@@ -268,10 +269,10 @@ export class SchedulerState implements SchedulerView {
     this.oldCopies.set(placement)
     if (fence?.isLeaving === true) {
       this.#forgetButKeepLeavingReservation(placement)
-      this.stopping.set(key, placement)
+      this.stoppingPlacements.set(key, placement)
       return
     }
-    this.stopping.delete(key)
+    this.stoppingPlacements.delete(key)
     if (needsBeforeChange === undefined) this.changedPlacements.delete(key)
     else this.changedPlacements.set(key, { unit: name, machine, needsBeforeChange })
     const wasMoving = this.movingPlacements.has(name, machine)
@@ -307,7 +308,7 @@ export class SchedulerState implements SchedulerView {
   /** Removes the placement from every collection that has it. */
   forget(name: UnitName, machine: MachineId, options = { freesCapacity: false }): void {
     this.unresolvedPlacements.delete(`${machine}/${name}`)
-    this.stopping.delete(`${machine}/${name}`)
+    this.stoppingPlacements.delete(`${machine}/${name}`)
     this.movingPlacements.set(name, machine, false)
     const unit = this.machines.get(machine)?.units.get(name)
     if (unit !== undefined) this.remove(unit, machine, options)
@@ -401,9 +402,9 @@ export class SchedulerState implements SchedulerView {
 
   /** Every change to a machine is made here, so that its position in the order is updated. */
   #changeMachine(state: MachineState, change: () => void): void {
-    this.table.beforeChange(state)
+    this.machineTable.beforeChange(state)
     change()
-    this.table.afterChange(state)
+    this.machineTable.afterChange(state)
   }
 
   /**
@@ -470,10 +471,10 @@ export class SchedulerState implements SchedulerView {
 
   #updateRelations(before: SchedulerUnit | undefined, after: SchedulerUnit | undefined): void {
     const { name } = assertPresent(after ?? before, 'a unit that changes')
-    const isReplacesTarget = this.#replacements?.isReplacesTarget(name) === true
+    const isReplacesTarget = this.#replacesRelation?.isReplacesTarget(name) === true
     this.#updateReplacements(before, after)
-    this.followers.update(before, after)
-    if (affectsPreemption(before, after, isReplacesTarget)) this.table.invalidateChecks()
+    this.machineOfDependents.update(before, after)
+    if (affectsPreemption(before, after, isReplacesTarget)) this.machineTable.invalidateChecks()
   }
 
   /**
@@ -482,26 +483,26 @@ export class SchedulerState implements SchedulerView {
    * again.
    */
   #updateReplacements(before: SchedulerUnit | undefined, after: SchedulerUnit | undefined): void {
-    const replacements = this.#replacements
-    if (replacements === undefined || before?.rules === after?.rules) return
+    const replacesRelation = this.#replacesRelation
+    if (replacesRelation === undefined || before?.rules === after?.rules) return
     const unit = assertPresent(after ?? before, 'a unit that changes')
     const has = (what: 'replaces' | 'machineOf'): boolean =>
       [before, after].some((each) => (each?.rules[what].length ?? 0) > 0)
     const isAddedOrRemoved = before === undefined || after === undefined
     const mayChangeCycles =
       has('replaces') ||
-      (!replacements.isEmpty &&
-        (has('machineOf') || (isAddedOrRemoved && replacements.isReplacesTarget(unit.name))))
+      (!replacesRelation.isEmpty &&
+        (has('machineOf') || (isAddedOrRemoved && replacesRelation.isReplacesTarget(unit.name))))
     if (!mayChangeCycles) return
-    this.#replacements = undefined
-    this.table.invalidateChecks()
+    this.#replacesRelation = undefined
+    this.machineTable.invalidateChecks()
     for (const state of this.machines.values()) this.machinesToCheck.add(state)
   }
 }
 
 /**
  * Whether the change can alter which units may be preempted. For preemption, the priority of a unit is the
- * highest one among itself, its followers and the units that it has replaced. The changed unit may be one of
+ * highest one among itself, its dependents and the units that it has replaced. The changed unit may be one of
  * them.
  */
 function affectsPreemption(

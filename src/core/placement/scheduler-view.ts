@@ -8,7 +8,7 @@ export interface SchedulerView {
   readonly machines: ReadonlyMap<MachineId, MachineState>
   /** `Constraint.refusedNamePatterns` of all units. */
   readonly patterns: Pick<PatternIndex, 'matchAny'>
-  readonly replacements: {
+  readonly replacesRelation: {
     /** The pattern by which `unit` replaces `other`, or undefined. */
     pattern(unit: UnitName, other: UnitName): string | undefined
   }

@@ -8,7 +8,7 @@ import { SchedulerState } from './scheduler-state.ts'
 import { type PlanInput, planFrom } from './plan.ts'
 import { lacksCapacity } from './constraints/capacity.ts'
 import { ObstacleCache } from './index/obstacle-cache.ts'
-import type { Replacements } from './constraints/replaces.ts'
+import type { ReplacesRelation } from './constraints/replaces.ts'
 import type { ObstacleCounts, Plan } from './decisions.ts'
 import type {
   SchedulerLeavingUnit,
@@ -77,7 +77,7 @@ export class Scheduler {
    * - placements of units with `MinAvailable=`, while a unit moves or needs capacity
    */
   placementsToCheck(): readonly PlacementRef[] {
-    const { unitSets, stopping, hasDrainsOrMoves } = this.#cluster
+    const { unitSets, stoppingPlacements, hasDrainsOrMoves } = this.#cluster
     const mayFreeCapacity =
       hasDrainsOrMoves ||
       unitSets.needingMachine.values().some((unit) => this.#mayLackCapacity(unit))
@@ -88,7 +88,7 @@ export class Scheduler {
     const placements = [...units].flatMap(({ name }) =>
       [...this.#cluster.machinesOf(name)].map((machine) => ({ unit: name, machine })),
     )
-    return [...placements, ...stopping.values()]
+    return [...placements, ...stoppingPlacements.values()]
   }
 
   /** False when the last plan has found that more capacity would not help the unit. */
@@ -102,18 +102,18 @@ export class Scheduler {
    * caller then has to plan again after a while.
    */
   get needsRecheck(): boolean {
-    const { unitSets, stopping, movingPlacements, machines } = this.#cluster
+    const { unitSets, stoppingPlacements, movingPlacements, machines } = this.#cluster
     const isReady = (id: MachineId): boolean => machines.get(id)?.machine.status === 'ready'
     const onSeveralMachines = unitSets.onSeveralMachines.values()
     const isReplacementAwaited = onSeveralMachines.some(({ name }) =>
       [...this.machinesOf(name)].some(isReady),
     )
-    return stopping.size > 0 || movingPlacements.size > 0 || isReplacementAwaited
+    return stoppingPlacements.size > 0 || movingPlacements.size > 0 || isReplacementAwaited
   }
 
   /** Which unit replaces which, among all units. */
-  get replacements(): Replacements {
-    return this.#cluster.replacements
+  get replacesRelation(): ReplacesRelation {
+    return this.#cluster.replacesRelation
   }
 
   machinesOf(unit: UnitName): ReadonlySet<MachineId> {

@@ -23,7 +23,7 @@ type Accept = (state: MachineState) => boolean
 type Grouping = (among: BitSet) => Iterable<BitSet>
 
 /** The best ready machine for which `accept` returns true. `accept` must not change anything. */
-export function bestFor(
+export function bestMachineFor(
   unit: SchedulerUnit,
   cluster: SchedulerState,
   accept: Accept,
@@ -32,14 +32,15 @@ export function bestFor(
   if (requested !== undefined) {
     return requested.toSorted(rankingFor(unit, cluster)).find(accept)
   }
-  const { table } = cluster
-  const eligible = table.metadataIndex.eligible(unit.rules)
-  if (acceptsFirstFit(unit) && table.lastChoices === undefined) return table.first(eligible, accept)
+  const { machineTable } = cluster
+  const eligible = machineTable.metadataIndex.eligible(unit.rules)
+  if (acceptsFirstFit(unit) && machineTable.lastChoices === undefined)
+    return machineTable.first(eligible, accept)
   const chooseIn = (among: BitSet): MachineState | undefined =>
     unit.rules.strategy === 'pack'
       ? fullestMachine(unit, cluster, among, accept)
-      : table.first(among, accept)
-  return searchGroups(groupingsOf(unit, cluster), eligible ?? table.all, chooseIn)
+      : machineTable.first(among, accept)
+  return searchGroups(groupingsOf(unit, cluster), eligible ?? machineTable.all, chooseIn)
 }
 
 /**
@@ -131,13 +132,13 @@ function searchGroups(
 
 function groupingsOf(unit: SchedulerUnit, cluster: SchedulerState): Grouping[] {
   const { rules, crashes } = unit
-  const { metadataIndex } = cluster.table
+  const { metadataIndex } = cluster.machineTable
   const groupings: Grouping[] = []
   if (crashes !== undefined && crashes.failedOn.size > 0) {
     groupings.push((among) => byFailures(cluster, crashes.failedOn, among))
   }
   // Machines with a condition such as `DiskPressure` are chosen only when no other machine may run the unit.
-  const { lastChoices } = cluster.table
+  const { lastChoices } = cluster.machineTable
   if (lastChoices !== undefined) {
     groupings.push((among) => [among.without(lastChoices), among.and(lastChoices)])
   }
@@ -165,10 +166,10 @@ function* byFailures(
   const groups = new Map<number, BitSet>()
   for (const [id, failures] of failedOn) {
     const state = cluster.machines.get(id)
-    const position = state === undefined ? -1 : cluster.table.positionOf(state)
+    const position = state === undefined ? -1 : cluster.machineTable.positionOf(state)
     if (position < 0 || failures === 0 || !among.has(position)) continue
     withoutFailures.delete(position)
-    const group = groups.get(failures) ?? new BitSet(cluster.table.size)
+    const group = groups.get(failures) ?? new BitSet(cluster.machineTable.size)
     group.add(position)
     groups.set(failures, group)
   }
@@ -184,14 +185,14 @@ function* byInstanceCount(
 ): Generator<BitSet> {
   const counts = cluster.instanceCounts(unit.name, label)
   const byCount = new Map<number, (readonly number[])[]>()
-  for (const [value, positions] of cluster.table.metadataIndex.valuesOf(label)) {
+  for (const [value, positions] of cluster.machineTable.metadataIndex.valuesOf(label)) {
     const count = counts.get(value) ?? 0
     const lists = byCount.get(count)
     if (lists === undefined) byCount.set(count, [positions])
     else lists.push(positions)
   }
   for (const [, lists] of [...byCount].toSorted(([a], [b]) => a - b)) {
-    const group = new BitSet(cluster.table.size)
+    const group = new BitSet(cluster.machineTable.size)
     for (const positions of lists) for (const position of positions) group.add(position)
     yield group.and(among)
   }
@@ -207,7 +208,7 @@ function fullestMachine(
   among: BitSet,
   accept: Accept,
 ): MachineState | undefined {
-  const { shares, memoryLeft, cpusLeft } = cluster.table.fullness
+  const { shares, memoryLeft, cpusLeft } = cluster.machineTable.fullness
   const { memoryBytes, nanoCpus } = requestedCapacity(unit, cluster)
   let best: MachineState | undefined
   let bestShare = 0
@@ -216,7 +217,7 @@ function fullestMachine(
     if (share < bestShare) return
     if (memoryBytes > (memoryLeft[position] as number) || nanoCpus > (cpusLeft[position] as number))
       return
-    const state = cluster.table.at(position)
+    const state = cluster.machineTable.at(position)
     if (best !== undefined && share === bestShare && state.units.size <= best.units.size) return
     if (!accept(state)) return
     best = state

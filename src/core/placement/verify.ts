@@ -1,7 +1,7 @@
 /**
  * The plan verifier. It checks that a plan satisfies the rules of `constraints/list.ts`, independently of the
  * scheduler that made the plan. It runs on every plan before the plan is proposed, in production too. In
- * production the snapshot has only the machines, units and groups that the plan touches, but `replacements`
+ * production the snapshot has only the machines, units and groups that the plan touches, but `replacesRelation`
  * (which unit replaces which, by `Replaces=`) must still cover all units.
  *
  * It replays the decisions on plain data, without the scheduler's state and indexes, and calls only
@@ -12,7 +12,7 @@ import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { oldCopiesIn, withoutStoppingUnits } from './constraints/fencing.ts'
-import { Replacements } from './constraints/replaces.ts'
+import { ReplacesRelation } from './constraints/replaces.ts'
 import type { ReservingUnit } from './scheduler-view.ts'
 import type { GroupContents, MachineContents } from './constraints/constraint.ts'
 import { allConstraints } from './constraints/list.ts'
@@ -35,15 +35,17 @@ export interface Violation {
 
 /** The rules that `decisions`, or the cluster after them, would break. */
 export const violationsOf = (snapshot: Snapshot, decisions: readonly Decision[]): Violation[] =>
-  runWithoutPause(violationsYielding(snapshot, decisions, Replacements.fromUnits(snapshot.units)))
+  runWithoutPause(
+    violationsYielding(snapshot, decisions, ReplacesRelation.fromUnits(snapshot.units)),
+  )
 
 /** The rules that the placements in `snapshot` break. Placements on lost machines are not checked. */
 export const checkPlacements = (snapshot: Snapshot): Violation[] =>
-  runWithoutPause(placementViolations(snapshot, Replacements.fromUnits(snapshot.units)))
+  runWithoutPause(placementViolations(snapshot, ReplacesRelation.fromUnits(snapshot.units)))
 
 /** The rules that any prefix of `decisions` would break. Also checks that each decision itself is allowed. */
 export const checkPlan = (snapshot: Snapshot, decisions: readonly Decision[]): Violation[] =>
-  runWithoutPause(planViolations(snapshot, decisions, Replacements.fromUnits(snapshot.units)))
+  runWithoutPause(planViolations(snapshot, decisions, ReplacesRelation.fromUnits(snapshot.units)))
 
 /** The snapshot as it will be once `decisions` are committed. */
 export const afterPlan = (snapshot: Snapshot, decisions: readonly Decision[]): Snapshot =>
@@ -53,11 +55,11 @@ export const afterPlan = (snapshot: Snapshot, decisions: readonly Decision[]): S
 export function* violationsYielding(
   snapshot: Snapshot,
   decisions: readonly Decision[],
-  replacements: Replacements,
+  replacesRelation: ReplacesRelation,
 ): Generator<undefined, Violation[]> {
-  const violations = yield* planViolations(snapshot, decisions, replacements)
+  const violations = yield* planViolations(snapshot, decisions, replacesRelation)
   const after = yield* afterPlanYielding(snapshot, decisions)
-  return [...violations, ...(yield* placementViolations(after, replacements))]
+  return [...violations, ...(yield* placementViolations(after, replacesRelation))]
 }
 
 interface Cluster {
@@ -92,7 +94,7 @@ function canStay(
 
 function* placementViolations(
   snapshot: Snapshot,
-  replacements: Replacements,
+  replacesRelation: ReplacesRelation,
 ): Generator<undefined, Violation[]> {
   const { machines, units, unitsByMachine } = yield* clusterIn(snapshot)
   const violations: Violation[] = []
@@ -104,7 +106,7 @@ function* placementViolations(
     const contents = {
       machine,
       units: machineUnits,
-      replacements,
+      replacesRelation,
       leaving: [],
       isVolumeElsewhere: () => false,
     }
@@ -127,7 +129,7 @@ function* placementViolations(
 function* planViolations(
   snapshot: Snapshot,
   decisions: readonly Decision[],
-  replacements: Replacements,
+  replacesRelation: ReplacesRelation,
 ): Generator<undefined, Violation[]> {
   const cluster = yield* clusterIn(snapshot)
   const { machines, units, unitsByMachine } = cluster
@@ -159,7 +161,7 @@ function* planViolations(
     }
     const contents: MachineContents = {
       machine,
-      replacements,
+      replacesRelation,
       units: [...put(unitsByMachine, machine.id, unit).values()],
       leaving: leaving.othersOn(unit, machine.id),
       isVolumeElsewhere: (volume) => volumes.isElsewhere(volume, machine.id),

@@ -100,7 +100,7 @@ async function createMoveCheck(
   // Ignore faults: they must not justify stopping the only healthy copy of a unit. The upgrade waits until an
   // operator fixes the fault.
   const snapshot = withoutFaults(await snapshotOf(records, clock))
-  const explainer = await slices.runToEnd(Explainer.forEachYielding(snapshot))
+  const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(snapshot))
   const units = new Map(snapshot.units.map((unit) => [unit.name as string, unit]))
   return async (name, machine) => {
     if (slices.isSliceOver) await slices.yieldToEventLoop()

@@ -118,8 +118,8 @@ export class LeaderControllers {
   }
 
   /** Undefined before the first plan. */
-  get unplacedUnits(): number | undefined {
-    return this.#placement?.unplacedUnits
+  get unplacedUnitCount(): number | undefined {
+    return this.#placement?.unplacedUnitCount
   }
 
   handleApplied(command: Command): void {

@@ -4,7 +4,7 @@
  * event reports their number.
  */
 import { TokenBucket } from '../../base/token-bucket.ts'
-import { obstacleLabels } from '../../core/placement/constraints/list.ts'
+import { obstacleTitles } from '../../core/placement/constraints/list.ts'
 import type { Decision, UnplaceReason } from '../../core/placement/decisions.ts'
 import { describeUnplace } from '../../core/placement/explain.ts'
 import type { MachineRecord, PlacementRecord } from '../../core/records/schemas.ts'
@@ -152,5 +152,5 @@ function causeOfRemoval(reason: UnplaceReason): string {
   if (reason.kind !== 'obstacle') return describeUnplace(reason)
   const { obstacle } = reason
   if (obstacle.kind === 'replaced') return `${obstacle.by} replaces it`
-  return `it may no longer run there (${obstacleLabels.get(obstacle.kind)})`
+  return `it may no longer run there (${obstacleTitles.get(obstacle.kind)})`
 }

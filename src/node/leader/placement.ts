@@ -50,7 +50,7 @@ const transientErrors: readonly ErrorCode[] = [
   'JGD_SHUTTING_DOWN',
 ]
 /** The pause after a transaction that failed because a record had changed. */
-const guardFailedMs = 10
+const pauseAfterConflictMs = 10
 /** How often to plan again while a unit moves: its old placement is removed once its replacement runs. */
 const replacementCheckMs = 250
 /**
@@ -68,8 +68,9 @@ const eventTextMax = 1024
  * take more time in total, because each plan checks all units on the machines that it touches. While records
  * change often, plans are smaller, because the rest of an outdated plan is dropped.
  */
-const decisionsMax = 32_768
-const decisionsMaxWhileChanging = 1024
+const decisionLimitMax = 32_768
+/** The limit never falls below this, however often records change. */
+const decisionLimitMin = 1024
 
 type Machines = ChangeTrackingView<MachineRecord, [string]>
 type Units = ChangeTrackingView<UnitRecord, [string]>
@@ -108,8 +109,8 @@ export class PlacementController {
   readonly #planTask: CoalescedTask
   /** Whether the failure of the last plan has been reported in an event. */
   #isStuckReported = false
-  /** The decision limit for the next plan: from `decisionsMaxWhileChanging` to `decisionsMax`. */
-  #decisionsMax = decisionsMax
+  /** The decision limit for the next plan: from `decisionLimitMin` to `decisionLimitMax`. */
+  #decisionLimit = decisionLimitMax
   /** Undefined before the first plan. */
   #unplaced: Plan['unplaced'] | undefined
   #afterPlan: (() => void) | undefined
@@ -168,7 +169,7 @@ export class PlacementController {
    * The number of wanted units that the last plan could not place. Job instances do not count, because they often wait
    * for each other. Undefined before the first plan.
    */
-  get unplacedUnits(): number | undefined {
+  get unplacedUnitCount(): number | undefined {
     return this.#unplaced?.keys().reduce((count, name) => {
       const record = this.records.units.get(name)?.value
       return record === undefined || unitFileOf(record).job !== undefined ? count : count + 1
@@ -326,7 +327,7 @@ export class PlacementController {
         return
       }
     }
-    this.#decisionsMax = Math.min(decisionsMax, 2 * this.#decisionsMax)
+    this.#decisionLimit = Math.min(decisionLimitMax, 2 * this.#decisionLimit)
     if (!isComplete) this.#planTask.request()
   }
 
@@ -359,7 +360,7 @@ export class PlacementController {
    * Records have changed since the plan was made. Its remaining decisions are made again, in a smaller plan.
    */
   #dropRestOfPlan(): void {
-    this.#decisionsMax = Math.max(decisionsMaxWhileChanging, this.#decisionsMax / 2)
+    this.#decisionLimit = Math.max(decisionLimitMin, this.#decisionLimit / 2)
     this.#planTask.request()
   }
 
@@ -405,7 +406,7 @@ export class PlacementController {
     const downPlacements = current
       .filter(({ isDown }) => isDown)
       .map(({ placement }) => placementKeyOf(placement.value))
-    const limits = { movesMax, decisionsMax: this.#decisionsMax }
+    const limits = { movesMax, decisionsMax: this.#decisionLimit }
     const plan = yield* updater.scheduler.planYielding({
       runStates,
       downPlacements: new Set(downPlacements),
@@ -437,9 +438,9 @@ export class PlacementController {
 
   *#verify(decisions: readonly Decision[], wallMs: number): Generator<undefined> {
     if (decisions.length === 0) return
-    const { replacements } = this.#updater.scheduler
+    const { replacesRelation } = this.#updater.scheduler
     const snapshot = yield* this.#updater.snapshotAround(decisions, wallMs)
-    const [violation] = yield* this.#violations(snapshot, decisions, replacements)
+    const [violation] = yield* this.#violations(snapshot, decisions, replacesRelation)
     if (violation !== undefined) throw new RuleViolationError(violation)
   }
 
@@ -475,7 +476,7 @@ export class PlacementController {
     })
     if (!result.succeeded) {
       // The views are a few milliseconds behind the store.
-      await sleep(this.#context.clock, guardFailedMs, this.#leaderTerm.signal)
+      await sleep(this.#context.clock, pauseAfterConflictMs, this.#leaderTerm.signal)
       this.#dropRestOfPlan()
       return false
     }

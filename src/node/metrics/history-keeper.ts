@@ -79,7 +79,7 @@ export interface MetricsCore {
   readonly store: StoreAccess
   readonly memberId: MemberId
   readonly memberStore: MemberStore | undefined
-  readonly leaderControllers: { readonly unplacedUnits: number | undefined } | undefined
+  readonly leaderControllers: { readonly unplacedUnitCount: number | undefined } | undefined
   readonly machineRecords: readonly MachineRecord[]
   readonly connections: Pick<PeerConnections, 'callStreamTo' | 'openTransferTo'>
   knownMembers(): readonly KnownMember[]
@@ -311,7 +311,7 @@ export class HistoryKeeper implements MetricsHistory {
     const slices = new TimeSlices(clock)
     const recording = leading.recorder.record(stepStart(nowMs, finestStepMs), {
       machines: core().machineRecords,
-      unplacedUnits: core().leaderControllers?.unplacedUnits,
+      unplacedUnitCount: core().leaderControllers?.unplacedUnitCount,
       storeUsedBytes: leading.store.gate.usage().usedBytes,
     })
     const frames = await slices.runToEnd(recording)

@@ -115,7 +115,9 @@ export class NodeMetrics {
     ]
     const counts = [
       ...unitSamples(unitCounts),
-      ...(leaderControllers ? leaderSamples(machineRecords, leaderControllers.unplacedUnits) : []),
+      ...(leaderControllers
+        ? leaderSamples(machineRecords, leaderControllers.unplacedUnitCount)
+        : []),
     ]
     return [
       ...(machine ? machineSamples(machine) : []),

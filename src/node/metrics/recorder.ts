@@ -61,7 +61,7 @@ export interface RecorderOptions {
 export interface ClusterFacts {
   readonly machines: readonly Pick<MachineRecord, 'id' | 'status' | 'power'>[]
   /** Undefined before the leader's first plan. */
-  readonly unplacedUnits: number | undefined
+  readonly unplacedUnitCount: number | undefined
   readonly storeUsedBytes: number
 }
 
@@ -158,7 +158,7 @@ export class Recorder {
       unitsDeactivating: units('deactivating'),
       unitsInactive: units('inactive'),
       unitsFailed: units('failed'),
-      unitsUnplaced: facts.unplacedUnits ?? null,
+      unitsUnplaced: facts.unplacedUnitCount ?? null,
       storeWritesPerSecond: (revision - last.revision) / (Math.max(1, nowMs - last.atMs) / 1000),
       storeUsedBytes: facts.storeUsedBytes,
     }

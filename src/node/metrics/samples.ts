@@ -100,11 +100,11 @@ export function storeSamples({ member: { store }, gate }: MemberStore): Sample[]
 /** Only the leader has these, so that a sum over all nodes counts everything once. */
 export const leaderSamples = (
   machines: readonly MachineRecord[],
-  unplacedUnits: number | undefined,
+  unplacedUnitCount: number | undefined,
 ): Sample[] => [
   ...(['ready', 'off', 'lost'] as const).flatMap((status) => {
     const count = machines.filter((machine) => statusOf(machine) === status).length
     return samplesOf({ jangada_cluster_machines: count }, { status })
   }),
-  ...samplesOf({ jangada_placement_unplaced_units: unplacedUnits }),
+  ...samplesOf({ jangada_placement_unplaced_units: unplacedUnitCount }),
 ]

@@ -57,12 +57,12 @@ t.test('an ended unit with several placements keeps the one where it ended', (t)
 })
 
 t.test('an ended unit moves only if other units follow it', (t) => {
-  const follower = unit('web.service', { machineOf: [name] })
+  const dependent = unit('web.service', { machineOf: [name] })
   const machines = [machine(1, {}, 'lost'), machine(2)]
   const placements = [...placementsOn(1), { unit: unitName('web.service'), machine: id(1) }]
-  const { where } = applyPlan({ machines, units: [ended, follower], placements })
+  const { where } = applyPlan({ machines, units: [ended, dependent], placements })
   t.ok(where[name]?.includes(2) && where['web.service']?.includes(2))
-  const stopped = { ...follower, wanted: false }
+  const stopped = { ...dependent, wanted: false }
   t.same(applyPlan({ machines, units: [ended, stopped], placements }).where, { [name]: [1] })
   t.end()
 })

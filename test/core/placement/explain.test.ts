@@ -24,10 +24,10 @@ t.test('a remedy is suggested when a machine refuses a unit', async (t) => {
 
 t.test('a unit waits for a peer only if a machine can run the peer', async (t) => {
   const isTemporary = (memoryBytes: number): boolean => {
-    const follower = unit('a.service', { machineOf: ['peer.service'] })
+    const dependent = unit('a.service', { machineOf: ['peer.service'] })
     const peer = unit('peer.service', {}, true, { memoryBytes })
-    const snapshot = { machines: [machine(0)], units: [follower, peer], placements: [] }
-    return whyUnit(snapshot, follower)[0]?.isTemporary === true
+    const snapshot = { machines: [machine(0)], units: [dependent, peer], placements: [] }
+    return whyUnit(snapshot, dependent)[0]?.isTemporary === true
   }
   t.ok(isTemporary(gib))
   t.notOk(isTemporary(1000 * gib))

@@ -70,7 +70,7 @@ export const whyUnit = (
   snapshot: Snapshot,
   target: SchedulerUnit,
   nameOf?: (machine: MachineId) => string,
-): MachineReason[] => runWithoutPause(Explainer.forEachYielding(snapshot)).why(target, nameOf)
+): MachineReason[] => runWithoutPause(Explainer.fromSnapshotYielding(snapshot)).why(target, nameOf)
 
 /** The result of `jangada rebalance`, computed without yielding. */
 export const rebalance = (snapshot: Snapshot, max: number): Move[] =>

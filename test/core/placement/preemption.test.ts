@@ -1,6 +1,6 @@
 /**
  * Units of higher priority take the capacity of others, but never in an endless cycle. A unit whose
- * `MachineOf=` names another unit is its follower: it runs on the same machine.
+ * `MachineOf=` names another unit is its dependent: it runs on the same machine.
  */
 import t from 'tap'
 import { unitName } from '../../../src/base/ids.ts'
@@ -67,14 +67,14 @@ t.test(
     })
     t.same(plan({ ...withOneMachine.after, units: [everywhere, high] }).decisions, [])
     const peer = unit('peer.service', { priority: 0 }, true, needs)
-    const follower = unit(
+    const dependent = unit(
       'high.service',
       { priority: 100, machineOf: ['peer.service'] },
       true,
       needs,
     )
     const withPeer = applyPlan({ machines: [machine(1)], units: [peer], placements: [] })
-    t.same(plan({ ...withPeer.after, units: [peer, follower] }).decisions, [])
+    t.same(plan({ ...withPeer.after, units: [peer, dependent] }).decisions, [])
     const near = unit('near.service', { priority: 91 }, true, needs)
     const third = applyPlan({ machines: [machine(1)], units: [near], placements: [] })
     t.same(
@@ -134,10 +134,15 @@ t.test('a unit that replaced one of higher priority is not preempted', (t) => {
 t.test('a unit is not preempted while a unit of higher priority follows it', (t) => {
   const twoGib = { memoryBytes: 2 * gib }
   const peer = unit('peer.service', { priority: 10 }, true, twoGib)
-  const follower = unit('follower.service', { priority: 90, machineOf: [peer.name] }, true, twoGib)
+  const dependent = unit(
+    'dependent.service',
+    { priority: 90, machineOf: [peer.name] },
+    true,
+    twoGib,
+  )
   const mid = unit('mid.service', { priority: 50 }, true, twoGib)
-  const placements = [peer, follower].map(({ name }) => ({ unit: name, machine: id(1) }))
-  const snapshot = { machines: [machine(1)], units: [peer, follower, mid], placements }
+  const placements = [peer, dependent].map(({ name }) => ({ unit: name, machine: id(1) }))
+  const snapshot = { machines: [machine(1)], units: [peer, dependent, mid], placements }
   t.same(plan(snapshot).decisions, [])
   t.end()
 })
@@ -170,24 +175,24 @@ t.test('a fenced unit preempts no unit before it has stopped on its old machine'
   t.end()
 })
 
-t.test('preemption is decided again when the followers of a unit change', (t) => {
+t.test('preemption is decided again when the dependents of a unit change', (t) => {
   const low = unit('low.service', { priority: 20 }, true, threeGib)
   const high = unit('high.service', { priority: 60 }, true, threeGib)
-  const follower = (priority: number, wanted = true) =>
-    unit('follower.service', { priority, machineOf: [low.name] }, wanted, threeGib)
+  const dependent = (priority: number, wanted = true) =>
+    unit('dependent.service', { priority, machineOf: [low.name] }, wanted, threeGib)
   const input = { runStates: new Map(), movesMax: undefined }
   for (const [what, change] of [
-    ['is stopped', { units: [follower(60, false)] }],
-    ['gets a lower priority', { units: [follower(20)] }],
-    ['is destroyed', { unitsGone: [follower(60).name] }],
+    ['is stopped', { units: [dependent(60, false)] }],
+    ['gets a lower priority', { units: [dependent(20)] }],
+    ['is destroyed', { unitsGone: [dependent(60).name] }],
   ] as const) {
     const scheduler = new Scheduler()
     const placements = [{ unit: low.name, machine: id(1) }]
-    scheduler.update({ machines: [machine(1)], units: [high, low, follower(60)], placements })
+    scheduler.update({ machines: [machine(1)], units: [high, low, dependent(60)], placements })
     t.same(scheduler.plan(input).decisions, [])
     scheduler.update(change)
     const [first] = scheduler.plan(input).decisions
-    t.match(first, { kind: 'unplace', unit: 'low.service' }, `the follower ${what}`)
+    t.match(first, { kind: 'unplace', unit: 'low.service' }, `the dependent ${what}`)
   }
   t.end()
 })

@@ -24,7 +24,7 @@ function newLeader() {
     /** The cores of the cluster; undefined when no frame is recorded. */
     coresAt(atMs: number): number | null | undefined {
       nowMs = atMs
-      const facts = { machines, unplacedUnits: 0, storeUsedBytes: 0 }
+      const facts = { machines, unplacedUnitCount: 0, storeUsedBytes: 0 }
       const [frame] = runWithoutPause(recorder.record(atMs, facts))
       return frame && findRow('cluster', frame.rows, clusterKey)?.[0]
     },

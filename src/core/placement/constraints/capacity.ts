@@ -35,7 +35,7 @@ type Amount = (typeof amounts)[number]
 
 export const capacity: Constraint<CapacityObstacle> = {
   enforced: 'atPlacement',
-  labels: {
+  titles: {
     port: 'port in use',
     memoryBytes: 'not enough memory',
     nanoCpus: 'not enough processors',

@@ -18,7 +18,7 @@ interface ConflictObstacle {
 
 export const conflicts: Constraint<ConflictObstacle> = {
   enforced: 'always',
-  labels: { conflict: 'Conflicts' },
+  titles: { conflict: 'Conflicts' },
   obstacle(unit, state, cluster) {
     const conflict = unit.rules.conflicts.length === 0 ? undefined : ownConflict(unit, state)
     if (conflict !== undefined) return conflict

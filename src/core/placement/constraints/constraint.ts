@@ -21,8 +21,8 @@ export interface Constraint<O extends { readonly kind: string }> {
    * unit that is already there stays.
    */
   readonly enforced: 'always' | 'atPlacement'
-  /** A short label for each kind of obstacle, as in `no machine fits: 2 Conflicts, 1 not enough memory`. */
-  readonly labels: Readonly<Record<O['kind'], string>>
+  /** A short title for each kind of obstacle, as in `no machine fits: 2 Conflicts, 1 not enough memory`. */
+  readonly titles: Readonly<Record<O['kind'], string>>
 
   /**
    * The reason why the machine may not run the unit, or undefined. A unit that is already there is no
@@ -86,7 +86,7 @@ export interface MachineContents {
   /** The units that are placed there, including the unit that is checked. */
   readonly units: readonly SchedulerUnit[]
   /** The relation between replacing and replaced units. */
-  readonly replacements: SchedulerView['replacements']
+  readonly replacesRelation: SchedulerView['replacesRelation']
   /**
    * Units that were taken off the machine and still reserve capacity there. Empty unless the unit is newly
    * placed.

@@ -10,7 +10,7 @@ import type { Constraint } from './constraint.ts'
 
 export const crashLoop: Constraint<{ readonly kind: 'crashPause' | 'startLimitHit' }> = {
   enforced: 'atPlacement',
-  labels: { crashPause: 'crash loop', startLimitHit: 'start limit hit' },
+  titles: { crashPause: 'crash loop', startLimitHit: 'start limit hit' },
   obstacle({ crashes }) {
     if (crashes === undefined || crashes.hold === 'none') return undefined
     return { kind: crashes.hold === 'pause' ? 'crashPause' : 'startLimitHit' }

@@ -7,7 +7,7 @@ import type { Constraint } from './constraint.ts'
 
 export const drain: Constraint<{ readonly kind: 'draining' }> = {
   enforced: 'atPlacement',
-  labels: { draining: 'being drained' },
+  titles: { draining: 'being drained' },
   obstacle: (_, { machine }) => (machine.drain === 'none' ? undefined : { kind: 'draining' }),
   describe: () => 'the machine is being drained',
   remedy: (_, { machine }) => `jangada undrain ${machine}`,

@@ -7,7 +7,7 @@ import type { Constraint } from './constraint.ts'
 
 export const engineReady: Constraint<{ readonly kind: 'engineDown' }> = {
   enforced: 'atPlacement',
-  labels: { engineDown: 'container engine down' },
+  titles: { engineDown: 'container engine down' },
   obstacle: (_, { machine }) => (machine.engineDown === true ? { kind: 'engineDown' } : undefined),
   describe: () => 'the container engine of the machine does not answer',
   remedy: (_, { machine }) => `on ${machine}: systemctl restart docker`,

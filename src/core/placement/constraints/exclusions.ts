@@ -11,7 +11,7 @@ type ExclusionObstacle =
 
 export const exclusions: Constraint<ExclusionObstacle> = {
   enforced: 'always',
-  labels: { excludedMachine: 'ExcludeMachineID', excludedMetadata: 'ExcludeMetadata' },
+  titles: { excludedMachine: 'ExcludeMachineID', excludedMetadata: 'ExcludeMetadata' },
   obstacle({ rules }, { machine }) {
     for (const id of rules.excludedMachineIds) {
       if (matchesMachineId(id, machine.id)) return { kind: 'excludedMachine' }

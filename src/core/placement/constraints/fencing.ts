@@ -18,7 +18,7 @@ type FencingObstacle =
 
 export const fencing: Constraint<FencingObstacle> = {
   enforced: 'atPlacement',
-  labels: { noFencer: 'Fencing', oldCopy: 'earlier container not stopped' },
+  titles: { noFencer: 'Fencing', oldCopy: 'earlier container not stopped' },
   obstacle: noFencer,
   obstacleAfterChange: noFencer,
   describe: (obstacle, { nameOf, refused }) => {

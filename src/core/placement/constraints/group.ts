@@ -36,12 +36,12 @@ export function groupConstraint(
 ): Constraint<GroupObstacle> {
   const ruleOf = ({ kind }: OtherObstacle): Constraint<OtherObstacle> =>
     assertPresent(
-      [...memberRules, capacity].find(({ labels }) => Object.hasOwn(labels, kind)),
+      [...memberRules, capacity].find(({ titles }) => Object.hasOwn(titles, kind)),
       'the rule of an obstacle',
     )
   return {
     enforced: 'atPlacement',
-    labels: {
+    titles: {
       groupElsewhere: 'group on another machine',
       groupMember: 'refuses another unit of the group',
       groupCapacity: 'not enough capacity for the group',

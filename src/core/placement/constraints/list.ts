@@ -68,8 +68,8 @@ type ObstacleOf<C> = C extends Constraint<infer O> ? O : never
 export type Obstacle = ObstacleOf<(typeof constraints)[keyof typeof constraints]>
 export type ObstacleKind = Obstacle['kind']
 
-interface AnyConstraint extends Omit<Constraint<Obstacle>, 'labels'> {
-  readonly labels: Readonly<Record<string, string>>
+interface AnyConstraint extends Omit<Constraint<Obstacle>, 'titles'> {
+  readonly titles: Readonly<Record<string, string>>
 }
 /** Keyed by name. */
 export const allConstraints: ReadonlyMap<string, AnyConstraint> = new Map(
@@ -157,13 +157,13 @@ export function refusedNamePatterns(unit: SchedulerUnit): readonly string[] {
   return names
 }
 
-/** A short label for each kind of obstacle, in the order of the checks. */
-export const obstacleLabels = new Map(
-  orderedConstraints.flatMap(({ labels }) => Object.entries(labels) as [ObstacleKind, string][]),
+/** A short title for each kind of obstacle, in the order of the checks. */
+export const obstacleTitles = new Map(
+  orderedConstraints.flatMap(({ titles }) => Object.entries(titles) as [ObstacleKind, string][]),
 )
 const constraintByKind = new Map(
   orderedConstraints.flatMap((each) =>
-    Object.keys(each.labels).map((kind) => [kind, each] as const),
+    Object.keys(each.titles).map((kind) => [kind, each] as const),
   ),
 )
 

@@ -4,7 +4,7 @@ import type { Constraint } from './constraint.ts'
 
 export const machineId: Constraint<{ readonly kind: 'otherMachine'; readonly wanted: string }> = {
   enforced: 'always',
-  labels: { otherMachine: 'MachineID' },
+  titles: { otherMachine: 'MachineID' },
   obstacle({ rules: { machineId: wanted } }, { machine }) {
     const isAllowed = wanted === undefined || matchesMachineId(wanted, machine.id)
     return isAllowed ? undefined : { kind: 'otherMachine', wanted }

@@ -11,7 +11,7 @@ type LostObstacle =
 
 export const machineLost: Constraint<LostObstacle> = {
   enforced: 'always',
-  labels: { machineLost: 'lost', rateLimited: 'rate limit for replacements' },
+  titles: { machineLost: 'lost', rateLimited: 'rate limit for replacements' },
   obstacle: (_, { machine }) => (machine.status === 'lost' ? { kind: 'machineLost' } : undefined),
   describe: ({ kind }) =>
     kind === 'machineLost'

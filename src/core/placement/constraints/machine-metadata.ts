@@ -12,7 +12,7 @@ interface MetadataObstacle {
 
 export const machineMetadata: Constraint<MetadataObstacle> = {
   enforced: 'always',
-  labels: { metadata: 'MachineMetadata' },
+  titles: { metadata: 'MachineMetadata' },
   obstacle({ rules }, { machine: { metadata } }) {
     for (const [key, wanted] of Object.entries(rules.metadata)) {
       const has = Object.hasOwn(metadata, key) ? metadata[key] : undefined

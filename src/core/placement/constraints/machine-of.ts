@@ -16,7 +16,7 @@ interface PeerObstacle {
 
 export const machineOf: Constraint<PeerObstacle> = {
   enforced: 'always',
-  labels: { peerElsewhere: 'MachineOf' },
+  titles: { peerElsewhere: 'MachineOf' },
   obstacle({ rules }, { machine }, cluster) {
     for (const peer of rules.machineOf) {
       const machineIds = cluster.machinesOf(peer)
@@ -76,26 +76,26 @@ function pathTo(name: string, predecessors: ReadonlyMap<string, string>): string
 }
 
 /** Keyed by unit: the units that name it in `MachineOf=`. */
-export class Followers {
+export class MachineOfDependents {
   readonly #byPeer = new Map<string, Set<UnitName>>()
 
-  followersOf(peer: string): Iterable<UnitName> {
+  dependentsOf(peer: string): Iterable<UnitName> {
     return this.#byPeer.get(peer) ?? []
   }
 
   /**
-   * Updates the followers after a unit has changed. `before` is undefined for a new unit, `after` for a
+   * Updates the dependents after a unit has changed. `before` is undefined for a new unit, `after` for a
    * removed one.
    */
   update(before: SchedulerUnit | undefined, after: SchedulerUnit | undefined): void {
     for (const peer of before?.rules.machineOf ?? []) {
-      const followers = this.#byPeer.get(peer)
-      followers?.delete((before as SchedulerUnit).name)
-      if (followers?.size === 0) this.#byPeer.delete(peer)
+      const dependents = this.#byPeer.get(peer)
+      dependents?.delete((before as SchedulerUnit).name)
+      if (dependents?.size === 0) this.#byPeer.delete(peer)
     }
     for (const peer of after?.rules.machineOf ?? []) {
-      const followers = this.#byPeer.get(peer) ?? new Set<UnitName>()
-      this.#byPeer.set(peer, followers.add((after as SchedulerUnit).name))
+      const dependents = this.#byPeer.get(peer) ?? new Set<UnitName>()
+      this.#byPeer.set(peer, dependents.add((after as SchedulerUnit).name))
     }
   }
 }

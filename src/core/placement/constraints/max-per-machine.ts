@@ -22,7 +22,7 @@ interface MaxPerMachineObstacle {
 
 export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
   enforced: 'always',
-  labels: { maxPerMachine: 'MaxPerMachine' },
+  titles: { maxPerMachine: 'MaxPerMachine' },
   obstacle(unit, state, cluster) {
     const ownLimit = unit.rules.maxPerMachine
     // Another instance may set the limit: `patterns` are the `refusedNamePatterns` of all units.

@@ -13,7 +13,7 @@ const texts = {
 
 export const power: Constraint<{ readonly kind: keyof typeof texts }> = {
   enforced: 'atPlacement',
-  labels: { switchingOff: 'being switched off', machineOff: 'off', machineWaking: 'being woken' },
+  titles: { switchingOff: 'being switched off', machineOff: 'off', machineWaking: 'being woken' },
   obstacle: (_, { machine }) =>
     machine.power === 'switchingOff' ? { kind: 'switchingOff' } : undefined,
   describe: ({ kind }) => texts[kind],

@@ -6,7 +6,7 @@ import type { Constraint } from './constraint.ts'
 
 export const readonlyFilesystem: Constraint<{ readonly kind: 'diskReadOnly' }> = {
   enforced: 'atPlacement',
-  labels: { diskReadOnly: 'read-only disk' },
+  titles: { diskReadOnly: 'read-only disk' },
   obstacle: (_, { machine }) =>
     machine.diskReadOnly === true ? { kind: 'diskReadOnly' } : undefined,
   describe: () => 'the disk of the container engine is read-only',

@@ -20,19 +20,19 @@ interface ReplacedObstacle {
 
 export const replaces: Constraint<ReplacedObstacle> = {
   enforced: 'always',
-  labels: { replaced: 'Replaces' },
+  titles: { replaced: 'Replaces' },
   obstacle({ name }, state, cluster) {
     const found = refusingNeighbour(name, state, cluster, (other) =>
-      cluster.replacements.pattern(other.name, name),
+      cluster.replacesRelation.pattern(other.name, name),
     )
     return found && { kind: 'replaced', by: found.by, pattern: found.reason }
   },
   refusedNamePatterns: ({ rules }) => rules.replaces,
   describe: ({ by, pattern }) => `Replaces: ${by} replaces it there (pattern ${pattern})`,
   remedy: ({ by }) => `add a machine, or unload ${by}`,
-  violation({ name, rules }, { units, replacements }) {
+  violation({ name, rules }, { units, replacesRelation }) {
     if (rules.replaces.length === 0) return undefined
-    const other = units.find((each) => replacements.pattern(name, each.name) !== undefined)
+    const other = units.find((each) => replacesRelation.pattern(name, each.name) !== undefined)
     return other && `${other.name} is still there`
   },
 }
@@ -46,14 +46,14 @@ export function victimsOf(
   const victims: { victim: SchedulerUnit; pattern: string }[] = []
   if (unit.rules.replaces.length === 0) return victims
   for (const other of state.units.values()) {
-    const pattern = cluster.replacements.pattern(unit.name, other.name)
+    const pattern = cluster.replacesRelation.pattern(unit.name, other.name)
     if (pattern !== undefined) victims.push({ victim: other, pattern })
   }
   return victims.toSorted((a, b) => (a.victim.name < b.victim.name ? -1 : 1))
 }
 
 /** The relation between replacing and replaced units, among all units. */
-export class Replacements {
+export class ReplacesRelation {
   /** Keyed by replacing unit: its patterns. */
   readonly #patterns = new Map<UnitName, readonly string[]>()
   readonly #index = new PatternIndex()
@@ -62,20 +62,23 @@ export class Replacements {
   /** Maps each unit in a replacement cycle to the name that sorts first in that cycle. */
   cycles: ReadonlyMap<UnitName, UnitName> = new Map()
 
-  static fromUnits(units: readonly SchedulerUnit[]): Replacements {
-    return runWithoutPause(Replacements.forEachYielding(units))
+  static fromUnits(units: readonly SchedulerUnit[]): ReplacesRelation {
+    return runWithoutPause(ReplacesRelation.fromUnitsYielding(units))
   }
 
   /** Like `fromUnits`, but yields often, so that the caller can do other work. */
-  static *forEachYielding(units: readonly SchedulerUnit[]): Generator<undefined, Replacements> {
-    const replacements = new Replacements()
+  static *fromUnitsYielding(
+    units: readonly SchedulerUnit[],
+  ): Generator<undefined, ReplacesRelation> {
+    const replacesRelation = new ReplacesRelation()
     yield* forEachYielding(units, ({ name, rules }) => {
       if (rules.replaces.length === 0) return
-      replacements.#patterns.set(name, rules.replaces)
-      for (const pattern of rules.replaces) replacements.#index.add(pattern)
+      replacesRelation.#patterns.set(name, rules.replaces)
+      for (const pattern of rules.replaces) replacesRelation.#index.add(pattern)
     })
-    if (!replacements.isEmpty) replacements.cycles = yield* replacements.#findCycles(units)
-    return replacements
+    if (!replacesRelation.isEmpty)
+      replacesRelation.cycles = yield* replacesRelation.#findCycles(units)
+    return replacesRelation
   }
 
   get isEmpty(): boolean {
@@ -106,15 +109,15 @@ export class Replacements {
 
   /**
    * Finds the cycles in a graph that shows which unit makes which other units leave. Each unit has edges to
-   * its patterns and to its followers. Each pattern has edges to the units that it matches. The units of one
+   * its patterns and to its dependents. Each pattern has edges to the units that it matches. The units of one
    * strongly connected component are in a cycle.
    */
   *#findCycles(
     units: readonly SchedulerUnit[],
   ): Generator<undefined, ReadonlyMap<UnitName, UnitName>> {
-    const followers = new Map<string, string[]>()
+    const dependents = new Map<string, string[]>()
     yield* forEachYielding(units, ({ name, rules }) => {
-      for (const peer of rules.machineOf) append(followers, unitNode(peer), unitNode(name))
+      for (const peer of rules.machineOf) append(dependents, unitNode(peer), unitNode(name))
       for (const pattern of this.#index.matching(name)) append(this.#matches, pattern, name)
     })
     const next = (node: string): readonly string[] => {
@@ -122,8 +125,8 @@ export class Replacements {
         return (this.#matches.get(node.slice(1)) ?? []).map(unitNode)
       }
       const patterns = this.#patterns.get(node.slice(1) as UnitName) ?? []
-      const follow = followers.get(node) ?? []
-      return [...patterns.map((pattern) => patternMark + pattern), ...follow]
+      const dependentNodes = dependents.get(node) ?? []
+      return [...patterns.map((pattern) => patternMark + pattern), ...dependentNodes]
     }
     const cycles = new Map<UnitName, UnitName>()
     for (const component of yield* stronglyConnectedComponents(

@@ -4,7 +4,7 @@ import type { Constraint } from './constraint.ts'
 export const systemd: Constraint<{ readonly kind: 'noSystemd' }> = {
   // A machine that has run the unit keeps it: its agent may only have started before D-Bus.
   enforced: 'atPlacement',
-  labels: { noSystemd: 'no systemd' },
+  titles: { noSystemd: 'no systemd' },
   obstacle: ({ rules }, { machine }) =>
     rules.needsSystemd === true && machine.hasSystemd !== true ? { kind: 'noSystemd' } : undefined,
   obstacleAfterChange: (unit, state, cluster) => systemd.obstacle(unit, state, cluster),

@@ -16,7 +16,7 @@ interface VolumeObstacle {
 
 export const volumes: Constraint<VolumeObstacle> = {
   enforced: 'atPlacement',
-  labels: { volume: 'volume on another machine' },
+  titles: { volume: 'volume on another machine' },
   obstacle: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 0),
   // The unit is already placed on this machine, so discount its own reference to each volume in its new file.
   obstacleAfterChange: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 1),

@@ -10,7 +10,7 @@
 import type { MachineId } from '../../../base/ids.ts'
 import { MetadataIndex } from './metadata-index.ts'
 import { BitSet } from './bit-set.ts'
-import { shareOf } from '../ranking.ts'
+import { reservedShareOf } from '../ranking.ts'
 import type { MachineState } from '../scheduler-view.ts'
 import { LoadOrder } from './load-order.ts'
 import type { SchedulerMachine } from '../types.ts'
@@ -72,8 +72,8 @@ export class MachineTable {
   }
 
   /**
-   * Arrays indexed by position. `shares` has each machine's reserved share (`shareOf`), or -1 if it is not ready. The
-   * other two have the unreserved capacity, in bytes and in billionths of a processor.
+   * Arrays indexed by position. `shares` has each machine's reserved share (`reservedShareOf`), or -1 if it is not
+   * ready. The other two have the unreserved capacity, in bytes and in billionths of a processor.
    */
   get fullness(): {
     readonly shares: Float64Array
@@ -177,7 +177,7 @@ export class MachineTable {
       this.#lastChoices[isLastChoice ? 'add' : 'delete'](position)
       this.#lastChoiceCount += isLastChoice ? 1 : -1
     }
-    this.#shares[position] = machine.status === 'ready' ? shareOf(state) : -1
+    this.#shares[position] = machine.status === 'ready' ? reservedShareOf(state) : -1
     this.#memoryLeft[position] = machine.capacity.memoryBytes - reserved.memoryBytes
     this.#cpusLeft[position] = machine.capacity.nanoCpus - reserved.nanoCpus
   }

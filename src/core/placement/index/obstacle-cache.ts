@@ -12,8 +12,8 @@ import type { Availability } from '../availability.ts'
 import type { MachineState } from '../scheduler-view.ts'
 import type { SchedulerState } from '../scheduler-state.ts'
 import { preemptionFor, type Preemption } from '../preemption.ts'
-import type { Replacements } from '../constraints/replaces.ts'
-import { obstacleLabels, obstacleOf, type ObstacleKind } from '../constraints/list.ts'
+import type { ReplacesRelation } from '../constraints/replaces.ts'
+import { obstacleTitles, obstacleOf, type ObstacleKind } from '../constraints/list.ts'
 import { requestedMachines } from '../search.ts'
 import type { ObstacleCounts } from '../decisions.ts'
 import type { SchedulerUnit } from '../types.ts'
@@ -23,7 +23,7 @@ import type { SchedulerUnit } from '../types.ts'
  */
 const maxBytes = 64 * 2 ** 20
 
-const kinds = [...obstacleLabels.keys()]
+const kinds = [...obstacleTitles.keys()]
 const codes = new Map(kinds.map((kind, at) => [kind, at + 2]))
 /** Results without an obstacle: the machine may run the unit, or it is not ready. */
 const noObstacle = 0
@@ -41,9 +41,9 @@ const ignoredRules: { readonly [K in keyof PlacementRules]?: undefined } = {
 
 interface Key {
   readonly text: string
-  /** `text` is valid while `SchedulerState.patterns` has this version, and `replacements` are the same. */
+  /** `text` is valid while `SchedulerState.patterns` has this version, and `replacesRelation` is the same. */
   readonly version: number
-  readonly replacements: Replacements
+  readonly replacesRelation: ReplacesRelation
 }
 
 class CachedResults {
@@ -131,23 +131,23 @@ export class ObstacleCache {
    * machine is counted, without a check, as excluded by that option or by `MachineMetadata=`.
    */
   #countsOfRequested(unit: SchedulerUnit, requested: readonly MachineState[]): ObstacleCounts {
-    const { table } = this.#cluster
+    const { machineTable } = this.#cluster
     const counts: Partial<Record<ObstacleKind, number>> = {}
     const count = (kind: ObstacleKind | undefined, by: number): void => {
       if (kind !== undefined && by > 0) counts[kind] = (counts[kind] ?? 0) + by
     }
     for (const state of requested) count(this.#obstacleKind(unit, state), 1)
-    const others = table.readyCount() - requested.length
+    const others = machineTable.readyCount() - requested.length
     if (unit.rules.machineId !== undefined) count('otherMachine', others)
     else {
       // `eligible`: the machines that match `MachineMetadata=`; undefined means all machines.
       // `eligibleCount`: the number of requested machines that match.
       // `allowed`: the number of other ready machines that match. `MachineOf=` or `Group=` excludes them.
-      const eligible = table.metadataIndex.eligible(unit.rules)
+      const eligible = machineTable.metadataIndex.eligible(unit.rules)
       const eligibleCount = requested.filter(
-        (state) => eligible?.has(table.positionOf(state)) ?? true,
+        (state) => eligible?.has(machineTable.positionOf(state)) ?? true,
       ).length
-      const allowed = table.readyCount(eligible) - eligibleCount
+      const allowed = machineTable.readyCount(eligible) - eligibleCount
       count('metadata', others - allowed)
       count(unit.rules.group === undefined ? 'peerElsewhere' : 'groupElsewhere', allowed)
     }
@@ -165,16 +165,17 @@ export class ObstacleCache {
     const requested = requestedMachines(unit, this.#cluster)
     if (requested !== undefined)
       return yield* preemptionFor(unit, this.#cluster, available, requested)
-    const { table } = this.#cluster
+    const { machineTable } = this.#cluster
     const { noPreemptionVersion, lastWaits } = yield* this.#resultsFor(unit)
     const { priority } = unit.rules
     const lastWait = lastWaits.get(priority)
-    if (lastWait?.plan === available && lastWait.version === table.version) return 'waits'
-    const changed = table.changedSince(noPreemptionVersion.get(priority) ?? -1)
-    const states = changed?.map((position) => table.at(position)) ?? table.sorted
+    if (lastWait?.plan === available && lastWait.version === machineTable.version) return 'waits'
+    const changed = machineTable.changedSince(noPreemptionVersion.get(priority) ?? -1)
+    const states = changed?.map((position) => machineTable.at(position)) ?? machineTable.sorted
     const found = yield* preemptionFor(unit, this.#cluster, available, states.filter(isReady))
-    if (found === undefined) noPreemptionVersion.set(priority, table.version)
-    if (found === 'waits') lastWaits.set(priority, { plan: available, version: table.version })
+    if (found === undefined) noPreemptionVersion.set(priority, machineTable.version)
+    if (found === 'waits')
+      lastWaits.set(priority, { plan: available, version: machineTable.version })
     return found
   }
 
@@ -186,15 +187,15 @@ export class ObstacleCache {
     unit: SchedulerUnit,
     visit: (state: MachineState) => ObstacleKind | undefined,
   ): Generator<undefined> {
-    const { table } = this.#cluster
+    const { machineTable } = this.#cluster
     let cached = this.#globals.get(unit)
-    if (cached?.results.length !== table.size) cached = new CachedResults(table.size)
+    if (cached?.results.length !== machineTable.size) cached = new CachedResults(machineTable.size)
     this.#globals.set(unit, cached)
-    const changed = table.changedSince(cached.version)
-    cached.version = table.version
+    const changed = machineTable.changedSince(cached.version)
+    cached.version = machineTable.version
     const results = cached
-    yield* forEachYielding(changed ?? table.sorted.keys(), (position) => {
-      const state = table.at(position)
+    yield* forEachYielding(changed ?? machineTable.sorted.keys(), (position) => {
+      const state = machineTable.at(position)
       results.set(position, isReady(state) ? codeOf(visit(state)) : notReady)
     })
   }
@@ -210,14 +211,14 @@ export class ObstacleCache {
   }
 
   *#update(cached: CachedResults, unit: SchedulerUnit): Generator<undefined> {
-    const { table } = this.#cluster
-    const changed = table.changedSince(cached.version)
+    const { machineTable } = this.#cluster
+    const changed = machineTable.changedSince(cached.version)
     if (changed?.length === 0) return
-    yield* forEachYielding(changed ?? table.sorted.keys(), (position) => {
-      const state = table.at(position)
+    yield* forEachYielding(changed ?? machineTable.sorted.keys(), (position) => {
+      const state = machineTable.at(position)
       cached.set(position, isReady(state) ? codeOf(this.#obstacleKind(unit, state)) : notReady)
     })
-    cached.version = table.version
+    cached.version = machineTable.version
   }
 
   #obstacleKind(unit: SchedulerUnit, state: MachineState): ObstacleKind | undefined {
@@ -226,7 +227,7 @@ export class ObstacleCache {
   }
 
   #get(key: string): CachedResults | undefined {
-    const size = this.#cluster.table.size
+    const size = this.#cluster.machineTable.size
     if (this.#machineCount !== size) this.#cache.clear()
     this.#machineCount = size
     return this.#cache.get(key)
@@ -253,12 +254,15 @@ export class ObstacleCache {
   }
 
   #keyOfOne(unit: SchedulerUnit): string {
-    const { patterns, replacements } = this.#cluster
+    const { patterns, replacesRelation } = this.#cluster
     const cachedKey = this.#keys.get(unit)
     let text = cachedKey?.text
-    if (cachedKey?.version !== patterns.version || cachedKey.replacements !== replacements) {
+    if (
+      cachedKey?.version !== patterns.version ||
+      cachedKey.replacesRelation !== replacesRelation
+    ) {
       text = this.#makeKey(unit)
-      this.#keys.set(unit, { text, version: patterns.version, replacements })
+      this.#keys.set(unit, { text, version: patterns.version, replacesRelation })
     }
     // A unit cannot share cached results while it is leaving a machine or is placed on a ready one. The first machine
     // still reserves capacity for this unit, and the second is no target for its move. Neither applies to other units.
@@ -277,12 +281,12 @@ export class ObstacleCache {
   }
 
   #makeKey({ name, rules, needs, crashes, endedOn }: SchedulerUnit): string {
-    const { patterns, replacements } = this.#cluster
+    const { patterns, replacesRelation } = this.#cluster
     return JSON.stringify([
       { ...rules, ...ignoredRules },
       [needs, crashes?.hold, endedOn !== undefined],
       // The name decides which units this one replaces, and which units would replace it.
-      rules.replaces.length > 0 || replacements.cycles.has(name) ? name : '',
+      rules.replaces.length > 0 || replacesRelation.cycles.has(name) ? name : '',
       patterns.matching(name).toSorted(),
     ])
   }

@@ -176,7 +176,7 @@ async function withReasons(
     remaining -= 1
     const unit = after.units.find(({ name }) => name === each.unit)
     if (unit === undefined) continue
-    explainer ??= await slices.runToEnd(Explainer.forEachYielding(after))
+    explainer ??= await slices.runToEnd(Explainer.fromSnapshotYielding(after))
     const reasons = explainer.why(unit, nameOf)
     if (slices.isSliceOver) await slices.yieldToEventLoop()
     // A machine may run the unit, so something else holds the unit back. The plan's own reason names it.

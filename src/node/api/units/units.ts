@@ -199,7 +199,7 @@ async function explainPlacement(
   }
   const nameOf = (machine: string): string =>
     records.machines.get(machine)?.name ?? machine.slice(0, 8)
-  const explainer = await new TimeSlices(clock).runToEnd(Explainer.forEachYielding(snapshot))
+  const explainer = await new TimeSlices(clock).runToEnd(Explainer.fromSnapshotYielding(snapshot))
   const reasons = explainer.why(unit, nameOf).filter(({ machine }) => records.machines.has(machine))
   const rows = unitRows(records, name)
   /** For the machine where the unit is placed, the state of the unit there. */

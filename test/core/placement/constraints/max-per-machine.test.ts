@@ -117,10 +117,10 @@ t.test('an instance that has ended does not count until it is started again', (t
 
 t.test('the limit refuses a waiting instance, but not one that has ended', (t) => {
   const ended = { ...web(2, 1), endedOn: id(2) }
-  const follower = unit('follower.service', { machineOf: [ended.name] })
-  const units = [web(1, 1), ended, web(3, 1), follower]
+  const dependent = unit('dependent.service', { machineOf: [ended.name] })
+  const units = [web(1, 1), ended, web(3, 1), dependent]
   const machines = [{ ...machine(1), engineDown: true as const }, machine(2, {}, 'lost')]
-  const placements = [...placementsOn(1, units.slice(0, 1)), ...placementsOn(2, [ended, follower])]
+  const placements = [...placementsOn(1, units.slice(0, 1)), ...placementsOn(2, [ended, dependent])]
   const { unplaced } = plan({ machines, units, placements })
   t.same(unplaced.get(ended.name), { engineDown: 1 })
   t.same(unplaced.get(unitName('web@3.service')), { maxPerMachine: 1 })

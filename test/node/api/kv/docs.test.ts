@@ -102,7 +102,7 @@ t.test('the documented bounds are the real ones', async (t) => {
     [defaultHistoryLimits.maxBytes / 1_048_576, /revisions and (\d+) MiB/],
     [quota.keyOverheadBytes, /(\d+) bytes for each key/],
     [quota.defaultQuotaBytes / 1_048_576, /may take (\d+) MiB/],
-    [quota.reserveOf(1e12) / 1_048_576, /at most (\d+) MiB, is reserved for/],
+    [quota.systemReserveBytes(1e12) / 1_048_576, /at most (\d+) MiB, is reserved for/],
   ]
   for (const [bound, pattern] of documented) {
     t.equal(Number(pattern.exec(document.replaceAll('\n', ' '))?.[1]), bound, String(pattern))
