@@ -12,7 +12,7 @@ import { declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
 import type { LoadedProject } from './load.ts'
 import { relativePath, resolvePath, resolveWithHome } from './paths.ts'
-import { addFlag, instanceTemplate, joinFields, type ServiceContext } from './plan.ts'
+import { addFlag, taskSlotPlaceholder, joinFields, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
 
 interface Mount {
@@ -88,7 +88,7 @@ function mountsOf(
     .get('volumes')
     .items()
     .flatMap((item) => (item.isMapping ? longMount(item) : shortMount(item)) ?? [])
-  const instance = name === context.plan.name ? instanceTemplate : '1'
+  const instance = name === context.plan.name ? taskSlotPlaceholder : '1'
   // An anonymous volume gets a name, so that it survives updates as it does with Docker Compose.
   const withName = (mount: Mount): Mount =>
     mount.type === 'volume' && mount.source === ''

@@ -7,7 +7,7 @@ import { builtInNetworks, declarationOf, declaredName } from './declarations.ts'
 import {
   addFlag,
   containerNameOf,
-  instanceTemplate,
+  taskSlotPlaceholder,
   joinFields,
   type NetworkPlan,
   type ServiceContext,
@@ -129,7 +129,7 @@ function joinOverlay(
     .get('hostname')
     .texts()
     .filter((each) => /^\w[\w.-]*$/.test(each))
-  const own = containerNameOf(project.name, plan.name, instanceTemplate)
+  const own = containerNameOf(project.name, plan.name, taskSlotPlaceholder)
   const all = [...aliases, ...use.get('aliases').texts(), ...hostname]
   const isInternal = declared.get('internal').boolean() === true
   plan.overlayNetworks.push({

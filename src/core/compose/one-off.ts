@@ -1,5 +1,5 @@
 /** The containers of `compose run` and `compose job`: copies of a service that run once, beside the project. */
-import { containerNameOf, type Flag, instanceTemplate, type ServicePlan } from './plan.ts'
+import { containerNameOf, type Flag, taskSlotPlaceholder, type ServicePlan } from './plan.ts'
 
 export interface OneOffOptions {
   /** Unique among the services and the other one-off containers of the project. */
@@ -41,10 +41,10 @@ export interface JobOptions extends Pick<OneOffOptions, 'command' | 'flags' | 's
 export function jobOf(project: string, service: ServicePlan, options: JobOptions): ServicePlan {
   const { job, isAlone } = options
   const settings = { ...options, hasTerminal: false, entrypoint: undefined }
-  const copy = copyOf(service, `${job}-${instanceTemplate}`, settings)
+  const copy = copyOf(service, `${job}-${taskSlotPlaceholder}`, settings)
   // The anonymous volumes of a service have names, so that they survive updates. A job drops these names, because each
   // row would leave a volume behind.
-  const anonymous = `${project}_${service.name}-${instanceTemplate}_`
+  const anonymous = `${project}_${service.name}-${taskSlotPlaceholder}_`
   const flags = copy.flags.map((flag) =>
     flag.name === 'volume' && flag.value?.startsWith(anonymous) === true
       ? { ...flag, value: flag.value.split(':')[1] }

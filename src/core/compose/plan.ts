@@ -33,7 +33,7 @@ export interface ServicePlan {
   readonly volumePaths: string[]
   readonly secrets: SecretPlan[]
   readonly networks: NetworkPlan[]
-  /** In a spread project, these take the place of `networks`. An alias may contain `instanceTemplate`. */
+  /** In a spread project, these take the place of `networks`. An alias may contain `taskSlotPlaceholder`. */
   readonly overlayNetworks: (OverlayNetwork & { readonly isInternal: boolean })[]
   /** The values of `ServicePort=`. */
   readonly servicePorts: string[]
@@ -161,24 +161,24 @@ export interface ServiceContext {
 }
 
 /** Swarm's templates, with the specifiers of unit files that replace them. */
-export const templateSpecifiers: Readonly<Record<string, string>> = {
+export const swarmTemplateSpecifiers: Readonly<Record<string, string>> = {
   'Node.Hostname': '%H',
   'Node.ID': '%m',
   'Service.Name': '%p',
   'Task.Name': '%N',
   'Task.Slot': '%i',
 }
-export const templatePattern =
+export const swarmTemplatePattern =
   /\{\{\s*\.(Node\.Hostname|Node\.ID|Service\.Name|Task\.Name|Task\.Slot)\s*\}\}/g
 /** The flags in which Swarm replaces templates, and `--name`. */
-export const templateFlags: ReadonlySet<string> = new Set([
+export const flagsWithSwarmTemplates: ReadonlySet<string> = new Set([
   'hostname',
   'env',
   'volume',
   'mount',
   'name',
 ])
-export const instanceTemplate = '{{.Task.Slot}}'
+export const taskSlotPlaceholder = '{{.Task.Slot}}'
 
 /** Adds a flag, or reports at `field` why `docker run` would refuse it. */
 export function addFlag(
@@ -189,7 +189,7 @@ export function addFlag(
 ): void {
   const handling = longFlag(name)?.handling
   const context = { variable: () => undefined, read: () => ({ kind: 'later' }) as const }
-  const sample = value?.replaceAll(templatePattern, 'x') ?? 'true'
+  const sample = value?.replaceAll(swarmTemplatePattern, 'x') ?? 'true'
   const refusal =
     handling?.kind === 'refused' ? handling.reason : handling?.apply(newDraft(), sample, context)
   if (refusal !== undefined) field.error(refusal)

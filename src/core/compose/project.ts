@@ -14,7 +14,7 @@ import { canForwardPorts, hasFixedPort, readNetworks, sharedNameOf } from './net
 import {
   addFlag,
   containerNameOf,
-  instanceTemplate,
+  taskSlotPlaceholder,
   type PlanOptions,
   type ProjectPlan,
   type ServiceContext,
@@ -144,7 +144,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
   const context = { ...shared, service, plan }
   if (!/^[a-zA-Z0-9][\w.-]{0,127}$/.test(name))
     service.error('the name of a service has only letters, digits, "_", "." and "-"')
-  addFlag(context, service, 'name', containerNameOf(project.name, name, instanceTemplate))
+  addFlag(context, service, 'name', containerNameOf(project.name, name, taskSlotPlaceholder))
   // Proxies and dashboards read these two labels.
   addFlag(context, service, 'label', `com.docker.compose.project=${project.name}`)
   addFlag(context, service, 'label', `com.docker.compose.service=${name}`)

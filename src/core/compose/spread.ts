@@ -1,7 +1,7 @@
 /** Decides whether a project runs on one machine or is spread, and which services of a spread project stay together. */
 import { isDockerSocket, joinsOverlay, wantsClusterSocket } from './docker-socket.ts'
 import { declaredName } from './declarations.ts'
-import { instanceTemplate, type PlanOptions, type ServicePlan } from './plan.ts'
+import { taskSlotPlaceholder, type PlanOptions, type ServicePlan } from './plan.ts'
 import type { Field } from './values.ts'
 
 interface Obstacle {
@@ -185,7 +185,7 @@ function shareableResourcesOf({ name, flags, dependencies }: ServicePlan): reado
   })
   const owners = dependencies.flatMap(({ service, isBound }) => (isBound ? service : []))
   return [
-    ...volumes.map((volume) => `volume ${volume.replaceAll(instanceTemplate, '1')}`),
+    ...volumes.map((volume) => `volume ${volume.replaceAll(taskSlotPlaceholder, '1')}`),
     ...[name, ...owners].map((service) => `container ${service}`),
   ]
 }

@@ -4,14 +4,14 @@ import {
   type BlobMountPlan,
   type BuildPlan,
   type Flag,
-  instanceTemplate,
+  taskSlotPlaceholder,
   joinFields,
   type ProjectPlan,
   type SecretPlan,
   type ServicePlan,
-  templateFlags,
-  templatePattern,
-  templateSpecifiers,
+  flagsWithSwarmTemplates,
+  swarmTemplatePattern,
+  swarmTemplateSpecifiers,
 } from './plan.ts'
 
 /** The highest value of `UpdateParallelism=`. */
@@ -183,7 +183,7 @@ function spreadLines(service: ServicePlan): string[] {
       .replaceAll('%', '%%')
       .replaceAll(/\s/g, '?')
       // A global unit has no instance name.
-      .replaceAll(instanceTemplate, service.replicas === 'global' ? '1' : '%i')
+      .replaceAll(taskSlotPlaceholder, service.replicas === 'global' ? '1' : '%i')
   const isInternal = overlayNetworks.length > 0 && overlayNetworks.every((each) => each.isInternal)
   return [
     spreadLine,
@@ -203,9 +203,9 @@ function spreadLines(service: ServicePlan): string[] {
 
 function flagText({ name, value }: Flag): string {
   if (value === undefined) return `--${name}`
-  const specifierOf = (_all: string, template: string): string => templateSpecifiers[template] ?? ''
+  const specifierOf = (_all: string, field: string): string => swarmTemplateSpecifiers[field] ?? ''
   const text = quoteWord(value)
-  return `--${name} ${templateFlags.has(name) ? text.replaceAll(templatePattern, specifierOf) : text}`
+  return `--${name} ${flagsWithSwarmTemplates.has(name) ? text.replaceAll(swarmTemplatePattern, specifierOf) : text}`
 }
 
 /** Quotes a word so that systemd's command-line parsing returns it unchanged. */
@@ -213,7 +213,7 @@ export function quoteWord(word: string): string {
   const literal = word.replaceAll('%', '%%').replaceAll('$', '$$$$')
   if (
     /^[\w@%+=:,./-]+$/.test(
-      literal.replaceAll(templatePattern, (all) => (/\s/.test(all) ? ' ' : 'x')),
+      literal.replaceAll(swarmTemplatePattern, (all) => (/\s/.test(all) ? ' ' : 'x')),
     )
   )
     return literal

@@ -16,14 +16,14 @@ export const expandedCharactersMax = 1024 * 1024
 export const fileCharactersMax = 8 * 1024 * 1024
 
 /**
- * The remaining characters of a limit. Invariant: once `exceeded` is set, it stays set, and `spend` returns
+ * The remaining characters of a limit. Invariant: once `refusalReason` is set, it stays set, and `spend` returns
  * false.
  */
 export class Budget {
   #left: number
   /** The message for the author of the file. */
   readonly reason: string
-  #exceeded: string | undefined
+  #refusalReason: string | undefined
 
   constructor(left: number, reason: string) {
     this.#left = left
@@ -31,21 +31,21 @@ export class Budget {
   }
 
   /** Why the unit is refused. Undefined while the unit is within the limit. */
-  get exceeded(): string | undefined {
-    return this.#exceeded
+  get refusalReason(): string | undefined {
+    return this.#refusalReason
   }
 
   /** Callers use this before they copy text. Returns false when the text would exceed the limit. */
   spend(characters: number): boolean {
-    if (this.#exceeded !== undefined) return false
+    if (this.#refusalReason !== undefined) return false
     this.#left -= characters
-    if (this.#left < 0) this.#exceeded = this.reason
+    if (this.#left < 0) this.#refusalReason = this.reason
     return this.#left >= 0
   }
 
   /** Refuses the unit for `reason`, unless it is refused already. */
-  exceed(reason: string): void {
-    this.#exceeded ??= reason
+  refuse(reason: string): void {
+    this.#refusalReason ??= reason
   }
 }
 

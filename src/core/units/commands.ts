@@ -6,7 +6,7 @@
  */
 import { parseNetworkCreate } from './network-create.ts'
 import { isImageReference } from './docker-run.ts'
-import { cut, parseInteger } from './docker-values.ts'
+import { splitOnce, parseInteger } from './docker-values.ts'
 import {
   type HostCommand,
   programRefusal,
@@ -14,8 +14,14 @@ import {
   noEffectWarning,
 } from './host-programs.ts'
 import { readScript } from './shell.ts'
-import type { ParsedUnitName, Step, TextTemplate } from './types.ts'
-import { describeTemplate, expandValue, splitWords, toTemplate, unknownValue } from './words.ts'
+import type { ParsedUnitName, Step, UnexpandedText } from './types.ts'
+import {
+  formatUnexpanded,
+  expandValue,
+  splitWords,
+  parseUnexpanded,
+  unknownValue,
+} from './words.ts'
 import type { Resolver } from './words.ts'
 
 const plainDocker = ['docker', '/usr/bin/docker', '/bin/docker', '/usr/local/bin/docker']
@@ -58,13 +64,13 @@ export function readCommandLine(value: string, name: ParsedUnitName): CommandRes
     }
     return { ok: false, reason: `${program}: ${scriptRefusal(rest.join(' '), commands)}` }
   }
-  const words: TextTemplate[] = []
+  const words: UnexpandedText[] = []
   let { errorOnSubmit } = split
   for (const word of rest) {
-    const template = toTemplate(word, name, { variables: true })
-    if (!template.ok) return template
-    errorOnSubmit ??= template.errorOnSubmit
-    words.push(template.template)
+    const unexpanded = parseUnexpanded(word, name, { variables: true })
+    if (!unexpanded.ok) return unexpanded
+    errorOnSubmit ??= unexpanded.errorOnSubmit
+    words.push(unexpanded.parts)
   }
   const command = { program: baseName(program), words, joinedBy: undefined }
   const isPlain = !isEnv && plainDocker.includes(program) && !isManagementCommand(words)
@@ -91,9 +97,9 @@ function readShell(
   if (!read.ok) return read.reason
   return read.commands.map(({ words: [first = [], ...rest], joinedBy }) => {
     const [second = [], ...others] = rest
-    const hasPrefix = /^(?:exec|(?:\/usr\/bin\/)?sudo)$/.test(describeTemplate(first))
+    const hasPrefix = /^(?:exec|(?:\/usr\/bin\/)?sudo)$/.test(formatUnexpanded(first))
     return {
-      program: baseName(describeTemplate(hasPrefix ? second : first)),
+      program: baseName(formatUnexpanded(hasPrefix ? second : first)),
       words: hasPrefix ? others : rest,
       joinedBy,
     }
@@ -105,7 +111,7 @@ export type ContainerCommand =
       readonly ok: true
       readonly ignoreFailure: boolean
       /** The words after `docker run`. */
-      readonly words: readonly TextTemplate[]
+      readonly words: readonly UnexpandedText[]
       readonly warnings: readonly string[]
     }
   | { readonly ok: false; readonly reason: string }
@@ -117,7 +123,7 @@ export function readContainerCommand({ commands, ignoreFailure }: CommandLine): 
   let mayFail = ignoreFailure
   for (const command of commands) {
     const docker = dockerWords(command)
-    const subcommand = docker?.[0] === undefined ? undefined : describeTemplate(docker[0])
+    const subcommand = docker?.[0] === undefined ? undefined : formatUnexpanded(docker[0])
     if (command.joinedBy === '|' || (found !== undefined && subcommand !== undefined)) {
       return { ok: false, reason: 'a container unit has only one "docker run" command' }
     }
@@ -160,18 +166,18 @@ const managementCommands: Readonly<Record<string, readonly string[]>> = {
   image: ['build', 'history', 'pull'],
 }
 
-const isManagementCommand = ([first = [], second = []]: readonly TextTemplate[]): boolean =>
-  managementCommands[describeTemplate(first)]?.includes(describeTemplate(second)) === true
+const isManagementCommand = ([first = [], second = []]: readonly UnexpandedText[]): boolean =>
+  managementCommands[formatUnexpanded(first)]?.includes(formatUnexpanded(second)) === true
 
 /** The words after `docker`, starting with the subcommand. Undefined for another program. */
-function dockerWords({ program, words }: HostCommand): readonly TextTemplate[] | undefined {
+function dockerWords({ program, words }: HostCommand): readonly UnexpandedText[] | undefined {
   if (program === 'docker') return isManagementCommand(words) ? words.slice(1) : words
   // `systemd-docker` wraps the Docker client for systemd. Its own options come before `run`.
   if (program !== 'systemd-docker') return undefined
-  const subcommandAt = words.findIndex((word) => describeTemplate(word) === 'run')
+  const subcommandAt = words.findIndex((word) => formatUnexpanded(word) === 'run')
   const setsEnvironment = words
     .slice(0, subcommandAt)
-    .some((word) => /^--?env/.test(describeTemplate(word)))
+    .some((word) => /^--?env/.test(formatUnexpanded(word)))
   return subcommandAt < 0 || setsEnvironment ? undefined : words.slice(subcommandAt)
 }
 
@@ -246,20 +252,20 @@ interface StepContext {
 const outputFilters = /^(?:awk|cut|grep|head|sed|sort|tail|tr|uniq|wc|xargs)$/
 
 function readStep(phase: Step['phase'], command: HostCommand, context: StepContext): Outcome {
-  const [subcommandTemplate, ...templates] = dockerWords(command) ?? []
-  if (subcommandTemplate === undefined) {
+  const [subcommandWord, ...unexpandedWords] = dockerWords(command) ?? []
+  if (subcommandWord === undefined) {
     if (command.joinedBy === '|' && outputFilters.test(command.program)) return ignoreCommand('')
     const warning = noEffectWarning(command) ?? etcdKeyRemoval(phase, command)
     return warning === undefined ? refuseCommand(programRefusal(command)) : ignoreCommand(warning)
   }
-  const subcommand = describeTemplate(subcommandTemplate)
-  const words = templates.map((word) => expandValue(word, context.resolver))
+  const subcommand = formatUnexpanded(subcommandWord)
+  const words = unexpandedWords.map((word) => expandValue(word, context.resolver))
   if (subcommand === 'pull') {
     if (phase !== 'start-pre')
       return refuseCommand('docker pull: only ExecStartPre= can pull an image')
     // `docker inspect IMAGE || docker pull IMAGE`: the agent already does this before every start.
     if (command.joinedBy === '||' && isReadOnly(context.previousCommand)) return ignoreCommand('')
-    const action = readPull(words, templates)
+    const action = readPull(words, unexpandedWords)
     return typeof action === 'string' ? refuseCommand(action) : { kind: 'step', action }
   }
   if (subcommand === 'network' && words[0] === 'create') {
@@ -269,11 +275,11 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
     const resolver = { ...context.resolver, specifier }
     return readNetwork(
       phase,
-      templates.slice(1).map((word) => expandValue(word, resolver)),
+      unexpandedWords.slice(1).map((word) => expandValue(word, resolver)),
     )
   }
   if (subcommand === 'kill' || subcommand === 'rm' || subcommand === 'stop') {
-    return readOwnAction(subcommand, words, templates, context)
+    return readOwnAction(subcommand, words, unexpandedWords, context)
   }
   if (subcommand === 'login') {
     return ignoreCommand(
@@ -289,7 +295,7 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
     )
   if (
     subcommand === 'run' &&
-    templates.some((word) => /(?:^|\/)systemd-docker(?::|$)/.test(describeTemplate(word)))
+    unexpandedWords.some((word) => /(?:^|\/)systemd-docker(?::|$)/.test(formatUnexpanded(word)))
   ) {
     return ignoreCommand('systemd-docker has no effect: units do not need it')
   }
@@ -305,7 +311,7 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
  */
 function etcdKeyRemoval(phase: Step['phase'], { program, words }: HostCommand): string | undefined {
   const [subcommand = []] = words
-  const isRemoval = program === 'etcdctl' && /^(?:rm|rmdir|del)$/.test(describeTemplate(subcommand))
+  const isRemoval = program === 'etcdctl' && /^(?:rm|rmdir|del)$/.test(formatUnexpanded(subcommand))
   if (!isRemoval || (phase !== 'stop' && phase !== 'stop-post')) return undefined
   return 'etcdctl: this line has no effect in a container unit. To run it, set RunAs=host'
 }
@@ -323,7 +329,7 @@ const readOnlySubcommands = new Set([
 ])
 const isReadOnly = (command: HostCommand | undefined): boolean => {
   const subcommand = command === undefined ? undefined : dockerWords(command)?.[0]
-  return subcommand !== undefined && readOnlySubcommands.has(describeTemplate(subcommand))
+  return subcommand !== undefined && readOnlySubcommands.has(formatUnexpanded(subcommand))
 }
 
 const adviceForStep: Readonly<Record<string, string>> = {
@@ -349,14 +355,14 @@ function readNetwork(phase: Step['phase'], words: readonly string[]): Outcome {
 
 function readPull(
   rest: readonly string[],
-  templates: readonly TextTemplate[],
+  unexpandedWords: readonly UnexpandedText[],
 ): Step['action'] | string {
   const flag = rest.findIndex((word) => word.startsWith('-') && !/^(-q|--quiet)$/.test(word))
   if (flag >= 0) return `docker pull ${rest[flag]}: this flag is not supported`
-  const images = templates.filter((_, at) => !(rest[at] as string).startsWith('-'))
+  const images = unexpandedWords.filter((_, at) => !(rest[at] as string).startsWith('-'))
   const image = images[0]
   if (image === undefined || images.length > 1) return 'docker pull: expected one image'
-  const text = rest[templates.indexOf(image)] as string
+  const text = rest[unexpandedWords.indexOf(image)] as string
   if (!text.includes(unknownValue) && !isImageReference(text)) {
     return `docker pull: ${JSON.stringify(text)} is not a valid image name`
   }
@@ -375,14 +381,16 @@ const ownFlags: Readonly<
 function readOwnAction(
   subcommand: 'kill' | 'rm' | 'stop',
   words: readonly string[],
-  templates: readonly TextTemplate[],
+  unexpandedWords: readonly UnexpandedText[],
   { ownContainer, mayFail }: StepContext,
 ): Outcome {
   let value: string | undefined
   const nameIndexes: number[] = []
   for (let at = 0; at < words.length; at += 1) {
     const word = words[at] as string
-    const [flag, joined] = word.startsWith('--') ? cut(word, '=') : [word.slice(0, 2), undefined]
+    const [flag, joined] = word.startsWith('--')
+      ? splitOnce(word, '=')
+      : [word.slice(0, 2), undefined]
     const { valued, bare } = ownFlags[subcommand]
     if (!word.startsWith('-')) nameIndexes.push(at)
     else if (valued.includes(flag)) {
@@ -403,7 +411,7 @@ function readOwnAction(
   const action = ownAction(subcommand, value)
   if (typeof action === 'string') return refuseCommand(action)
   if (otherNameAt === undefined) return { kind: 'step', action }
-  const written = `docker ${subcommand} ${describeTemplate(templates[otherNameAt] ?? [])}`
+  const written = `docker ${subcommand} ${formatUnexpanded(unexpandedWords[otherNameAt] ?? [])}`
   const why =
     ownContainer.name === undefined
       ? 'the container of this unit has no name: set it with --name in ExecStart='

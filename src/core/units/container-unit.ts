@@ -45,7 +45,7 @@ import type {
   ContainerUnitSpec,
 } from './types.ts'
 import { refuseImpossibleNames } from './impossible-names.ts'
-import { describeTemplate, placeholderReason, placeholders, unknownValue } from './words.ts'
+import { formatUnexpanded, placeholderReason, placeholders, unknownValue } from './words.ts'
 import type { Resolver } from './words.ts'
 
 export interface ParseOptions {
@@ -161,7 +161,7 @@ function readSpec(
   const run = check.result.ok ? check.result.run : undefined
   if (run !== undefined) reportRunLine(run, { ...settings, container: plan }, options, diagnostics)
   const ownContainer = run === undefined ? { isKnown: false } : { isKnown: true, name: run.name }
-  const isTooLong = check.resolver.budget.exceeded !== undefined
+  const isTooLong = check.resolver.budget.refusalReason !== undefined
   const steps = isTooLong
     ? []
     : readAllSteps(name, options, check.resolver, ownContainer, diagnostics)
@@ -180,7 +180,7 @@ function readSpec(
   return {
     ...settings,
     runsAs: 'container',
-    image: run.image ?? container.words.map(describeTemplate).join(' '),
+    image: run.image ?? container.words.map(formatUnexpanded).join(' '),
     container,
     pullPolicy: run.pullPolicy,
     containerName: run.name?.includes(unknownValue) === true ? undefined : run.name,
@@ -353,9 +353,9 @@ function readAllSteps(
       if (read.errorOnSubmit !== undefined)
         diagnostics.errorOnSubmit(line, `${key}=: ${read.errorOnSubmit}`)
       const found = readSteps(phase, read.line, resolver, ownContainer)
-      const { exceeded } = resolver.budget
-      if (exceeded !== undefined) {
-        report(line, `${key}=: ${exceeded}`)
+      const { refusalReason } = resolver.budget
+      if (refusalReason !== undefined) {
+        report(line, `${key}=: ${refusalReason}`)
         return steps
       }
       if (!read.line.isPlain || found.warnings.length > 0) diagnostics.requireFeature('fleetUnits')

@@ -72,8 +72,9 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerR
     variable: variableLookup(variables, machine.budget),
     read,
   })
-  const exceeded = machine.budget.exceeded ?? filesBudget.exceeded
-  if (exceeded !== undefined) return { kind: 'problem', problems: problemsOf(unit, [exceeded]) }
+  const refusalReason = machine.budget.refusalReason ?? filesBudget.refusalReason
+  if (refusalReason !== undefined)
+    return { kind: 'problem', problems: problemsOf(unit, [refusalReason]) }
   const hidden = possiblePasswords(unit, variables, fromFiles)
   if (!result.ok) {
     const reasons = result.reasons.map((reason) => hideValues(reason, hidden))
@@ -272,8 +273,8 @@ function checkFor(
     variable: variableLookup(fromUnit, budget),
     read: () => ({ kind: 'later' }),
   })
-  if (budget.exceeded !== undefined) {
-    const problems = problemsOf({ ...unit, steps: [] }, [budget.exceeded])
+  if (budget.refusalReason !== undefined) {
+    const problems = problemsOf({ ...unit, steps: [] }, [budget.refusalReason])
     return { resolver, result: { ok: false }, problems }
   }
   if (result.ok) return { resolver, result, problems: [] }

@@ -6,7 +6,7 @@ import type { HostConfig } from '../../base/container-spec.ts'
 import type { Draft, Refusal, RunContext } from './docker-draft.ts'
 import * as set from './docker-setters.ts'
 import {
-  cut,
+  splitOnce,
   isIp,
   parseBoolean,
   parseBytes,
@@ -142,7 +142,7 @@ export type DeviceKey =
 export const addDeviceRate =
   (key: DeviceKey, parseRate: (rate: string) => number | undefined): Apply =>
   (draft, value) => {
-    const [path, rateText] = cut(value, ':')
+    const [path, rateText] = splitOnce(value, ':')
     const rate = parseRate(rateText ?? '')
     if (!path.startsWith('/dev/') || rate === undefined) return `${value} is not /dev/…:rate`
     draft.host[key] = [...(draft.host[key] ?? []), { Path: path, Rate: rate }]
@@ -153,7 +153,7 @@ export const addDeviceRate =
 export const operations = (rate: string): number | undefined => parseInteger(rate, 0, anyInteger)
 
 export const weightDevice: Apply = (draft, value) => {
-  const [path, weightText] = cut(value, ':')
+  const [path, weightText] = splitOnce(value, ':')
   const weight = parseInteger(weightText ?? '', 0, 1000)
   if (!path.startsWith('/dev/') || weight === undefined || (weight > 0 && weight < 10)) {
     return `${value} is not /dev/…:weight with a weight of 10 to 1000, or 0`
@@ -166,7 +166,7 @@ export const weightDevice: Apply = (draft, value) => {
 }
 
 export const addHost: Apply = (draft, value) => {
-  const [host, address] = cut(value, ':')
+  const [host, address] = splitOnce(value, ':')
   if (host === '' || address === undefined || !(isIp(address) || address === 'host-gateway')) {
     return `${value} is not host:address`
   }
@@ -175,7 +175,7 @@ export const addHost: Apply = (draft, value) => {
 }
 
 export const sysctl: Apply = (draft, value) => {
-  const [key, setting] = cut(value, '=')
+  const [key, setting] = splitOnce(value, '=')
   const isNamespaced =
     /^(kernel\.(msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced)|net\..+|fs\.mqueue\..+)$/
   if (setting === undefined || !isNamespaced.test(key)) {
@@ -186,14 +186,14 @@ export const sysctl: Apply = (draft, value) => {
 }
 
 export const storage: Apply = (draft, value) => {
-  const [key, setting] = cut(value, '=')
+  const [key, setting] = splitOnce(value, '=')
   if (setting === undefined) return `${value} is not key=value`
   draft.storageOptions.push([key, setting])
   return undefined
 }
 
 export const tmpfs: Apply = (draft, value) => {
-  const [path, options] = cut(value, ':')
+  const [path, options] = splitOnce(value, ':')
   if (!path.startsWith('/')) return `${value}: expected an absolute path in the container`
   draft.tmpfs.push([path, options ?? ''])
   return undefined

@@ -3,7 +3,7 @@ import type { DeviceRequest, Mount } from '../../base/container-spec.ts'
 import type { Draft, Mutable, Network, Refusal, RunContext } from './docker-draft.ts'
 import {
   type ContainerPorts,
-  cut,
+  splitOnce,
   isIpv4,
   isIpv6,
   parseBoolean,
@@ -26,7 +26,7 @@ export const portsMax = 10_240
 const isAbsolute = (path: string): boolean => path.startsWith('/')
 
 export function setEnvironment(draft: Draft, value: string, context: RunContext): Refusal {
-  const [name, given] = cut(value, '=')
+  const [name, given] = splitOnce(value, '=')
   if (name === '') return 'a variable needs a name'
   const inherited = given === undefined ? context.variable(name) : undefined
   draft.environment.push(inherited === undefined ? value : `${name}=${inherited}`)
@@ -55,7 +55,7 @@ export function addFile(
 export const reservedLabelPrefix = 'jangada.'
 
 export function setLabel(draft: Draft, value: string): Refusal {
-  const [key] = cut(value, '=')
+  const [key] = splitOnce(value, '=')
   if (key.trim() === '' || /[ \t]/.test(key))
     return `${value}: the key of a label cannot contain spaces`
   if (key.startsWith(reservedLabelPrefix)) {
@@ -119,7 +119,7 @@ function countPorts(draft: Draft, { range: [from, to] }: ContainerPorts): Refusa
 function toShortPublish(value: string): string {
   if (!value.includes('=')) return value
   const fields: Record<string, string | undefined> = Object.fromEntries(
-    value.split(',').map((field) => cut(field, '=')),
+    value.split(',').map((field) => splitOnce(field, '=')),
   )
   const known = Object.keys(fields).every((key) => /^(published|target|protocol)$/.test(key))
   if (!known) return ''
@@ -148,8 +148,8 @@ const ulimitNames =
   /^(core|cpu|data|fsize|locks|memlock|msgqueue|nice|nofile|nproc|rss|rtprio|rttime|sigpending|stack)$/
 
 export function setUlimit(draft: Draft, value: string): Refusal {
-  const [name, limits] = cut(value, '=')
-  const [softText, hardText] = cut(limits ?? '', ':')
+  const [name, limits] = splitOnce(value, '=')
+  const [softText, hardText] = splitOnce(limits ?? '', ':')
   const soft = parseInteger(softText, -1, Number.MAX_SAFE_INTEGER)
   const hard = hardText === undefined ? soft : parseInteger(hardText, -1, Number.MAX_SAFE_INTEGER)
   if (!ulimitNames.test(name)) return `${value}: the limit ${name} does not exist`
@@ -191,7 +191,7 @@ const gpuKeys = new Set(['driver', 'count', 'device', 'capabilities', 'options']
 export function setGpus(draft: Draft, value: string): Refusal {
   const fields = new Map<string, string>()
   for (const field of parseCsv(value) ?? ['']) {
-    const [key, given] = cut(field, '=')
+    const [key, given] = splitOnce(field, '=')
     if (given === undefined) fields.set('count', key)
     else if (gpuKeys.has(key)) fields.set(key, given)
     else return `${value}: ${key} is not a field of a GPU request`
@@ -217,14 +217,14 @@ export function setGpus(draft: Draft, value: string): Refusal {
 export const toRecord = (words: readonly string[]): Record<string, string> =>
   Object.fromEntries(
     words.map((word) => {
-      const [key, value] = cut(word, '=')
+      const [key, value] = splitOnce(word, '=')
       return [key, value ?? '']
     }),
   )
 
 export function setSecurityOption(draft: Draft, value: string, context: RunContext): Refusal {
   const separator = value.includes('=') ? '=' : ':'
-  const [key, setting] = cut(value, separator)
+  const [key, setting] = splitOnce(value, separator)
   if (value === 'systempaths=unconfined') {
     draft.host.MaskedPaths = []
     draft.host.ReadonlyPaths = []
@@ -278,7 +278,7 @@ function parseNetwork(value: string): Network | string {
   const driverOptions: Record<string, string> = {}
   const address: Mutable<Network['address']> = {}
   for (const field of parseCsv(value) ?? []) {
-    const [key, given] = cut(field, '=')
+    const [key, given] = splitOnce(field, '=')
     if (given === undefined) return 'expected key=value fields'
     if (key === 'name') name = given
     else if (key === 'alias') aliases.push(given)
@@ -355,7 +355,7 @@ function addBlobMount(draft: Draft, mount: MountDraft, fields: readonly string[]
 const mountFlags = /^(readonly|ro|volume-nocopy|bind-nonrecursive)$/
 
 function setMountField(mount: MountDraft, field: string): Refusal {
-  const [key, given] = cut(field, '=')
+  const [key, given] = splitOnce(field, '=')
   const value = given ?? ''
   const isOn = given === undefined ? true : parseBoolean(value)
   if (given === undefined && !mountFlags.test(key)) {

@@ -121,7 +121,7 @@ export function isIpv6(text: string): boolean {
 export const isIp = (text: string): boolean => isIpv4(text) || isIpv6(text)
 
 /** Splits `text` at the first `separator`. The second part is undefined when there is no separator. */
-export function cut(text: string, separator: string): readonly [string, string | undefined] {
+export function splitOnce(text: string, separator: string): readonly [string, string | undefined] {
   const at = text.indexOf(separator)
   return at < 0 ? [text, undefined] : [text.slice(0, at), text.slice(at + separator.length)]
 }
@@ -154,7 +154,7 @@ export function parsePortRange(text: string): readonly [number, number] | undefi
 
 /** Parses `port[/protocol]`. The protocol is tcp, udp or sctp. */
 export function parseContainerPorts(text: string): ContainerPorts | undefined {
-  const [ports, protocolText] = cut(text, '/')
+  const [ports, protocolText] = splitOnce(text, '/')
   const protocol = (protocolText ?? 'tcp').toLowerCase()
   const range = parsePortRange(ports)
   if (range === undefined || !/^(tcp|udp|sctp)$/.test(protocol)) return undefined

@@ -3,7 +3,7 @@
  * becomes `-p :80:80`, which publishes the port on all addresses. A flag must not allow more than its author
  * wrote.
  */
-import type { TextTemplate } from './types.ts'
+import type { UnexpandedText } from './types.ts'
 import { expandWords } from './words.ts'
 import type { Resolver } from './words.ts'
 
@@ -15,13 +15,13 @@ const mark = '\uE001'
 const omittedWord = '\uE002'
 
 /** As `expandWords`, but marks each empty variable. */
-export function expandRunWords(words: readonly TextTemplate[], resolver: Resolver): string[] {
+export function expandRunWords(words: readonly UnexpandedText[], resolver: Resolver): string[] {
   const marking: Resolver = {
     ...resolver,
     variable: (name) =>
       resolver.variable(name) === '' ? `${mark}${name}${mark}` : resolver.variable(name),
   }
-  const marked = words.map((word): TextTemplate => {
+  const marked = words.map((word): UnexpandedText => {
     const [firstPart, secondPart] = word
     const isAlone = firstPart?.kind === 'variable' && !firstPart.braced && secondPart === undefined
     if (!isAlone || resolver.variable(firstPart.name) !== '') return word

@@ -3,15 +3,15 @@
  * systemd would run these programs on the machine. A container unit runs none of them: it ignores or refuses each.
  */
 import type { ShellCommand } from './shell.ts'
-import type { TextTemplate } from './types.ts'
-import { describeTemplate } from './words.ts'
+import type { UnexpandedText } from './types.ts'
+import { formatUnexpanded } from './words.ts'
 
 /** A program and its arguments. */
 export interface HostCommand {
   /** The program's name without a directory. */
   readonly program: string
   /** The arguments, without the program. */
-  readonly words: readonly TextTemplate[]
+  readonly words: readonly UnexpandedText[]
   /** The operator before this command in the command list of `sh -c`. */
   readonly joinedBy: ShellCommand['joinedBy']
 }
@@ -27,7 +27,7 @@ export function noEffectWarning({ program, words }: HostCommand): string | undef
     case 'set':
       return ''
     case 'exit':
-      return words.length === 0 || describeTemplate(words[0] ?? []) === '0' ? '' : undefined
+      return words.length === 0 || formatUnexpanded(words[0] ?? []) === '0' ? '' : undefined
     case 'echo':
     case 'printf':
     case 'date':

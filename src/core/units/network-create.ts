@@ -1,7 +1,7 @@
 /** Reads the words after `docker network create`. Source: `docker network create --help` of Docker 20.10. */
 import type { IpamRange, NetworkSpec } from '../../base/container-spec.ts'
 import { reservedLabelPrefix, toRecord } from './docker-setters.ts'
-import { cut, isIp } from './docker-values.ts'
+import { splitOnce, isIp } from './docker-values.ts'
 import type { ContainerUnitSpec } from './types.ts'
 import { unknownValue } from './words.ts'
 
@@ -41,7 +41,7 @@ export function parseNetworkCreate(words: readonly string[]): NetworkSpec | stri
   const names: string[] = []
   for (let at = 0; at < words.length; at += 1) {
     const word = words[at] as string
-    const [written, joined] = cut(word, '=')
+    const [written, joined] = splitOnce(word, '=')
     const flag = longNames[written] ?? written
     if (!word.startsWith('-')) names.push(word)
     else if (booleanFlags.includes(word)) flags.push([word, ''])
@@ -77,7 +77,7 @@ function toNetwork(Name: string, flags: Flags): NetworkSpec | string {
 }
 
 const isSubnet = (text: string): boolean => {
-  const [address, bits = ''] = cut(text, '/')
+  const [address, bits = ''] = splitOnce(text, '/')
   return isIp(address) && /^\d{1,3}$/.test(bits)
 }
 
@@ -105,6 +105,7 @@ function readRanges(flags: Flags): IpamRange[] | string {
 /** Undefined if the value is valid. */
 function expectedForm(flag: string, value: string): string | undefined {
   if (flag === '--gateway') return isIp(value) ? undefined : 'an address'
-  if (flag === '--aux-address') return isIp(cut(value, '=')[1] ?? '') ? undefined : 'NAME=ADDRESS'
+  if (flag === '--aux-address')
+    return isIp(splitOnce(value, '=')[1] ?? '') ? undefined : 'NAME=ADDRESS'
   return isSubnet(value) ? undefined : 'a subnet, such as 10.5.0.0/24'
 }

@@ -8,7 +8,7 @@ import {
 } from '../../base/overlay.ts'
 import type { Needs } from '../../base/resources.ts'
 import type { Diagnostics, Report } from './diagnostics.ts'
-import { cut, parsePublish } from './docker-values.ts'
+import { splitOnce, parsePublish } from './docker-values.ts'
 import { readSwitch } from './group.ts'
 import { isNetworkName } from './network-create.ts'
 import { valuesOf } from './placement.ts'
@@ -98,7 +98,7 @@ export function readForwardedPorts(
   if (!readSwitch(options, 'ForwardPorts', report)) return []
   const forwarded = ports
     .filter(({ ip }) => ip === '' || ip === '0.0.0.0')
-    .map(({ port }) => cut(port, '/'))
+    .map(({ port }) => splitOnce(port, '/'))
     .flatMap(([number, protocol]): ServicePort | [] => {
       const port = Number(number)
       const isPossible = (protocol === 'tcp' || protocol === 'udp') && !isReservedPort(port)
@@ -114,7 +114,7 @@ export function readForwardedPorts(
 
 /** Reads `NETWORK[:ALIAS,…]`. */
 function parseNetwork(value: string): readonly OverlayNetwork[] | string {
-  const [name, list] = cut(value, ':')
+  const [name, list] = splitOnce(value, ':')
   const aliases = list?.toLowerCase().split(',') ?? []
   const isValid = isNetworkName(name) && aliases.every((alias) => /^\w[\w.-]{0,252}$/.test(alias))
   return isValid

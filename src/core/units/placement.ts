@@ -5,12 +5,12 @@
  */
 import { globMatcher } from '../../base/glob.ts'
 import { isMachineId, isShortMachineId } from '../../base/ids.ts'
-import { cut } from './docker-values.ts'
+import { splitOnce } from './docker-values.ts'
 import type { Report } from './diagnostics.ts'
 import { parseUnitName } from './names.ts'
 import type { LocatedOption, ParsedUnitName } from './types.ts'
 import type { PlacementRules } from '../../base/placement-rules.ts'
-import { describeTemplate, toTemplate } from './words.ts'
+import { formatUnexpanded, parseUnexpanded } from './words.ts'
 
 /** Maps each spelling to its canonical key. fleet still accepts the old spellings. */
 export const fleetKeys: Readonly<Record<string, string>> = {
@@ -134,15 +134,15 @@ export function valuesOf(
   if (words.length > valuesMax) return reject(`a line can have at most ${valuesMax} values`)
   const values: string[] = []
   for (const word of words) {
-    const parsed = toTemplate(word, name, { variables: false })
+    const parsed = parseUnexpanded(word, name, { variables: false })
     if (!parsed.ok) return reject(parsed.reason)
-    if (parsed.template.some((part) => part.kind === 'specifier' && /[mH]/.test(part.letter))) {
+    if (parsed.parts.some((part) => part.kind === 'specifier' && /[mH]/.test(part.letter))) {
       return reject(
         'a rule cannot depend on the machine that it chooses: %m and %H cannot be used here',
       )
     }
     // In a template, the specifiers stay and are expanded for each instance.
-    values.push(describeTemplate(parsed.template))
+    values.push(formatUnexpanded(parsed.parts))
   }
   return values
 }
@@ -191,7 +191,7 @@ function readValue(
       return
     }
     case 'MachineMetadata': {
-      const [metadataKey, wanted] = cut(value, '=')
+      const [metadataKey, wanted] = splitOnce(value, '=')
       if (metadataKey === '' || wanted === undefined || wanted === '' || wanted.includes('=')) {
         report(line, `MachineMetadata=${value}: expected key=value`)
         return

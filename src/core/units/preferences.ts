@@ -4,7 +4,7 @@
  */
 import type { Needs } from '../../base/resources.ts'
 import type { Feature } from '../records/features.ts'
-import { cut, parseBytes, parseInteger, parseNanoCpus } from './docker-values.ts'
+import { splitOnce, parseBytes, parseInteger, parseNanoCpus } from './docker-values.ts'
 import type { Report } from './diagnostics.ts'
 import type { ExclusionRules } from './exclusions.ts'
 import type { FencingRules } from './fencing.ts'
@@ -94,7 +94,7 @@ export function readPreferences(
 
 /** Parses `disk=ssd:50`. The default weight is 50. */
 function readPreference(text: string): PlacementRules['prefer'][number] | undefined {
-  const [key, rest = ''] = cut(text, '=')
+  const [key, rest = ''] = splitOnce(text, '=')
   const colon = rest.lastIndexOf(':')
   const value = colon < 0 ? rest : rest.slice(0, colon)
   const weight =

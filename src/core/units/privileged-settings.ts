@@ -20,7 +20,7 @@ import { createdNetworks } from './network-create.ts'
 import { valuesOfKey } from './service.ts'
 import type { ContainerPlan, ContainerResult, LocatedOption, ContainerUnitSpec } from './types.ts'
 import { parseContainerOptions } from './container-unit.ts'
-import { describeTemplate, expandValue } from './words.ts'
+import { formatUnexpanded, expandValue } from './words.ts'
 import type { Resolver } from './words.ts'
 
 interface Effect {
@@ -397,7 +397,7 @@ function fileFlags(
     variable: () => '',
   }
   const known = new Set(named.map(({ path }) => expandValue(path, resolver)))
-  const line = container.words.map(describeTemplate).join(' ')
+  const line = container.words.map(formatUnexpanded).join(' ')
   // The text of the line proves nothing by itself, because any value can contain `seccomp=`.
   const hasProfile = uses.some(({ value }) => value === seccompProfile)
   return [...paths].flatMap((path) => {

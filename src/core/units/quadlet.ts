@@ -15,9 +15,9 @@ import type {
   LocatedOption,
   ParsedUnitName,
   Part,
-  TextTemplate,
+  UnexpandedText,
 } from './types.ts'
-import { describeTemplate, splitWords, toTemplate } from './words.ts'
+import { formatUnexpanded, splitWords, parseUnexpanded } from './words.ts'
 
 type Rule =
   /** `--flag=VALUE` for each value. */
@@ -148,7 +148,7 @@ function podmanTmpfs(value: string): string {
 }
 
 /** Makes the next word the image, even if it looks like a flag. */
-const endOfFlags: TextTemplate = [{ kind: 'text', text: '--' }]
+const endOfFlags: UnexpandedText = [{ kind: 'text', text: '--' }]
 
 export const hasContainerSection = (options: readonly LocatedOption[]): boolean =>
   options.some(({ section }) => section === 'Container')
@@ -216,7 +216,7 @@ export function variablesOf(options: readonly LocatedOption[]): ReadonlySet<stri
 }
 
 class SectionReader {
-  readonly flags: TextTemplate[] = []
+  readonly flags: UnexpandedText[] = []
   readonly keys: FlagOrigin[] = []
   isValid = true
   readonly #options: readonly LocatedOption[]
@@ -287,7 +287,7 @@ class SectionReader {
   }
 
   /** Reads `Entrypoint=`. A JSON list contains a program and its first arguments. Returns these arguments. */
-  readEntrypoint(): readonly TextTemplate[] {
+  readEntrypoint(): readonly UnexpandedText[] {
     const option = this.lastValueOf('Entrypoint')
     if (option === undefined) return []
     const [program = '', ...rest] = this.#listOf(option)
@@ -314,20 +314,20 @@ class SectionReader {
   }
 
   /** Splits the values of a command-line key into words. */
-  split(key: 'Exec' | 'PodmanArgs'): readonly TextTemplate[] {
+  split(key: 'Exec' | 'PodmanArgs'): readonly UnexpandedText[] {
     const options = key === 'Exec' ? this.all(key).slice(-1) : this.all(key)
     return options.flatMap((option) => this.#split(option).map((text) => this.word(option, text)))
   }
 
-  word(option: LocatedOption, text: string): TextTemplate {
-    const result = toTemplate(text, this.#name, { variables: true })
+  word(option: LocatedOption, text: string): UnexpandedText {
+    const result = parseUnexpanded(text, this.#name, { variables: true })
     if (result.ok && result.errorOnSubmit !== undefined) {
       this.#diagnostics.errorOnSubmit(
         option.line,
         `${option.name}=${option.value}: ${result.errorOnSubmit}`,
       )
     }
-    if (result.ok) return result.template.map((part) => this.#keepUnset(option, part))
+    if (result.ok) return result.parts.map((part) => this.#keepUnset(option, part))
     this.#refuse(option, result.reason)
     return []
   }
@@ -339,7 +339,7 @@ class SectionReader {
    */
   #keepUnset(option: LocatedOption, part: Part): Part {
     if (part.kind !== 'variable' || this.#variables?.has(part.name) !== false) return part
-    const text = describeTemplate([part])
+    const text = formatUnexpanded([part])
     const ofJob = explainMissingColumn(this.#options, part.name)
     const advice =
       ofJob === undefined ? 'Set it there with Environment=, or write' : `${ofJob} Write`

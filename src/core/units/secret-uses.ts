@@ -2,7 +2,7 @@
  * The flag `--secret` of `podman run`, which Docker does not have: the container gets a secret of the cluster
  * as a file, or as a variable. Source: podman-run(1), Podman 5.
  */
-import { cut, parseCsv, parseInteger } from './docker-values.ts'
+import { splitOnce, parseCsv, parseInteger } from './docker-values.ts'
 
 export type SecretUse = SecretFile | SecretVariable | SecretVariables
 
@@ -53,7 +53,7 @@ export function parseSecretUse(text: string): SecretUse | string {
   }
   const given = new Map<string, string>()
   for (const field of fields) {
-    const [key, value] = cut(field, '=')
+    const [key, value] = splitOnce(field, '=')
     if (!options.includes(key)) {
       return `${text}: ${key} is not an option of a secret. The options are ${options.join(', ')}`
     }

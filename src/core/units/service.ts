@@ -16,10 +16,10 @@ import type {
   RestartPolicy,
   StartLimit,
   StopRule,
-  TextTemplate,
+  UnexpandedText,
   ContainerUnitSpec,
 } from './types.ts'
-import { describeTemplate, splitWords, toTemplate } from './words.ts'
+import { formatUnexpanded, splitWords, parseUnexpanded } from './words.ts'
 
 /** systemd's DefaultTimeoutStartSec and DefaultTimeoutStopSec. */
 export const defaultTimeoutMs = 90_000
@@ -56,16 +56,16 @@ export function valuesOfKey(
  */
 export function readDescription(options: readonly LocatedOption[], name: ParsedUnitName): string {
   const value = valuesOfKey(options, 'Unit', 'Description').at(-1)?.value ?? ''
-  const result = toTemplate(value, name, { variables: false })
-  return result.ok ? describeTemplate(result.template) : value
+  const result = parseUnexpanded(value, name, { variables: false })
+  return result.ok ? formatUnexpanded(result.parts) : value
 }
 
 export function readEnvironment(
   options: readonly LocatedOption[],
   name: ParsedUnitName,
   { error: report, errorOnSubmit }: Diagnostics,
-): readonly { name: string; value: TextTemplate }[] {
-  const environment: { name: string; value: TextTemplate }[] = []
+): readonly { name: string; value: UnexpandedText }[] {
+  const environment: { name: string; value: UnexpandedText }[] = []
   for (const option of valuesOfKey(options, 'Service', 'Environment')) {
     const split = splitWords(option.value)
     if (!split.ok) report(option.line, `Environment=: ${split.reason}`)
@@ -82,8 +82,8 @@ export function readEnvironment(
         report(option.line, `Environment=${word}: write NAME=value, in quotes if it holds spaces`)
         continue
       }
-      const value = toTemplate(word.slice(equals + 1), name, { variables: false })
-      if (value.ok) environment.push({ name: variable, value: value.template })
+      const value = parseUnexpanded(word.slice(equals + 1), name, { variables: false })
+      if (value.ok) environment.push({ name: variable, value: value.parts })
       else report(option.line, `Environment=${word}: ${value.reason}`)
     }
   }
@@ -98,19 +98,19 @@ export function readEnvironmentFiles(
   return valuesOfKey(options, 'Service', 'EnvironmentFile').flatMap(({ value, line }) => {
     const optional = value.startsWith('-')
     const text = optional ? value.slice(1) : value
-    const path = toTemplate(text, name, { variables: false })
+    const path = parseUnexpanded(text, name, { variables: false })
     const refuse = (reason: string): void => report(line, `EnvironmentFile=${value}: ${reason}`)
     if (!path.ok) refuse(path.reason)
     else if (!text.startsWith('/')) refuse('expected an absolute path')
     else if (/[*?[]/.test(text)) {
       needsSystemd(line, `EnvironmentFile=${value}: expected one file, not a pattern`)
     } else {
-      const written = describeTemplate(path.template)
+      const written = formatUnexpanded(path.parts)
       if (written.includes('\\')) {
         const reason = 'systemd reads the path as a pattern and removes the backslash'
         errorOnSubmit(line, `EnvironmentFile=${written}: ${reason}; use a name without one`)
       }
-      return [{ path: path.template, optional }]
+      return [{ path: path.parts, optional }]
     }
     return []
   })
@@ -333,12 +333,12 @@ const hostServiceWarning = (name: string): string =>
 
 /** Returns the dependency's name in a list (empty if the dependency is ignored), or the reason for refusing the word. */
 function readDependency(word: string, name: ParsedUnitName): readonly string[] | string {
-  const template = toTemplate(word, name, { variables: false })
-  if (!template.ok) return template.reason
-  if (template.template.some((part) => part.kind === 'specifier' && /[mH]/.test(part.letter))) {
+  const unexpanded = parseUnexpanded(word, name, { variables: false })
+  if (!unexpanded.ok) return unexpanded.reason
+  if (unexpanded.parts.some((part) => part.kind === 'specifier' && /[mH]/.test(part.letter))) {
     return '%m and %H cannot be used here, because a unit can move to another machine'
   }
-  const other = describeTemplate(template.template)
+  const other = formatUnexpanded(unexpanded.parts)
   if (servicesOnEveryMachine.has(other) || /^[\w@.:\\-]+\.target$/.test(other)) return []
   if (name.kind === 'template' && other.includes('%')) return [other]
   if (other === name.name) return `${other} is the unit itself`

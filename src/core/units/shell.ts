@@ -4,11 +4,11 @@
  * `%` specifiers and `${NAME}` in the text, and the shell then reads it. Source: POSIX.1-2017, Shell Command
  * Language, 2.2 to 2.9.
  */
-import type { ParsedUnitName, Part, TextTemplate } from './types.ts'
-import { describeTemplate, toTemplate } from './words.ts'
+import type { ParsedUnitName, Part, UnexpandedText } from './types.ts'
+import { formatUnexpanded, parseUnexpanded } from './words.ts'
 
 export interface ShellCommand {
-  readonly words: readonly TextTemplate[]
+  readonly words: readonly UnexpandedText[]
   /** The operator between the previous command and this one. Undefined for the first command. */
   readonly joinedBy: ';' | '&&' | '||' | '|' | undefined
 }
@@ -41,7 +41,7 @@ class ScriptReader {
   readonly #script: string
   readonly #name: ParsedUnitName
   readonly #commands: ShellCommand[] = []
-  #words: TextTemplate[] = []
+  #words: UnexpandedText[] = []
   /** The parts of the current word. Undefined between words. */
   #parts: Part[] | undefined
   #text = ''
@@ -198,9 +198,9 @@ class ScriptReader {
   #endText(): void {
     this.#parts ??= []
     if (this.#text === '') return
-    const result = toTemplate(this.#text, this.#name, { variables: false })
+    const result = parseUnexpanded(this.#text, this.#name, { variables: false })
     if (!result.ok) throw new NeedsShell(result.reason)
-    this.#parts.push(...result.template)
+    this.#parts.push(...result.parts)
     this.#text = ''
   }
 
@@ -214,7 +214,7 @@ class ScriptReader {
   #endCommand(next: ShellCommand['joinedBy']): void {
     this.#endWord()
     const [first] = this.#words
-    if (first !== undefined && keywords.test(describeTemplate(first)))
+    if (first !== undefined && keywords.test(formatUnexpanded(first)))
       throw new NeedsShell(notSimpleCommands)
     if (this.#words.length > 0) {
       this.#commands.push({ words: this.#words, joinedBy: this.#joinedBy })

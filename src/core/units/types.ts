@@ -59,11 +59,11 @@ export type Part =
   | { readonly kind: 'variable'; readonly name: string; readonly braced: boolean }
 
 /** The parts of one word or one value, in order. */
-export type TextTemplate = readonly Part[]
+export type UnexpandedText = readonly Part[]
 
 /** A `docker run` line whose words are not expanded yet. */
 export interface ContainerPlan {
-  readonly words: readonly TextTemplate[]
+  readonly words: readonly UnexpandedText[]
   /** The line starts with `-`: a container that exits with an error counts as finished, not as failed. */
   readonly ignoreFailure: boolean
   /** The file and line of the command, for reporting problems that are only found on the machine. */
@@ -82,7 +82,7 @@ export interface FlagOrigin {
 }
 
 export interface EnvironmentFile {
-  readonly path: TextTemplate
+  readonly path: UnexpandedText
   /** The path starts with `-`: a missing file is ignored. */
   readonly optional: boolean
 }
@@ -104,7 +104,7 @@ export interface Step {
   /** The line starts with `-`. */
   readonly ignoreFailure: boolean
   readonly action:
-    | { readonly kind: 'pull'; readonly image: TextTemplate }
+    | { readonly kind: 'pull'; readonly image: UnexpandedText }
     /** With `ignoreFailure`, an existing network of this name is used even if it has other settings. */
     | { readonly kind: 'create-network'; readonly network: NetworkSpec }
     | { readonly kind: 'kill'; readonly signal: string }
@@ -243,7 +243,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   /** `ForwardPorts=`: the unit's host ports that the other machines forward to its machine. */
   readonly forwardedPorts: readonly ServicePort[]
   /** In order. For a repeated name the later value wins. Environment files override all of these. */
-  readonly environment: readonly { readonly name: string; readonly value: TextTemplate }[]
+  readonly environment: readonly { readonly name: string; readonly value: UnexpandedText }[]
   readonly environmentFiles: readonly EnvironmentFile[]
   readonly placement: PlacementRules
   readonly needs: Needs

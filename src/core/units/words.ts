@@ -2,13 +2,12 @@
  * Splits a command line or a list of values into words, and words into parts. Sources: systemd.service(5)
  * "Command lines", systemd.syntax(7) "Quoting", systemd.unit(5) "Specifiers".
  *
- * A `TextTemplate` is a word or value whose specifiers and variables are not all expanded yet. A template unit is
- * something else: a unit such as `web@.service`.
+ * An `UnexpandedText` is a word or value whose specifiers and variables are not all expanded yet.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { Budget } from './budget.ts'
 import { stemOf } from './names.ts'
-import type { ParsedUnitName, Part, TextTemplate } from './types.ts'
+import type { ParsedUnitName, Part, UnexpandedText } from './types.ts'
 
 /** Exceeds the number of words in any real line. Limits the cost of one line. */
 const wordsMax = 4096
@@ -170,10 +169,10 @@ function codePointOf(written: string, length: number): number | undefined {
   return code < (leastOfLength[length] ?? 0) || code > 0x10_ffff || isSurrogate ? undefined : code
 }
 
-export type TemplateResult =
+export type UnexpandedResult =
   | {
       readonly ok: true
-      readonly template: TextTemplate
+      readonly parts: UnexpandedText
       /**
        * Why a newly submitted unit is refused for this word. Stored units stay valid. systemd accepts the
        * word, but hardly ever with the meaning that its author intended.
@@ -186,11 +185,11 @@ export type TemplateResult =
  * Parses `%` specifiers, and `$` variables if `variables` is true. Specifiers that depend on the unit's name
  * are expanded here. In a template unit, `%n`, `%N` and `%i` stay and are expanded for each instance.
  */
-export function toTemplate(
+export function parseUnexpanded(
   written: string,
   name: ParsedUnitName,
   options: { readonly variables: boolean },
-): TemplateResult {
+): UnexpandedResult {
   // Without an instance, `%i` is empty. It is removed first, so that the text after it counts as the start of the
   // word, like the variable in `%i$A`.
   const hasNoInstance = name.kind === 'plain'
@@ -223,7 +222,7 @@ export function toTemplate(
     } else text += character
   }
   if (text !== '') parts.push({ kind: 'text', text })
-  return { ok: true, template: parts, ...(errorOnSubmit === undefined ? {} : { errorOnSubmit }) }
+  return { ok: true, parts, ...(errorOnSubmit === undefined ? {} : { errorOnSubmit }) }
 }
 
 type SpecifierResult =
@@ -314,16 +313,16 @@ export const placeholderReason =
  * variable is the empty string.
  */
 export interface Resolver {
-  /** Limits the size of all expansions of one unit together. Callers check `exceeded` at the end. */
+  /** Limits the size of all expansions of one unit together. Callers check `refusalReason` at the end. */
   readonly budget: Budget
   specifier(letter: 'm' | 'H' | 'n' | 'N' | 'i'): string | undefined
   variable(name: string): string | undefined
 }
 
-/** Expands a template to one string. The string is cut off where the budget ends. */
-export function expandValue(template: TextTemplate, resolver: Resolver): string {
+/** Expands a value to one string. The string is cut off where the budget ends. */
+export function expandValue(parts: UnexpandedText, resolver: Resolver): string {
   let value = ''
-  for (const part of template) {
+  for (const part of parts) {
     const piece = expandPart(part, resolver)
     if (!resolver.budget.spend(piece.length)) return value
     value += piece
@@ -342,7 +341,7 @@ function expandPart(part: Part, resolver: Resolver): string {
  * Expands the words of a command. The list is cut off where the budget ends. An unbraced variable gives zero,
  * one or several words.
  */
-export function expandWords(words: readonly TextTemplate[], resolver: Resolver): string[] {
+export function expandWords(words: readonly UnexpandedText[], resolver: Resolver): string[] {
   const expanded: string[] = []
   for (const word of words) {
     const onlyPart = word.length === 1 ? word[0] : undefined
@@ -352,8 +351,8 @@ export function expandWords(words: readonly TextTemplate[], resolver: Resolver):
       else if (resolver.budget.spend(value.length)) expanded.push(...splitValue(value))
     } else expanded.push(expandValue(word, resolver))
     if (expanded.length > wordsMax)
-      resolver.budget.exceed(`a line can have at most ${wordsMax} words`)
-    if (resolver.budget.exceeded !== undefined) return expanded.slice(0, wordsMax)
+      resolver.budget.refuse(`a line can have at most ${wordsMax} words`)
+    if (resolver.budget.refusalReason !== undefined) return expanded.slice(0, wordsMax)
   }
   return expanded
 }
@@ -385,9 +384,9 @@ function splitValue(value: string): string[] {
   return words
 }
 
-/** The template as it is written in a unit file. */
-export const describeTemplate = (template: TextTemplate): string =>
-  template
+/** The word or value as it is written in a unit file. */
+export const formatUnexpanded = (parts: UnexpandedText): string =>
+  parts
     .map((part) => {
       if (part.kind === 'text') return part.text
       if (part.kind === 'specifier') return `%${part.letter}`

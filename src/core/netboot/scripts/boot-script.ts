@@ -180,7 +180,7 @@ function joinArguments(boot: BootScript): readonly string[] {
  * Fills in a template from `ipxe/` or `grub/`, which the binary contains as text. The templates and the values are
  * ours, so a name without a value is a bug of ours and not an error of the caller.
  */
-export function fillIn(template: string, values: Readonly<Record<string, string>>): string {
+export function fillInScript(template: string, values: Readonly<Record<string, string>>): string {
   for (const [name, value] of Object.entries(values)) {
     assert(/^[\x20-\x7e]*$/.test(value), `${name} is one line of ASCII`)
   }

@@ -5,7 +5,7 @@ import {
   type BootFile,
   type BootScript,
   type OtherSystemScript,
-  fillIn,
+  fillInScript,
   pathOf,
   kernelArguments,
   type ScriptWriter,
@@ -66,7 +66,7 @@ const fileOf = (boot: BootScript | OtherSystemScript, file: BootFile): string =>
 
 /** Each value is a list of words. GRUB changes nothing between single quotes. */
 const render = (template: string, values: Readonly<Record<string, readonly string[]>>): string =>
-  fillIn(
+  fillInScript(
     template,
     Object.fromEntries(
       Object.entries(values).map(([name, words]) => {

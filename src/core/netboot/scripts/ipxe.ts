@@ -1,6 +1,6 @@
 /** Writes boot scripts for iPXE, from the templates in `ipxe/`. */
 import { assert } from '../../../base/assert.ts'
-import { fillIn, pathOf, kernelArguments, type ScriptWriter } from './boot-script.ts'
+import { fillInScript, pathOf, kernelArguments, type ScriptWriter } from './boot-script.ts'
 
 export interface IpxeTemplates {
   /** `ipxe/boot.ipxe` */
@@ -42,5 +42,5 @@ function render(template: string, values: Readonly<Record<string, string>>): str
   for (const [name, value] of Object.entries(values)) {
     assert(!value.includes('${') && !value.includes('||'), `${name} contains no iPXE code`)
   }
-  return fillIn(template, values)
+  return fillInScript(template, values)
 }

@@ -17,7 +17,7 @@ import { readBoolean, readPlacement } from '../placement.ts'
 import { readNeeds, readPreferences } from '../preferences.ts'
 import { coreosServices, readDescription, servicesOnEveryMachine, valuesOfKey } from '../service.ts'
 import type { Dependencies, HostUnitSpec, LocatedOption, ParsedUnitName } from '../types.ts'
-import { describeTemplate, splitWords, toTemplate } from '../words.ts'
+import { formatUnexpanded, splitWords, parseUnexpanded } from '../words.ts'
 import { isSystemdKey, systemdKeys } from './systemd-keys.ts'
 
 const containerOnlyKeys: ReadonlySet<string> = new Set([
@@ -265,8 +265,8 @@ function readActivatedUnit(
 
 /** Expands the specifiers in the name of another unit. Undefined if only systemd can expand them. */
 export function expandUnitName(word: string, name: ParsedUnitName): string | undefined {
-  const template = toTemplate(word, name, { variables: false })
-  const expanded = template.ok ? describeTemplate(template.template) : undefined
+  const unexpanded = parseUnexpanded(word, name, { variables: false })
+  const expanded = unexpanded.ok ? formatUnexpanded(unexpanded.parts) : undefined
   return expanded?.includes('%') === false ? expanded : undefined
 }
 

@@ -3,7 +3,7 @@ import t, { type Test } from 'tap'
 import { utf8 } from '../../../../src/base/bytes.ts'
 import { placements, units } from '../../../../src/core/records/keyspace.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
-import { describeTemplate } from '../../../../src/core/units/words.ts'
+import { formatUnexpanded } from '../../../../src/core/units/words.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
@@ -74,7 +74,7 @@ t.test("Docker's flags and the command reach the container unchanged", async (t)
   t.equal(code, 0)
   const { spec } = (await recordOf(node, 'once'))!
   const parsed = parseContainerUnit(unit, spec.file)
-  t.same(parsed.ok && parsed.spec.container.words.map(describeTemplate), [
+  t.same(parsed.ok && parsed.spec.container.words.map(formatUnexpanded), [
     ...['--interactive', '--publish=80:80', '--env=A=50%', '--env=SET=a b', '--memory=64m'],
     ...['--init', 'busybox', ...command],
   ])
