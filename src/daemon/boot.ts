@@ -247,7 +247,7 @@ const ownAddresses = (): readonly Ipv4[] =>
   localAddresses().flatMap(({ address }) => parseIpv4(address) ?? [])
 
 function requireMayBootOthers(core: ClusterCore): void {
-  if (core.isOnRestrictedWorker) {
+  if (core.isThisMachineRestrictedWorker) {
     throw new JangadaError(
       'JGD_FORBIDDEN',
       'this machine was admitted as a worker, so it may not boot others',

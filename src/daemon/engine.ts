@@ -53,7 +53,7 @@ export const openBlobs = (
     store: () => core().store,
     members: () => core().membersByReadiness(),
     isRestrictedWorker: (peer) => core().isRestrictedWorker(peer),
-    isOnRestrictedWorker: () => core().isOnRestrictedWorker,
+    isThisMachineRestrictedWorker: () => core().isThisMachineRestrictedWorker,
     connect: (machine) => core().connections.openTransferTo(machine),
   })
 

@@ -25,7 +25,7 @@ export interface EtcdPortsOptions {
   readonly entropy: Entropy
   readonly core: () => Pick<
     ClusterCore,
-    'isOnRestrictedWorker' | 'connectToMember' | 'isMachineAddress'
+    'isThisMachineRestrictedWorker' | 'connectToMember' | 'isMachineAddress'
   >
   readonly identity: () => IdentityFiles
 }
@@ -44,7 +44,7 @@ export class EtcdPorts {
     this.#forwarder = new EtcdForwarder({
       entropy,
       served: () => this.#served,
-      isRestrictedWorker: () => core().isOnRestrictedWorker,
+      isThisMachineRestrictedWorker: () => core().isThisMachineRestrictedWorker,
       connectToMember: () => core().connectToMember(),
     })
   }

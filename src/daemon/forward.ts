@@ -375,7 +375,7 @@ export class NodeForwarder {
   }
 
   /** Sends Wake-on-LAN packets from this or another machine. */
-  readonly wakeFrom: ApiContext['wakeFrom'] = async (machine, request) => {
+  readonly sendWakeOnLanFrom: ApiContext['sendWakeOnLanFrom'] = async (machine, request) => {
     if (machine === this.#options.machineId) return this.#options.localWake(request)
     return checkWokenLinks(await this.#callMachine(machine, 'boot.wake', request))
   }

@@ -242,7 +242,7 @@ export class RunningNode {
       staticFiles: embeddedStaticFiles(),
       dashboard: { loadRenderer, stopSignal: this.#stopController.signal },
       importImage: imageImport(core, images),
-      apiForwarder: () => (core.isOnRestrictedWorker ? this.#apiForwarder : undefined),
+      apiForwarder: () => (core.isThisMachineRestrictedWorker ? this.#apiForwarder : undefined),
     })
     await this.#openListeners(this.#api, {
       metrics: metricsRegistry.metrics,
@@ -324,11 +324,11 @@ export class RunningNode {
 
   /** The leader reaches its own machine through direct calls, not over a connection. */
   #leaderCalls({
-    wakeFrom,
+    sendWakeOnLanFrom,
   }: NodeForwarder): Pick<ClusterCoreOptions, 'upgradeOwnMachine' | 'upgradeOwnImage' | 'power'> {
     const [upgrade, reboot] = [this.#upgrade, this.#reboot]
     return {
-      power: { machinePower: this.#power, wakeFrom },
+      power: { machinePower: this.#power, sendWakeOnLanFrom },
       ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),
       ...(reboot && { upgradeOwnImage: (request) => reboot.handle(request) }),
     }
@@ -584,7 +584,7 @@ export class RunningNode {
     })
     this.#images = images
     // A machine that was admitted as a worker is not allowed to read the records of the images.
-    if (!core.isOnRestrictedWorker) void images.start()
+    if (!core.isThisMachineRestrictedWorker) void images.start()
     this.#maintainDiskBoot(core, assets)
     return images
   }
@@ -599,10 +599,10 @@ export class RunningNode {
       ...shared,
     })
     // A node that started as a restricted worker has no image copies, even after an operator allows it to vote.
-    const hasCopies = !core.isOnRestrictedWorker
+    const hasCopies = !core.isThisMachineRestrictedWorker
     this.#bootSlots = openBootSlots({
       ...shared,
-      images: () => (hasCopies && !core.isOnRestrictedWorker ? local : remote),
+      images: () => (hasCopies && !core.isThisMachineRestrictedWorker ? local : remote),
       onStored: () => {
         this.#hasBootSlot = true
         this.factsChanged()
@@ -676,7 +676,7 @@ export class RunningNode {
       unitUsage: (machine) => nodeForwarder.unitUsage(machine),
       saveSnapshot: (signal) => nodeForwarder.saveSnapshot(signal),
       readBoots: nodeForwarder.readBoots,
-      wakeFrom: nodeForwarder.wakeFrom,
+      sendWakeOnLanFrom: nodeForwarder.sendWakeOnLanFrom,
       preparePowerOff: this.#power.prepare,
       bootRoutes: async (request) => {
         if (this.#bootService !== undefined) return this.#bootService.routes(request)
@@ -726,7 +726,7 @@ export class RunningNode {
       void this.#openBoot({ ...service, config, signal: whileAllowed }, assets, images)
     }
     // The machine also needs the image to start from its disk.
-    if (!service.core.isOnRestrictedWorker) images.storeAllImages()
+    if (!service.core.isThisMachineRestrictedWorker) images.storeAllImages()
     const { store } = service.core
     void bootOthersWhileAllowed({ store, clock, log, signal, findLink: ownBootLink, serve })
   }

@@ -157,7 +157,7 @@ export interface ClusterCoreOptions extends Pick<
   /** Like `upgradeOwnMachine`, for the system image. Set only on netbooted machines. */
   readonly upgradeOwnImage?: (request: ImageRequest) => Promise<MachineReport>
   /** The calls that the leader uses to switch machines on and off. */
-  readonly power: Pick<PowerControllerOptions, 'machinePower' | 'wakeFrom'>
+  readonly power: Pick<PowerControllerOptions, 'machinePower' | 'sendWakeOnLanFrom'>
   /** Further calls from other machines that this machine answers. */
   readonly methods: readonly CallMethods[]
   /**
@@ -479,7 +479,7 @@ export class ClusterCore {
     !this.#knownMembers().some(({ machineId: member }) => member === peer.machineId)
 
   /** Whether this machine itself is a restricted worker. */
-  get isOnRestrictedWorker(): boolean {
+  get isThisMachineRestrictedWorker(): boolean {
     const { machineId: machine, roleCeiling, key } = this.#options
     return this.isRestrictedWorker({ machineId: machine, roleCeiling, keyHash: key.keyHash })
   }

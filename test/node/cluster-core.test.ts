@@ -42,6 +42,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
   const log = createFirstMember(disk.mount(), cluster.clusterId, incarnation, operations)
   await time.runUntilSettled(log, 1000)
   const unused = () => Promise.reject(new Error('this test switches no machine on or off'))
+  const machinePower = { prepare: unused, requestShutdown: unused }
   const boot = async (): Promise<ClusterCore> => {
     const clock = newClock()
     const keyStatusOf: ClusterCore['keyStatusOf'] = (peer) => core.keyStatusOf(peer)
@@ -74,7 +75,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
       log: logTo(() => undefined),
       metrics: noMetrics,
       methods: [],
-      power: { machinePower: { prepare: unused, requestShutdown: unused }, wakeFrom: unused },
+      power: { machinePower, sendWakeOnLanFrom: unused },
       onFatal,
     })
     await core.start()

@@ -21,6 +21,6 @@ t.test('a request does not read the addresses of the machine', async (t) => {
   t.equal(machine.process!.core!.address, address)
   t.ok(reads > 0, 'reads are counted')
   reads = 0
-  t.equal(machine.process!.core!.isOnRestrictedWorker, false)
+  t.equal(machine.process!.core!.isThisMachineRestrictedWorker, false)
   t.equal(reads, 0)
 })

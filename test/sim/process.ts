@@ -194,7 +194,7 @@ export class SimulatedProcess {
       store: () => this.#core!.store,
       members: () => this.#core!.membersByReadiness(),
       isRestrictedWorker: (peer) => this.#core!.isRestrictedWorker(peer),
-      isOnRestrictedWorker: () => this.#core!.isOnRestrictedWorker,
+      isThisMachineRestrictedWorker: () => this.#core!.isThisMachineRestrictedWorker,
       connect: (to) => this.#core!.connections.openTransferTo(to),
       signal: new AbortController().signal,
     })
@@ -404,7 +404,7 @@ export class SimulatedProcess {
       methods: this.#methods(nodeForwarder),
       ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),
       ...(reboot && { upgradeOwnImage: (request) => reboot.handle(request) }),
-      power: { machinePower: this.#power, wakeFrom: nodeForwarder.wakeFrom },
+      power: { machinePower: this.#power, sendWakeOnLanFrom: nodeForwarder.sendWakeOnLanFrom },
       onFatal: (reason) => this.#end(reason),
     })
   }
@@ -521,7 +521,7 @@ export class SimulatedProcess {
       machineName: machine.name,
       version,
       store: core.store,
-      apiForwarder: () => (core.isOnRestrictedWorker ? this.#apiForwarder : undefined),
+      apiForwarder: () => (core.isThisMachineRestrictedWorker ? this.#apiForwarder : undefined),
       crypto,
       clock,
       entropy,
@@ -548,7 +548,7 @@ export class SimulatedProcess {
       readBoots: nodeForwarder.readBoots,
       autoscalers: core.autoscaling,
       testReceiver: (name) => core.alerting.testReceiver(name),
-      wakeFrom: nodeForwarder.wakeFrom,
+      sendWakeOnLanFrom: nodeForwarder.sendWakeOnLanFrom,
       preparePowerOff: this.#power.prepare,
       ...(this.#options.program && { program: this.#options.program }),
       ...(images && { importImage: (...args) => images.import(...args) }),

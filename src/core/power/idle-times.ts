@@ -24,7 +24,7 @@ export class IdleTimes {
    * Returns the machines in `running` that have been unused for `idleMs`, the longest idle first. The idle time of a
    * machine that was not running at the last call starts now, so a woken machine stays on for at least `idleMs`.
    */
-  due(running: readonly string[], idleMs: number, nowMs: number): string[] {
+  idleMachines(running: readonly string[], idleMs: number, nowMs: number): string[] {
     const ids = new Set(running)
     for (const [id, usedMs] of this.#usedMs) {
       if (!ids.has(id) && usedMs <= nowMs) this.#usedMs.delete(id)

@@ -32,7 +32,7 @@ export interface MachineReport {
 export interface TurnFacts {
   readonly turn: ImageTurn
   /** The digest of the new root image. */
-  readonly target: string
+  readonly targetDigest: string
   readonly machine: Pick<MachineRecord, 'name' | 'status' | 'bootId' | 'rootImage' | 'drain'>
   /** Undefined when the machine does not answer. */
   readonly report: MachineReport | undefined
@@ -64,10 +64,10 @@ export type TurnStep =
  */
 export const hasBootedTarget = ({
   turn,
-  target,
+  targetDigest,
   machine,
-}: Pick<TurnFacts, 'turn' | 'target' | 'machine'>): boolean =>
-  machine.rootImage === target && !(turn.stage === 'reboot' && turn.bootId === machine.bootId)
+}: Pick<TurnFacts, 'turn' | 'targetDigest' | 'machine'>): boolean =>
+  machine.rootImage === targetDigest && !(turn.stage === 'reboot' && turn.bootId === machine.bootId)
 
 export function nextTurnStep(facts: TurnFacts): TurnStep {
   const { turn, machine } = facts

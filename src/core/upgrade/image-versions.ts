@@ -66,7 +66,7 @@ const isRelease = (manifest: ImageManifest | undefined, { sha256 }: Release): bo
   manifest !== undefined && rootImageOf(manifest) === sha256
 
 /** The image that the machines get. Undefined when an operator has deleted or replaced it. */
-export const findTarget = (
+export const findTargetImage = (
   { to }: Pick<UpgradeRecord, 'to'>,
   { next, current }: ImageVersions,
 ): ImageManifest | undefined => [next, current].find((manifest) => isRelease(manifest, to))
@@ -97,11 +97,11 @@ export function renamesAtCompletion(
  * As soon as a rollback starts, all machines boot the earlier image. `reverted` is the result of
  * `revertUpgrade`. Throws JGD_NOT_FOUND when the cluster no longer has this image.
  */
-export function renamesForWayBack(
+export function renamesForRollback(
   reverted: Pick<UpgradeRecord, 'to'>,
   versions: ImageVersions,
 ): readonly ImageRename[] {
-  if (findTarget(reverted, versions) !== undefined) return []
+  if (findTargetImage(reverted, versions) !== undefined) return []
   if (!isRelease(versions.previous, reverted.to)) {
     throw new JangadaError(
       'JGD_NOT_FOUND',

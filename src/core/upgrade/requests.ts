@@ -182,7 +182,10 @@ export function acceptUpgrade(current: UpgradeRecord | undefined): UpgradeRecord
 }
 
 /** Whether the feature level must not rise, because the earlier release could not read newer records. */
-export const keepsWayBack = (upgrade: UpgradeRecord | undefined, nowMs: number): boolean =>
+export const holdsFeatureLevelForRollback = (
+  upgrade: UpgradeRecord | undefined,
+  nowMs: number,
+): boolean =>
   upgrade !== undefined &&
   ((upgrade.state !== 'done' && upgrade.image === undefined) || nowMs < (upgrade.backUntilMs ?? 0))
 

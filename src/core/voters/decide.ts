@@ -66,11 +66,11 @@ function removalReason(states: MemberStates, id: MemberId): string {
  * Replaces or removes voters that are gone or demoted, and adds or removes others until the number is right.
  */
 function adjustVoterCount(states: MemberStates): VotersStep | undefined {
-  const { voters, target } = states.view
+  const { voters, desiredVoterCount } = states.view
   const leaving = voters.filter((id) => states.isGone(id) || states.isDemoted(id))
   const kept = voters.filter((id) => !leaving.includes(id))
   const availableCount = states.learners.length + states.possibleCandidates.length
-  const wantedCount = largestOdd(Math.min(target, kept.length + availableCount))
+  const wantedCount = largestOdd(Math.min(desiredVoterCount, kept.length + availableCount))
   if (kept.length >= wantedCount) {
     if (leaving.length === 0 && kept.length === wantedCount) return undefined
     return removeVoters(states, leaving, kept, wantedCount)
@@ -234,7 +234,7 @@ function distinctByCost(machines: readonly VoterMachine[]): readonly VoterMachin
 }
 
 function keepStandbys(states: MemberStates): VotersStep | undefined {
-  const { voters, target } = states.view
+  const { voters, desiredVoterCount } = states.view
   const { learners } = states
   if (learners.length > standbysMax) {
     const surplus = sortByValue(states, learners, voters).at(-1) as MemberId
@@ -245,9 +245,9 @@ function keepStandbys(states: MemberStates): VotersStep | undefined {
     const step = addLearner(states, [...voters, ...learners], 'the cluster needs another standby')
     if (step.kind === 'addLearner') return step
   }
-  return voters.length < target
+  return voters.length < desiredVoterCount
     ? none(
-        `the cluster should have ${countText(target)}, but too few machines may vote. Next: join another machine with a token from "jangada token --voter"`,
+        `the cluster should have ${countText(desiredVoterCount)}, but too few machines may vote. Next: join another machine with a token from "jangada token --voter"`,
       )
     : undefined
 }

@@ -48,7 +48,7 @@ export interface VotersView {
   /** The member id of the leader. */
   readonly self: MemberId
   /** The desired number of voters: 1, 3, 5 or 7. */
-  readonly target: number
+  readonly desiredVoterCount: number
   readonly voters: readonly MemberId[]
   /** The previous voters, while a change of the voters is in progress. Otherwise empty. */
   readonly outgoing: readonly MemberId[]

@@ -33,14 +33,14 @@ export async function authorize(
   if (access === 'machine') return authorizeMachine(context, client)
   const { listener, bearer, user } = client
   const isRoot = listener === 'socket'
-  const isRestrictedWorker = context.apiForwarder?.() !== undefined
-  if (isRestrictedWorker && !(isRoot && isNeverForwarded === true)) {
+  const isThisMachineRestrictedWorker = context.apiForwarder?.() !== undefined
+  if (isThisMachineRestrictedWorker && !(isRoot && isNeverForwarded === true)) {
     // This machine forwards the request to a voter, which checks the token.
     if (bearer !== undefined && isNeverForwarded !== true) return { kind: 'anonymous' }
     throw isRoot ? noRightsOnWorkerError(access) : await cannotCheckError(context)
   }
   // A restricted worker cannot check tokens, so it ignores a token that root sends.
-  if (isRoot && (bearer === undefined || isRestrictedWorker)) return { kind: 'root' }
+  if (isRoot && (bearer === undefined || isThisMachineRestrictedWorker)) return { kind: 'root' }
   if (bearer !== undefined) {
     const token = await authorizeBearer(context, bearer, access).catch((error: unknown) => {
       throw isRoot ? withRootHint(error) : error

@@ -26,7 +26,7 @@ import type { QuorumReport } from '../leader/quorum-report.ts'
 import type { MetricsHistory } from '../metrics/history-keeper.ts'
 import type { BootsOfNode } from '../boot/boots-call.ts'
 import type { BootRoutes } from '../boot/http.ts'
-import type { WakeFrom } from '../power/send-wake.ts'
+import type { SendWakeOnLanFrom } from '../power/send-wake.ts'
 import type { RotationOutcome, RotationRequest } from '../enrol/rotate-ca.ts'
 import type { EnrolAnswer, EnrolRequest, RenewRequest } from '../enrol/messages.ts'
 import type { UserCertificateRequest } from '../enrol/users.ts'
@@ -116,7 +116,7 @@ export interface ApiContext {
   readonly saveSnapshot?: (signal: AbortSignal) => AsyncIterable<Uint8Array>
   /** The boots that this or another node has seen. Rejects with JGD_MACHINE_UNREACHABLE. */
   readonly readBoots: (machine: MachineId) => Promise<BootsOfNode>
-  readonly wakeFrom: WakeFrom
+  readonly sendWakeOnLanFrom: SendWakeOnLanFrom
   /** Enables Wake-on-LAN on a machine. Rejects when the machine does not answer. */
   readonly preparePowerOff: (machine: MachineId) => Promise<WakeReport>
   /** Lets the leader send a test to a receiver of alerts. Rejects with JGD_NOT_FOUND or JGD_NO_QUORUM. */

@@ -73,7 +73,7 @@ export interface BlobsOptions {
   readonly members: () => readonly string[]
   readonly isRestrictedWorker: (peer: PeerIdentity) => boolean
   /** Whether this machine itself is a restricted worker. */
-  readonly isOnRestrictedWorker: () => boolean
+  readonly isThisMachineRestrictedWorker: () => boolean
   /** Opens a dedicated stream to the machine. */
   readonly connect: (machine: string) => Promise<TransferStream>
   readonly clock: Clock
@@ -247,11 +247,11 @@ export class Blobs {
   }
 
   async #check(): Promise<void> {
-    const { machineId, members, store, isOnRestrictedWorker } = this.#options
+    const { machineId, members, store, isThisMachineRestrictedWorker } = this.#options
     const isMember = members().includes(machineId)
     const stored = await this.#files.list()
     if (!isMember && stored.length === 0) return
-    if (isOnRestrictedWorker()) return this.#removeReleasedPacks(stored)
+    if (isThisMachineRestrictedWorker()) return this.#removeReleasedPacks(stored)
     const jobOfPack = await readJobOfEachPack(store())
     const used = (await readUsedBlobs(store(), 'local')).union(jobOfPack)
     for (const digest of stored) if (jobOfPack.has(digest)) this.#packs.add(digest)

@@ -80,13 +80,15 @@ export class MemberProgress {
 
   report(pendingChange: string): QuorumReport {
     const { id, term, config, commit, progress } = this.#status()
-    const votes = (member: MemberId): boolean =>
+    const isVoter = (member: MemberId): boolean =>
       config.voters.includes(member) || config.outgoing.includes(member)
     return {
       leader: id,
       term,
       isJoint: config.outgoing.length > 0,
-      members: progress.map((each) => this.#reportOf(each, votes(each.id), each.id === id, commit)),
+      members: progress.map((each) =>
+        this.#reportOf(each, isVoter(each.id), each.id === id, commit),
+      ),
       pendingChange,
     }
   }
@@ -97,7 +99,7 @@ export class MemberProgress {
 
   #reportOf(
     { id, match }: ProgressStatus,
-    votes: boolean,
+    isVoter: boolean,
     isSelf: boolean,
     commit: number,
   ): MemberReport {
@@ -107,7 +109,7 @@ export class MemberProgress {
     const lag = isSelf ? { ms: 0, isLowerBound: false } : this.#commitTimes.behind(nowMs, match)
     return {
       memberId: id,
-      votes,
+      votes: isVoter,
       answers,
       silentMs: answers ? 0 : Math.round(silentMs),
       behindMs: Math.round(lag.ms),

@@ -58,7 +58,7 @@ export interface CurrentTurn {
   readonly turn: ImageTurn
   readonly id: string
   /** The image that the machine gets. */
-  readonly target: ImageManifest
+  readonly targetImage: ImageManifest
   /** All machines, as they are at the time of the call. */
   readonly readMachines: () => Promise<{
     readonly all: readonly UpgradeMachine[]
@@ -85,8 +85,10 @@ export class ImageSteps {
     const { sinceMs } = this.#limit
     const before = await this.#readMachine(id)
     const bootId = turn.stage === 'reboot' ? turn.bootId : before.value.bootId
-    const target = upgrade.value.to.sha256
-    const action = hasBootedTarget({ turn, target, machine: before.value }) ? 'report' : 'prepare'
+    const targetDigest = upgrade.value.to.sha256
+    const action = hasBootedTarget({ turn, targetDigest, machine: before.value })
+      ? 'report'
+      : 'prepare'
     const report = await this.#ask(current, { action, bootId })
     // Read the record again, because the request may have taken seconds.
     const stored = await this.#readMachine(id)
@@ -102,7 +104,7 @@ export class ImageSteps {
     const placed = await listRecords(store, placements, 'local', { under: [id] })
     const step = nextTurnStep({
       turn,
-      target,
+      targetDigest,
       machine,
       report,
       drainObstacle,
@@ -207,7 +209,7 @@ export class ImageSteps {
   }
 
   async #findObstacle(
-    { upgrade, target, readMachines }: CurrentTurn,
+    { upgrade, targetImage, readMachines }: CurrentTurn,
     machine: MachineRecord,
   ): Promise<string | undefined> {
     const { id, name } = machine
@@ -220,7 +222,7 @@ export class ImageSteps {
       findRebootObstacle(upgrade.value, rebooting, all) ??
       findBootObstacle(
         { id, startsFromDisk },
-        target,
+        targetImage,
         records,
         files.map(({ value }) => value),
       )

@@ -12,7 +12,7 @@ import { machines, members, upgradedMachines, upgrades } from '../../core/record
 import type { RecordKind, Stored } from '../../core/records/record.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { silentMsMax } from '../../core/upgrade/image-turn.ts'
-import { findTarget, renamesAtCompletion } from '../../core/upgrade/image-versions.ts'
+import { findTargetImage, renamesAtCompletion } from '../../core/upgrade/image-versions.ts'
 import { nextUpgradeStep, type UpgradeMachine } from '../../core/upgrade/next-step.ts'
 import { completeUpgrade, describeTarget } from '../../core/upgrade/requests.ts'
 import { sleep } from '../../ports/clock.ts'
@@ -217,8 +217,11 @@ export class UpgradeController {
   ): Promise<boolean> {
     const { store, clock } = this.#options.context
     const { turn, ...withoutTurn } = upgrade.value
-    const target = findTarget(upgrade.value, (await readImageVersions(store, image)).manifests)
-    if (target === undefined) {
+    const targetImage = findTargetImage(
+      upgrade.value,
+      (await readImageVersions(store, image)).manifests,
+    )
+    if (targetImage === undefined) {
       // After the upgrade, an operator may import another image. A returning machine then boots that image.
       if (upgrade.value.state === 'done') {
         const stored = this.#views?.machines.get(id)
@@ -235,7 +238,13 @@ export class UpgradeController {
       all: (await this.#readMachines(upgrade.value)) ?? [],
       records: this.#views?.machines.values ?? [],
     })
-    const outcome = await this.#imageSteps.continueTurn({ upgrade, turn, id, target, readMachines })
+    const outcome = await this.#imageSteps.continueTurn({
+      upgrade,
+      turn,
+      id,
+      targetImage,
+      readMachines,
+    })
     switch (outcome.kind) {
       case 'wait':
         await this.#wait(upgrade, outcome.why, outcome.hasLimit)

@@ -23,7 +23,7 @@ import type {
   MemberRecord,
   VotingRecord,
 } from '../../core/records/schemas.ts'
-import { keepsWayBack } from '../../core/upgrade/requests.ts'
+import { holdsFeatureLevelForRollback } from '../../core/upgrade/requests.ts'
 import { decideVoters } from '../../core/voters/decide.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import type { VoterMachine, VoterMember, VotersStep, VotersView } from '../../core/voters/view.ts'
@@ -37,7 +37,7 @@ import type { QuorumReport } from './quorum-report.ts'
 import { type VotersOptions, VotersSteps } from './voters-steps.ts'
 
 const checkEveryMs = 100
-const defaultTarget = 3
+const defaultVoterCount = 3
 /** The backoff for a machine on which a member failed to start. */
 const backoffMs = 10_000
 /** The backoff before a new member is started on a machine whose previous member stalled. */
@@ -139,7 +139,7 @@ export class VotersController {
     return {
       nowMs: context.clock.monotonicMs(),
       self: context.store.member.id,
-      target: this.#storedSettings?.value.voters ?? defaultTarget,
+      desiredVoterCount: this.#storedSettings?.value.voters ?? defaultVoterCount,
       voters: status.config.voters,
       outgoing: status.config.outgoing,
       learners: status.config.learners,
@@ -253,10 +253,10 @@ export class VotersController {
     await this.#steps.writeEvent('voters.waiting', why, undefined)
   }
 
-  #keepsWayBack(): boolean {
+  #holdsFeatureLevelForRollback(): boolean {
     const { store, clock } = this.#options.context
     const item = store.member.store.get(upgrades.key('current'))
-    return keepsWayBack(item && upgrades.read(item)?.value, clock.wallMs())
+    return holdsFeatureLevelForRollback(item && upgrades.read(item)?.value, clock.wallMs())
   }
 
   /**
@@ -266,7 +266,7 @@ export class VotersController {
   async #raiseLevel(): Promise<boolean> {
     const { context, leaderTerm, featureLevel } = this.#options
     const stored = this.#storedSettings
-    if (stored === undefined || this.#keepsWayBack()) return false
+    if (stored === undefined || this.#holdsFeatureLevelForRollback()) return false
     const { voters, outgoing, learners, learnersNext } = context.store.member.status().config
     const ids = new Set([...voters, ...outgoing, ...learners, ...learnersNext])
     const levels = [...ids].map((id) => {

@@ -18,7 +18,10 @@ export interface WakeTarget {
  * Sends Wake-on-LAN packets from `machine`, and resolves with the links that it used. The list is empty if `target` is
  * on none of its links. Rejects with JGD_MACHINE_UNREACHABLE.
  */
-export type WakeFrom = (machine: MachineId, target: WakeTarget) => Promise<readonly string[]>
+export type SendWakeOnLanFrom = (
+  machine: MachineId,
+  target: WakeTarget,
+) => Promise<readonly string[]>
 
 /** The target's addresses are `known`, plus those that boot nodes have assigned to `macs`. */
 export async function readWakeTarget(
@@ -41,14 +44,14 @@ const batchSize = 8
 
 /** Asks `nodes` in their order until one has sent the packets. Undefined when none is on the link of the machine. */
 export async function sendWake(
-  context: { readonly wakeFrom: WakeFrom; readonly log: Log },
+  context: { readonly sendWakeOnLanFrom: SendWakeOnLanFrom; readonly log: Log },
   nodes: readonly MachineRecord[],
   target: WakeTarget,
 ): Promise<{ readonly sender: MachineRecord; readonly links: readonly string[] } | undefined> {
   // The records do not contain all addresses of a node. So if the nearest node is not on the link, another node may be.
   for (let start = 0, end = 1; start < nodes.length; start = end, end += batchSize) {
     const batch = nodes.slice(start, end)
-    const answers = await askMachines(context, batch, (id) => context.wakeFrom(id, target))
+    const answers = await askMachines(context, batch, (id) => context.sendWakeOnLanFrom(id, target))
     for (const { machine, answer: links = [] } of answers) {
       if (links.length > 0) return { sender: machine, links }
     }

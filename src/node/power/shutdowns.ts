@@ -55,7 +55,7 @@ export class Shutdowns {
     })
     const running = all.filter(({ status, power }) => status === 'ready' && power === undefined)
     const ids = running.map(({ id }) => id)
-    return this.#idleTimes.due(ids, idleMs, context.clock.monotonicMs())
+    return this.#idleTimes.idleMachines(ids, idleMs, context.clock.monotonicMs())
   }
 
   /** Begins the power-off of the `candidates` that are idle. `reserved`: the machines that will get a waiting unit. */

@@ -20,7 +20,7 @@ import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
 import { findMachineToWakeForJob } from './job-copies.ts'
 import { findVotersToWake } from './missing-voters.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
-import { readWakeTarget, sendWake, type WakeFrom } from './send-wake.ts'
+import { readWakeTarget, sendWake, type SendWakeOnLanFrom } from './send-wake.ts'
 
 /** If no node is on a machine's link, the leader waits this long before it tries to wake the machine again. */
 const unreachableBackoffMs = 10 * 60_000
@@ -30,7 +30,7 @@ const engineStartMs = 120_000
 export interface WakesOptions {
   readonly context: ControllerContext
   readonly leaderTerm: LeaderTerm
-  readonly wakeFrom: WakeFrom
+  readonly sendWakeOnLanFrom: SendWakeOnLanFrom
 }
 
 interface SentPackets {
@@ -161,14 +161,14 @@ export class Wakes {
     senders: WakeSenders<MachineRecord>,
     earlier: readonly string[],
   ): Promise<string | undefined> {
-    const { context, wakeFrom } = this.#options
+    const { context, sendWakeOnLanFrom } = this.#options
     const macs = (await readLocalRecord(context.store, admissions, id))?.value.macs ?? []
     const target = await readWakeTarget(context.store, macs, [address])
     // The nodes take turns, because a node may claim to have sent packets that never arrive.
     const nodes = senders
       .nearestTo(target.addresses)
       .toSorted((a, b) => earlier.indexOf(a.id) - earlier.indexOf(b.id))
-    return (await sendWake({ wakeFrom, log: context.log }, nodes, target))?.sender.id
+    return (await sendWake({ sendWakeOnLanFrom, log: context.log }, nodes, target))?.sender.id
   }
 
   /** The machine counts as lost from now on: it raises an alert, and is not woken again. */

@@ -475,7 +475,7 @@ export class Member {
   /** Returns `learner` for a follower that has no vote in any configuration. */
   #roleOrLearner(role: Role): Leadership['role'] {
     const { voters, outgoing } = this.#raft.status().config
-    const votes = voters.includes(this.id) || outgoing.includes(this.id)
-    return role === 'follower' && !votes ? 'learner' : role
+    const isVoter = voters.includes(this.id) || outgoing.includes(this.id)
+    return role === 'follower' && !isVoter ? 'learner' : role
   }
 }

@@ -2,7 +2,7 @@ import t from 'tap'
 import {
   bootsNextImage,
   renamesAtCompletion,
-  renamesForWayBack,
+  renamesForRollback,
   requireUpgradeTarget,
   toRelease,
 } from '../../../src/core/upgrade/image-versions.ts'
@@ -45,8 +45,10 @@ t.test('repeating an upgrade with the same file keeps the previous image', async
 
 t.test('a rollback needs the previous image', async (t) => {
   const reverted = { to: upgrade.from }
-  t.same(renamesForWayBack(reverted, { ...none, current: old, next }), [])
-  t.throws(() => renamesForWayBack(reverted, { ...none, current: next }), { code: 'JGD_NOT_FOUND' })
+  t.same(renamesForRollback(reverted, { ...none, current: old, next }), [])
+  t.throws(() => renamesForRollback(reverted, { ...none, current: next }), {
+    code: 'JGD_NOT_FOUND',
+  })
 })
 
 t.test('an image that does not join the cluster cannot be the target of an upgrade', async (t) => {

@@ -3,7 +3,7 @@ import type { Release, UpgradeRecord } from '../../../src/core/records/upgrade-s
 import {
   acceptUpgrade,
   completeUpgrade,
-  keepsWayBack,
+  holdsFeatureLevelForRollback,
   pauseUpgrade,
   resumeUpgrade,
   revertUpgrade,
@@ -48,12 +48,12 @@ t.test('a rollback is refused once the cluster uses newer features', async (t) =
 t.test(
   'the feature level rises a day after the upgrade, or when an operator accepts it',
   async (t) => {
-    t.notOk(keepsWayBack(undefined, 0))
-    t.ok(keepsWayBack({ ...upgrade, state: 'failed' }, Infinity))
+    t.notOk(holdsFeatureLevelForRollback(undefined, 0))
+    t.ok(holdsFeatureLevelForRollback({ ...upgrade, state: 'failed' }, Infinity))
     const complete = completeUpgrade(upgrade, 1000)
-    t.ok(keepsWayBack(complete, 80_000_000))
-    t.notOk(keepsWayBack(complete, 90_000_000))
-    t.notOk(keepsWayBack(acceptUpgrade(complete), 1000))
+    t.ok(holdsFeatureLevelForRollback(complete, 80_000_000))
+    t.notOk(holdsFeatureLevelForRollback(complete, 90_000_000))
+    t.notOk(holdsFeatureLevelForRollback(acceptUpgrade(complete), 1000))
     t.throws(() => acceptUpgrade(upgrade), { code: 'JGD_CONFLICT' })
   },
 )
@@ -80,10 +80,10 @@ t.test(
       )
     t.throws(() => startImage({ ...upgrade, state: 'failed' }), { message: /is not complete/ })
     const afterBinary = completeUpgrade(startImage(completeUpgrade(upgrade, 1000)), 50_000_000)
-    t.ok(keepsWayBack(revertUpgrade(afterBinary, conditions, 2), 80_000_000))
-    t.notOk(keepsWayBack(afterBinary, 90_000_000))
+    t.ok(holdsFeatureLevelForRollback(revertUpgrade(afterBinary, conditions, 2), 80_000_000))
+    t.notOk(holdsFeatureLevelForRollback(afterBinary, 90_000_000))
     t.notOk(
-      keepsWayBack(startImage(undefined), 1),
+      holdsFeatureLevelForRollback(startImage(undefined), 1),
       'the image itself does not hold back the feature level',
     )
   },

@@ -40,7 +40,7 @@ t.test('the number of eligible machines decides how many voters and standbys exi
   ]
   for (const row of table) {
     const machines = Array.from({ length: row.machines }, (_, at) => machine(at + 1))
-    const settled = settle(viewOf([1], machines, { target: row.target }))
+    const settled = settle(viewOf([1], machines, { desiredVoterCount: row.target }))
     const counts = { voters: settled.voters.length, standbys: settled.learners.length }
     t.same(counts, { voters: row.voters, standbys: row.standbys }, JSON.stringify(row))
   }
@@ -93,7 +93,10 @@ t.test('a silent voter is replaced after ten minutes, if a machine is free', (t)
 t.test('one free machine replaces one of two silent voters, and the other stays a voter', (t) => {
   const lost = { status: 'lost' } as const
   const machines = [1, 2, 3, 6].map((n) => machine(n)).concat(machine(4, lost), machine(5, lost))
-  const five = viewOf([1, 2, 3, 4, 5], machines, { target: 5, nowMs: voterReplaceAfterMs })
+  const five = viewOf([1, 2, 3, 4, 5], machines, {
+    desiredVoterCount: 5,
+    nowMs: voterReplaceAfterMs,
+  })
   const { voters } = settle(five)
   t.equal(voters.length, 5)
   t.ok(
@@ -161,7 +164,7 @@ t.test('a member record is deleted if the member is not in the configuration', (
 })
 
 t.test('a lower target demotes the newest voters to standbys, and the leader stays', (t) => {
-  const fewer = decideVoters({ ...three, target: 1 })
+  const fewer = decideVoters({ ...three, desiredVoterCount: 1 })
   t.match(fewer, { kind: 'change', add: [], demote: ids(3, 2), remove: [] })
   t.end()
 })
@@ -261,7 +264,10 @@ t.test('no change leaves the cluster without a quorum', (t) => {
     machine(2, { status: 'lost', sinceMs: 900 }),
     machine(3, { preference: 'worker' }),
   ]
-  t.match(decideVoters({ ...three, machines, target: 3 }), { kind: 'change', demote: ids(2) })
+  t.match(decideVoters({ ...three, machines, desiredVoterCount: 3 }), {
+    kind: 'change',
+    demote: ids(2),
+  })
   // Voter 5 must leave. Of the four others, two are lost, so the same change demotes one of these two.
   const five = viewOf(
     [1, 2, 3, 4, 5],
@@ -274,7 +280,7 @@ t.test('no change leaves the cluster without a quorum', (t) => {
       machine(6, { eligible: false }),
       machine(7, { eligible: false }),
     ],
-    { target: 5 },
+    { desiredVoterCount: 5 },
   )
   const step = decideVoters(five)
   t.match(step, { kind: 'change', remove: ids(5) })
@@ -295,7 +301,7 @@ t.test('when too many voters must leave, as many are removed as the quorum allow
     machine(8),
   ]
   const from = {
-    ...viewOf([1, 2, 3, 4, 5, 6, 7], machines, { target: 5 }),
+    ...viewOf([1, 2, 3, 4, 5, 6, 7], machines, { desiredVoterCount: 5 }),
     learners: ids(8),
     members: [1, 2, 3, 4, 5, 6, 7, 8].map((n) => member(n, n)),
   }

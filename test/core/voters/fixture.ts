@@ -48,7 +48,7 @@ export function viewOf(
   return {
     nowMs: 1000,
     self: memberId(voters[0] as number),
-    target: 3,
+    desiredVoterCount: 3,
     voters: ids(...voters),
     outgoing: [],
     learners: [],

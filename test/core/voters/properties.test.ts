@@ -35,7 +35,7 @@ const anyView: fc.Arbitrary<VotersView> = fc
       }),
     )
     const voters = Array.from({ length: count }, (_, at) => at + 1)
-    return viewOf(voters, all, { target, nowMs })
+    return viewOf(voters, all, { desiredVoterCount: target, nowMs })
   })
   .filter((view) => countAlive(view, view.voters) >= majorityOf(view.voters.length))
 
@@ -77,7 +77,7 @@ t.test(
             if (wasVoterChange) throw new Error('no live majority')
           }
         })
-        if (settled.voters.length > Math.max(settled.target, from.voters.length)) {
+        if (settled.voters.length > Math.max(settled.desiredVoterCount, from.voters.length)) {
           throw new Error('more voters than desired')
         }
         if (countAlive(settled, settled.learners) > standbysMax)
@@ -119,7 +119,7 @@ t.test('if all machines are ready, replacing one voter cannot improve the result
           each.preference !== 'worker' &&
           (each.eligible || voting.some(({ id }) => id === each.id)),
       ).length
-      const largest = Math.min(settled.target, eligibleCount)
+      const largest = Math.min(settled.desiredVoterCount, eligibleCount)
       const expected = Math.max(1, largest % 2 === 1 ? largest : largest - 1)
       if (settled.voters.length !== expected && eligibleCount > 0) {
         throw new Error(`${settled.voters.length} voters, not ${expected}`)

@@ -149,7 +149,7 @@ export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node>
     },
     unitUsage: () => Promise.resolve([]),
     readBoots: async () => ({ wallMs: 0, boots: [] }),
-    wakeFrom: async () => [],
+    sendWakeOnLanFrom: async () => [],
     autoscalers: {
       lastRounds: async () => [],
       readUrl: async () => ({ kind: 'number', value: 0 }),

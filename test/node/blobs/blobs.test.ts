@@ -77,7 +77,7 @@ class Cluster {
       store: () => this.store,
       members: () => this.members,
       isRestrictedWorker: (peer) => peer.machineId === worker,
-      isOnRestrictedWorker: () => machineId === worker,
+      isThisMachineRestrictedWorker: () => machineId === worker,
       connect: async (to) => this.#connect(machineId, to),
       clock: new SimulatedClock(this.time, this.#random),
       log: silentLog,

@@ -224,7 +224,7 @@ t.test(
     const requests: (readonly [MachineId, WakeRequest])[] = []
     let boots: readonly Boot[] = []
     const { node, jangada } = await bootCluster(t, () => boots, {
-      wakeFrom: async (id, request) => {
+      sendWakeOnLanFrom: async (id, request) => {
         requests.push([id, request])
         if (id !== ids.n3) return []
         boots = [bootOf(macs.n5, [[Date.now() + 1, { kind: 'discover', client: 'pxe' }]])]

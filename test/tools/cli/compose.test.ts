@@ -9,7 +9,7 @@ import { oneOffDescription } from '../../../src/core/compose/unit-file.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import { jobs } from '../../../src/core/records/keyspace.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
-import { readTarget } from '../../../src/node/api/autoscalers/target.ts'
+import { readScaleTarget } from '../../../src/node/api/autoscalers/target.ts'
 import { rightsOf } from '../../../src/node/api/rights.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { projectFiles } from '../../../src/platform/project-files.ts'
@@ -102,7 +102,7 @@ t.test('"up --canary" updates the first containers, and the next "up" the others
 
 /** Sets the number of containers of `db`, as its autoscaler does. */
 async function autoscaleDb({ context, store }: Node, count: number): Promise<void> {
-  const target = await readTarget(context, 'shop-db@.service')
+  const target = await readScaleTarget(context, 'shop-db@.service')
   await decideAndCommit(store, () => target.decideCount(rightsOf({ kind: 'root' }), count))
 }
 
@@ -129,7 +129,7 @@ t.test('"stop" pauses the autoscaler of a service without containers', async (t)
   await compose('up')
   await jangada('autoscale set shop/db --max 9 --memory 1G')
   await autoscaleDb(node, 0)
-  const whyPaused = async () => (await readTarget(node.context, 'shop-db@.service')).whyPaused
+  const whyPaused = async () => (await readScaleTarget(node.context, 'shop-db@.service')).whyPaused
   t.equal((await compose('stop db')).code, 0)
   t.match(await whyPaused(), 'the service is stopped')
   t.equal((await compose('start db')).code, 0)

@@ -32,7 +32,7 @@ import {
 } from './answers.ts'
 import { urlReading } from './loop.ts'
 import { sealUrl } from './sealed-url.ts'
-import { readTarget, requireProjectAccess, usageGoals } from './target.ts'
+import { readScaleTarget, requireProjectAccess, usageGoals } from './target.ts'
 
 /** As in Kubernetes. */
 const defaultDownWindowMs = 300_000
@@ -162,7 +162,7 @@ async function check(
   requireValid(rights, settings)
   // This read is linearizable, so the target may have been submitted through another node a moment ago.
   const all = await listRecords(context.store, autoscalers, 'linearizable')
-  const target = await readTarget(context, name)
+  const target = await readScaleTarget(context, name)
   await target.requireMayScale(rights)
   const { min, max, downWindowMs = defaultDownWindowMs } = settings
   const goals = usageGoals({ ...settings, name }, target.needs)

@@ -13,7 +13,7 @@ import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
 import { restoreRights } from '../rights.ts'
 import type { AutoscalerRound } from './answers.ts'
 import { type RunningStates, sampleOf, WarmUp } from './instances.ts'
-import { readTarget, type Target, usageGoals } from './target.ts'
+import { readScaleTarget, type ScaleTarget, usageGoals } from './target.ts'
 
 /** An event reports a problem that has lasted this long. Starts and elections leave shorter gaps in the data. */
 const reportAfterMs = 120_000
@@ -91,7 +91,7 @@ export class AutoscalerLoop {
       // The URL comes first, so that the records are still current after a slow answer.
       const { signal } = this.#leaderTerm
       const urlNumber = autoscaler.url && (await this.#sources.readUrl(autoscaler, signal))
-      const target = await readTarget(this.#context, autoscaler.name)
+      const target = await readScaleTarget(this.#context, autoscaler.name)
       count = target.instances.length
       if (target.whyPaused !== undefined) return withoutScaling('paused', target.whyPaused)
       const { readiness, usage } = await this.#measure(target)
@@ -116,7 +116,7 @@ export class AutoscalerLoop {
     }
   }
 
-  async #measure({ instances: names, needs }: Target) {
+  async #measure({ instances: names, needs }: ScaleTarget) {
     const { clock } = this.#context
     const goals = usageGoals(this.#stored.value, needs)
     const states = await this.#sources.states.read(names)
@@ -137,7 +137,7 @@ export class AutoscalerLoop {
   }
 
   /** Resolves with false if the autoscaler or its target has changed since it was read. */
-  async #commit(target: Target, { from, to, reason }: Scaling): Promise<boolean> {
+  async #commit(target: ScaleTarget, { from, to, reason }: Scaling): Promise<boolean> {
     const { key, value: autoscaler } = this.#stored
     const decision = await target.decideCount(restoreRights(autoscaler.rights), to)
     const event = putEvent(this.#context, {

@@ -30,7 +30,7 @@ import { decideDestroy, decideNew, requireName, sourceOfTemplate } from '../unit
 const changesMax = 200
 const newFilesCharactersMax = 500_000
 
-export interface Target {
+export interface ScaleTarget {
   /** The unit file of the template or the service. */
   readonly file: string
   /** The resources that an instance with this file reserves. */
@@ -55,7 +55,7 @@ const cannotScale = (message: string, hint: string): JangadaError =>
   new JangadaError('JGD_CONFLICT', message, { hint })
 
 /** `name` is a template name. Reads this node's copy of the store. Rejects with JGD_NOT_FOUND or JGD_CONFLICT. */
-export async function readTarget(context: StoreContext, name: string): Promise<Target> {
+export async function readScaleTarget(context: StoreContext, name: string): Promise<ScaleTarget> {
   const existing = await readNumberedInstances(context, name)
   const ofJob = existing.find((record) => unitFileOf(record).job !== undefined)
   if (ofJob !== undefined) {
@@ -117,7 +117,7 @@ function templateTarget(
   context: StoreContext,
   template: Stored<UnitRecord>,
   existing: readonly UnitRecord[],
-): Target {
+): ScaleTarget {
   const { name, file } = template.value
   // Unloaded instances do not count, but their numbers stay taken. If all instances are unloaded, they do count, and
   // pause the autoscaler. So scaling down must not remove the last loaded instance while unloaded ones exist.
@@ -198,7 +198,7 @@ function serviceTarget(
   context: StoreContext,
   { revision, service }: FoundService,
   existing: readonly UnitRecord[],
-): Target {
+): ScaleTarget {
   const { project, services, paused } = revision.value
   const { file, replicas, canary } = service
   const template = templateOfService(project, service.name)

@@ -18,7 +18,7 @@ import type { MachineRecord } from '../../../core/records/schemas.ts'
 import type { Release, UpgradeRecord } from '../../../core/records/upgrade-schemas.ts'
 import {
   isUpgradableName,
-  renamesForWayBack,
+  renamesForRollback,
   requireUpgradeTarget,
   toRelease,
   versionName,
@@ -336,7 +336,7 @@ async function changeUpgrade(
       hasNewTarget && value.image !== undefined
         ? await readImageVersions(store, value.image)
         : undefined
-    const renames = versions?.rename(renamesForWayBack(value, versions.manifests))
+    const renames = versions?.rename(renamesForRollback(value, versions.manifests))
     return {
       value,
       compare: [unchanged(upgrades.key('current'), stored), ...(renames?.compare ?? [])],

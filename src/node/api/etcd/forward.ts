@@ -85,7 +85,7 @@ export interface EtcdForwarderOptions {
   readonly entropy: Entropy
   /** Undefined while the setting is `off`. */
   readonly served: () => ServedApi | undefined
-  readonly isRestrictedWorker: () => boolean
+  readonly isThisMachineRestrictedWorker: () => boolean
   /** Rejects with JGD_UNREACHABLE. */
   readonly connectToMember: () => Promise<Pick<CallStream, 'streamingCall'>>
 }
@@ -118,13 +118,15 @@ export class EtcdForwarder {
 
   /** Returns an API that uses `own`, except while this machine is a restricted worker. */
   wrap(own: EtcdApi): EtcdApi {
-    const { isRestrictedWorker } = this.#options
+    const { isThisMachineRestrictedWorker } = this.#options
     return {
       isStream: (path) => own.isStream(path),
-      http: (request) => (isRestrictedWorker() ? this.#sendHttp(request) : own.http(request)),
+      http: (request) =>
+        isThisMachineRestrictedWorker() ? this.#sendHttp(request) : own.http(request),
       unary: (call, request) =>
-        isRestrictedWorker() ? this.#sendUnary(call, request) : own.unary(call, request),
-      stream: (...args) => (isRestrictedWorker() ? this.#sendStream(...args) : own.stream(...args)),
+        isThisMachineRestrictedWorker() ? this.#sendUnary(call, request) : own.unary(call, request),
+      stream: (...args) =>
+        isThisMachineRestrictedWorker() ? this.#sendStream(...args) : own.stream(...args),
     }
   }
 
@@ -217,7 +219,7 @@ export class EtcdForwarder {
   ): AsyncGenerator {
     const served = this.#options.served()
     if (served === undefined) throw settingChangedError()
-    if (this.#options.isRestrictedWorker()) {
+    if (this.#options.isThisMachineRestrictedWorker()) {
       throw new JangadaError('JGD_FORBIDDEN', 'this machine is a worker, and cannot check tokens')
     }
     const usage = this.#usage.get(peer.machineId) ?? { requests: 0, bytes: 0 }

@@ -9,7 +9,7 @@ import type { GlobalArguments } from '../command.ts'
 import { interruptedCode, noMachineCode } from '../environment.ts'
 import type { JobResult, JobSummary } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'
-import { UnplacedUnits } from '../unit-changes/unplaced-units.ts'
+import { UnplacedUnitWatch } from '../unit-changes/unplaced-units.ts'
 import { runInContainer } from '../units/exec.ts'
 import { explainStall } from './problems.ts'
 import { readResults } from './result-stream.ts'
@@ -50,7 +50,7 @@ export class AttachedRun {
     const args = this.#args
     const { environment } = args
     const stall = new StallWatch(args)
-    const unplaced = new UnplacedUnits(environment, openNode(args), { isQuiet: true })
+    const unplaced = new UnplacedUnitWatch(environment, openNode(args), { isQuiet: true })
     const startMs = environment.monotonicMs()
     for await (const { job, outage } of followJob(args, this.#first, { warnsOfOutage: true })) {
       this.hasEnded = job.state !== 'running'
@@ -133,15 +133,19 @@ export class AttachedRun {
     const { environment, json } = this.#args
     if (this.#hasSucceeded(row)) return 0
     const hasAttempts = this.#starts < this.#options.attempts
-    const usedInput = 'the command is not repeated, because its input cannot be read again'
+    const notRepeatedMessage = 'the command is not repeated, because its input cannot be read again'
     if (this.#exitCode !== undefined) {
-      if (hasAttempts && !json) environment.stderr([usedInput])
+      if (hasAttempts && !json) environment.stderr([notRepeatedMessage])
       return this.#exitCode || 1
     }
     throw new JangadaError(
       'JGD_MACHINE_UNREACHABLE',
       `the connection to ${this.#startedIn?.machineName} broke, and the command may have run only in part`,
-      { hint: hasAttempts ? usedInput : 'run it again, or allow a second start: --attempts 2' },
+      {
+        hint: hasAttempts
+          ? notRepeatedMessage
+          : 'run it again, or allow a second start: --attempts 2',
+      },
     )
   }
 

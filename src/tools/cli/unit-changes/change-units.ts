@@ -10,7 +10,7 @@ import type { WaitArguments } from './options.ts'
 import type { CheckOutcome } from './outcomes.ts'
 import { requireReplaceable } from './require-replaceable.ts'
 import type { UnitArgument } from '../units/unit-arguments.ts'
-import { UnplacedUnits } from './unplaced-units.ts'
+import { UnplacedUnitWatch } from './unplaced-units.ts'
 import { waitForUnits } from './wait-for-units.ts'
 
 /** The maximum number of global units to check. Each one costs a request that examines the whole cluster. */
@@ -190,7 +190,7 @@ async function reportUnplacedGlobals(
   node: NodeClient,
   { done }: ChangedUnits,
 ): Promise<void> {
-  const reporter = new UnplacedUnits(environment, node)
+  const reporter = new UnplacedUnitWatch(environment, node)
   for (const { name, isGlobal, isTemplate, desired } of done.slice(0, globalUnitsMax)) {
     if (isGlobal && !isTemplate && desired !== 'inactive') await reporter.reportGlobalUnit(name)
   }

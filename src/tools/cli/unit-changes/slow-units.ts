@@ -23,7 +23,7 @@ export class SlowUnitReporter {
 
   /** `rows` are all rows of one unit. `unchangedMs` is the time since they last changed. */
   update(name: string, rows: readonly UnitRow[], unchangedMs: number): void {
-    // `UnplacedUnits` reports units without a machine.
+    // `UnplacedUnitWatch` reports units without a machine.
     const placed = rows.filter(({ machine }) => machine !== null)
     const text = placed.map(unitStateText).join('; ')
     if (unchangedMs < slowMs || text === '' || this.#reported.get(name) === text) return

@@ -31,7 +31,7 @@ interface Refusal {
   readonly isTemporary: boolean
 }
 
-interface UnplacedUnitsOptions {
+interface UnplacedUnitWatchOptions {
   /** Print nothing. */
   readonly isQuiet?: boolean
   /** The command also waits while `needsOperator` returns true. */
@@ -40,10 +40,10 @@ interface UnplacedUnitsOptions {
   readonly timeoutMs?: number
 }
 
-export class UnplacedUnits {
+export class UnplacedUnitWatch {
   readonly #environment: CommandEnvironment
   readonly #node: NodeClient
-  readonly #options: UnplacedUnitsOptions
+  readonly #options: UnplacedUnitWatchOptions
   /** The last refusal of each unit, and when it was requested. */
   readonly #refusals = new Map<string, Partial<Refusal> & { readonly atMs: number }>()
   #reasonsLeft = reasonsMax
@@ -53,7 +53,7 @@ export class UnplacedUnits {
   constructor(
     environment: CommandEnvironment,
     node: NodeClient,
-    options: UnplacedUnitsOptions = {},
+    options: UnplacedUnitWatchOptions = {},
   ) {
     this.#environment = environment
     this.#node = node

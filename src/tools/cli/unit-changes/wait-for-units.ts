@@ -6,7 +6,7 @@ import { unitStateText } from '../units/unit-row.ts'
 import { pollMs, timeoutMsOf, type WaitArguments } from './options.ts'
 import type { CheckOutcome } from './outcomes.ts'
 import { SlowUnitReporter } from './slow-units.ts'
-import { UnplacedUnits } from './unplaced-units.ts'
+import { UnplacedUnitWatch } from './unplaced-units.ts'
 
 export interface UnitWait {
   readonly names: readonly string[]
@@ -32,7 +32,7 @@ export async function waitForUnits(
   const startedMs = environment.monotonicMs()
   const remaining = new Set(names)
   const waitsForMachine = args['wait-for-machine'] === true
-  const unplacedUnits = new UnplacedUnits(environment, node, {
+  const unplacedUnitWatch = new UnplacedUnitWatch(environment, node, {
     isQuiet: json === true,
     waitsForMachine,
     timeoutMs,
@@ -49,7 +49,7 @@ export async function waitForUnits(
       const unchangedMs = nowMs - states.update(name, rows, nowMs)
       const result = checkOutcome(rows, unchangedMs, name)
       if (result === undefined) {
-        const needsOperator = await unplacedUnits.needsOperator(name, rows, unchangedMs)
+        const needsOperator = await unplacedUnitWatch.needsOperator(name, rows, unchangedMs)
         if (needsOperator && !waitsForMachine) {
           remaining.delete(name)
           withoutMachine.push(name)

@@ -3,7 +3,7 @@ import t from 'tap'
 import { autoscalers, secrets, units } from '../../../../src/core/records/keyspace.ts'
 import type { TokenRecord } from '../../../../src/core/records/schemas.ts'
 import { instanceFile } from '../../../../src/core/units/job-instance.ts'
-import { readTarget } from '../../../../src/node/api/autoscalers/target.ts'
+import { readScaleTarget } from '../../../../src/node/api/autoscalers/target.ts'
 import { restoreRights } from '../../../../src/node/api/rights.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit, readRecord } from '../../../../src/node/cluster-state/record-access.ts'
@@ -32,7 +32,7 @@ async function nodeWithTemplate(file = unitFile()): Promise<Node> {
 /** Changes the instances as a round of the autoscaler does. */
 async function scale({ context, store }: Node, count: number, name = 'web@.service') {
   const { rights } = (await readRecord(store, autoscalers, name))!.value
-  const target = await readTarget(context, name)
+  const target = await readScaleTarget(context, name)
   return decideAndCommit(store, () => target.decideCount(restoreRights(rights), count))
 }
 
@@ -141,7 +141,7 @@ t.test('scaling uses free numbers, and leaves named and unloaded instances alone
   await node.ask('PUT', web, onCpu)
   t.same(await scale(node, 4), ['web@1.service', 'web@4.service'])
   t.same(await scale(node, 2), ['web@4.service', 'web@10.service'])
-  const { bounds } = await readTarget(node.context, 'web@.service')
+  const { bounds } = await readScaleTarget(node.context, 'web@.service')
   t.match(bounds.at(-1), { min: 1, reason: /unloaded/ }, 'web@3 alone would pause the autoscaler')
 })
 

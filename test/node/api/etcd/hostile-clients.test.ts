@@ -63,7 +63,7 @@ t.test('a worker does not forward an anonymous TLS client as a local client', as
     new EtcdForwarder({
       entropy: context.entropy,
       served: () => served,
-      isRestrictedWorker: () => isWorker,
+      isThisMachineRestrictedWorker: () => isWorker,
       connectToMember: async () => ({
         async *streamingCall(method, body, signal) {
           yield* member!.methods().streamingCalls.get(method)!(body, caller, signal)

@@ -11,7 +11,7 @@ t.test('a machine is woken by a node on its link, even if no record shows that l
   const idOf = (number: number) => machineId(String(number).padStart(32, '0'))
   const onLink = idOf(40)
   const { ask, store } = await makeNode({
-    wakeFrom: async (id) => (id === onLink ? ['eth1'] : []),
+    sendWakeOnLanFrom: async (id) => (id === onLink ? ['eth1'] : []),
   })
   for (let number = 1; number <= 40; number += 1) {
     // No record shows that the last node has a second network card.
